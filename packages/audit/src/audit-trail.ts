@@ -110,7 +110,8 @@ export async function rebuildState(
     const { treeSize, logTime } = result.ledger!
     return [{ group, end: { treeSize, rootHash: result.rootHash! }, logTime, state: result.state }]
   })
-  for (const each of [state, ...serving.map((group) => group.state)]) {
+  // After the hand-over, the root log's state has only stale envelopes: groups may have erased or rewrapped them since.
+  for (const each of ledger?.directory === undefined ? [state] : serving.map((group) => group.state)) {
     await fillWraps(each, async (envelope) => {
       const wraps = await options.wrapsOf(envelope)
       const digest = wrapDigests.get(toHex(envelope))

@@ -1,4 +1,13 @@
-import { suites, verdicts, type CommandBundle, type CommandHead } from '@cipherlog/format'
+import { encode } from '@cipherlog/core'
+import { labelledHash, labels } from '@cipherlog/crypto/hash'
+import {
+  commandArguments,
+  keyEnvelope,
+  suites,
+  verdicts,
+  type CommandBundle,
+  type CommandHead,
+} from '@cipherlog/format'
 import { expect, test } from 'vitest'
 import { ErasedBodies } from './erased-bodies.ts'
 import { Remarks } from './report.ts'
@@ -56,4 +65,40 @@ test('a restore that lists an erasure explains what is missing from the logs bef
   const remarks = new Remarks()
   expect(bodies.finish(remarks, false)).toBe(1)
   expect(remarks.problems.map(({ where }) => where)).toEqual(['generation 3, leaf 1', 'generation 2, leaf 2'])
+})
+
+const subject = Uint8Array.of(9)
+const fixed = encode(keyEnvelope, {
+  cluster: new Uint8Array(32),
+  client: id,
+  keyset: id,
+  keyEpoch: 1,
+  subject,
+  commit: new Uint8Array(32),
+})
+const steps = {
+  envelope: { ...put(undefined), op: 'envelope', args: fixed },
+  erase: { ...put(undefined), op: 'erase', args: encode(commandArguments, { subject }) },
+  missing: { ...put(1), envelope: labelledHash(labels.envelopeId, fixed) },
+}
+
+test.each([
+  ['an envelope from before the erasure', ['envelope erase end missing end'], true],
+  ['an envelope in the batch of the erasure', ['erase envelope missing end'], true],
+  ['an erased envelope that another group got later', ['envelope erase end', 'envelope missing end'], true],
+  ['an envelope behind the batch of the erasure', ['erase end envelope missing end'], false],
+  ['an envelope of a later log', ['erase end', 'envelope missing end'], false],
+])('a body that is missing behind the erasure of its subject, under %s', (_name, logs, isErased) => {
+  const bodies = new ErasedBodies()
+  for (const [generation, log] of logs.entries()) {
+    for (const [leaf, step] of log.split(' ').entries()) {
+      if (step === 'end') bodies.seeBatchEnd(leaf)
+      else {
+        const bundle = { ...bundleOf(steps[step as keyof typeof steps]), generation }
+        bodies.see(leaf, bundle, [applied], step === 'missing' ? [0] : [])
+      }
+    }
+  }
+  const remarks = new Remarks()
+  expect([bodies.finish(remarks, false), remarks.problemCount]).toEqual(isErased ? [1, 0] : [0, 1])
 })

@@ -2,6 +2,9 @@
  * Bodies that a trail lacks because they were erased. An erased body is zeros. It is accepted if a later command on the log
  * erased its key, or the subject of its envelope; otherwise it is missing, and that is a problem.
  *
+ * An erased envelope takes all bodies under it, also those behind the erasure: of rejected commands, of the rest of the batch
+ * (rules 3), and of a group that got the envelope later and was merged with the one that erased it.
+ *
  * The erasure may stand in another trail: that of a group which went on from this log, or of a later generation. So all
  * trails of an audit share one of these, and the answer comes at the end.
  */
@@ -44,8 +47,15 @@ export class ErasedBodies {
   readonly #newest = new Map<string, Place | undefined>()
   /** Subjects by the ids of their envelopes. */
   readonly #subjects = new Map<string, string>()
+  /** Where each envelope with a subject was first put on a log. */
+  readonly #envelopes = new Map<string, Place>()
+  /** Subjects that the open batch erases. Trails are read one after the other, and each ends with a batch record. */
+  readonly #erasedInBatch = new Set<string>()
   /** What restores have not brought back. */
   readonly #listed: { generation: number; names: ReadonlySet<string>; subjects: ReadonlySet<string> }[] = []
+
+  /** Generation of the last bundle. */
+  #generation = 0
 
   /** @param generation - of the first log that began with these erasures: they are of all logs before it. */
   seeListed(generation: number, { names, subjects }: ListedErasures): void {
@@ -62,8 +72,18 @@ export class ErasedBodies {
     if (operation.type === 'createNamespace' && operation.retention !== undefined) this.#forgetful.add(operation.name)
   }
 
+  /** A batch record. The erasure of a subject covers all envelopes before the end of its batch. */
+  seeBatchEnd(leaf: number): void {
+    for (const subject of this.#erasedInBatch) {
+      const erasure = this.#erasures.get(subject)!
+      if (erasure.generation === this.#generation) this.#erasures.set(subject, { ...erasure, leaf })
+    }
+    this.#erasedInBatch.clear()
+  }
+
   /** @param zeroed - as `zeroedCommands` says. */
   see(leaf: number, { generation, heads }: CommandBundle, decided: readonly number[], zeroed: readonly number[]): void {
+    this.#generation = generation
     for (const command of zeroed) {
       const { namespace, key, envelope, args } = heads[command]!
       const expires = args !== undefined && argumentsIn(args)?.expiry !== undefined
@@ -82,7 +102,10 @@ export class ErasedBodies {
       if (op === envelopeOperation && args !== undefined) {
         const subject = rewrapIn({ args }) === undefined ? decode(keyEnvelope, args).subject : undefined
         if (subject === undefined) continue
-        this.#subjects.set(toHex(labelledHash(labels.envelopeId, args)), subjectName(keyset, subject))
+        const id = toHex(labelledHash(labels.envelopeId, args))
+        this.#subjects.set(id, subjectName(keyset, subject))
+        const [before, place] = [this.#envelopes.get(id), { generation, leaf, command }]
+        if (before === undefined || isBefore(place, before)) this.#envelopes.set(id, place)
       } else if (op === eraseOperation) {
         const subject = args && argumentsIn(args)?.subject
         const name = key === undefined ? subject && subjectName(keyset, subject) : keyName(namespace, key)
@@ -90,6 +113,7 @@ export class ErasedBodies {
         const before = this.#erasures.get(name)
         const place = { generation, leaf, command }
         if (before === undefined || isBefore(before, place)) this.#erasures.set(name, place)
+        if (key === undefined) this.#erasedInBatch.add(name)
       }
     }
   }
@@ -103,12 +127,13 @@ export class ErasedBodies {
     let [erased, fallen] = [0, 0]
     for (const missing of this.#missing) {
       const subject = missing.envelope === undefined ? undefined : this.#subjects.get(missing.envelope)
+      const added = missing.envelope === undefined ? undefined : this.#envelopes.get(missing.envelope)
+      const since = added !== undefined && isBefore(added, missing) ? added : missing
       const isErased =
-        this.#isListed(missing, subject) ||
-        [missing.key, subject].some((name) => {
-          const erasure = name === undefined ? undefined : this.#erasures.get(name)
-          return erasure !== undefined && isBefore(missing, erasure)
-        })
+        this.#isListed(missing, missing.key, undefined) ||
+        this.#isListed(since, undefined, subject) ||
+        this.#isErasedAfter(missing, missing.key) ||
+        this.#isErasedAfter(since, subject)
       const { generation, leaf, command, namespace, canFall } = missing
       const newest = missing.key === undefined ? undefined : this.#newest.get(missing.key)
       const isReplaced = canFall || (newest !== undefined && isBefore(missing, newest))
@@ -137,7 +162,12 @@ export class ErasedBodies {
     return erased
   }
 
-  #isListed({ generation, key }: MissingBody, subject: string | undefined): boolean {
+  #isErasedAfter(place: Place, name: string | undefined): boolean {
+    const erasure = name === undefined ? undefined : this.#erasures.get(name)
+    return erasure !== undefined && isBefore(place, erasure)
+  }
+
+  #isListed({ generation }: Place, key: string | undefined, subject: string | undefined): boolean {
     return this.#listed.some(
       (listed) =>
         generation < listed.generation &&

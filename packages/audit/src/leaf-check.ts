@@ -53,6 +53,7 @@ export function checkLeaf(leaf: TrailLeaf, tally: Tally, remarks: Remarks): { ki
   remarks.attempt(where, () => {
     if (kind === leafKinds.batchRecord) {
       decode(batchRecord, leaf.record)
+      tally.erased.seeBatchEnd(leaf.index)
       if (leaf.signed.length > 0) throw digestError('Nobody signs a batch record, but the pack has bytes for it.')
       checkNoBody(leaf)
       return

@@ -145,6 +145,38 @@ describe('an erased subject', () => {
     expect(erasedOf(leaf)).toEqual([])
   })
 
+  test.each([
+    [3, false],
+    [4, true],
+  ])('under rules %i, a write in the next bundle stays: %s', async (rulesVersion, stays) => {
+    const { driver, alice, dpo, write, erasedOf } = await started(rulesVersion)
+    await driver.apply(dpo.bundle([eraseSubject(dpo, 'eve')]))
+    expect(driver.ledger.openLeaves).toBe(stays ? 0 : 1)
+    const ofEve = alice.envelope({ subject: 'eve' })
+    const leaf = await write([ofEve, alice.put('e', ofEve.id)])
+    await driver.mark()
+    expect([driver.ledger.value('orders', keyOf('e')) !== undefined, erasedOf(leaf)]).toEqual([stays, stays ? [] : [1]])
+    const records = driver.leaves.map(({ record }) => record)
+    expect(firstDifference(await replayLeaves(driver.leaves), records)).toBeUndefined()
+  })
+
+  test('under rules 4, is absent at once, and the rest of its bundle cannot write under it', async () => {
+    const { cluster, driver } = await started(4)
+    const operations = ['erase', 'put', 'envelope']
+    await driver.apply(keyEvent(cluster.event(cluster.addClient('shop', [{ namespaces: '*', operations }]))))
+    const shop = new Writer(cluster, 'shop')
+    await driver.apply(shop.open())
+    const [ofEve, ofFay, ofGil] = ['eve', 'fay', 'gil'].map((subject) => shop.envelope({ subject }))
+    const commands = [
+      ...[ofEve!, shop.put('a', ofEve!.id), eraseSubject(shop, 'eve'), eraseSubject(shop, 'fay')],
+      ...[shop.put('b', ofEve!.id), ofFay!, ofGil!, shop.put('c', ofGil!.id)],
+    ]
+    const decided = await driver.apply(shop.bundle(commands))
+    expect(decided).toEqual([applied, applied, applied, applied, notUsable, notUsable, applied, applied])
+    const isThere = (name: string) => driver.ledger.value('orders', keyOf(name)) !== undefined
+    expect(['a', 'b', 'c'].map(isThere)).toEqual([false, false, true])
+  })
+
   test('needs the right in every namespace of the keyset', async () => {
     const { driver, clerk, dpo } = await started()
     const commands = [eraseSubject(clerk, 'ada'), eraseKey(clerk, 'a')]

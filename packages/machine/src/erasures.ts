@@ -5,7 +5,7 @@
  *
  * Invariant: what is erased follows from the state alone. It never becomes unerased.
  */
-import { decode, emptyBytes, encode } from '@cipherlog/core'
+import { decode, emptyBytes, encode, equalBytes } from '@cipherlog/core'
 import {
   commandArguments,
   storedEnvelope,
@@ -16,12 +16,13 @@ import {
   type CommandArguments,
   type CommandBundle,
   type CommandHead,
+  type KeyEnvelope,
   type NamespaceDefinition,
   type StoredEnvelope,
   type StoredErasure,
   type Verdict,
 } from '@cipherlog/format'
-import { erasuresSince, type Registry } from '@cipherlog/registry'
+import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
 import { argumentsOf } from './command-arguments.ts'
 import { envelope, type EnvelopeOwners } from './envelopes.ts'
 import { hasExactly } from './head-parts.ts'
@@ -89,6 +90,13 @@ export function applyErasure(
   return verdicts.applied
 }
 
+/** Whether an envelope belongs to one of these subjects. */
+export function isOfAny(subjects: readonly Subject[], owner: KeyEnvelope | undefined): boolean {
+  const erased = owner?.subject
+  if (owner === undefined || erased === undefined) return false
+  return subjects.some(({ keyset, subject }) => equalBytes(keyset, owner.keyset) && equalBytes(subject, erased))
+}
+
 /** A place in a log, as records of the state name it. */
 export function placeOf({ generation }: { readonly generation: number }, leaf: number, command = 0): StoredErasure {
   return generation === 0 ? { leaf, command } : { generation, leaf, command }
@@ -112,11 +120,12 @@ export function eraseEnvelope(state: State, id: Uint8Array, at: StoredErasure): 
 export class Erasures {
   readonly #state: State
   readonly #envelopes: EnvelopeOwners
-  readonly #registry: Pick<Registry, 'namespace'>
+  readonly #registry: Pick<Registry, 'namespace' | 'rulesVersion'>
   /** Subjects that the open batch erases. */
   #subjects: Subject[] = []
+  #endsBatch = false
 
-  constructor(state: State, envelopes: EnvelopeOwners, registry: Pick<Registry, 'namespace'>) {
+  constructor(state: State, envelopes: EnvelopeOwners, registry: Pick<Registry, 'namespace' | 'rulesVersion'>) {
     this.#state = state
     this.#registry = registry
     this.#envelopes = envelopes
@@ -133,14 +142,33 @@ export class Erasures {
     this.#subjects.push(...subjects)
   }
 
+  /** Whether the last bundle has erased a subject under rules that end the batch there. */
+  get endsBatch(): boolean {
+    return this.#endsBatch
+  }
+
+  /** Takes the verdicts of each bundle. An auditor without bodies has nothing else, and must end the same batches. */
+  decided(heads: readonly CommandHead[], decided: readonly number[]): void {
+    const registry = this.#registry
+    if (registry.rulesVersion < erasureEndsBatchSince) return
+    this.#endsBatch = heads.some(
+      (head, command) =>
+        head.op === eraseOperation &&
+        head.key === undefined &&
+        decided[command] === verdicts.applied &&
+        isErasure(head, registry.namespace(head.namespace), registry.rulesVersion),
+    )
+  }
+
   /**
-   * Removes the wraps of erased subjects when a batch ends. Until then their envelopes can be named, as if the commands came
-   * before the erasure.
+   * Removes the wraps of erased subjects when a batch ends. Under rules 3 their envelopes can be named until then, as if the
+   * commands came before the erasure.
    * @param at - the next leaf.
    */
   async settle(at: StoredErasure): Promise<void> {
     const subjects = this.#subjects
     this.#subjects = []
+    this.#endsBatch = false
     for (const subject of subjects) {
       const ids: Uint8Array[] = []
       for await (const id of this.#envelopesOf(subject)) ids.push(id)

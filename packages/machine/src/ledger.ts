@@ -359,9 +359,10 @@ export class Ledger {
   get openLeaves(): number {
     return this.#tree.batch.length
   }
-  /** Whether the batch is full. {@link close} must then come next. */
+  /** Whether the batch is full, or its last leaf ends it. {@link close} must then come next. */
   get batchDue(): boolean {
-    return this.#tree.batch.length >= batchLeavesMax || this.#context.log.closesBatch || this.#isCut
+    const { log, erasures } = this.#context
+    return this.#tree.batch.length >= batchLeavesMax || log.closesBatch || erasures.endsBatch || this.#isCut
   }
 
   /** Whether the last leaf brought a `backup` event. */

@@ -8,6 +8,7 @@
  * all needed proofs are known before any is checked.
  */
 import {
+  decode,
   DecodeError,
   encode,
   equalBytes,
@@ -23,6 +24,7 @@ import { inspectBfvCiphertext, type BfvSuiteNumber } from '@cipherlog/crypto/eva
 import {
   contextBytes,
   joinTrailBodies,
+  keyEnvelope,
   leafKinds,
   leafRecord,
   suites,
@@ -30,20 +32,22 @@ import {
   type CommandBodies,
   type CommandBundle,
   type CommandHead,
+  type KeyEnvelope,
   type Verdict,
 } from '@cipherlog/format'
 import { storedSlicesMax } from '@cipherlog/format/cell'
 import { findCircuit } from '@cipherlog/proof'
-import { type Registry } from '@cipherlog/registry'
+import { erasureEndsBatchSince, type Registry } from '@cipherlog/registry'
 import { argumentsOf, headForMachine } from './command-arguments.ts'
 import { keepCellName } from './cell-names.ts'
-import { acceptsEnvelope, applyEnvelope, envelopeOperation, indexSubject } from './envelopes.ts'
+import { acceptsEnvelope, applyEnvelope, envelope, envelopeOperation, indexSubject } from './envelopes.ts'
 import {
   acceptsErasure,
   applyErasure,
   erasuresSince,
   eraseOperation,
   isErasure,
+  isOfAny,
   placeOf,
   type Subject,
 } from './erasures.ts'
@@ -427,6 +431,7 @@ function recordDecided(
 ): LeafContent {
   if (quarantined) context.quarantines.setAside({ index: place.logIndex, digest }, leaf)
   context.versionUses.add(bundle.heads, decided)
+  context.erasures.decided(bundle.heads, decided)
   const answer = { leaf, digest, verdicts: decided }
   recordBundle(context.state, bundle, bundle.session, bundle.firstSequence, bundle.heads.length, answer)
   return {
@@ -458,6 +463,12 @@ function slicesPerCellMax({ readersChange, genesis }: Registry, suite: number): 
   return readersChange && suite === suites.elgamalBjj ? storedSlicesMax : genesis.limits.slicesPerCellMax
 }
 
+/** The envelope that a well-formed command adds or names. */
+function envelopeOf(state: Transaction, head: CommandHead): KeyEnvelope | undefined {
+  if (head.op !== envelopeOperation) return head.envelope && envelope(state, head.envelope)?.envelope
+  return rewrapIn(head) === undefined ? decode(keyEnvelope, head.args!) : undefined
+}
+
 function applyCommand(
   context: PlanContext,
   bundle: CommandBundle,
@@ -474,6 +485,10 @@ function applyCommand(
 ): Verdict {
   const { rulesVersion } = context.registry
   const knowsErasures = rulesVersion >= erasuresSince
+  // The end of the batch erases all envelopes of these subjects, and would take this command's value with them.
+  if (subjects.length > 0 && rulesVersion >= erasureEndsBatchSince && isOfAny(subjects, envelopeOf(state, head))) {
+    return verdicts.envelope
+  }
   if (head.op === envelopeOperation) {
     const rewrap = rewrapIn(head)
     if (rewrap !== undefined) return applyRewrap(state, context.registry, rewrap, { head, bodies, leaf: of.leaf })

@@ -127,7 +127,7 @@ describe('rules have a number', () => {
   test('that this software does not know stop it before the event; a leader refuses the event', async () => {
     const { cluster, driver } = await started(2)
     const unknown: [KeyOperation, string][] = [
-      [raise(4), 'ERR_RULES_UNKNOWN'],
+      [raise(99), 'ERR_RULES_UNKNOWN'],
       [
         raise(2, [{ id: 'sealed-vote', r1cs: opaque('r', 32), verificationKey: opaque('vk', 288) }]),
         'ERR_RULES_UNKNOWN',

@@ -54,7 +54,7 @@ describe('openGenesis()', () => {
     ],
     ['log-key-is-cosigner-key', { cosigners: oneKeyForTwoUses() }, 'ERR_VERIFY_GENESIS_KEYS'],
     ['operator-key-identity', { operators: { threshold: 1, keys: [identityKey()] } }, 'ERR_VERIFY_GENESIS_KEYS'],
-    ['unknown-rules', { rulesVersion: 4 }, 'ERR_RULES_UNKNOWN'],
+    ['unknown-rules', { rulesVersion: 99 }, 'ERR_RULES_UNKNOWN'],
     [
       'development-circuit-in-production',
       { circuits: [circuitOf('sealed-amount-32', false)] },

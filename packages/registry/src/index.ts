@@ -106,6 +106,7 @@ export {
   idempotencyKeyMs,
   adjustmentsSince,
   cellNamesSince,
+  erasureEndsBatchSince,
   erasuresSince,
   idempotencyKeysSince,
   keyLifeSince,

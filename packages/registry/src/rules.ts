@@ -7,6 +7,7 @@
  * | 1 | namespaces of built-in state machines |
  * | 2 | also namespaces of an application's own state machine, named by version and code hash |
  * | 3 | also idempotency keys on commands of built-in state machines; conditions, partitions and expiry of `kv` values; negative amounts on counters; names of cells; snapshots by bytes as well as by leaves; keysets whose readers change; operators who change; clients that change their keys; key versions that end; name keys that are replaced; ordered namespaces; namespaces that forget; many logs |
+ * | 4 | the erasure of a subject holds from its own position on |
  *
  * Circuits come with the rules: accepted are those of the genesis and of every `setRules` since.
  */
@@ -15,7 +16,7 @@ import { modes, type Circuit, type Genesis, type KeyOperation } from '@cipherlog
 import { refuse } from './refusal.ts'
 
 /** The newest rules that this software knows. It knows all earlier ones too. */
-export const rulesVersionMax = 3
+export const rulesVersionMax = 4
 
 /** First rules under which a namespace may name an application's own state machine. */
 export const applicationMachinesSince = 2
@@ -61,6 +62,9 @@ export const retentionSince = 3
 
 /** First rules under which a snapshot is due by the bytes of leaves too. */
 export const snapshotsByBytesSince = 3
+
+/** First rules under which the erasure of a subject ends its batch, and so holds from its own position on. */
+export const erasureEndsBatchSince = 4
 
 /**
  * How long an idempotency key holds, in log time from its first command: a week, and one day for weekly jobs that run

@@ -9,6 +9,7 @@ const news: readonly (readonly [rules: string, bring: string])[] = [
   ['1', 'namespaces of built-in state machines'],
   ['2', "namespaces of an application's own state machine"],
   ['3', 'idempotency keys; conditions and expiry of values; refunds; ordered namespaces; readers that come and go'],
+  ['4', 'the erasure of a subject holds from its own position on'],
 ]
 
 export function addRules(program: Command, io: Io): void {
