@@ -111,3 +111,18 @@ longTest('sums are listed by name after all replicas have restarted, and the tra
   const policy = join(cluster.directory, 'trust-policy.cbor')
   expect(await run('audit', 'verify', trail, '--policy', policy)).toMatchObject({ code: 0 })
 })
+
+test('the command line says that there are partitions, and lists them on request', async () => {
+  await createKv(cluster, 'tenants')
+  const plain = Array.from({ length: 5 }, (_, i) => `plain-${i}`)
+  for (const name of plain) await cluster.log.kv('tenants').put(name, 0)
+  expect((await run('list', 'tenants')).err).toBe('')
+  for (const partition of ['east', 'west']) await cluster.log.kv('tenants', { partition }).put('ada', 1)
+  const outside = plain.map((name) => `${name} = 0`)
+  const { lines, err } = await run('list', 'tenants')
+  expect(lines.toSorted()).toEqual(outside)
+  expect(err).toContain('--all-partitions')
+  const all = await run('list', 'tenants', '--all-partitions')
+  expect(all.lines.toSorted()).toEqual(['[east] ada = 1', '[west] ada = 1', ...outside])
+  expect((await run('list', 'tenants', '--partition', 'east')).lines).toEqual(['ada = 1'])
+})

@@ -59,6 +59,9 @@ export interface ContentKey {
   takeCommand(): SealedCommand | undefined
 }
 
+/** The content key of an envelope, and the hidden subject that the envelope names. */
+export type OpenedEnvelope = Pick<ContentKey, 'key' | 'subject'>
+
 export interface EnvelopesOptions {
   readonly cluster: Uint8Array
   readonly keyring: Keyring
@@ -74,7 +77,7 @@ export class Envelopes {
   /** Those of subjects. The one that was used last comes last. */
   readonly #ofSubjects = new Map<string, Promise<ContentKey>>()
   /** Content keys by hex of the envelope id. The oldest is removed first. */
-  readonly #opened = new Map<string, Promise<Uint8Array>>()
+  readonly #opened = new Map<string, Promise<OpenedEnvelope>>()
   /** Key ids of the keyring's own X-Wing secrets, by the secret. */
   readonly #readerKeys = new WeakMap<Uint8Array, Promise<Uint8Array>>()
 
@@ -119,7 +122,7 @@ export class Envelopes {
    */
   applied(keyset: Uint8Array, keyEpoch: number, { envelope, key, subject }: ContentKey): void {
     if (subject !== undefined) {
-      this.#keep(toHex(envelope), Promise.resolve(key))
+      this.#keep(toHex(envelope), Promise.resolve({ key, subject }))
       return
     }
     const { keyring, cluster } = this.#options
@@ -149,16 +152,25 @@ export class Envelopes {
    * @throws VerificationError `ERR_VERIFY_ENVELOPE` if a replica returns another envelope, `ERR_VERIFY_COMMIT` if its
    *   writer encrypted different keys for different readers.
    */
-  open(id: Uint8Array, replicas = this.#options.replicas): Promise<Uint8Array> {
+  async open(id: Uint8Array, replicas = this.#options.replicas): Promise<Uint8Array> {
+    return (await this.openWithSubject(id, replicas)).key
+  }
+
+  /** As {@link Envelopes.open}, with the subject that the envelope names. */
+  openWithSubject(id: Uint8Array, replicas: Replicas): Promise<OpenedEnvelope> {
     const { keyring, cluster } = this.#options
     const own = keyring.contentKey(cluster, id)
-    if (own !== undefined) return Promise.resolve(own)
+    // The keyring never holds the content key of a subject.
+    if (own !== undefined) return Promise.resolve({ key: own, subject: undefined })
     const name = toHex(id)
     let opened = this.#opened.get(name)
     if (opened === undefined) {
       opened = replicas
         .read(async (connection) => checkedEnvelope(id, await connection.envelope(id)))
-        .then(({ envelope, wraps }) => this.#unwrap(id, envelope, wraps))
+        .then(async ({ envelope, wraps }) => ({
+          key: await this.#unwrap(id, envelope, wraps),
+          subject: envelope.subject,
+        }))
       this.#keep(name, opened)
       // Failures are not kept, because a key may be added to the keyring.
       opened.catch(() => this.#opened.delete(name))
@@ -167,7 +179,7 @@ export class Envelopes {
   }
 
   /** @param name - hex of the envelope's id. */
-  #keep(name: string, contentKey: Promise<Uint8Array>): void {
+  #keep(name: string, contentKey: Promise<OpenedEnvelope>): void {
     this.#opened.set(name, contentKey)
     if (this.#opened.size > openedMax) this.#opened.delete(this.#opened.keys().next().value!)
   }

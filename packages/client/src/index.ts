@@ -1,6 +1,7 @@
 /** The SDK: writers and readers of a log whose servers can't read. Operators: `@cipherlog/client/operator`. */
 export { Cipherlog, type ConnectOptions, type LogStatus, type OpenOptions } from './cipherlog.ts'
 export { type GetOptions, type Kv, type KvOptions, type PutOptions } from './kv.ts'
+export { type UpdateOptions } from './update-options.ts'
 export { type AtomicWrite } from './atomic.ts'
 export { type AppendLog } from './append-log.ts'
 export { type Counter, type CounterReading } from './counter.ts'

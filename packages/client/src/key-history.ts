@@ -11,7 +11,16 @@ import { type Value } from './content.ts'
 import { anotherCommand } from './errors.ts'
 import { notKnown, problems, type ListedPlace } from './listing.ts'
 import { findNamespace } from './namespaces.ts'
-import { factsOf, wrongName, type ProvenPut, type Read, type ReadContext, type Reader } from './reader.ts'
+import {
+  factsOf,
+  readFrom,
+  wrongName,
+  type OpenedContent,
+  type ProvenPut,
+  type Read,
+  type ReadContext,
+  type Reader,
+} from './reader.ts'
 import { BehindError } from './replicas.ts'
 import { composed, readableForms } from './spellings.ts'
 import { proofIn, proveLeaf } from './stored-command.ts'
@@ -51,8 +60,9 @@ export async function* versionsOf(
     const op = head.op as Version['op']
     const facts = { ...factsOf(found.put), op, logTime }
     try {
-      const value = await openVersion(place, found)
-      yield { ...facts, value: op === 'put' ? value : undefined, problem: undefined }
+      const { value, subjectId } = await openVersion(place, found)
+      const subject = subjectId === undefined ? {} : { subjectId }
+      yield { ...facts, ...subject, value: op === 'put' ? value : undefined, problem: undefined }
     } catch (error) {
       // A faulty writer must not hide what was there before.
       if (!(error instanceof CipherlogError) || !problems.has(error.code)) throw error
@@ -71,10 +81,9 @@ export async function valueAt(
 ): Promise<Read | undefined> {
   for await (const found of commandsOf(context, place, name, position, 1)) {
     if (found.put.head.op === 'delete') return undefined
-    const value = await openVersion(place, found)
-    const facts = factsOf(found.put)
-    const hasExpired = facts.expiresAt !== undefined && facts.expiresAt <= (await logTimeAt(found.reader, position))
-    return hasExpired ? undefined : { ...facts, value, newest: 'claimed' }
+    const read = readFrom(found.put, await openVersion(place, found))
+    const hasExpired = read.expiresAt !== undefined && read.expiresAt <= (await logTimeAt(found.reader, position))
+    return hasExpired ? undefined : read
   }
   return undefined
 }
@@ -88,10 +97,10 @@ interface FoundCommand {
   readonly put: ProvenPut
 }
 
-async function openVersion({ partition }: ListedPlace, { reader, name, put }: FoundCommand): Promise<Value> {
+async function openVersion({ partition }: ListedPlace, { reader, name, put }: FoundCommand): Promise<OpenedContent> {
   const content = await reader.open(put.client, put.head, put.ciphertext)
   if (content.name !== name || content.partition !== partition) throw wrongName(put)
-  return content.value
+  return content
 }
 
 /** Earlier versions of the SDK stored some names in another form. A name has one history. */

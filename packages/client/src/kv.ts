@@ -19,11 +19,16 @@ import type { Sealable } from './sealable.ts'
 import { type ReplicasAsked } from './several-replicas.ts'
 import { eraseKey } from './hidden-erasures.ts'
 import { readableForms, storedForms } from './spellings.ts'
-import { hiddenSubject, type SubjectOptions } from './subject.ts'
+import { subjectOfWrite, type SubjectOptions } from './subject.ts'
+import { subjectAndExpiryAfter, type UpdateOptions } from './update-options.ts'
+import { UpdateQueue } from './update-queue.ts'
 import { type CommandPlace, type Done, type Writer } from './writer.ts'
 
 /** How often an update begins. Each time that it has to, another write was applied. */
 const updateAttemptsMax = 100
+
+/** One queue for each open log, because every `log.kv()` makes a new handle. */
+const updateQueues = new WeakMap<Writer, UpdateQueue>()
 
 export interface GetOptions extends CallOptions {
   /** Default true: a quorum confirms that no newer value was acknowledged before. */
@@ -109,6 +114,7 @@ export class Kv<T = Value> {
    * comes exactly once, whatever is written meanwhile.
    *
    * Each value is proven. That none is left out is what one replica says.
+   * @param options.allPartitions - also lists the names of every partition.
    * @throws RangeError on invalid options; CipherlogError `ERR_UNIMPLEMENTED` if every replica is of an older version; else
    *   as {@link Kv.get}.
    */
@@ -138,7 +144,8 @@ export class Kv<T = Value> {
 
   /**
    * Changes the value of a name: reads it and writes what `change` makes of it. If somebody else writes in between, it
-   * begins again, so no change is lost.
+   * begins again, so no change is lost. The new value keeps the subject and the expiry of the old one, unless `options`
+   * gives others. Concurrent updates of a name through one open log run one after the other.
    * @param change - gets the value, or undefined if there is none. It may be called several times. If it returns
    *   undefined, nothing is written.
    * @returns undefined if nothing was written.
@@ -147,22 +154,30 @@ export class Kv<T = Value> {
   async update(
     name: string,
     change: (value: T | undefined) => Sealable<T> | undefined | Promise<Sealable<T> | undefined>,
-    options: ExpiryOptions & CallOptions = {},
+    options: UpdateOptions = {},
   ): Promise<Done | undefined> {
-    return withinLimits(this.#writer.clock, options, async (limits) => {
-      for (let attempt = 1; ; attempt++) {
-        const read = await this.get(name)
-        // Nobody waits for the change any more.
-        limits?.signal.throwIfAborted()
-        const value = await change(read?.value)
-        if (value === undefined) return undefined
-        try {
-          return await this.#write(() => this.toPut(name, value, { ...options, ifPosition: read?.position }), limits)
-        } catch (error) {
-          if (errorCode(error) !== 'ERR_REJECTED_CHANGED' || attempt === updateAttemptsMax) throw error
+    const queued = JSON.stringify([this.namespace, this.partition, checkedName(name)])
+    return withinLimits(this.#writer.clock, options, (limits) =>
+      this.#updates.run(queued, async (awaitChange) => {
+        for (let attempt = 1; ; attempt++) {
+          const read = await this.get(name, { signal: limits?.signal })
+          const value = await awaitChange(change(read?.value))
+          if (value === undefined) return undefined
+          const ofWrite = { ...subjectAndExpiryAfter(read, options), ifPosition: read?.position }
+          try {
+            return await this.#write(() => this.toPut(name, value, ofWrite), limits)
+          } catch (error) {
+            if (errorCode(error) !== 'ERR_REJECTED_CHANGED' || attempt === updateAttemptsMax) throw error
+          }
         }
-      }
-    })
+      }),
+    )
+  }
+
+  get #updates(): UpdateQueue {
+    let queue = updateQueues.get(this.#writer)
+    if (queue === undefined) updateQueues.set(this.#writer, (queue = new UpdateQueue(this.#writer.clock)))
+    return queue
   }
 
   /**
@@ -318,10 +333,10 @@ export class Kv<T = Value> {
     return conditionOf(options, this.#writer.view.logs, otherKey)
   }
 
-  #placeOf(op: 'put' | 'delete', stored: string, { subject: text }: SubjectOptions): CommandPlace {
+  #placeOf(op: 'put' | 'delete', stored: string, options: SubjectOptions): CommandPlace {
     const { namespace, partition } = this
     const { names } = this.#reader
-    const subject = text === undefined ? undefined : hiddenSubject(names, text)
+    const subject = subjectOfWrite(this.#writer, options)
     const key = names.keyOf(namespace, stored, partition)
     return { namespace, machine: 'kv', op, key, hides: { name: stored, partition }, subject }
   }

@@ -73,6 +73,31 @@ test('a partition lists its own names, and the namespace those without one', asy
   ])
 })
 
+test('allPartitions lists every name once with its partition, page by page and across name keys', async () => {
+  const tenant = (partition: string) => log.kv('orders', { partition })
+  for (const partition of ['north', 'south']) await tenant(partition).put('bar/1', `old in ${partition}`)
+  await tenant('south').put('gone', 1)
+  await world.operator.replaceNameKey()
+  await tenant('north').put('bar/1', 'new in north')
+  await tenant('south').delete('gone')
+  await tenant('west').put('bar/2', 'in west', { subject: 'ada', expiresAt: 1_900_000_000_000 })
+  const entries: Listed[] = []
+  let after: string | undefined
+  do {
+    const page = await log.kv('orders').page({ allPartitions: true, after, limit: 101 })
+    entries.push(...page.entries)
+    after = page.next
+  } while (after !== undefined)
+  expect(sorted(entries.filter(({ partition }) => partition === undefined))).toEqual(names.toSorted())
+  const inPartitions = entries.filter(({ partition }) => partition !== undefined)
+  expect(inPartitions.toSorted((a, b) => a.partition!.localeCompare(b.partition!))).toMatchObject([
+    { partition: 'north', name: 'bar/1', value: 'new in north' },
+    { partition: 'south', name: 'bar/1', value: 'old in south' },
+    { partition: 'west', name: 'bar/2', expiresAt: 1_900_000_000_000, subjectId: expect.any(String) as string },
+  ])
+  await expect(tenant('west').page({ allPartitions: true })).rejects.toThrow(TypeError)
+})
+
 describe('a value that cannot be opened', () => {
   test('ends the list, or is told to onProblem', async () => {
     const { cluster } = world.testLog.trustPolicy
@@ -156,6 +181,16 @@ describe('an ordered namespace', () => {
     const { next } = await log.kv('cities').page({ prefix: 'b', limit: 2 })
     expect(await names({ prefix: 'b', after: next })).toEqual(['berne'])
     expect(await names({ from: 'a', after: next })).toEqual(['berne', 'zürich', 'Ä', '水'])
+  })
+
+  test('begins exactly at `from`, also where that ends in a null byte or is longer than any name', async () => {
+    const longest = 'b'.repeat(512)
+    for (const name of ['a\0', 'a\0\0', longest]) await log.kv('cities').put(name, 0)
+    expect(await names({ from: 'a\0', to: 'ab' })).toEqual(['a\0', 'a\0\0', 'aa'])
+    expect(await names({ from: '\0', limit: 1 })).toEqual(['Zürich'])
+    expect(await names({ from: longest, limit: 1 })).toEqual([longest])
+    expect(await names({ from: `${longest}\0`, limit: 1 })).toEqual(['bern'])
+    expect(await names({ from: `${longest}a`, limit: 1 })).toEqual(['bern'])
   })
 
   test('reads, deletes and shows the history of a name like any other', async () => {

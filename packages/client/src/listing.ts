@@ -10,12 +10,18 @@ import { type CallOptions } from './call-limits.ts'
 import { type ListQuery } from './connection.ts'
 import { type Value } from './content.ts'
 import { isBefore } from './history.ts'
+import { keyBefore } from './key-before.ts'
 import { findNamespace } from './namespaces.ts'
 import { isGone, type ProvenPut, type Read, type ReadContext, type Reader, wrongName } from './reader.ts'
 import { BehindError } from './replicas.ts'
 import { composed } from './spellings.ts'
 
 export interface ListOptions extends CallOptions {
+  /**
+   * Lists the whole namespace: the names outside any partition, and those of every partition, each with its `partition`.
+   * By default a list has only the names that `get` of the same handle finds.
+   */
+  readonly allPartitions?: boolean | undefined
   /** Only names that start with this text. Hidden names are compared here, after all values were fetched. */
   readonly prefix?: string | undefined
   /** Ordered namespaces only: names from this one on, in order of their bytes in UTF-8. */
@@ -41,6 +47,8 @@ export interface ListOptions extends CallOptions {
 /** A name with its newest value. */
 export interface Listed<T = Value> extends Read<T> {
   readonly name: string
+  /** Only if the name is in a partition. */
+  readonly partition?: string
   /** The place in the list, for `after`. */
   readonly cursor: string
 }
@@ -79,6 +87,10 @@ export async function* listNames(
   options: ListOptions,
 ): AsyncGenerator<Listed> {
   let left = checkedLimit(options.limit)
+  const { allPartitions = false } = options
+  if (allPartitions && place.partition !== undefined) {
+    throw new TypeError('allPartitions lists a whole namespace; use a handle without a partition')
+  }
   const wanted = composed(options.prefix ?? '')
   await findNamespace(context.view, place.namespace, 'kv')
   const { names } = context.reader
@@ -87,7 +99,7 @@ export async function* listNames(
     throw new RangeError(`names of ${place.namespace} have no order; from and to are for ordered namespaces`)
   }
   // Servers can compare clear names.
-  const prefixes = () => (isOrdered ? [utf8(wanted)] : names.prefixesOf(place))
+  const prefixes = () => (isOrdered ? [utf8(wanted)] : allPartitions ? [new Uint8Array(0)] : names.prefixesOf(place))
   const after = options.after === undefined ? new Uint8Array(0) : keyOfCursor(options.after)
   // An answer may show that the name key was replaced. Then there are more.
   for (let i = 0, all = prefixes(); i < all.length; i++, all = prefixes()) {
@@ -119,12 +131,13 @@ async function* listUnder(
     from,
     to,
     linearizable = true,
+    allPartitions,
     onProblem,
   }: Omit<ListOptions, 'after' | 'prefix' | 'limit'> & KeyRange,
 ): AsyncGenerator<Listed> {
   const isOrdered = context.reader.names.isOrdered(place.namespace)
   const end = to === undefined ? undefined : utf8(composed(to))
-  const first = from === undefined ? after : keyBefore(utf8(composed(from)))
+  const first = from === undefined || from === '' ? after : keyBefore(utf8(composed(from)))
   const pageAfter = (last: Uint8Array, left: number): Promise<Page> => {
     const max = wanted === '' || isOrdered ? Math.min(left, valuesMax) : valuesMax
     const query = { namespace: place.namespace, prefix, after: last, max, linearizable }
@@ -145,10 +158,10 @@ async function* listUnder(
     // The next page is on its way while this one is opened, unless this one may be enough.
     reading = next !== undefined && puts.length < left ? pageAfter(next, left - puts.length) : undefined
     const openOne = async (put: ProvenPut) => {
-      const entry = await openEntry(reader, place, put, onProblem)
+      const entry = await openEntry(reader, place, put, { allPartitions, onProblem })
       if (entry?.name.startsWith(wanted) !== true) return undefined
       return context.reader.names.areSeveral(place.namespace)
-        ? newestOf(context, place, { put, entry }, { linearizable, onProblem })
+        ? newestOf(context, { ...place, partition: entry.partition }, { put, entry }, { linearizable, onProblem })
         : entry
     }
     // Each entry is a question more, and all go together.
@@ -181,7 +194,7 @@ async function newestOf(
   if (first.version !== nameKeyVersionOf(put.head.key!)) return undefined
   if (newest === first) return entry
   const value = await reader.at(place.namespace, newest.put.head.key!, (there) =>
-    openEntry(there, place, newest.put, onProblem),
+    openEntry(there, place, newest.put, { onProblem }),
   )
   return value && { ...value, cursor: entry.cursor }
 }
@@ -235,31 +248,22 @@ async function openEntry(
   reader: Reader,
   { namespace, partition }: ListedPlace,
   put: ProvenPut,
-  onProblem: ListOptions['onProblem'],
+  { allPartitions, onProblem }: Pick<ListOptions, 'allPartitions' | 'onProblem'>,
 ): Promise<Listed | undefined> {
   const { head, client, ciphertext, origin, leaf, command } = put
   const key = head.key!
   try {
     const content = await reader.open(client, head, ciphertext)
-    const { name, value } = content
+    const { name } = content
     if (!reader.names.isKeyOf({ namespace, partition: content.partition }, name, key)) throw wrongName(put)
-    if (content.partition !== partition) return undefined
-    return { name, ...reader.readOf(namespace, put, value), cursor: toHex(key) }
+    if (content.partition !== partition && allPartitions !== true) return undefined
+    const inPartition = content.partition === undefined ? {} : { partition: content.partition }
+    return { name, ...inPartition, ...reader.readOf(namespace, put, content), cursor: toHex(key) }
   } catch (error) {
     if (onProblem === undefined || !(error instanceof CipherlogError) || !problems.has(error.code)) throw error
     onProblem({ position: `${origin}#${leaf}.${command}`, client, error })
     return undefined
   }
-}
-
-/** Bytes between this name and all that come before it. No text has a byte 255. */
-function keyBefore(name: Uint8Array): Uint8Array {
-  if (name.length === 0) return name
-  const before = new Uint8Array(name.length + 1).fill(0xff)
-  before.set(name)
-  before[name.length - 1]! -= 1
-  before[name.length] = 0xff
-  return before
 }
 
 /** @throws RangeError unless it is a number of entries. */

@@ -41,6 +41,8 @@ export interface WatchEntry {
   /** Only if the name is in one. */
   readonly partition?: string
   readonly value: Value | undefined
+  /** Only if the value was opened and has a subject: as `subjectId` of a read. */
+  readonly subjectId?: string
   /**
    * Why it was not opened: an error code, such as `ERR_KEY_MISSING`, or `ERR_POLICY_READ` where contents are for readers
    * with a grant.
@@ -140,6 +142,7 @@ async function entryOf(
     name: content?.name,
     ...(content?.partition === undefined ? {} : { partition: content.partition }),
     value: content?.value,
+    ...(content?.subjectId === undefined ? {} : { subjectId: content.subjectId }),
     problem,
     receipt: (options = {}) =>
       withinLimits(context.clock, options, () =>

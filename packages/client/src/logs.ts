@@ -16,13 +16,14 @@ import {
   type Random,
   type TimedClock,
 } from '@cipherlog/core'
-import { keyBytesMax, type GroupEntry } from '@cipherlog/format'
+import { type GroupEntry } from '@cipherlog/format'
 import { placeOf } from '@cipherlog/registry'
 import { type Connection, type Dial } from './connection.ts'
 import { logEnded } from './delivery.ts'
 import { Directory, hasDirectory } from './directory.ts'
 import { GroupView } from './group-view.ts'
 import { History, type ClientMemory } from './history.ts'
+import { keyBefore } from './key-before.ts'
 import { originOf, type LogId, type LogView } from './log-view.ts'
 import { type RegistryView } from './registry-view.ts'
 import { BehindError, Replicas } from './replicas.ts'
@@ -336,16 +337,6 @@ function dialGroup(replicas: Replicas, group: Uint8Array): Dial {
         return typeof found === 'function' ? (found.bind(connection) as unknown) : found
       },
     })
-}
-
-/** The last stored key before `key`, which is not empty. */
-function keyBefore(key: Uint8Array): Uint8Array {
-  const last = key.at(-1)!
-  if (last === 0) return key.slice(0, -1)
-  const before = new Uint8Array(keyBytesMax).fill(0xff)
-  before.set(key)
-  before[key.length - 1] = last - 1
-  return before
 }
 
 /** Whether the same groups serve in both. */

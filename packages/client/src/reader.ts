@@ -20,6 +20,7 @@ import { contextOf } from './seal-command.ts'
 import { type ReplicasAsked } from './several-replicas.ts'
 import { composed, readableForms } from './spellings.ts'
 import { bodyOf } from './stored-command.ts'
+import { subjectIdOf } from './subject-id.ts'
 import { ValueBatches } from './value-batches.ts'
 
 export interface ReaderOptions {
@@ -52,7 +53,15 @@ export interface Read<T = Value> {
   readonly treeSize: number
   /** Log time from which on the name is absent, in milliseconds; undefined if the value does not expire. */
   readonly expiresAt?: number
+  /**
+   * Identifies the subject under which the value was written; undefined if it has none. The log does not store the text of a
+   * subject. Give the id to a write as `subjectId` to keep the subject.
+   */
+  readonly subjectId?: string
 }
+
+/** An opened value, with the subject that its envelope names. */
+export interface OpenedContent extends Content, Pick<Read, 'subjectId'> {}
 
 interface HowAsked {
   readonly linearizable: boolean
@@ -145,7 +154,7 @@ export class Reader {
       there.open(put.client, put.head, put.ciphertext),
     )
     if (content.name !== newest.name || content.partition !== place.partition) throw wrongName(put)
-    return { value: content.value, newest: 'claimed', ...factsOf(put) }
+    return readFrom(put, content)
   }
 
   /** The newest command of a name, under all forms and name keys. Undefined if the replica knows none. */
@@ -227,9 +236,9 @@ export class Reader {
   }
 
   /** The newest value of a name, opened. The client remembers its position. */
-  readOf(namespace: string, put: ProvenPut, value: Value): Read {
+  readOf(namespace: string, put: ProvenPut, content: OpenedContent): Read {
     this.#note(namespace, put)
-    return { value, newest: 'claimed', ...factsOf(put) }
+    return readFrom(put, content)
   }
 
   #note(namespace: string, { origin, head, leaf, command }: ProvenPut): void {
@@ -239,11 +248,13 @@ export class Reader {
   }
 
   /** Opens the ciphertext of a command whose head is verified. */
-  async open(client: Uint8Array, head: CommandHead, ciphertext: Uint8Array): Promise<Content> {
+  async open(client: Uint8Array, head: CommandHead, ciphertext: Uint8Array): Promise<OpenedContent> {
     const { envelopes, cluster } = this.#options
     if (head.envelope === undefined) throw keyMissing('anything to open a command without an envelope')
-    const contentKey = await envelopes.open(head.envelope, this.#options.replicas)
-    return decodeContent(openValue({ contentKey, context: contextOf(cluster, client, head), sealed: ciphertext }))
+    const { key: contentKey, subject } = await envelopes.openWithSubject(head.envelope, this.#options.replicas)
+    const context = contextOf(cluster, client, head)
+    const content = decodeContent(openValue({ contentKey, context, sealed: ciphertext }))
+    return subject === undefined ? content : { ...content, subjectId: subjectIdOf(cluster, subject) }
   }
 
   /** Verifies that a command has a key in the namespace and one of these operations, and was applied. */
@@ -293,6 +304,11 @@ export function factsOf(put: ProvenPut): Omit<Read, 'value' | 'newest'> {
   const expiry = head.args && decode(commandArguments, head.args).expiry
   const facts = { position: `${origin}#${leaf}.${command}`, leaf, command, client, treeSize }
   return expiry === undefined ? facts : { ...facts, expiresAt: expiryTime(expiry, logTime) }
+}
+
+/** A proven command and its opened content, as a caller gets them. */
+export function readFrom(put: ProvenPut, { value, subjectId }: OpenedContent): Read {
+  return { value, newest: 'claimed', ...factsOf(put), ...(subjectId !== undefined && { subjectId }) }
 }
 
 export function wrongName({ client, leaf, command }: ProvenPut): VerificationError {

@@ -16,6 +16,7 @@ import { type Entry, type Keyring } from './keyring.ts'
 import { type Names } from './names.ts'
 import { requireRules } from './require-rules.ts'
 import { composed, nameBytesMax } from './spellings.ts'
+import { parseSubjectId } from './subject-id.ts'
 import { type Writer } from './writer.ts'
 
 /** Options of writes with sealed contents. */
@@ -25,6 +26,11 @@ export interface SubjectOptions {
    * that was written under it.
    */
   readonly subject?: string | undefined
+  /**
+   * Instead of `subject`: the `subjectId` of a value that was read from this cluster. The write gets the subject of that
+   * value.
+   */
+  readonly subjectId?: string | undefined
 }
 
 /** @throws TypeError, RangeError if the text cannot name a subject. */
@@ -53,6 +59,19 @@ export function hiddenSubjects(keyring: Keyring, cluster: Uint8Array, subject: s
  */
 export function hiddenSubject(names: Names, subject: string): Uint8Array {
   return hiddenUnder(names.nameKey(names.versionsOf('').current), subject)
+}
+
+/**
+ * The hidden subject that the options of a write name; undefined if they name none.
+ * @throws TypeError, RangeError on invalid options; as {@link hiddenSubject}.
+ */
+export function subjectOfWrite(
+  writer: Pick<Writer, 'names' | 'cluster'>,
+  { subject, subjectId }: SubjectOptions,
+): Uint8Array | undefined {
+  if (subjectId === undefined) return subject === undefined ? undefined : hiddenSubject(writer.names, subject)
+  if (subject !== undefined) throw new TypeError('give subject or subjectId, not both')
+  return parseSubjectId(writer.cluster, subjectId)
 }
 
 function hiddenUnder({ key, version, cluster }: Entry<'nameKey'>, subject: string): Uint8Array {
@@ -114,12 +133,13 @@ function erasableKeysets(registry: Pick<Registry, 'namespaces'>): Map<string, st
  * @throws as {@link hiddenSubject}; PolicyError `ERR_POLICY_RULES`.
  */
 export async function withSubject<T>(
-  { view, names }: Pick<Writer, 'view' | 'names'>,
-  { subject }: SubjectOptions,
+  writer: Pick<Writer, 'view' | 'names' | 'cluster'>,
+  options: SubjectOptions,
   write: (subject: Uint8Array | undefined) => Promise<T>,
 ): Promise<T> {
-  if (subject === undefined) return write(undefined)
-  const hidden = hiddenSubject(names, subject)
+  const hidden = subjectOfWrite(writer, options)
+  if (hidden === undefined) return write(undefined)
+  const { view } = writer
   if (view.current.registry.rulesVersion < erasuresSince) await requireRules(view, erasuresSince, 'subjects')
   return write(hidden)
 }

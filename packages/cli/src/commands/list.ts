@@ -1,5 +1,5 @@
 /** `cipherlog list | history`: names with their values or sums, and all that was stored under one name. */
-import type { CellListOptions, Cipherlog, Version } from '@cipherlog/client'
+import type { CellListOptions, Cipherlog, Kv, Listed, ListOptions as RangeOptions, Version } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { partitionOf, withPartition, type PartitionOptions } from './partition.ts'
@@ -16,6 +16,7 @@ interface ListOptions extends PartitionOptions {
   readonly limit?: number
   readonly after?: string
   readonly namesOnly?: true
+  readonly allPartitions?: true
 }
 
 interface Entry {
@@ -37,6 +38,7 @@ export function addLists(program: Command, io: Io): void {
       'names with their values (kv) or sums (counter, vector), each proven; that none is missing is what a replica says',
     )
     .argument('[namespace]')
+    .option('--all-partitions', 'kv: also the names of every partition, each with its partition')
     .option('--prefix <text>', 'only names that start with this')
     .option('--from <name>', 'ordered namespaces: from this name on')
     .option('--to <name>', 'ordered namespaces: only names before this one')
@@ -52,7 +54,11 @@ export function addLists(program: Command, io: Io): void {
       let [unreadable, cursor, listed] = [0, '', 0]
       await withReadOnlyLog(context, async (log) => {
         const onProblem = (): void => void unreadable++
-        for await (const { entry, text } of entriesOf(log, namespace, options, onProblem)) {
+        const onPartitions = (): void =>
+          context.output.note(
+            `${namespace} also has values in partitions, which are not listed. Add --all-partitions, or --partition NAME.`,
+          )
+        for await (const { entry, text } of entriesOf(log, namespace, options, { onProblem, onPartitions })) {
           context.output.result(entry, text)
           cursor = entry.cursor
           listed++
@@ -65,6 +71,7 @@ export function addLists(program: Command, io: Io): void {
         const others = (['partition', 'prefix', 'to'] as const).flatMap((name) =>
           options[name] === undefined ? [] : [` --${name} ${shellWord(options[name])}`],
         )
+        if (options.allPartitions) others.push(' --all-partitions')
         context.output.note(`To go on from here: \`cipherlog list ${namespace}${others.join('')} --after ${cursor}\``)
       }
     })
@@ -77,8 +84,9 @@ export function addLists(program: Command, io: Io): void {
     .option('--limit <n>', 'at most so many', count)
     .action(async (namespace: string, name: string, options: HistoryOptions, command: Command) => {
       const context = contextOf(command, io)
+      const { until, limit } = options
       await withReadOnlyLog(context, async (log) => {
-        for await (const version of log.kv(namespace, partitionOf(options)).history(name, options)) {
+        for await (const version of log.kv(namespace, partitionOf(options)).history(name, { until, limit })) {
           context.output.result(version, formatVersion(version))
         }
       })
@@ -89,18 +97,45 @@ async function* entriesOf(
   log: Cipherlog,
   namespace: string,
   options: ListOptions,
-  onProblem: () => void,
+  { onProblem, onPartitions }: { readonly onProblem: () => void; readonly onPartitions: () => void },
 ): AsyncGenerator<Entry> {
+  const { prefix, from, to, limit, after, namesOnly, allPartitions, partition } = options
   const machine = (await log.view.find(({ registry }) => registry.namespace(namespace)))?.machine
   if (machine === 'counter' || machine === 'vector') {
     const wrong = (['partition', 'from', 'to'] as const).find((name) => options[name] !== undefined)
     if (wrong !== undefined) throw new UsageError(`--${wrong} is for a kv, and ${namespace} is a ${machine}.`)
-    yield* sumsOf(log, namespace, machine, { ...options, onProblem })
+    if (allPartitions) throw new UsageError(`--all-partitions is for a kv, and ${namespace} is a ${machine}.`)
+    yield* sumsOf(log, namespace, machine, { prefix, limit, after, namesOnly, onProblem })
     return
   }
-  if (options.namesOnly) throw new UsageError('--names-only is for sums. The name of a value stands in the value.')
-  for await (const entry of log.kv(namespace, partitionOf(options)).list({ ...options, onProblem })) {
-    yield { entry, text: `${onOneLine(entry.name)} = ${onOneLine(formatValue(entry.value))}` }
+  if (namesOnly) throw new UsageError('--names-only is for sums. The name of a value stands in the value.')
+  if (allPartitions && partition !== undefined) throw new UsageError('Give --partition or --all-partitions, not both.')
+  const kv = log.kv(namespace, partitionOf(options))
+  const range = { prefix, from, to, limit, after, onProblem }
+  const entries =
+    allPartitions || partition !== undefined
+      ? kv.list({ ...range, allPartitions })
+      : outsidePartitions(kv, range, onPartitions)
+  for await (const entry of entries) {
+    const inPartition = allPartitions && entry.partition !== undefined ? `[${onOneLine(entry.partition)}] ` : ''
+    yield { entry, text: `${inPartition}${onOneLine(entry.name)} = ${onOneLine(formatValue(entry.value))}` }
+  }
+}
+
+/**
+ * The names outside any partition. The whole namespace is listed until the first name in a partition shows that there are
+ * some. Both lists have the same order, so the narrower one continues from there.
+ */
+async function* outsidePartitions(kv: Kv, range: RangeOptions, onPartitions: () => void): AsyncGenerator<Listed> {
+  let left = range.limit ?? Infinity
+  for await (const entry of kv.list({ ...range, allPartitions: true })) {
+    if (entry.partition !== undefined) {
+      onPartitions()
+      yield* kv.list({ ...range, after: entry.cursor, limit: left })
+      return
+    }
+    yield entry
+    left--
   }
 }
 
@@ -108,7 +143,7 @@ async function* sumsOf(
   log: Cipherlog,
   namespace: string,
   machine: 'counter' | 'vector',
-  { namesOnly, ...options }: CellListOptions & Pick<ListOptions, 'namesOnly'>,
+  { namesOnly, ...options }: CellListOptions & { readonly namesOnly: boolean | undefined },
 ): AsyncGenerator<Entry> {
   const textOf = ({ name, unnamed }: { readonly name: string; readonly unnamed?: true }): string =>
     unnamed ? `(unnamed) ${name}` : name === '' ? `(${namespace} itself)` : onOneLine(name)

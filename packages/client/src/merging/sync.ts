@@ -1,16 +1,17 @@
 /** Joins a copy that was changed offline with the one on the log. */
 import { equalBytes } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
-import { type CallOptions } from '../call-limits.ts'
 import { encodeContent, type Value } from '../content.ts'
 import { type Kv } from '../kv.ts'
 import { type Sealable } from '../sealable.ts'
+import { type UpdateOptions } from '../update-options.ts'
 import { type Mergeable } from './mergeable.ts'
 
 /**
  * Merges a copy into the value of a name, and gives what both contain. The log keeps it for the other writers, who merge
  * it into theirs. If others write at the same time, it merges again. Writers that only read give the empty state.
  * @param type - of the copy, such as `merging.set`.
+ * @param options - as for `Kv.update`: the value keeps its subject and its expiry unless others are given.
  * @throws as `Kv.get` and `Kv.put`. Then the copy is not on the log, and can be given again.
  */
 export async function sync<State>(
@@ -18,7 +19,7 @@ export async function sync<State>(
   name: string,
   { empty, merge }: Mergeable<State>,
   copy: State = empty,
-  options: CallOptions = {},
+  options: UpdateOptions = {},
 ): Promise<State> {
   const bytesOf = (state: State): Uint8Array => encodeContent(name, state as Value, rulesVersionMax)
   let merged = copy

@@ -1,0 +1,21 @@
+/**
+ * Subject ids. The log stores only a keyed hash of a subject, so a reader cannot learn the subject's text. The id is that hash
+ * with the cluster in which it is valid. It lets a program write a value again under the subject that the value had.
+ */
+import { fromHex, toHex } from '@cipherlog/core'
+
+/** @param hidden - the subject as an envelope names it. */
+export function subjectIdOf(cluster: Uint8Array, hidden: Uint8Array): string {
+  return `${toHex(cluster)}.${toHex(hidden)}`
+}
+
+/** @throws RangeError unless the text is a subject id of this cluster. */
+export function parseSubjectId(cluster: Uint8Array, subjectId: string): Uint8Array {
+  const [, ofCluster, hidden] = /^([0-9a-f]+)\.([0-9a-f]{66})$/.exec(subjectId) ?? []
+  if (hidden === undefined) throw new RangeError('subjectId must be the subjectId of a value that was read')
+  // Another cluster hashes subjects under other keys, so eraseSubject() would miss the value.
+  if (ofCluster !== toHex(cluster)) {
+    throw new RangeError('subjectId belongs to another cluster; give the text of the subject as `subject` instead')
+  }
+  return fromHex(hidden)
+}
