@@ -4,7 +4,8 @@
  * by its id.
  *
  * Invariants: a content key enters the keyring only once its envelope is applied. A key from a wrap must fit the
- * envelope's commitment, so that all readers open the same plaintexts.
+ * envelope's commitment, so that all readers open the same plaintexts. An envelope with a subject is put on one log only:
+ * another group would not know that it was erased, and a merge would erase what that group has under it.
  */
 import {
   decode,
@@ -32,6 +33,7 @@ import { secretOfVersion } from './key-shares.ts'
 import { type Keyring } from './keyring.ts'
 import { type ActiveVersion } from './namespaces.ts'
 import { type LogView } from './log-view.ts'
+import { type OpenLog } from './logs.ts'
 import { type Replicas } from './replicas.ts'
 import { envelopeCommand } from './seal-command.ts'
 import { type SealedCommand } from './session.ts'
@@ -50,6 +52,8 @@ export interface ContentKey {
   readonly key: Uint8Array
   /** Hidden subject; undefined: none. */
   readonly subject: Uint8Array | undefined
+  /** With a subject: the only log that gets the envelope. */
+  readonly log?: OpenLog | undefined
   /** The envelope may not be on the log: nothing more is sealed under the key. */
   isForgotten?: boolean
   /**
@@ -61,6 +65,12 @@ export interface ContentKey {
 
 /** The content key of an envelope, and the hidden subject that the envelope names. */
 export type OpenedEnvelope = Pick<ContentKey, 'key' | 'subject'>
+
+/** A hidden subject, and the log that serves the write. */
+interface SubjectInLog {
+  readonly subject: Uint8Array
+  readonly log: OpenLog
+}
 
 export interface EnvelopesOptions {
   readonly cluster: Uint8Array
@@ -88,20 +98,21 @@ export class Envelopes {
   /**
    * The content key of this client for an active version: from the keyring, or a new one that is encrypted for its
    * readers.
-   * @param subject - hidden: it has a content key of its own.
+   * @param of - a subject has a content key of its own in each log.
    */
   forSealing(
     client: Uint8Array,
     namespace: NamespaceDefinition,
     active: ActiveVersion,
-    subject?: Uint8Array,
+    of?: SubjectInLog,
   ): Promise<ContentKey> {
+    const subject = of?.subject
     const keys = this.#keysOf(subject)
-    const place = placeOf(active.keyset, active.keyEpoch, subject)
+    const place = placeOf(active.keyset, active.keyEpoch, of)
     let current = keys.get(place)
     if (current === undefined) {
       const known = subject === undefined ? this.#fromKeyring(client, active) : undefined
-      current = known === undefined ? this.#create(client, namespace, active, subject) : Promise.resolve(known)
+      current = known === undefined ? this.#create(client, namespace, active, of) : Promise.resolve(known)
       keys.set(place, current)
       current.catch(() => keys.delete(place))
       if (keys === this.#ofSubjects && keys.size > subjectsMax) keys.delete(keys.keys().next().value!)
@@ -133,11 +144,11 @@ export class Envelopes {
   async forget(
     keyset: Uint8Array,
     keyEpoch: number,
-    { envelope, subject }: Pick<ContentKey, 'envelope' | 'subject'>,
+    { envelope, subject, log }: Pick<ContentKey, 'envelope' | 'subject' | 'log'>,
   ): Promise<void> {
     this.#options.keyring.removeContentKey(this.#options.cluster, envelope)
     const keys = this.#keysOf(subject)
-    const place = placeOf(keyset, keyEpoch, subject)
+    const place = placeOf(keyset, keyEpoch, { subject, log })
     const current = keys.get(place)
     const known = await current?.catch(() => undefined)
     if (known === undefined || !equalBytes(known.envelope, envelope)) return
@@ -199,7 +210,7 @@ export class Envelopes {
     client: Uint8Array,
     namespace: NamespaceDefinition,
     { keyset, keyEpoch, version }: ActiveVersion,
-    subject: Uint8Array | undefined,
+    { subject, log }: Partial<SubjectInLog> = {},
   ): Promise<ContentKey> {
     const { cluster, random, view } = this.#options
     const commandNamespace = await envelopeNamespace(client, namespace, view)
@@ -226,6 +237,7 @@ export class Envelopes {
       envelope: id,
       key,
       subject,
+      log,
       takeCommand() {
         const taken = command
         command = undefined
@@ -307,9 +319,10 @@ function infoOf(id: Uint8Array, wrapEpoch: number, readerKey: Uint8Array): Uint8
   return encode(wrapInfo, [utf8(labels.envelopeInfo), id, wrapEpoch, readerKey])
 }
 
-function placeOf(keyset: Uint8Array, keyEpoch: number, subject?: Uint8Array): string {
+function placeOf(keyset: Uint8Array, keyEpoch: number, of?: Pick<ContentKey, 'subject' | 'log'>): string {
   const ofAll = `${toHex(keyset)}/${keyEpoch}`
-  return subject === undefined ? ofAll : `${ofAll}/${toHex(subject)}`
+  // No two logs of a cluster have the same generation.
+  return of?.subject === undefined ? ofAll : `${ofAll}/${toHex(of.subject)}/${of.log?.view.generation}`
 }
 
 /**

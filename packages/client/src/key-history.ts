@@ -60,7 +60,9 @@ export async function* versionsOf(
     const op = head.op as Version['op']
     const facts = { ...factsOf(found.put), op, logTime }
     try {
-      const { value, subjectId } = await openVersion(place, found)
+      const content = await openVersion(place, found)
+      if (content === undefined) continue
+      const { value, subjectId } = content
       const subject = subjectId === undefined ? {} : { subjectId }
       yield { ...facts, ...subject, value: op === 'put' ? value : undefined, problem: undefined }
     } catch (error) {
@@ -81,7 +83,9 @@ export async function valueAt(
 ): Promise<Read | undefined> {
   for await (const found of commandsOf(context, place, name, position, 1)) {
     if (found.put.head.op === 'delete') return undefined
-    const read = readFrom(found.put, await openVersion(place, found))
+    const content = await openVersion(place, found)
+    if (content === undefined) return undefined
+    const read = readFrom(found.put, content)
     const hasExpired = read.expiresAt !== undefined && read.expiresAt <= (await logTimeAt(found.reader, position))
     return hasExpired ? undefined : read
   }
@@ -97,8 +101,13 @@ interface FoundCommand {
   readonly put: ProvenPut
 }
 
-async function openVersion({ partition }: ListedPlace, { reader, name, put }: FoundCommand): Promise<OpenedContent> {
-  const content = await reader.open(put.client, put.head, put.ciphertext)
+/** Undefined if its subject was erased meanwhile. */
+async function openVersion(
+  { partition }: ListedPlace,
+  { reader, name, put }: FoundCommand,
+): Promise<OpenedContent | undefined> {
+  const content = await reader.openUnlessErased(put)
+  if (content === undefined) return undefined
   if (content.name !== name || content.partition !== partition) throw wrongName(put)
   return content
 }

@@ -243,17 +243,18 @@ async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
   })
 }
 
-/** Undefined if the value is of another partition, or if it cannot be opened and `onProblem` takes that. */
+/** Undefined if the value is erased or of another partition, or if it cannot be opened and `onProblem` takes that. */
 async function openEntry(
   reader: Reader,
   { namespace, partition }: ListedPlace,
   put: ProvenPut,
   { allPartitions, onProblem }: Pick<ListOptions, 'allPartitions' | 'onProblem'>,
 ): Promise<Listed | undefined> {
-  const { head, client, ciphertext, origin, leaf, command } = put
+  const { head, client, origin, leaf, command } = put
   const key = head.key!
   try {
-    const content = await reader.open(client, head, ciphertext)
+    const content = await reader.openUnlessErased(put)
+    if (content === undefined) return undefined
     const { name } = content
     if (!reader.names.isKeyOf({ namespace, partition: content.partition }, name, key)) throw wrongName(put)
     if (content.partition !== partition && allPartitions !== true) return undefined

@@ -1,5 +1,5 @@
 /** Reads values. A value is opened only after its command is proven, and its name is compared after opening. */
-import { decode, equalBytes, VerificationError } from '@cipherlog/core'
+import { decode, equalBytes, errorCode, VerificationError } from '@cipherlog/core'
 import { openValue } from '@cipherlog/crypto/seal'
 import { commandArguments, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
 import { placeOf as placeOfKey } from '@cipherlog/registry'
@@ -147,14 +147,20 @@ export class Reader {
    * given.
    */
   async read(place: NamePlace, name: string, asked: HowAsked): Promise<Read | undefined> {
-    const newest = await this.newest(place, name, asked)
-    if (newest === undefined || isGone(newest.put)) return undefined
-    const { put } = newest
-    const content = await this.at(place.namespace, put.head.key!, (there) =>
-      there.open(put.client, put.head, put.ciphertext),
-    )
-    if (content.name !== newest.name || content.partition !== place.partition) throw wrongName(put)
-    return readFrom(put, content)
+    for (let erased: ProvenPut | undefined; ;) {
+      const newest = await this.newest(place, name, asked)
+      if (newest === undefined || isGone(newest.put)) return undefined
+      const { put } = newest
+      // A replica that is behind may still name the erased value.
+      if (erased !== undefined && equalBytes(erased.head.commandId, put.head.commandId)) return undefined
+      const content = await this.at(place.namespace, put.head.key!, (there) => there.openUnlessErased(put))
+      if (content !== undefined) {
+        if (content.name !== newest.name || content.partition !== place.partition) throw wrongName(put)
+        return readFrom(put, content)
+      }
+      // The subject was erased during the read, and the name may have got another value before that.
+      erased = put
+    }
   }
 
   /** The newest command of a name, under all forms and name keys. Undefined if the replica knows none. */
@@ -255,6 +261,16 @@ export class Reader {
     const context = contextOf(cluster, client, head)
     const content = decodeContent(openValue({ contentKey, context, sealed: ciphertext }))
     return subject === undefined ? content : { ...content, subjectId: subjectIdOf(cluster, subject) }
+  }
+
+  /** Undefined if the subject of the value was erased after a replica had handed the value out. */
+  async openUnlessErased({ client, head, ciphertext }: ProvenPut): Promise<OpenedContent | undefined> {
+    try {
+      return await this.open(client, head, ciphertext)
+    } catch (error) {
+      if (errorCode(error) === 'ERR_ERASED') return undefined
+      throw error
+    }
   }
 
   /** Verifies that a command has a key in the namespace and one of these operations, and was applied. */

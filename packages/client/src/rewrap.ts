@@ -260,6 +260,8 @@ class Page {
       const made = await this.#rewrap(id, contentKey)
       return isOnlyReader ? [made, this.#confirm(id, labelledHash(labels.envelopeId, made.head.args!))] : [made]
     } catch (error) {
+      // Its subject was erased after the envelope was listed.
+      if (errorCode(error) === 'ERR_ERASED') return []
       if (errorCode(error) !== 'ERR_KEY_MISSING') throw error
       this.#total.lacking++
       return []

@@ -5,9 +5,9 @@
  * Invariants: commands of one log keep the order in which they were handed in. A command of a log that has ended goes on
  * to the next one as it was sealed, and only once it is certain that the ended log has not applied it.
  */
-import { toHex } from '@cipherlog/core'
+import { decode, DecodeError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
-import { type CommandHead } from '@cipherlog/format'
+import { keyEnvelope, type CommandHead } from '@cipherlog/format'
 import { placeOf } from '@cipherlog/registry'
 import { Bundles, type CommandOutcome, type HandedIn, type HandInOptions } from './bundles.ts'
 import { type CallLimits } from './call-limits.ts'
@@ -48,14 +48,15 @@ export class RoutedBundles {
     return new Promise((resolve, reject) => this.#bundlesOf(log).handIn([command], resolve, reject, { limits }))
   }
 
-  /** As {@link Bundles.handIn}. */
+  /** As {@link Bundles.handIn}. @param options.log - default: the one that serves the last command. */
   handIn(
     commands: readonly Command[],
     resolve: HandedIn['resolve'],
     reject: HandedIn['reject'],
-    options?: HandInOptions,
+    options?: HandInOptions & { readonly log?: OpenLog | undefined },
   ): void {
-    const log = this.#waiting.length === 0 ? this.#options.view.logs.at(() => placeFor(commands)) : undefined
+    const { logs } = this.#options.view
+    const log = options?.log ?? (this.#waiting.length === 0 ? logs.at(() => placeFor(commands)) : undefined)
     if (log !== undefined) this.#give(log, { commands, resolve, reject, options })
     else this.#wait([{ commands, resolve, reject, options }])
   }
@@ -136,7 +137,18 @@ function placeFor(commands: readonly Command[]): Uint8Array {
     : placeOf(command.head.namespace, command.head.key)
 }
 
-/** Hex of the id of the envelope that a command puts on the log. */
+/** Hex of the id of the envelope that a command puts on the log, if other logs may get it too: one with a subject stays in one. */
 function envelopeOf({ op, args }: CommandHead): string | undefined {
-  return op === 'envelope' && args !== undefined ? toHex(labelledHash(labels.envelopeId, args)) : undefined
+  if (op !== 'envelope' || args === undefined || hasSubject(args)) return undefined
+  return toHex(labelledHash(labels.envelopeId, args))
+}
+
+function hasSubject(args: Uint8Array): boolean {
+  try {
+    return decode(keyEnvelope, args).subject !== undefined
+  } catch (error) {
+    // A rewrap has the same operation.
+    if (error instanceof DecodeError) return false
+    throw error
+  }
 }

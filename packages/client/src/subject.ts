@@ -8,7 +8,7 @@
 import { toHex, utf8 } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'
 import { suites } from '@cipherlog/format'
-import { idempotencyKeysSince as erasuresSince, type Registry } from '@cipherlog/registry'
+import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
 import { withinLimits, type CallOptions } from './call-limits.ts'
 import { type Done } from './done.ts'
 import { keyMissing } from './errors.ts'
@@ -17,6 +17,7 @@ import { type Names } from './names.ts'
 import { requireRules } from './require-rules.ts'
 import { composed, nameBytesMax } from './spellings.ts'
 import { parseSubjectId } from './subject-id.ts'
+import { parsePosition } from './watch-start.ts'
 import { type Writer } from './writer.ts'
 
 /** Options of writes with sealed contents. */
@@ -102,6 +103,7 @@ export async function eraseHiddenSubjects(
   await requireRules(view, erasuresSince, 'erasures')
   return withinLimits(clock, options, async (limits) => {
     const done: Done[] = []
+    const holdsAtOnce = view.current.registry.rulesVersion >= erasureEndsBatchSince
     const erased = new Set<string>()
     // Logs may end meanwhile. What goes on from one that has erased the subject has erased it too.
     for (let missing = await view.logs.newestOf(); missing.length > 0;) {
@@ -114,8 +116,15 @@ export async function eraseHiddenSubjects(
       if (view.logs.areMany) await view.logs.renew()
       missing = (await view.logs.newestOf()).filter((log) => !erased.has(toHex(log.view.group)))
     }
+    if (!holdsAtOnce) await untilBatchesEnd(done, { signal: limits?.signal })
     return done
   })
+}
+
+/** Under rules 3 an erasure takes effect when its batch ends, and takes the writes up to there. A receipt proves that end. */
+async function untilBatchesEnd(done: readonly Done[], options: CallOptions): Promise<void> {
+  const lastOfLog = new Map(done.map((each) => [parsePosition(each.position).origin, each]))
+  await Promise.all([...lastOfLog.values()].map((each) => each.receipt(options)))
 }
 
 /** One namespace of each keyset for sealed values. An application's own machine keeps its records. */

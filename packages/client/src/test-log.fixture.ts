@@ -671,6 +671,7 @@ export class TestLog {
 
   async #envelope(id: Uint8Array) {
     const stored = this.ledger.envelope(id)!
+    if (stored.erased !== undefined) throw new CipherlogError('ERR_ERASED', 'The subject of this envelope was erased.')
     return { fixed: encode(keyEnvelope, stored.envelope), wraps: stored.wraps }
   }
 

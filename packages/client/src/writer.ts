@@ -3,7 +3,7 @@
  *
  * A command that is sealed again is a new command. So that is done only if the old one was finally rejected: because
  * its key version no longer accepts writes, or because its envelope is not on the log. It is then sealed once more
- * under the present registry. Every other rejection goes to the caller.
+ * under the present registry, or a few times more if erasures take its envelopes. Every other rejection goes to the caller.
  */
 import { CipherlogError, decode, encode, equalBytes, toHex, type Random, type TimedClock } from '@cipherlog/core'
 import {
@@ -124,6 +124,11 @@ export interface Keyed {
  */
 const newKeysAskedMax = 768
 
+/** Attempts of a write under a subject. One `eraseSubject` sends several commands, and each can take a new envelope. */
+const subjectAttemptsMax = 8
+
+const attemptsMaxOf = ({ subject }: CommandPlace): number => (subject === undefined ? 2 : subjectAttemptsMax)
+
 export class Writer {
   readonly #options: WriterOptions
   readonly names: Names
@@ -218,7 +223,7 @@ export class Writer {
     const prepare = (sealing: Sealing): Promise<Prepared> => this.#prepareContent(place, content, sealing, args)
     const sealing = this.#handingIn === undefined ? this.#knownSealing(place) : undefined
     const contentKey = sealing?.contentKey
-    if (sealing === undefined || contentKey === undefined || contentKey.isForgotten) {
+    if (sealing === undefined || contentKey === undefined || !this.#fits(contentKey, place)) {
       return this.#inTurn((before, handedIn) =>
         this.#write(place, (found) => before.then(() => prepare(found)), { handedIn }),
       )
@@ -236,6 +241,11 @@ export class Writer {
         { limits: place.limits },
       )
     })
+  }
+
+  /** Whether the content key of an earlier write can seal this one. */
+  #fits({ isForgotten, log }: ContentKey, { namespace, key }: CommandPlace): boolean {
+    return isForgotten !== true && (log === undefined || log === this.view.logs.at(() => placeOf(namespace, key)))
   }
 
   /** @param write - waits for `before` to hand in, and calls `handedIn` then. */
@@ -356,8 +366,12 @@ export class Writer {
   }
 
   /** The content key for a write. */
-  #contentKeyFor({ identity, namespace, active }: Sealing, { subject }: CommandPlace): Promise<ContentKey> {
-    return this.#options.envelopes.forSealing(identity.client, namespace, active, subject)
+  #contentKeyFor({ identity, namespace, active }: Sealing, { subject, key }: CommandPlace): Promise<ContentKey> {
+    const { envelopes, view } = this.#options
+    if (subject === undefined) return envelopes.forSealing(identity.client, namespace, active)
+    return view.logs
+      .find(() => placeOf(namespace.name, key))
+      .then((log) => envelopes.forSealing(identity.client, namespace, active, { subject, log }))
   }
 
   /** Seals without proposing. If the envelope is not on the log, its command comes first. */
@@ -463,7 +477,7 @@ export class Writer {
       const { sealing, prepared, outcome } = answered ?? (await this.#send(place, prepare, first.handedIn))
       if (outcome.verdict === verdicts.applied) return doneOf(this.done, place, outcome)
       const wasOvertaken = await this.#wasOvertaken(outcome, sealing.active, prepared.contentKey)
-      if (wasOvertaken && attempt === 1) continue
+      if (wasOvertaken && attempt < attemptsMaxOf(place)) continue
       const { args } = 'pattern' in prepared.command ? prepared.command : prepared.command.head
       return settled(this.done, sealing.identity.client, { ...place, args }, outcome)
     }
@@ -511,7 +525,7 @@ export class Writer {
         } catch (error) {
           throw this.#errorOf(error, 0)
         }
-        if (attempt > 1) return outcomes
+        if (writes.every(({ place }) => attempt >= attemptsMaxOf(place))) return outcomes
         const passing: readonly number[] = [verdicts.envelope, verdicts.epoch]
         let wasOvertaken = false
         for (const [i, outcome] of outcomes.entries()) {
@@ -545,6 +559,7 @@ export class Writer {
         else forget()
       },
       forget,
+      { log: contentKey.log },
     )
   }
 

@@ -142,6 +142,11 @@ export class Erasures {
     this.#subjects.push(...subjects)
   }
 
+  /** Whether the open batch has erased a subject whose envelopes are still there. */
+  get arePending(): boolean {
+    return this.#subjects.length > 0
+  }
+
   /** Whether the last bundle has erased a subject under rules that end the batch there. */
   get endsBatch(): boolean {
     return this.#endsBatch

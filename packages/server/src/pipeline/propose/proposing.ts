@@ -16,7 +16,7 @@ import {
 } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
-import { applied, entryKinds, signedApplied } from '@cipherlog/format'
+import { applied, entryKinds, mark, markReasons, signedApplied } from '@cipherlog/format'
 import { type Ledger, type StoredAnswer } from '@cipherlog/machine'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { type Proposal, type ProposalAnswer } from '../../node-api.ts'
@@ -66,6 +66,7 @@ export class Proposing {
   readonly #budget: CostBudget
   readonly pending: PendingProposals
   #stopping = false
+  #endingBatch: Promise<unknown> | undefined
 
   constructor(options: ProposingOptions) {
     this.#options = options
@@ -89,8 +90,20 @@ export class Proposing {
     const outcome = await (this.pending.join(digest, answerMsMax) ?? this.#proposeNew(proposal, digest))
     observer.pending(this.pending.size)
     if (outcome.outcome === 'refused') throw outcome.error
+    if (this.#options.ledger.erasures.arePending) await this.#endBatch()
     if (proposal.receipt) wantMark()
     return this.answer(outcome.answer, outcome.outcome === 'duplicate')
+  }
+
+  /**
+   * Under rules 3 the erasure of a subject takes effect when its batch ends, and older clients do not wait for that. A mark
+   * before the answer keeps their next write out of the batch, unless the leader changes just then.
+   */
+  #endBatch(): Promise<unknown> {
+    this.#endingBatch ??= this.#options.replicator
+      .propose(entryKinds.mark, encode(mark, { reason: markReasons.receipt }))
+      .finally(() => (this.#endingBatch = undefined))
+    return this.#endingBatch
   }
 
   #busy(): RefusedError {
