@@ -1,7 +1,7 @@
 /** Old content keys are given to the readers of a newer key version, and to nobody else. */
-import { encode, equalBytes, systemRandom, toHex } from '@cipherlog/core'
+import { decode, encode, equalBytes, systemRandom, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
-import { keyEnvelope, suites } from '@cipherlog/format'
+import { keyEnvelope, suites, wraps as wrapsCodec, type Wrap } from '@cipherlog/format'
 import { placeOf } from '@cipherlog/registry'
 import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
@@ -10,7 +10,7 @@ import { type Connection, type Dial } from './connection.ts'
 import { Keyring } from './keyring.ts'
 import { Operator } from './operator/operator.ts'
 import { memberOf } from './operator/reader-keys.ts'
-import { rewrapKeyset } from './rewrap.ts'
+import { envelopesNeeding, rewrapKeyset } from './rewrap.ts'
 import { testGenesis, type TestLog } from './test-log.fixture.ts'
 import { everything, testWorld, type TestWorld } from './test-world.fixture.ts'
 
@@ -151,4 +151,34 @@ describe('with two readers', () => {
     const later = await connect(bob!)
     await expect(later.kv('letters').get('first')).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
   })
+})
+
+test.each<[string, (wrap: Wrap) => Wrap]>([
+  ['does not open', (wrap) => ({ ...wrap, enc: wrap.enc.with(7, wrap.enc[7]! ^ 4) })],
+  ['is for no reader', (wrap) => ({ ...wrap, readerKeyId: new Uint8Array(32) })],
+])('an envelope whose wrap %s is reported, and stops neither the rewrap nor the destruction', async (_, damage) => {
+  const { keyset, keyring, testLog } = world
+  const log = await connect(keyring)
+  await log.kv('orders').put('sound', 'kept')
+  const writer = await connect(await person())
+  const [envelope] = await writer.lowLevel.sealPut('orders', 'unsound', 0)
+  const wraps = encode(wrapsCodec, decode(wrapsCodec, envelope!.bodies.wraps!).map(damage))
+  await writer.lowLevel.proposeBundle(
+    await writer.lowLevel.sealBundle([writer.lowLevel.replaceBodies(envelope!, { wraps })]),
+  )
+  const operator = new Operator(log, { signers: [testLog.genesis.operator] })
+  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+  await log.view.refresh()
+  expect(await envelopesNeeding(log, keyset, 1, [keyring])).toBeGreaterThan(0)
+  const damaged = [{ client: writer.identity!.client }]
+  expect(await log.rewrap(keyset)).toMatchObject({ done: 1, lacking: 0, damaged })
+  await operator.retireKeyVersion(keyset, 1)
+  await operator.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] })
+  expect(await (await connect(keyring)).kv('orders').get('sound')).toMatchObject({ value: 'kept' })
+})
+
+test('a keyring without the secret of a version takes no envelope for damaged', async () => {
+  const log = await connect(world.keyring)
+  await log.kv('orders').put('sound', 'kept')
+  expect(await envelopesNeeding(log, world.keyset, 1, [new Keyring()])).toBe(1)
 })

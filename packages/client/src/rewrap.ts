@@ -12,12 +12,11 @@ import {
   errorCode,
   PolicyError,
   toHex,
-  utf8,
   type Random,
   type TimedClock,
 } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
-import { commitContentKey, openFromSender, readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
+import { readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
 import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
 import {
   commandsPerBundleMax,
@@ -27,7 +26,6 @@ import {
   rewrapKeyOf,
   suites,
   verdicts,
-  wrapInfo,
   wraps as wrapsCodec,
   type KeyEnvelope,
   type Wrap,
@@ -36,6 +34,7 @@ import { type Registry } from '@cipherlog/registry'
 import { Bundles } from './bundles.ts'
 import { withinLimits, type CallOptions } from './call-limits.ts'
 import { type EnvelopesQuery, type ListedEnvelope, type ListedEnvelopes } from './connection.ts'
+import { holdsKey, isDamaged, wrapInfoOf } from './damaged-envelopes.ts'
 import { Envelopes } from './envelopes.ts'
 import { keyMissing, RejectedError } from './errors.ts'
 import { secretOfVersion } from './key-shares.ts'
@@ -59,6 +58,11 @@ export interface Rewrapped {
   readonly lacking: number
   /** Rewraps that held a wrong key, and the signing keys of the readers who made them. They were replaced. */
   readonly faulty: readonly { readonly envelope: Uint8Array; readonly madeBy: Uint8Array }[]
+  /**
+   * Envelopes that their writers stored with a useless wrap, and the ids of those clients; absent if there are none. Their
+   * values cannot be opened, and they do not keep a key version from being destroyed.
+   */
+  readonly damaged?: readonly { readonly envelope: Uint8Array; readonly client: Uint8Array }[]
 }
 
 export interface RewrapOptions extends CallOptions {
@@ -106,7 +110,7 @@ export function rewrapKeyset(
   return withinLimits(clock, options, async (limits) => {
     const task = taskOf(log, (await view.refresh()).registry, keyset, identity.client)
     return view.logs.unlessEnded(async () => {
-      const total = { keyEpoch: task.keyEpoch, done: 0, unconfirmed: 0, lacking: 0, faulty: [] as Faulty[] }
+      const total: Total = { keyEpoch: task.keyEpoch, done: 0, unconfirmed: 0, lacking: 0, faulty: [] }
       for (const each of await view.logs.newestOf()) {
         const bundles = new Bundles({ clock, random, deadlineMs, identity, ...each })
         for await (const page of envelopePages(each, task.namespace)) {
@@ -143,13 +147,41 @@ export async function envelopesUnder(
     for (const log of await view.logs.newestOf()) {
       for await (const page of envelopePages(log, namespace.name)) {
         for (const { wraps } of page) {
-          const oldest = Math.min(...decode(wrapsCodec, wraps).map(({ wrapEpoch }) => wrapEpoch))
+          const oldest = oldestEpochOf(wraps)
           counts.set(oldest, (counts.get(oldest) ?? 0) + 1)
         }
       }
     }
     return counts
   })
+}
+
+/** The number of content keys that would be lost with a key version. Damaged envelopes count only beside sound ones. */
+export function envelopesNeeding(
+  { view }: Pick<RewrapLog, 'view'>,
+  keyset: Uint8Array,
+  keyEpoch: number,
+  keyrings: readonly Keyring[],
+): Promise<number> {
+  const { registry } = view.current
+  const namespace = registry.namespaces().find((each) => equalBytes(each.keyset, keyset))
+  if (namespace === undefined) return Promise.resolve(0)
+  return view.logs.unlessEnded(async () => {
+    let count = 0
+    for (const log of await view.logs.newestOf()) {
+      for await (const page of envelopePages(log, namespace.name)) {
+        for (const listed of page.filter(({ wraps }) => oldestEpochOf(wraps) === keyEpoch)) {
+          // Opening takes milliseconds, and one sound envelope decides.
+          if (count > 0 || !(await isDamaged(listed, registry, keyrings))) count++
+        }
+      }
+    }
+    return count
+  })
+}
+
+function oldestEpochOf(wraps: Uint8Array): number {
+  return Math.min(...decode(wrapsCodec, wraps).map(({ wrapEpoch }) => wrapEpoch))
 }
 
 async function* envelopePages({ replicas }: OpenLog, namespace: string): AsyncGenerator<readonly ListedEnvelope[]> {
@@ -237,7 +269,8 @@ class Page {
   }
 
   /** The commands that an envelope needs now. */
-  async #next({ fixed, wraps, offered }: ListedEnvelope): Promise<SealedCommand[]> {
+  async #next(listed: ListedEnvelope): Promise<SealedCommand[]> {
+    const { fixed, wraps, offered } = listed
     const { keyEpoch, signingKey, isOnlyReader } = this.#task
     const id = labelledHash(labels.envelopeId, fixed)
     const envelope = decode(keyEnvelope, fixed, 1024)
@@ -260,10 +293,15 @@ class Page {
       const made = await this.#rewrap(id, contentKey)
       return isOnlyReader ? [made, this.#confirm(id, labelledHash(labels.envelopeId, made.head.args!))] : [made]
     } catch (error) {
+      const code = errorCode(error)
       // Its subject was erased after the envelope was listed.
-      if (errorCode(error) === 'ERR_ERASED') return []
-      if (errorCode(error) !== 'ERR_KEY_MISSING') throw error
-      this.#total.lacking++
+      if (code === 'ERR_ERASED') return []
+      if (code !== 'ERR_KEY_MISSING' && code !== 'ERR_OPEN_FAILED' && code !== 'ERR_VERIFY_COMMIT') throw error
+      const { view, keyring } = this.#context.by
+      if (await isDamaged(listed, view.current.registry, [keyring])) {
+        this.#total.damaged = [...(this.#total.damaged ?? []), { envelope: id, client: envelope.client }]
+      } else if (code === 'ERR_KEY_MISSING') this.#total.lacking++
+      else throw error
       return []
     }
   }
@@ -271,29 +309,20 @@ class Page {
   /** `old`: the rewrap is for another version than the one in use now. */
   async #check(id: Uint8Array, envelope: KeyEnvelope, bytes: Uint8Array): Promise<'right' | 'wrong' | 'old'> {
     const { registry, keyset, keyEpoch, publicKey } = this.#task
-    const { cluster, client, commit, subject } = envelope
     const [wrap, ...others] = decode(wrapsCodec, bytes) as [Wrap, ...Wrap[]]
     if (others.length === 0 && wrap.wrapEpoch < keyEpoch) return 'old'
     const reader = readerKeyId(publicKey)
     // Another wrap would be for somebody who is no reader of this version.
     if (others.length > 0 || wrap.wrapEpoch !== keyEpoch || !equalBytes(wrap.readerKeyId, reader)) return 'wrong'
     const secretKey = await secretOfVersion(this.#context.by.keyring, registry, keyset, keyEpoch)
-    try {
-      const { enc, ciphertext } = wrap
-      const contentKey = await openFromSender({ secretKey, enc, info: infoOf(id, keyEpoch, reader), ciphertext })
-      const fits = { contentKey, cluster, client, keyset, keyEpoch: envelope.keyEpoch, subject }
-      return contentKey.length === 32 && equalBytes(commitContentKey(fits), commit) ? 'right' : 'wrong'
-    } catch (error) {
-      if (error instanceof CipherlogError) return 'wrong'
-      throw error
-    }
+    return (await holdsKey(wrap, id, envelope, secretKey)) ? 'right' : 'wrong'
   }
 
   async #rewrap(id: Uint8Array, contentKey: Uint8Array): Promise<SealedCommand> {
     const { keyEpoch, publicKey } = this.#task
     const reader = readerKeyId(publicKey)
     const { random } = this.#context.by
-    const info = infoOf(id, keyEpoch, reader)
+    const info = wrapInfoOf(id, keyEpoch, reader)
     const { enc, ciphertext } = await sealToReader({ publicKey, info, plaintext: contentKey, random })
     const wraps = encode(wrapsCodec, [{ wrapEpoch: keyEpoch, readerKeyId: reader, enc, ciphertext }])
     return this.#command(id, sha256(wraps), { wraps })
@@ -320,8 +349,4 @@ class Page {
     const head = { namespace, op: 'envelope', keyset, keyEpoch, suite: suites.hpkeXwing, commandId, args }
     return withBodies(head, bodies)
   }
-}
-
-function infoOf(id: Uint8Array, wrapEpoch: number, readerKey: Uint8Array): Uint8Array {
-  return encode(wrapInfo, [utf8(labels.envelopeInfo), id, wrapEpoch, readerKey])
 }

@@ -30,7 +30,7 @@ export function addRewrapKeys(keys: Command, io: Io): void {
     })
 }
 
-export function rewrappedText({ keyEpoch, done, unconfirmed, lacking, faulty }: Rewrapped): string {
+export function rewrappedText({ keyEpoch, done, unconfirmed, lacking, faulty, damaged = [] }: Rewrapped): string {
   const keys = (count: number): string => `${count} content ${count === 1 ? 'key' : 'keys'}`
   return [
     `${keys(done)} can be opened with version ${keyEpoch} only. Former readers keep what they have copied.`,
@@ -43,6 +43,10 @@ export function rewrappedText({ keyEpoch, done, unconfirmed, lacking, faulty }: 
     ...faulty.map(
       ({ envelope, madeBy }) =>
         `Reader ${toHex(madeBy).slice(0, 8)} had put a wrong key in the place of ${toHex(envelope).slice(0, 8)}; it was replaced.`,
+    ),
+    ...damaged.map(
+      ({ envelope, client }) =>
+        `Client ${toHex(client)} has stored the damaged envelope ${toHex(envelope).slice(0, 8)}; its values cannot be opened.`,
     ),
   ].join('\n')
 }

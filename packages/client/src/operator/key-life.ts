@@ -9,6 +9,7 @@ import { type KeysetEntry } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
 import { keyAges, type KeyAge } from '../key-ages.ts'
 import { type Keyring } from '../keyring.ts'
+import { envelopesNeeding } from '../rewrap.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 import { localReaders } from './reader-keys.ts'
 
@@ -49,7 +50,7 @@ export async function destroyKeyVersion(
 ): Promise<AppliedEvent | undefined> {
   const { registry } = await log.view.refresh()
   const isDestroyed = registry.keyset(keyset)?.versions.get(keyEpoch)?.end === keyEnds.destroyed
-  if (!isDestroyed) await checkNotNeeded(log, keyset, keyEpoch)
+  if (!isDestroyed) await checkNotNeeded(log, keyset, keyEpoch, readers)
   const event = isDestroyed
     ? undefined
     : await operator.submit({ type: 'endKeyVersion', keyset, keyEpoch, to: keyEnds.destroyed })
@@ -61,10 +62,15 @@ export async function destroyKeyVersion(
 }
 
 /** @throws CipherlogError `ERR_KEY_NEEDED` if something can only be opened with this version. */
-async function checkNotNeeded(log: Cipherlog, keyset: Uint8Array, keyEpoch: number): Promise<void> {
+async function checkNotNeeded(
+  log: Cipherlog,
+  keyset: Uint8Array,
+  keyEpoch: number,
+  readers: readonly Keyring[],
+): Promise<void> {
   const entry = log.view.current.registry.keyset(keyset)
   if (entry?.suite === suites.hpkeXwing) {
-    const count = (await log.envelopesUnder(keyset)).get(keyEpoch) ?? 0
+    const count = await envelopesNeeding(log, keyset, keyEpoch, [log.keyring, ...readers])
     if (count === 0) return
     throw keyNeeded(keyset, keyEpoch, `${count} keys of values are encrypted for it; ${movedBy('rewrap')}`)
   }
