@@ -1,5 +1,6 @@
 import { beforeEach, expect, test } from 'vitest'
 import { decode, encode, systemRandom } from '@cipherlog/core'
+import { bfvSuites, sealHeaderBytes } from '@cipherlog/crypto/evaluate/bfv'
 import { loadBfvClient } from '@cipherlog/crypto/seal'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
@@ -8,6 +9,7 @@ import { keySwitchClaim, keySwitches } from '@cipherlog/format/rekey'
 import { type Cipherlog } from './cipherlog.ts'
 import { Keyring } from './keyring.ts'
 import { Operator } from './operator/operator.ts'
+import { startHead, withBodies } from './seal-command.ts'
 import { testGenesis, TestLog } from './test-log.fixture.ts'
 import { everything } from './test-world.fixture.ts'
 
@@ -86,4 +88,37 @@ test('the second reader refuses a key that leads elsewhere, and the log refuses 
   const alone = encode(keySwitches, { ...file, switches: [{ ...honest!, maker: [1 - maker[0], honest!.maker[1]] }] })
   await expect(log.rekey(keyset, { keySwitches: alone })).rejects.toMatchObject({ code: 'ERR_GATE' })
   expect(await read('eu')).toEqual([1, 2, 3])
+})
+
+test('crafted sums move with the honest ones, so that they neither stop a rekey nor reveal anything of the key', async () => {
+  await log.vector('latency').add([7, 0, -7], { cell: 'honest' })
+  const client = await loadBfvClient(suite)
+  const { n, t, dataModuli } = bfvSuites[suite]
+  const step = (dataModuli[0]! * dataModuli[1]!) / BigInt(t)
+  const namespace = log.view.current.registry.namespace('latency')!
+  // c1 = 3, and every coefficient of c0 lies between two plaintexts, near that edge, or has no noise at all.
+  for (const c0 of [(3n * step) / 2n, step / 5n, step / 9n, 0n]) {
+    const ciphertext = client
+      .encrypt({ publicKey: client.generateKey().publicKey, values: [] })
+      .fill(0, sealHeaderBytes)
+    const view = new DataView(ciphertext.buffer, sealHeaderBytes)
+    for (const [m, modulus] of dataModuli.entries()) {
+      for (let i = 0; i < n; i++) view.setBigUint64(8 * (m * n + i), c0 % modulus, true)
+      view.setBigUint64(8 * n * (2 + m), 3n, true)
+    }
+    const key = Uint8Array.of(1, ...systemRandom.bytes(32))
+    const head = startHead({ namespace, op: 'add', keyEpoch: 1, random: systemRandom, key })
+    await log.lowLevel.proposeBundle(await log.lowLevel.sealBundle([withBodies(head, { ciphertext })]))
+  }
+  await rotate()
+  const made = await log.makeKeySwitches(keyset)
+  expect(await second.rekey(keyset, { keySwitches: made })).toEqual({ keyEpoch: 2, moved: 5, left: [] })
+  expect(await read('honest')).toEqual([7, 0, -7])
+})
+
+test('a rekey of bfv-8192 is refused with its reason', async () => {
+  const { keyset: wide } = await operator.createKeyset({ suite: suites.bfv8192, readers: [ada!] })
+  for (const call of [() => log.rekey(wide), () => log.makeKeySwitches(wide)]) {
+    await expect(call()).rejects.toThrow('takes two readers, and this suite allows only one')
+  }
 })

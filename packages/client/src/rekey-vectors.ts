@@ -27,6 +27,8 @@ import { type Sealing } from './writer.ts'
 const fileBytesMax = 64 * 2_700_000
 /** Bits of noise that a key-switching key may cost. An honest one costs 3. */
 const budgetLossMax = 6
+/** Bits of noise budget below which an honest key switch can change what a sum opens to. Only crafted sums have fewer. */
+const budgetMin = 2
 /** Sums that are opened in one go, 2 MB. */
 const openedTogether = 16
 
@@ -125,7 +127,8 @@ export async function sealMovedVectors(
     to: await secretOfVersion(keyring, registry, keyset, keyEpoch),
   }
   const sums = slices.map(({ sum }) => sum)
-  await compare(namespace.suite as BfvSuiteNumber, keySwitch, sums, secrets)
+  const publicKey = registry.keyset(keyset)!.versions.get(from)!.version.publicKey!
+  await compare(namespace.suite as BfvSuiteNumber, keySwitch, sums, { ...secrets, publicKey })
   const named = slices.map(({ key, sum, name }) => ({ key, sum: sha256(sum), ...(name === undefined ? {} : { name }) }))
   const ciphertext = encode(movedVectors, { from, keySwitch, sums: named })
   const [place, signingKey] = readerIn(registry, keyring, keyset)
@@ -135,21 +138,31 @@ export async function sealMovedVectors(
   return withBodies(head, { ciphertext, proof })
 }
 
-/** Opens each sum under both keys. */
+/**
+ * Opens each sum under both keys. With an honest key switch it succeeds for every sum, whatever a writer has crafted.
+ *
+ * A sum without noise budget is moved unchecked, and not left behind. Everybody sees which sums move, so a writer could
+ * otherwise learn one bit of the secret key from each crafted sum.
+ * @param keys.publicKey - of the older version.
+ */
 async function compare(
   suite: BfvSuiteNumber,
   keySwitch: Uint8Array,
   sums: readonly Uint8Array[],
-  { from, to }: Secrets,
+  { from, to, publicKey }: Secrets & { readonly publicKey: Uint8Array },
 ): Promise<void> {
   const [client, evaluator] = [await loadBfvClient(suite), await loadBfvEvaluator(suite)]
+  // A crafted sum can have less noise than any honest one, and would lose more bits to the same key switch.
+  const [fresh] = client.openEach({ secretKey: from, ciphertexts: [client.encrypt({ publicKey, values: [] })] })
   for (let at = 0; at < sums.length; at += openedTogether) {
     const some = sums.slice(at, at + openedTogether)
     const before = client.openEach({ secretKey: from, ciphertexts: some })
     const after = client.openEach({ secretKey: to, ciphertexts: evaluator.switchKey(keySwitch, some) })
     const isSame = before.every(({ slots, noiseBudget }, i) => {
+      if (noiseBudget < budgetMin) return true
       const moved = after[i]!
-      return slots.every((slot, k) => slot === moved.slots[k]) && moved.noiseBudget >= noiseBudget - budgetLossMax
+      const expected = Math.min(noiseBudget, fresh!.noiseBudget) - budgetLossMax
+      return slots.every((slot, k) => slot === moved.slots[k]) && moved.noiseBudget >= expected
     })
     if (isSame) continue
     throw new CipherlogError(

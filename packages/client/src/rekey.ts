@@ -129,11 +129,12 @@ async function sumsOf({ view }: CellsContext, keyset: Uint8Array): Promise<Prove
   await requireRules(view, rekeySince, 'rekeyed sums')
   const proven = await view.refresh()
   const suite = proven.registry.keyset(keyset)?.suite
-  if (suite !== undefined && suite !== suites.hpkeXwing && suite !== suites.bfv2048) return proven
+  if (suite !== undefined && (suite === suites.elgamalBjj || suite === suites.bfv4096)) return proven
   const what = suite === undefined ? 'is not there' : `is of suite ${suiteNames[suite]}`
+  const why = suite === suites.bfv8192 ? ' Moving vectors takes two readers, and this suite allows only one.' : ''
   throw new PolicyError(
     'ERR_POLICY_KEYSET',
-    `The keyset ${toHex(keyset)} ${what}; sums of elgamal-bjj, bfv-4096 and bfv-8192 can be moved to another key.`,
+    `The keyset ${toHex(keyset)} ${what}; only sums of elgamal-bjj and bfv-4096 can be moved to another key.${why}`,
   )
 }
 
