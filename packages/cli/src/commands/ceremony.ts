@@ -6,7 +6,8 @@ import type * as Prover from '@cipherlog/prover'
 import type { CeremonyState } from '@cipherlog/prover'
 import { CipherlogError, equalBytes, errorCode, toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
-import { integer } from '../arguments.ts'
+import { hexBytes, integer } from '../arguments.ts'
+import { CeremonyRecord, contributionsOf } from '../ceremony-record.ts'
 import { contextOf, type Context, type Io } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
 import { readBytes, replaceContent, requireWritable } from '../files.ts'
@@ -19,15 +20,23 @@ Two people, Ana and Ben, each on a machine of their own. No network is needed; t
   ana$  cipherlog ceremony begin keys.ceremony --name ana
   ben$  cipherlog ceremony contribute keys.ceremony --name ben      takes some minutes
   ana$  cipherlog ceremony contribute keys.ceremony --name ana
+  ben$  cipherlog ceremony verify keys.ceremony                     everybody, with the complete file
   ana$  cipherlog ceremony register keys.ceremony                   an operator's cluster then has counters
 
 Proofs can be forged only if everybody kept their secret. So each person publishes the hashes that they are shown, and finds them
 again in \`cipherlog ceremony verify keys.ceremony\`, which anybody can run, at any time.
+
+Your own hashes are kept in keys.ceremony.hashes, and a file in which your contribution was replaced is refused. Do not pass that
+record on, and do not work in a folder to which the others can write.
 `
 /** Time for a replica to apply the event that names the file. */
 const registeredMsMax = 15_000
 
-interface ContributeOptions {
+interface HashOptions {
+  readonly hash?: readonly Uint8Array[]
+}
+
+interface ContributeOptions extends HashOptions {
   readonly name: string
   readonly entropy?: string
 }
@@ -46,39 +55,35 @@ export function addCeremony(program: Command, io: Io): void {
       await requireWritable(file)
       const prover = await loadProver()
       const first = await prover.beginCeremony(options.people, { circuits: await prover.ceremonyCircuits() })
-      await contribute(context, file, first, options)
+      await contribute(context, file, first, new CeremonyRecord(file), options)
     })
 
-  withName(ceremony.command('contribute').description('add your secrets, which are forgotten at once'))
+  withHash(withName(ceremony.command('contribute').description('add your secrets, which are forgotten at once')))
     .argument('<file>', 'as you got it; it is replaced')
     .action(async (file: string, options: ContributeOptions, command: Command) => {
       const context = contextOf(command, io)
       const { ceremonyBytesMax } = await loadProver()
-      await contribute(context, file, await readBytes(file, ceremonyBytesMax), options)
+      await contribute(context, file, await readBytes(file, ceremonyBytesMax), await CeremonyRecord.open(file), options)
     })
 
-  ceremony
-    .command('verify')
+  withHash(ceremony.command('verify'))
     .description('check a complete ceremony, and list what each person has added')
     .argument('<file>')
-    .action(async (file: string, _options: unknown, command: Command) => {
+    .action(async (file: string, options: HashOptions, command: Command) => {
       const context = contextOf(command, io)
-      const { result } = await verified(context, file)
-      const rows = [
-        ...result.powersOfTau.map(({ name, sha256 }) => ['powers of tau', name, toHex(sha256)]),
-        ...result.provingKeys.map(({ name, sha256 }) => ['proving keys', name, toHex(sha256)]),
-      ]
-      context.output.result(result, table(['part', 'by', 'hash'], rows))
+      const { result } = await verified(context, file, options)
+      context.output.result(result, tableOf(result))
       context.output.note(
         `The ceremony is right. Its hash is ${toHex(result.sha256)}. The keys are safe if one of these people has forgotten their secret, and finds both of their hashes here.`,
       )
     })
 
-  ceremony
-    .command('register')
+  withHash(ceremony.command('register'))
     .description('have the cluster accept the keys for ever, and give them to its nodes; needs an operator')
     .argument('<file>', 'a complete ceremony')
-    .action(async (file: string, _options: unknown, command: Command) => register(contextOf(command, io), file))
+    .action(async (file: string, options: HashOptions, command: Command) =>
+      register(contextOf(command, io), file, options),
+    )
 }
 
 function withName(command: Command): Command {
@@ -87,11 +92,20 @@ function withName(command: Command): Command {
     .option('--entropy <file>', 'random bytes of your own, such as of dice, added to those of the system')
 }
 
+function withHash(command: Command): Command {
+  return command.option(
+    '--hash <hex>',
+    'the hash of a contribution that the file must have, if it is not in FILE.hashes; may be repeated',
+    (hex: string, before: readonly Uint8Array[] = []) => [...before, hexBytes(hex, 32, '--hash')],
+  )
+}
+
 async function contribute(
   context: Context,
   file: string,
   content: Uint8Array,
-  { name, entropy }: ContributeOptions,
+  record: CeremonyRecord,
+  { name, entropy, hash = [] }: ContributeOptions,
 ): Promise<void> {
   const { output } = context
   const prover = await loadProver()
@@ -102,13 +116,19 @@ async function contribute(
       circuits,
       name,
       onProgress: progressOf(context),
-      save: (next) => replaceContent(file, next),
+      ownHashes: [...record.hashesOf(name), ...hash],
+      save: async (next) => {
+        await record.note(prover.ceremonyState(next, circuits), name)
+        await replaceContent(file, next)
+      },
       ...(entropy === undefined ? {} : { entropy: await readBytes(entropy, 1_048_576) }),
     }),
   )
   const added = hashesOf(state, name).filter(([part]) => !before.some(([known]) => known === part))
   output.result({ file, ...state, added: Object.fromEntries(added) }, table(['part', 'hash'], added))
-  output.note('Publish these hashes, or keep them: they show for ever that you took part.')
+  output.note(
+    `Publish these hashes: they show for ever that you took part. Keep ${record.path}, and do not pass it on.`,
+  )
   output.note(
     state.isComplete
       ? `The ceremony is complete. An operator runs \`cipherlog ceremony register ${file}\`.`
@@ -116,19 +136,22 @@ async function contribute(
   )
 }
 
-function hashesOf({ powersOfTau, provingKeys }: CeremonyState, name: string): [part: string, hash: string][] {
-  const parts = { 'powers of tau': powersOfTau, 'proving keys': provingKeys }
-  return Object.entries(parts).flatMap(([part, contributions]) =>
-    contributions
-      .filter((contribution) => contribution.name === name)
-      .map(({ sha256 }): [string, string] => [part, toHex(sha256)]),
-  )
+function hashesOf(state: CeremonyState, name: string): [part: string, hash: string][] {
+  return contributionsOf(state)
+    .filter((contribution) => contribution.name === name)
+    .map(({ part, hash }) => [part, hash])
 }
 
-async function register(context: Context, file: string): Promise<void> {
+function tableOf(state: CeremonyState): string {
+  const rows = contributionsOf(state).map(({ part, name, hash }) => [part, name, hash])
+  return table(['part', 'by', 'hash'], rows)
+}
+
+async function register(context: Context, file: string, options: HashOptions): Promise<void> {
   const { output } = context
-  const { content, result } = await verified(context, file)
+  const { content, result } = await verified(context, file, options)
   const { sha256 } = result
+  output.note(tableOf(result))
   const { giveCeremonyFile } = await import('@cipherlog/client/ceremony')
   const { event, missing } = await withOperator(context, async (operator, log) => {
     const { registry } = log.view.current
@@ -183,10 +206,17 @@ async function untilTaken(give: () => Promise<void>): Promise<void> {
   }
 }
 
-async function verified(context: Context, file: string) {
+async function verified(context: Context, file: string, { hash = [] }: HashOptions) {
   const prover = await loadProver()
   const content = await readBytes(file, prover.ceremonyBytesMax)
   const options = { circuits: await prover.ceremonyCircuits(), onProgress: progressOf(context) }
+  const record = await CeremonyRecord.open(file)
+  record.check(prover.ceremonyState(content, options.circuits), hash)
+  if (record.isEmpty && hash.length === 0) {
+    context.output.note(
+      `There is no ${record.path}, so nothing shows who really contributed. Compare the hashes with those that the people have published, or give them with --hash.`,
+    )
+  }
   return { content, result: await prover.verifyCeremony(content, options) }
 }
 

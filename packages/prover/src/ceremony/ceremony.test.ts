@@ -20,10 +20,21 @@ const circuits = [
 ]
 let [begun, first, prepared, complete]: Uint8Array[] = []
 
+/** The hash that each person has noted of their first contribution. */
+const records = new Map<string, Uint8Array[]>()
+
 /** @returns every version of the file that was kept. */
 async function add(file: Uint8Array, name: string, entropy?: Uint8Array): Promise<Uint8Array[]> {
   const kept: Uint8Array[] = []
-  await contribute(file, { circuits, name, entropy, save: async (next) => void kept.push(next) })
+  const ownHashes = records.get(name)
+  const state = await contribute(file, {
+    circuits,
+    name,
+    entropy,
+    ownHashes,
+    save: async (next) => void kept.push(next),
+  })
+  if (ownHashes === undefined) records.set(name, [state.powersOfTau.find((each) => each.name === name)!.sha256])
   return kept
 }
 
@@ -74,6 +85,16 @@ describe('a ceremony', () => {
 
 describe('a file of a ceremony is refused', () => {
   const refused = { code: 'ERR_CEREMONY_FILE' }
+
+  it('if somebody has replaced the contribution of the person who is to add the next one', async () => {
+    const forged = (await add((await add(begun!, 'Ben')).at(-1)!, 'Cem')).at(-1)!
+    await expect(add(forged, 'Ben')).rejects.toMatchObject({
+      ...refused,
+      message: expect.stringMatching(/replaced/) as string,
+    })
+    const unchecked = contribute(prepared!, { circuits, name: 'Ana', save: () => Promise.resolve() })
+    await expect(unchecked).rejects.toThrow('no record to check it against')
+  })
 
   longTest('if any of its numbers is another one', async () => {
     const { powersOfTau, provingKeys } = decodeCeremony(complete!, circuits)

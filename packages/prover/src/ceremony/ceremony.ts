@@ -8,7 +8,7 @@
  * to the second and back. It is checked before a secret is added, and never trusted.
  */
 import { randomBytes } from 'node:crypto'
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import { verificationKeyFromSnarkjs } from '@cipherlog/proof'
 import type * as Snarkjs from 'snarkjs'
 import {
@@ -38,6 +38,11 @@ export interface ContributeOptions extends CeremonyOptions {
   readonly name: string
   /** Added to what the system's source of randomness gives. */
   readonly entropy?: Uint8Array | undefined
+  /**
+   * The hashes of this person's earlier contributions, from their own records. A file that has any other contribution
+   * under their name is refused, because somebody who had the file can replace a contribution by one of their own.
+   */
+  readonly ownHashes?: readonly Uint8Array[] | undefined
   /** Keeps the file after each part, so that nothing is lost if the next one is aborted. */
   readonly save: (file: Uint8Array) => Promise<void>
 }
@@ -84,7 +89,8 @@ export async function beginCeremony(people: number, { circuits }: CeremonyOption
  * Adds the secrets of one person, as far as it is their turn, and forgets them. The last one at the powers of tau also
  * prepares the proving keys, which takes a minute.
  * @returns where the ceremony stands then.
- * @throws CipherlogError `ERR_CEREMONY_FILE` if the file is damaged or hostile; `ERR_CEREMONY_TURN` if it is another's turn.
+ * @throws CipherlogError `ERR_CEREMONY_FILE` if the file is damaged or hostile, or has a contribution under this name that
+ *   `ownHashes` lacks; `ERR_CEREMONY_TURN` if it is another's turn.
  */
 export async function contribute(file: Uint8Array, options: ContributeOptions): Promise<CeremonyState> {
   const { name, circuits, save, onProgress = () => {} } = options
@@ -93,6 +99,7 @@ export async function contribute(file: Uint8Array, options: ContributeOptions): 
   }
   let ceremony = decodeCeremony(file, circuits)
   checkTurn(stateOf(ceremony), name)
+  checkOwn(stateOf(ceremony), name, options.ownHashes ?? [])
   const own = options.entropy === undefined ? '' : toHex(sha256(options.entropy))
   const entropy = () => `${randomBytes(64).toString('hex')}${own}`
   return withSnarkjs(async (snarkjs, curve) => {
@@ -191,6 +198,20 @@ function checkTurn(state: CeremonyState, name: string): void {
     missing !== undefined && isNew
       ? `${name} has not contributed to the powers of tau, and ${waitingFor(state)}; a name is always written the same way.`
       : `${name} has contributed, and ${waitingFor(state)}; pass the file on.`,
+  )
+}
+
+function checkOwn({ powersOfTau, provingKeys }: CeremonyState, name: string, ownHashes: readonly Uint8Array[]): void {
+  const unknown = [...powersOfTau, ...provingKeys].find(
+    (done) => done.name === name && !ownHashes.some((hash) => equalBytes(hash, done.sha256)),
+  )
+  if (unknown === undefined) return
+  throw new CipherlogError(
+    'ERR_CEREMONY_FILE',
+    ownHashes.length === 0
+      ? `The file has a contribution by ${name}, and there is no record to check it against. Give the hash that you were shown when you contributed (--hash, or the option ownHashes).`
+      : `The contribution by ${name} in this file is not the one that you made: somebody has replaced it. Begin a new ceremony.`,
+    { details: { name } },
   )
 }
 
