@@ -16,6 +16,7 @@ const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, cov
   statement: ['signature, reader or answer key', 'statement bytes (reserved)'],
   readRequest: ['signature, client or reader key', 'read request bytes'],
   clientKey: ['signature, client key', 'CBOR [cluster, client, new key]'],
+  joinRequest: ['signature, client key and reader key', 'join request bytes'],
   context: ['SHA-256', 'command context: `H`'],
   envelopeId: ['SHA-256', 'key envelope: its id'],
   readerKey: ['SHA-256', "a reader's public key: its id"],
@@ -36,6 +37,11 @@ const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, cov
     'HMAC-SHA256, name key',
     'CBOR [cluster, namespace, blinded idempotency key, operation, stored key or empty, SHA-256 of the content]',
   ],
+  contentSecret: [
+    "HMAC-SHA256, client's signing seed; for a key in a token, SHA-256 of its signature",
+    'CBOR [cluster]: the content secret',
+  ],
+  privateContent: ['HMAC-SHA256, content secret', "CBOR [the caller's text, `idempotent-content` hash]"],
   envelopeInfo: ['HPKE info', 'CBOR [label, envelope id, wrapEpoch, reader key id]'],
 }
 

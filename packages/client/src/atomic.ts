@@ -63,7 +63,7 @@ async function writeAll(
     await requireRules(writer.view, idempotencyKeysSince, 'partitions')
   }
   const encoded = writes.map(({ args }) => args && encode(commandArguments, args))
-  let contents: readonly Uint8Array[] | undefined
+  let contents: Iterable<Uint8Array> | undefined
   if (idempotencyKey !== undefined) {
     // The first command carries the key for all of them.
     const command = { namespace: first.namespace, op: 'atomic', content: digestsOf(writer, writes) }

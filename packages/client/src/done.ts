@@ -49,7 +49,7 @@ interface FirstCommand {
 /** An idempotency key as servers see it, and all contents under which the same command may stand. */
 interface KeyedContent {
   readonly key: Uint8Array
-  readonly contents: readonly Uint8Array[]
+  readonly contents: Iterable<Uint8Array>
 }
 
 type CommandOf = Pick<CommandHead, 'namespace' | 'key' | 'args'> & Partial<Pick<KeyedContent, 'contents'>>
@@ -190,6 +190,6 @@ export function firstUnder(
         receipt: (options = {}) => withinLimits(replicas.clock, options, () => receiptOf(outcome, generation)),
       }
     }
-    return { done: next(0), same: contents.some((content) => equalBytes(own.content, content)), next }
+    return { done: next(0), same: [...contents].some((content) => equalBytes(own.content, content)), next }
   })
 }

@@ -1,7 +1,12 @@
+import { decode, encode } from '@cipherlog/core'
+import { blindIdempotencyKey } from '@cipherlog/crypto/seal'
+import { commandArguments, commandBundle, signedCommandBundle } from '@cipherlog/format'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from './cipherlog.ts'
+import { encodeContent } from './content.ts'
+import { Keyring } from './keyring.ts'
 import { testGenesis } from './test-log.fixture.ts'
-import { testWorld, type TestWorld } from './test-world.fixture.ts'
+import { everything, testWorld, type TestWorld } from './test-world.fixture.ts'
 
 let world: TestWorld
 let log: Cipherlog
@@ -178,6 +183,53 @@ describe('an idempotency key', () => {
     const done = await later.log('audit').append('17 EUR', { idempotencyKey: 'evt' })
     expect(done).toMatchObject({ position: first.position, duplicate: true })
     expect((await done.receipt()).position).toBe(first.position)
+    await later.close()
+  })
+})
+
+describe('the content hash of a command with an idempotency key', () => {
+  /** What every holder of the name key can compute, and what older clients sent. */
+  const underNameKey = (idempotencyKey: string, value: string) => {
+    const { cluster } = log
+    const [nameKey, content] = [world.keyring.nameKey(cluster)!.key, encodeContent('', value, 3)]
+    const command = { namespace: 'audit', op: 'append', key: undefined, content }
+    return blindIdempotencyKey({ nameKey, cluster, idempotencyKey, ...command })
+  }
+  const shownBy = async (handle: Cipherlog) => {
+    const { leaf, command } = await handle.log('audit').append('dismissed', { idempotencyKey: 'case 9' })
+    const { signed } = await log.replicas.read((connection) => connection.leaf(leaf))
+    const { args } = decode(commandBundle, decode(signedCommandBundle, signed)[0]).heads[command]!
+    return decode(commandArguments, args!).idempotencyKey!
+  }
+
+  test('cannot be reproduced by another writer, even with the right key and content', async () => {
+    const keyring = new Keyring(world.keyring.nameKeys(log.cluster))
+    await world.operator.addClient({ grants: [everything], keyring })
+    const other = await world.connect({ keyring })
+    const [own, guessed, computed] = [await shownBy(log), await shownBy(other), underNameKey('case 9', 'dismissed')]
+    expect([guessed.key, computed.key]).toEqual([own.key, own.key])
+    expect([guessed.content, computed.content]).not.toContainEqual(own.content)
+    await other.close()
+  })
+
+  test('is recognised in the form that older clients sent', async () => {
+    const args = encode(commandArguments, { idempotencyKey: underNameKey('case 3', 'upheld') })
+    const commands = await log.lowLevel.sealAppend('audit', 'upheld')
+    const last = commands.at(-1)!
+    const bundle = await log.lowLevel.sealBundle(commands.with(-1, { ...last, head: { ...last.head, args } }))
+    const { leaf } = await log.lowLevel.proposeBundle(bundle)
+    const append = (value: string) => log.log('audit').append(value, { idempotencyKey: 'case 3' })
+    expect(await append('upheld')).toMatchObject({ duplicate: true, leaf })
+    await expect(append('overturned')).rejects.toMatchObject({ code: 'ERR_REJECTED_REPEATED' })
+  })
+
+  test('is recognised by a new process after the client has changed its signing key', async () => {
+    const { position } = await log.log('audit').append('filed', { idempotencyKey: 'case 4' })
+    await log.changeKey()
+    const later = await world.connect({ keyring: Keyring.fromBytes(world.keyring.toBytes()) })
+    const append = (value: string) => later.log('audit').append(value, { idempotencyKey: 'case 4' })
+    expect(await append('filed')).toMatchObject({ duplicate: true, position })
+    await expect(append('lost')).rejects.toMatchObject({ code: 'ERR_REJECTED_REPEATED' })
     await later.close()
   })
 })

@@ -3,10 +3,11 @@
  * head. Servers see two keyed hashes and no text.
  */
 import { encode, utf8 } from '@cipherlog/core'
-import { blindIdempotencyKey } from '@cipherlog/crypto/seal'
+import { blindIdempotencyKey, privateContentHash } from '@cipherlog/crypto/seal'
 import { commandArguments, idempotencyKeyBytesMax, type CommandArguments } from '@cipherlog/format'
 import { idempotencyKeysSince } from '@cipherlog/registry'
 import { type CallOptions } from './call-limits.ts'
+import { type ContentSecrets } from './content-secrets.ts'
 import { type LogView } from './log-view.ts'
 import { type Names } from './names.ts'
 import { requireRules } from './require-rules.ts'
@@ -16,8 +17,9 @@ export interface WriteOptions extends CallOptions {
   /**
    * A name that you choose for this command, such as the id of the event that it records: 1 to 1,024 bytes of UTF-8.
    * The first applied command under a key counts. If this client writes the same again in this namespace, the result is
-   * that first command, with `duplicate: true`. A key holds for eight days. Servers do not see its text. Writes without
-   * a key are never compared: two equal records are two records.
+   * that first command, with `duplicate: true`. A key holds for eight days. Servers do not see its text, but other
+   * writers can test guesses of it, so do not derive it from secret content. Writes without a key are never compared: two
+   * equal records are two records.
    */
   readonly idempotencyKey?: string | undefined
 }
@@ -34,8 +36,15 @@ export interface KeyedCommand {
 export interface KeyedArguments {
   /** Encoded arguments of the command. */
   readonly args: Uint8Array
-  /** How the command would show its content under each name key. The first one may be from before that was replaced. */
-  readonly contents: readonly Uint8Array[]
+  /** Every content hash that an earlier, equal command may carry. Computed on demand, because most commands are new. */
+  readonly contents: Iterable<Uint8Array>
+}
+
+interface KeyedContext {
+  readonly names: Names
+  readonly view: LogView
+  readonly cluster: Uint8Array
+  readonly contentSecrets: ContentSecrets
 }
 
 /**
@@ -50,7 +59,7 @@ export interface KeyedArguments {
 export async function argumentsWith(
   idempotencyKey: string,
   { namespace, op, hides, content }: KeyedCommand,
-  { names, view, cluster }: { readonly names: Names; readonly view: LogView; readonly cluster: Uint8Array },
+  { names, view, cluster, contentSecrets }: KeyedContext,
   others: CommandArguments = {},
 ): Promise<KeyedArguments> {
   checkText(idempotencyKey)
@@ -61,10 +70,22 @@ export async function argumentsWith(
     const key = hides && names.keyOf(namespace, hides.name, hides.partition, first + i)
     return blindIdempotencyKey({ nameKey, cluster, namespace, idempotencyKey, op, key, content })
   })
-  const shown = { key: blinded[0]!.key, content: blinded.at(-1)!.content }
+  const shown = {
+    key: blinded[0]!.key,
+    content: privateContentHash(contentSecrets.current(), idempotencyKey, blinded.at(-1)!.content),
+  }
+  function* contents(): Generator<Uint8Array> {
+    yield shown.content
+    const secrets = contentSecrets.all()
+    for (const each of blinded) {
+      // Older clients sent this hash as it is.
+      yield each.content
+      for (const secret of secrets) yield privateContentHash(secret, idempotencyKey, each.content)
+    }
+  }
   return {
     args: encode(commandArguments, { ...others, idempotencyKey: shown }),
-    contents: blinded.map((each) => each.content),
+    contents: { [Symbol.iterator]: contents },
   }
 }
 

@@ -22,6 +22,7 @@ import { type ContentKey, type Envelopes } from './envelopes.ts'
 import { RejectedError } from './errors.ts'
 import { groupsFollowing } from './following.ts'
 import { HeadPattern } from './head-pattern.ts'
+import { contentSecrets, type ContentSecrets } from './content-secrets.ts'
 import { argumentsWith, type KeyedArguments } from './idempotency-key.ts'
 import { checkMayWrite, type Identity } from './identity.ts'
 import { type Keyring } from './keyring.ts'
@@ -94,7 +95,7 @@ export interface CommandPlace {
   /** What the stored key hides. */
   readonly hides?: { readonly name: string; readonly partition?: string | undefined } | undefined
   /** As in {@link KeyedArguments}, of a command with an idempotency key. */
-  readonly contents?: readonly Uint8Array[]
+  readonly contents?: Iterable<Uint8Array>
   /** Of a sealed content: its subject, hidden. */
   readonly subject?: Uint8Array | undefined
   /** Of the call that writes it. */
@@ -180,6 +181,11 @@ export class Writer {
   /** @throws CipherlogError `ERR_IDENTITY_MISSING` if the log was opened for reading. */
   get client(): Uint8Array {
     return this.#identity().client
+  }
+
+  /** @throws as {@link Writer.client}. */
+  get contentSecrets(): ContentSecrets {
+    return contentSecrets(this.#identity(), this.#options.keyring, this.cluster)
   }
 
   /** The content of a value, as readers of this log know it. Throws as {@link encodeContent}. */

@@ -13,7 +13,8 @@ export const idempotencyKeyBytesMax = 1024
 export const idempotencyKeyInput = tuple(clusterId, namespaceName, text(idempotencyKeyBytesMax))
 /**
  * CBOR [cluster, namespace, blinded idempotency key, operation, stored key or empty, SHA-256 of the content], label
- * `idempotent-content`, keyed by the name key.
+ * `idempotent-content`, keyed by the name key. Every writer can compute this hash, so a command carries its
+ * `private-content` hash instead. Commands of older clients carry the hash itself.
  */
 export const idempotentContentInput = tuple(
   clusterId,

@@ -1,7 +1,8 @@
 /**
  * How a person or service joins a cluster. It makes its own keys, and its *request* carries the public halves to an
  * operator. The *invitation* that comes back is sealed to the reader key of the request. Both travel as one line of
- * text: `cipherlog-request:` or `cipherlog-invitation:`, and base64.
+ * text: `cipherlog-request:` or `cipherlog-invitation:`, and base64. A request is followed by `cipherlog-request:` once
+ * more, and its signatures in base64. Older clients send no signatures, and older operators ignore them.
  */
 import { array, bytes, constant, record, text, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { clusterId, formatVersion, id16, publicKey, signature } from './common.ts'
@@ -18,6 +19,18 @@ export const joinRequest = record('join-request', {
   reader: [5, keysetMember],
 })
 export type JoinRequest = TypeOf<typeof joinRequest>
+
+/**
+ * Signatures over the bytes of a {@link joinRequest}, label `join-request`. They bind the two sets of keys to each other:
+ * the proofs of possession are public once a client is registered, and anybody can copy them.
+ */
+export const joinSignatures = record('join-signatures', {
+  version: [0, constant(formatVersion)],
+  /** By the request's `publicKey`. */
+  client: [1, signature],
+  /** By the signing key of its `reader`. */
+  reader: [2, signature],
+})
 
 /** `ciphertext` is {@link invitationContent} under HPKE. Its `info` names the cluster and the reader key. */
 export const invitation = record('invitation', {

@@ -360,6 +360,11 @@ export const samples: readonly Sample[] = [
     possession: world.possessionOf(format.roles.client, world.clientKey),
     reader: member,
   }),
+  sample(joining.joinSignatures, {
+    version: 1,
+    client: derived('join signature of the client', 64),
+    reader: derived('join signature of the reader', 64),
+  }),
   sample(joining.invitation, {
     version: 1,
     cluster,

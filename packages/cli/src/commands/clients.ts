@@ -39,13 +39,14 @@ export function addClients(program: Command, io: Io): void {
     .description('list all clients with their grants, and the namespaces that they open')
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)
-      const list = await withGuest(context, async ({ view }) => {
-        const { namespacesOpenedBy } = await import('../opened-namespaces.ts')
+      const { list, readers } = await withGuest(context, async ({ view }) => {
+        const { namespacesOpenedBy, readersWithoutClient } = await import('../opened-namespaces.ts')
         const { registry } = view.current
-        return registry.clients().map(({ reader, ...client }) => ({
+        const list = registry.clients().map(({ reader, ...client }) => ({
           ...client,
           opens: reader === undefined ? [] : namespacesOpenedBy(registry, reader),
         }))
+        return { list, readers: readersWithoutClient(registry) }
       })
       const rows = list.map(({ id, label, grants, revoked, opens }) => [
         toHex(id),
@@ -54,6 +55,14 @@ export function addClients(program: Command, io: Io): void {
         grants.map(formatGrant).join('; '),
         opens.join(', '),
       ])
-      context.output.result({ clients: list }, table(['client', 'label', 'state', 'grants', 'opens'], rows))
+      context.output.result(
+        { clients: list, readersWithoutClient: readers },
+        table(['client', 'label', 'state', 'grants', 'opens'], rows),
+      )
+      if (readers.length === 0) return
+      const others = readers.map(({ reader, opens }) => [reader, opens.join(', ')])
+      context.output.note(
+        `${table(['reader without a client', 'opens'], others)}\nThe keyring that created a keyset is such a reader. Remove any other with \`cipherlog keys rotate KEYSET --without READER --grace 0s\`.`,
+      )
     })
 }

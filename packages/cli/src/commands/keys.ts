@@ -44,13 +44,16 @@ export function addKeys(program: Command, io: Io): void {
     .description('replace the key in use by a new version')
     .argument('<keyset>', 'its id or the beginning of it, its label, or a namespace that it serves')
     .option('--grace <duration>', 'how long commands under the old version are still applied', '60s')
-    .action(async (name: string, { grace }: { grace: string }, command: Command) => {
+    .option('--without <reader>', 'remove a reader that has no client, by its key in `clients list`')
+    .action(async (name: string, { grace, without }: { grace: string; without?: string }, command: Command) => {
       const context = contextOf(command, io)
       const graceMs = parseDuration(grace)
       const { keysetNamed } = await import('../keyset-named.ts')
       const { keyset, keyEpoch, event } = await withOperator(context, async (operator, log) => {
         const keyset = keysetNamed(log.view.current.registry, name)
-        return { keyset, ...(await operator.rotateKey({ keyset, readers: [log.keyring], graceMs })) }
+        const { membersWithout } = await import('../opened-namespaces.ts')
+        const members = without === undefined ? {} : { members: membersWithout(log, keyset, without) }
+        return { keyset, ...(await operator.rotateKey({ keyset, readers: [log.keyring], graceMs, ...members })) }
       })
       const until =
         graceMs === 0 ? 'The old one ends at once.' : `The old one is applied for ${formatDuration(graceMs)} more.`

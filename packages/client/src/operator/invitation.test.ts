@@ -31,7 +31,10 @@ test.each([
 
 test('the request is the same every time, and holds no secret', async () => {
   expect(await requestToJoin(alice, cluster)).toBe(request)
-  const text = Buffer.from(request.split(':')[1]!, 'base64').toString('hex')
+  const text = request
+    .split('cipherlog-request:')
+    .map((part) => Buffer.from(part, 'base64').toString('hex'))
+    .join()
   for (const entry of alice.entries) {
     const secrets =
       entry.type === 'reader' ? [entry.signingKey, entry.kemKey] : 'secretKey' in entry ? [entry.secretKey] : []

@@ -16,21 +16,25 @@ import {
   type Codec,
   type Random,
 } from '@cipherlog/core'
+import { labels } from '@cipherlog/crypto/hash'
 import { generateReaderKey, openFromSender, readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
-import { publicKeyOf } from '@cipherlog/crypto/signature'
+import { publicKeyOf, signLabelled, verifyLabelled } from '@cipherlog/crypto/signature'
 import { roles, wrapInfo } from '@cipherlog/format'
 import {
   invitation,
   invitationContent,
   joinRequest,
+  joinSignatures,
   type InvitationContent,
   type JoinRequest,
 } from '@cipherlog/format/invitation'
 import { possessionOf } from '@cipherlog/registry'
 import { type Keyring } from '../keyring.ts'
-import { memberOf } from './reader-keys.ts'
+import { memberOf, readerOf } from './reader-keys.ts'
 
 const requestPrefix = 'cipherlog-request:'
+/** The prefix where it comes again, in a line from which everything but base64 was removed. */
+const signaturesMark = 'cipherlogrequest'
 const invitationPrefix = 'cipherlog-invitation:'
 /** A keyring with every key that an invitation can bring. */
 const lineBytesMax = 60 * 1024 * 1024
@@ -58,12 +62,36 @@ export async function requestToJoin(
     possession: possessionOf(own.secretKey, roles.client, cluster),
     reader: await memberOf(keyring, cluster, random),
   }
-  return requestPrefix + toBase64(encode(joinRequest, request))
+  const bytes = encode(joinRequest, request)
+  const signatures = encode(joinSignatures, {
+    version: 1,
+    client: signLabelled(own.secretKey, labels.joinRequest, bytes),
+    reader: signLabelled(readerOf(keyring, cluster, random).signingKey, labels.joinRequest, bytes),
+  })
+  // Older operators read up to the second prefix.
+  return requestPrefix + toBase64(bytes) + requestPrefix + toBase64(signatures)
+}
+
+/** A request whose signatures, if it has any, are verified. */
+export interface OpenedRequest extends JoinRequest {
+  /** False for the request of an older client, whose fields anybody may have put together. */
+  readonly isSigned: boolean
 }
 
 /** @throws CipherlogError `ERR_INVITATION`. */
-export function openRequest(line: string): JoinRequest {
-  return decodeLine(line, requestPrefix, joinRequest)
+export function openRequest(line: string): OpenedRequest {
+  const start = line.indexOf(requestPrefix)
+  if (start === -1) throw lacksPrefix(requestPrefix)
+  const [text, signed] = base64In(line.slice(start + requestPrefix.length)).split(signaturesMark)
+  const request = decodeText(text!, joinRequest)
+  if (signed === undefined) return { ...request, isSigned: false }
+  const signatures = decodeText(signed, joinSignatures)
+  const bytes = encode(joinRequest, request)
+  const isSigned =
+    verifyLabelled(request.publicKey, labels.joinRequest, bytes, signatures.client) &&
+    verifyLabelled(request.reader.signingKey, labels.joinRequest, bytes, signatures.reader)
+  if (!isSigned) throw unfit('is not signed by the keys that it names; ask its sender for a new request')
+  return { ...request, isSigned }
 }
 
 /** Whether a text is, or holds, an invitation. */
@@ -125,11 +153,16 @@ function addKeys(keyring: Keyring, cluster: Uint8Array, { nameKeys, keysets }: I
 /** @throws CipherlogError `ERR_INVITATION`. */
 export function decodeLine<T>(line: string, prefix: string, codec: Codec<T>): T {
   const [, text] = line.split(prefix)
-  if (text === undefined) {
-    throw unfit(`does not begin with ${prefix} Copy the whole line`)
-  }
+  if (text === undefined) throw lacksPrefix(prefix)
+  return decodeText(base64In(text), codec)
+}
+
+const base64In = (text: string): string => text.replaceAll(/[^A-Za-z0-9+/=]/g, '')
+const lacksPrefix = (prefix: string): CipherlogError => unfit(`does not begin with ${prefix} Copy the whole line`)
+
+function decodeText<T>(text: string, codec: Codec<T>): T {
   try {
-    return decode(codec, fromBase64(text.replaceAll(/[^A-Za-z0-9+/=]/g, '')), lineBytesMax)
+    return decode(codec, fromBase64(text), lineBytesMax)
   } catch (cause) {
     if (!(cause instanceof CipherlogError)) throw cause
     throw unfit('is incomplete or was changed on its way; copy the whole line', cause)

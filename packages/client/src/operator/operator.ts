@@ -283,7 +283,7 @@ export class Operator {
    * rules 1 and 2 it needs another invitation after each rotation. Called again with the same request, it gives the
    * client what it lacks now.
    * @param request - the line from the client.
-   * @throws CipherlogError `ERR_INVITATION` if the request is incomplete or for another cluster.
+   * @throws CipherlogError `ERR_INVITATION` if the request is incomplete, for another cluster, or names keys of others.
    */
   invite(request: string, options: InviteOptions & CallOptions): Promise<Invited> {
     return this.#within(options, (operator, rest) => invite(operator, this.#log, request, rest))

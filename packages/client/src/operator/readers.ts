@@ -9,6 +9,7 @@ import { covers, endorseSignature, type KeysetEntry, type Registry } from '@ciph
 import { type Cipherlog } from '../cipherlog.ts'
 import { secretOfVersion } from '../key-shares.ts'
 import { type Keyring } from '../keyring.ts'
+import { checkRequest } from './check-request.ts'
 import { openRequest, sealInvitation } from './invitation.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 import { localReaders, readerOf } from './reader-keys.ts'
@@ -106,6 +107,7 @@ export async function invite(
     )
   }
   const { registry } = await view.refresh()
+  checkRequest(registry, request)
   const known = registry.client(client)
   const isHere = known !== undefined && known.revoked === undefined && equalBytes(known.publicKey, publicKey)
   // A client that only writes gets new name keys, too.

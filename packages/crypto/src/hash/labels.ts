@@ -16,6 +16,7 @@ export const labels = Object.freeze({
   statement: 'cipherlog/v1/statement',
   readRequest: 'cipherlog/v1/read-request',
   clientKey: 'cipherlog/v1/client-key',
+  joinRequest: 'cipherlog/v1/join-request',
   // Hashes, SHA-256(label ‖ 00 ‖ bytes).
   context: 'cipherlog/v1/context',
   envelopeId: 'cipherlog/v1/envelope-id',
@@ -35,6 +36,8 @@ export const labels = Object.freeze({
   cellName: 'cipherlog/v1/cell-name',
   idempotencyKey: 'cipherlog/v1/idempotency-key',
   idempotentContent: 'cipherlog/v1/idempotent-content',
+  contentSecret: 'cipherlog/v1/content-secret',
+  privateContent: 'cipherlog/v1/private-content',
   // HPKE info.
   envelopeInfo: 'cipherlog/v1/envelope-info',
 } as const)

@@ -1,7 +1,8 @@
 import { bytes, concatBytes, encode, text, tuple, utf8 } from '@cipherlog/core'
 import { describe, expect, test } from 'vitest'
 import { hmacSha256, sha256 } from '../hash/index.ts'
-import { blindIdempotencyKey } from './index.ts'
+import { publicKeyOf, sign, useExternalKey } from '../signature/index.ts'
+import { blindIdempotencyKey, contentSecretOf, privateContentHash } from './index.ts'
 
 const keyInput = tuple(bytes(32), text(128), text(1024))
 const contentInput = tuple(bytes(32), text(128), bytes(32), text(32), bytes(0, 512), bytes(32))
@@ -47,5 +48,25 @@ describe('blindIdempotencyKey()', () => {
 
   test('a name key of another length is a RangeError', () => {
     expect(() => blindIdempotencyKey({ ...input, nameKey: new Uint8Array(16) })).toThrow(RangeError)
+  })
+})
+
+describe('privateContentHash()', () => {
+  const seed = new Uint8Array(32).fill(9)
+  const labelled = (label: string, bytes: Uint8Array) => concatBytes(utf8(`cipherlog/v1/${label}\0`), bytes)
+  const ofCluster = encode(tuple(bytes(32)), [input.cluster])
+
+  test('is keyed by a secret that is derived from the signing key', () => {
+    const secret = hmacSha256(seed, labelled('content-secret', ofCluster))
+    expect(contentSecretOf(seed, input.cluster)).toEqual(secret)
+    const { content } = blindIdempotencyKey(input)
+    const cbor = encode(tuple(text(1024), bytes(32)), ['job 4', content])
+    expect(privateContentHash(secret, 'job 4', content)).toEqual(hmacSha256(secret, labelled('private-content', cbor)))
+  })
+
+  test('takes the secret of a key in a token from a signature, because its reference is public', () => {
+    const reference = useExternalKey({ publicKey: publicKeyOf(seed), sign: (message) => sign(seed, message) })
+    const signature = sign(seed, labelled('content-secret', sha256(ofCluster)))
+    expect(contentSecretOf(reference, input.cluster)).toEqual(sha256(signature))
   })
 })

@@ -23,7 +23,7 @@ export {
   openCellName,
   sealCellName,
 } from './cell-name.ts'
-export { blindIdempotencyKey } from './idempotency-key.ts'
+export { blindIdempotencyKey, contentSecretOf, privateContentHash } from './idempotency-key.ts'
 export { openWithPassphrase, passphraseCostOf, sealWithPassphrase } from './passphrase.ts'
 export { elgamalAmountMax, type ElgamalKeyPair, elgamalPop, encryptElgamal, generateElgamalKey } from './elgamal.ts'
 export { type ElgamalRekey, rekeyElgamal } from './elgamal-rekey.ts'

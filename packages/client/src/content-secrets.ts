@@ -1,0 +1,60 @@
+/**
+ * The secrets with which a client keys the content hashes of idempotent commands (docs/ARCHITECTURE.md "Idempotency keys").
+ * Each is derived from a signing key, so every process of a client has them, and the keyring needs no further entry.
+ */
+import { errorCode } from '@cipherlog/core'
+import { contentSecretOf } from '@cipherlog/crypto/seal'
+import { type Identity } from './identity.ts'
+import { type Keyring } from './keyring.ts'
+
+const ofIdentity = new WeakMap<Identity, ContentSecrets>()
+
+/** The secrets of the identity of an open log. */
+export function contentSecrets(identity: Identity, keyring: Keyring, cluster: Uint8Array): ContentSecrets {
+  const secrets = ofIdentity.get(identity) ?? new ContentSecrets(identity, keyring, cluster)
+  ofIdentity.set(identity, secrets)
+  return secrets
+}
+
+export class ContentSecrets {
+  readonly #identity: Identity
+  readonly #keyring: Keyring
+  readonly #cluster: Uint8Array
+  /** Every signing key that this handle has used. An identity without a keyring has no other record of them. */
+  readonly #used = new Set<Uint8Array>()
+  /** Secrets by signing key, because deriving one may take a call to a token. */
+  readonly #derived = new WeakMap<Uint8Array, Uint8Array>()
+
+  constructor(identity: Identity, keyring: Keyring, cluster: Uint8Array) {
+    this.#identity = identity
+    this.#keyring = keyring
+    this.#cluster = cluster
+  }
+
+  /** The secret for new commands. */
+  current(): Uint8Array {
+    const { secretKey } = this.#identity
+    this.#used.add(secretKey)
+    return this.#secretOf(secretKey)
+  }
+
+  /** The secrets of all signing keys that are known here, because a command may be repeated after a change of key. */
+  all(): Uint8Array[] {
+    const keys = [...this.#used, ...this.#keyring.clientKeys(this.#cluster, this.#identity.client)]
+    return [...new Set(keys)].flatMap((key) => {
+      try {
+        return [this.#secretOf(key)]
+      } catch (error) {
+        // A former key may have been deleted from its token. Repeating one of its commands is then an error.
+        if (errorCode(error) === 'ERR_TOKEN') return []
+        throw error
+      }
+    })
+  }
+
+  #secretOf(signingKey: Uint8Array): Uint8Array {
+    const secret = this.#derived.get(signingKey) ?? contentSecretOf(signingKey, this.#cluster)
+    this.#derived.set(signingKey, secret)
+    return secret
+  }
+}
