@@ -115,10 +115,14 @@ async function* upTo(
   first: readonly SnapshotPair[],
   rest: Pairs,
 ): AsyncGenerator<SnapshotPair> {
-  yield* first
-  for await (const pair of rest) {
-    if (end !== undefined && compareBytes(pair[0], end) >= 0) return
-    yield pair
+  try {
+    yield* first
+    for await (const pair of rest) {
+      if (end !== undefined && compareBytes(pair[0], end) >= 0) return
+      yield pair
+    }
+  } finally {
+    await release(rest)
   }
 }
 
@@ -129,5 +133,14 @@ async function* cellsIn(pairs: Pairs, range: PlaceRange): AsyncGenerator<Snapsho
 }
 
 async function* inTurn(parts: readonly Pairs[]): AsyncGenerator<SnapshotPair> {
-  for (const pairs of parts) yield* pairs
+  try {
+    for (const pairs of parts) yield* pairs
+  } finally {
+    for (const pairs of parts) await release(pairs)
+  }
+}
+
+/** Ends an iteration that may not have begun. Until then the store keeps the old values for it, also erased ones. */
+async function release(pairs: Pairs): Promise<void> {
+  for await (const _ of pairs) return
 }

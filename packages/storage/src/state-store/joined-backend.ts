@@ -270,7 +270,12 @@ async function* filter(
 }
 
 async function* inTurn(parts: readonly Pairs[]): AsyncGenerator<readonly [Uint8Array, Uint8Array]> {
-  for (const pairs of parts) yield* pairs
+  try {
+    for (const pairs of parts) yield* pairs
+  } finally {
+    // An iteration ends only after its first step, and holds up a purge until then.
+    for (const pairs of parts) for await (const _ of pairs) break
+  }
 }
 
 /** Pairs of both, in order of key. Of two with the same key that of `b` counts, and without a value there is none. */

@@ -15,13 +15,14 @@
  */
 import path from 'node:path'
 import { ClassicLevel } from 'classic-level'
-import { compareBytes, plainBytes, utf8, utf8ToString } from '@cipherlog/core'
+import { compareBytes, concatBytes, plainBytes, utf8, utf8ToString } from '@cipherlog/core'
 import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
 import { type Disk, removeFolder, replaceFile } from '../disk/disk.ts'
 import { copyLevel } from './copy-level.ts'
 import { StorageFailedError } from '../errors.ts'
 import { JoinedBackend, joinedKey, takenAtOnce, wholeRanges } from './joined-backend.ts'
 import { keyOfBytes } from './keys.ts'
+import { OpenIterators } from './open-iterators.ts'
 import { OverlayStateStore, type StateBackend } from './overlay-state-store.ts'
 import { type KeyRange, type StateStore, stateKeyBytesMax } from './state-store.ts'
 
@@ -131,6 +132,7 @@ interface LevelPlace {
 }
 
 function levelBackend({ directory, disk, generation, level }: LevelPlace): StateBackend {
+  const iterators = new OpenIterators()
   return {
     get(key) {
       const value = level.getSync(key)
@@ -140,11 +142,15 @@ function levelBackend({ directory, disk, generation, level }: LevelPlace): State
       const start = compareBytes(after, prefix) > 0 ? { gt: after } : { gte: prefix }
       // An iterator reads the state at the time when it was made. So it is made here and not at the first step.
       const iterator = level.iterator({ ...start, ...upperBound(prefix) })
-      return readAll(iterator)
+      return iterators.read(iterator)
     },
     async purge(prefix) {
-      // It also begins a new log file and removes the old one. A range without an end reaches to the last key.
-      await level.compactRange(prefix, upperBound(prefix).lt ?? lastKey)
+      if (!(await iterators.haveEnded())) return false
+      await rewriteTables(level, prefix)
+      // Iterators that were opened meanwhile keep the old tables.
+      if (!(await iterators.haveEnded())) return false
+      // LevelDB deletes unused tables only after a compaction. No table has this key, so none is written.
+      await level.compactRange(behindAllKeys, behindAllKeys)
       return true
     },
     async write(changes) {
@@ -216,13 +222,21 @@ class Place {
 const keyPlace = new Place()
 const valuePlace = new Place()
 
-async function* readAll(
-  iterator: AsyncIterable<[Uint8Array, Uint8Array]>,
-): AsyncGenerator<readonly [Uint8Array, Uint8Array]> {
-  for await (const [key, value] of iterator) yield [plainBytes(key), plainBytes(value)]
+/**
+ * Writes all tables anew that have keys with a prefix, and the log file. A compaction rewrites a table of the deepest level only
+ * if a table above it overlaps (https://github.com/google/leveldb/issues/454), and such a table can hold an old value beside
+ * the new one. So the first round brings everything to that level, and the second one merges a table into it that spans the
+ * range: it deletes two keys that are too long to be in use.
+ */
+async function rewriteTables(level: LevelPlace['level'], prefix: Uint8Array): Promise<void> {
+  const end = upperBound(prefix).lt ?? behindAllKeys
+  await level.compactRange(prefix, end)
+  const unused = [0x00, 0xff].map((byte) => concatBytes(prefix, new Uint8Array(stateKeyBytesMax + 1).fill(byte)))
+  await level.batch(unused.map((key) => ({ type: 'del', key })))
+  await level.compactRange(prefix, end)
 }
 
-const lastKey = new Uint8Array(stateKeyBytesMax).fill(0xff)
+const behindAllKeys = new Uint8Array(2 * stateKeyBytesMax + 2).fill(0xff)
 
 /** The first key after all keys that start with `prefix`; no bound if there is none. */
 function upperBound(prefix: Uint8Array): { lt?: Uint8Array } {

@@ -437,13 +437,7 @@ describe('createLevelStateStore()', () => {
   it('purge() leaves no byte of what was replaced or deleted, in the tables or the log of LevelDB', async () => {
     const at = path.join(await makeDirectory(), 'state')
     let store = await createLevelStateStore(at)
-    const holds = async (text: string): Promise<boolean> => {
-      const files = await readdir(at, { recursive: true, withFileTypes: true })
-      const contents = files
-        .filter((file) => file.isFile())
-        .map((file) => readFile(path.join(file.parentPath, file.name)))
-      return (await Promise.all(contents)).some((bytes) => bytes.includes(text))
-    }
+    const holds = (text: string): Promise<boolean> => holdsIn(at, text)
     // Large enough for tables on several levels.
     for (let round = 0; round < 4; round++) {
       for (let i = 0; i < 3000; i++) put(store, `e${i}`, `${round} `.repeat(500))
@@ -461,6 +455,27 @@ describe('createLevelStateStore()', () => {
     const secrets = ['secret 0', 'secret 1', 'secret 2', 'secret 3', 'old secret']
     expect(await Promise.all(secrets.map(holds))).toEqual(secrets.map(() => false))
     expect(utf8ToString(store.get(key('e77'))!)).toBe('new')
+    await store.close()
+    await rm(directory, { recursive: true })
+  })
+
+  it('purge() rewrites the only table of a new store, and says no while a listing can still read the old value', async () => {
+    const at = path.join(await makeDirectory(), 'state')
+    const store = await createLevelStateStore(at)
+    const write = (name: string, value: string): Promise<void> => {
+      put(store, name, value)
+      return store.persist(store.checkpoint())
+    }
+    await write('e5', 'wrapped key')
+    await write('e5', 'nothing')
+    expect([await store.purge(utf8('e')), await holdsIn(at, 'wrapped key')]).toEqual([true, false])
+
+    await write('e6', 'another key')
+    const listing = store.iterate(utf8('k'))[Symbol.asyncIterator]()
+    await write('e6', 'nothing')
+    expect(await store.purge(utf8('e'))).toBe(false)
+    await listing.next()
+    expect([await store.purge(utf8('e')), await holdsIn(at, 'another key')]).toEqual([true, false])
     await store.close()
     await rm(directory, { recursive: true })
   })
@@ -501,3 +516,10 @@ describe('a state store on a failing disk', () => {
     await store.close()
   })
 })
+
+/** Whether any file below a folder has the text. */
+async function holdsIn(folder: string, text: string): Promise<boolean> {
+  const files = await readdir(folder, { recursive: true, withFileTypes: true })
+  const contents = files.filter((file) => file.isFile()).map((file) => readFile(path.join(file.parentPath, file.name)))
+  return (await Promise.all(contents)).some((bytes) => bytes.includes(text))
+}

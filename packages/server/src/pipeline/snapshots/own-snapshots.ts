@@ -189,7 +189,9 @@ export class OwnSnapshots {
     const confState = sortedConfState(toStoredConfState(configuration))
     const paced = snapshotPauses?.paced(pairs, () => this.#stopped) ?? pairs
     const stream = joined(trailEdge(trail, head.treeSize), paced)
-    const { digest, manifest } = await stores.snapshots.write({ ...head, term, confState }, stream)
+    const { digest, manifest } = await stores.snapshots
+      .write({ ...head, term, confState }, stream)
+      .finally(() => release(pairs))
     await this.#check(manifest, digest)
     const durationMs = clock.monotonic() - start
     logger.info({ index: head.index, digest: toHex(digest), bytes: manifest.bytes, durationMs }, 'a snapshot was taken')

@@ -1,0 +1,51 @@
+/** The open iterators of a LevelDB database. Each keeps the values and the tables of its time on the disk. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { plainBytes } from '@cipherlog/core'
+
+/** Most iterations read one page. Longer ones, such as that of a snapshot, are not waited for. */
+const waitMsMax = 1_000
+const pollMs = 10
+
+interface LevelIterator extends AsyncIterable<[Uint8Array, Uint8Array]> {
+  close(): Promise<void>
+}
+
+export class OpenIterators {
+  readonly #open = new Set<LevelIterator>()
+  /** A generator that is dropped before its first step runs no `finally`. */
+  readonly #dropped = new FinalizationRegistry<LevelIterator>((iterator) => {
+    if (this.#open.has(iterator)) void this.#close(iterator)
+  })
+
+  /** The pairs of an iterator, which counts as open until they end. */
+  read(iterator: LevelIterator): AsyncGenerator<readonly [Uint8Array, Uint8Array]> {
+    this.#open.add(iterator)
+    const pairs = this.#pairs(iterator)
+    this.#dropped.register(pairs, iterator, iterator)
+    return pairs
+  }
+
+  async *#pairs(iterator: LevelIterator): AsyncGenerator<readonly [Uint8Array, Uint8Array]> {
+    try {
+      for await (const [key, value] of iterator) yield [plainBytes(key), plainBytes(value)]
+    } finally {
+      this.#dropped.unregister(iterator)
+      await this.#close(iterator)
+    }
+  }
+
+  async #close(iterator: LevelIterator): Promise<void> {
+    await iterator.close()
+    this.#open.delete(iterator)
+  }
+
+  /** Waits a moment for those that are open now. @returns whether they have all ended. */
+  async haveEnded(): Promise<boolean> {
+    const awaited = [...this.#open]
+    for (let waitedMs = 0; awaited.some((iterator) => this.#open.has(iterator)); waitedMs += pollMs) {
+      if (waitedMs >= waitMsMax) return false
+      await sleep(pollMs)
+    }
+    return true
+  }
+}
