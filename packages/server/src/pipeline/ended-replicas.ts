@@ -11,7 +11,7 @@ import { type Ledger } from '@cipherlog/machine'
 import { type GroupAnswer } from './group-questions.ts'
 
 /**
- * Log time after the end for which the replica stays. Clients that were away ask it first, and slower members take the end from
+ * Time after the end for which the replica stays. Clients that were away ask it first, and slower members take the end from
  * it without a snapshot.
  */
 export const keepEndedMs = 60_000
@@ -29,6 +29,10 @@ export interface EndedReplicaOptions {
   /** The directory. */
   readonly entries: readonly GroupEntry[]
   readonly root: Pick<Ledger, 'logTime' | 'cut'>
+  /** The clock of this node. The time of the root log stands still while nothing is written there. */
+  readonly now: number
+  /** Whether an erasure waits for this replica to go. */
+  readonly holdsErased: boolean
   /** Whether a group still has to come to this node. It may begin with the data of this one. */
   readonly isToCome: (group: Uint8Array) => boolean
   /** Asks other nodes what they have of the group. @returns the answers so far, by peer id. */
@@ -36,12 +40,13 @@ export interface EndedReplicaOptions {
 }
 
 export function mayGo({ ledger, replica }: EndedReplica, options: EndedReplicaOptions): boolean {
-  const { selfId, entry, entries, root, isToCome, ask } = options
+  const { selfId, entry, entries, root, now, holdsErased, isToCome, ask } = options
   const { recorded, successors } = entry
   if (successors === undefined || recorded === undefined || successors.some(isToCome)) return false
-  if (root.logTime < ledger.logTime + keepEndedMs) return false
+  if (Math.max(root.logTime, now) < ledger.logTime + keepEndedMs) return false
   // The newest backup has a copy of the group as it served then, and the wrapped keys in it come from the state.
-  if (ledger.cut !== undefined && ledger.cut.size > 0 && ledger.cut.event === root.cut?.event) return false
+  const isInBackup = ledger.cut !== undefined && ledger.cut.size > 0 && ledger.cut.event === root.cut?.event
+  if (isInBackup && !holdsErased) return false
   const goesOn = new Set(heirsOf(entry, entries).flatMap(({ members }) => members.members.map(idOf)))
   if (goesOn.has(selfId) && !(ledger.hasEnded && replica.status().publishedSize >= recorded.treeSize)) return false
   const others = entry.members.members.map(idOf).filter((peer) => peer !== selfId && goesOn.has(peer))

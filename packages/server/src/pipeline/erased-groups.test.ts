@@ -96,6 +96,47 @@ it('the halves of a split group carry out its erasures and their own, in the fil
   expect(many.faults).toEqual([])
 })
 
+it('an erasure after a split ends on a quiet cluster, also behind a backup, and leaves nothing in the shared log', async () => {
+  many = await ManyLogs.start(['r1'])
+  const [node] = many.nodes as [MemoryNode]
+  const alice = await many.writer()
+  await letErase('dpo')
+  for (const name of ['secret', 'kept']) await many.write(alice, name)
+  const { ledger } = await many.group()
+  await many.toRoot(many.cluster.event({ type: 'backup' }))
+  await until(() => ledger.cut !== undefined, 'the group follows the backup')
+  await node.groups.split(ledger.group, placeOf('orders', Uint8Array.of(0x80)))
+  await until(() => node.groups.members.length === 4, 'the node has both halves')
+  const half = ({ groups }: MemoryNode) =>
+    groups.members.find(({ ledger: { range } }) => range && servesPlace(range, placeOf('orders', keyOf('secret'))))
+  const leaf = await erase(half, 'secret')
+  await until(() => half(node)!.erasures().step === 'earlier logs', 'only the ended group has the value', 40_000)
+  // Nothing is written to the root log any more.
+  node.laterMs += 2 * keepEndedMs
+  await until(() => isDone(half(node), leaf), 'the replica says that it is done', 40_000)
+  expect(await placesOf('secret')).toEqual([])
+  expect(await placesOf('kept')).not.toEqual([])
+  expect(many.faults).toEqual([])
+})
+
+it('a replaced value falls out of the last pack of an ended log, which never fills', async () => {
+  many = await ManyLogs.start(['r1'])
+  const [node] = many.nodes as [MemoryNode]
+  const alice = await many.writer()
+  const { ledger, replica } = await many.group()
+  for (const value of ['replaced', 'newest']) {
+    await replica.propose({ ...alice.bundle(alice.put('name', value)), receipt: false })
+  }
+  await node.groups.split(ledger.group, placeOf('orders', Uint8Array.of(0x80)))
+  await until(() => node.groups.members.length === 4, 'the node has both halves')
+  const isInTrail = async (value: string) => (await placesOf(value)).some((place) => place.includes('trail'))
+  expect(await isInTrail('replaced')).toBe(true)
+  await many.toRoot(many.cluster.event({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } }))
+  await expect.poll(() => isInTrail('replaced')).toBe(false)
+  expect(await isInTrail('newest')).toBe(true)
+  expect(many.faults).toEqual([])
+})
+
 longTest('values from before a split fall out of a namespace that keeps the newest ones', async () => {
   many = await ManyLogs.start()
   const alice = await many.writer()

@@ -159,7 +159,10 @@ export class MemoryNode {
     router.add(group0, root)
     const groups = new NodeGroups({
       selfId: this.id,
-      clock: { monotonic: () => performance.now() + this.recordsLaterMs },
+      clock: {
+        now: () => createdAt + Math.floor(performance.now()) + this.laterMs,
+        monotonic: () => performance.now() + this.recordsLaterMs,
+      },
       logger: silentLogger,
       root,
       wal,

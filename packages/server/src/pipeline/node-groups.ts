@@ -19,7 +19,8 @@ import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './run
 export type NodeFrame = CheckpointFrame | GroupFrame
 
 export interface NodeGroupsOptions
-  extends Omit<RunningGroupsOptions, 'router' | 'send'>, Pick<LogLengthOptions, 'wal' | 'bytesMax'> {
+  extends Omit<RunningGroupsOptions, 'router' | 'send'>, Pick<LogLengthOptions, 'bytesMax'> {
+  readonly wal: RunningGroupsOptions['wal'] & LogLengthOptions['wal']
   readonly router: Pick<GroupRouter, 'add' | 'receive'>
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: NodeFrame, bodies?: readonly Uint8Array[]) => boolean

@@ -5,8 +5,9 @@
  */
 import { equalBytes, toHex, type Clock } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
-import { type TrailStore } from '@cipherlog/storage'
+import { type TrailStore, type Wal } from '@cipherlog/storage'
 import { EarlierLogs, type EarlierLogsOptions } from './erase/earlier-logs.ts'
+import { LeftEntries } from './erase/left-entries.ts'
 import { type GroupMember } from './group-member.ts'
 import { type GroupQuestions } from './group-questions.ts'
 import { type GroupRouter } from './group-router.ts'
@@ -31,6 +32,9 @@ export interface NodeTrailsOptions
   readonly entries: () => readonly GroupEntry[]
   /** The other nodes of the cluster. */
   readonly nodes: () => readonly string[]
+  /** False if the log may not be written, and until all groups are open: a replica could look as if it had left. */
+  readonly canPurge: () => boolean
+  readonly wal: Pick<Wal, 'purge'>
   readonly clock: Pick<Clock, 'monotonic'>
 }
 
@@ -44,14 +48,17 @@ export class NodeTrails {
   readonly #rootsBefore = new WeakMap<TrailStore, TrailStore>()
   /** Removes what groups have erased in the logs before them. */
   readonly earlier: EarlierLogs
+  readonly leftEntries: LeftEntries
   #lookAt = 0
   #removing: Promise<void> | undefined
 
   constructor(options: NodeTrailsOptions) {
     this.#options = options
     const { running } = options
+    this.leftEntries = new LeftEntries(options.wal)
     this.earlier = new EarlierLogs({
       ...options,
+      purgeLeft: async () => options.canPurge() && this.leftEntries.purge(),
       trailOf: (generation) => this.#ofGeneration(generation),
       needsTrail: (generation) => running().some(({ ledger }) => this.#lineageOf(ledger.group).has(generation)),
       replicaOf: (generation) => running().find(({ ledger }) => ledger.generation === generation),

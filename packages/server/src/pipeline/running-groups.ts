@@ -15,7 +15,7 @@ import { GroupQuestions, type GroupAnswer, type GroupQuestion } from './group-qu
 import { type GroupRouter } from './group-router.ts'
 import { isExchanged, isToCome, mayBegin, nextStep, type NodeView } from './group-steps.ts'
 import { NodeTrails } from './node-trails.ts'
-import { type TrailStore } from '@cipherlog/storage'
+import { type TrailStore, type Wal } from '@cipherlog/storage'
 import { type TrailPiece, type TrailRequest } from './repair/trail-exchange.ts'
 import { StrayDataOfLogs } from './stray-data.ts'
 
@@ -37,7 +37,8 @@ export interface RunningGroupsOptions {
   readonly connected: (peerId: string) => boolean
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: GroupFrame, bodies?: readonly Uint8Array[]) => boolean
-  readonly clock: Pick<Clock, 'monotonic'>
+  readonly wal: Pick<Wal, 'purge'>
+  readonly clock: Pick<Clock, 'monotonic' | 'now'>
   readonly logger: Logger
   readonly onFatal: (error: unknown) => void
 }
@@ -75,6 +76,7 @@ export class RunningGroups {
       find: (group) => this.#members.get(group),
       entries: () => this.#view.entries,
       nodes: () => this.#nodes(),
+      canPurge: () => this.#isKnown && options.places.readOnly !== true,
     })
     this.#add(options.root)
   }
@@ -284,7 +286,11 @@ export class RunningGroups {
       if (!isLost && !isExchanged(view, group)) continue
       const arriving = this.#arriving.get(name)
       if (arriving !== undefined) await this.#leave(group, arriving)
-      else if (member !== undefined && (isLost || this.#isRemoved(member, entry))) await this.#leave(group, member)
+      else if (member !== undefined && (isLost || this.#isRemoved(member, entry))) {
+        await this.#leave(group, member)
+        // Only its members learn what a group erases in its own log, so this cannot wait for an erasure.
+        await this.#trails.leftEntries.purge()
+      }
     }
   }
 
@@ -296,6 +302,8 @@ export class RunningGroups {
       entry,
       entries: view.entries,
       root: this.#options.root.ledger,
+      now: this.#options.clock.now(),
+      holdsErased: this.#trails.earlier.awaits(entry.generation),
       isToCome: (group) => isToCome(view, group),
       ask: (peers) => this.#questions.ask(entry.group, peers),
     })
@@ -322,11 +330,14 @@ export class RunningGroups {
     await places.leave(group, order)
     this.#left.set(name, order)
     this.#routes.get(name)?.()
-    this.#members = new Map([...this.#members].filter(([other]) => other !== name))
-    for (const known of [this.#routes, this.#arriving, this.#lacking]) known.delete(name)
-    await member.stop()
-    await places.clear(group)
-    await this.#trails.keep(group)
+    await this.#trails.leftEntries.during(async () => {
+      this.#members = new Map([...this.#members].filter(([other]) => other !== name))
+      for (const known of [this.#routes, this.#arriving, this.#lacking]) known.delete(name)
+      await member.stop()
+      // First, because nobody can read the trail until then.
+      await this.#trails.keep(group)
+      await places.clear(group)
+    })
     logger.info({ group: name }, 'this node has left a group')
   }
 

@@ -49,6 +49,8 @@ export interface EarlierLogsOptions {
   readonly needsTrail: (generation: number) => boolean
   /** Its replica, if it runs here. */
   readonly replicaOf: (generation: number) => Pick<GroupMember, 'ledger' | 'forget'> | undefined
+  /** Removes the entries of replicas that have left this node from its write-ahead log. False: it has to be called again. */
+  readonly purgeLeft: () => Promise<boolean>
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: ErasureFrame) => boolean
   readonly onFatal: (error: unknown) => void
@@ -65,6 +67,8 @@ export class EarlierLogs {
   readonly #orders = new Map<string, Order>()
   /** The nodes on which a pack is done. */
   readonly #gone = new Map<string, Set<string>>()
+  /** Generations of the logs whose replicas here have erased bodies. */
+  readonly #awaited = new Set<number>()
 
   constructor(options: EarlierLogsOptions) {
     this.#options = options
@@ -74,12 +78,26 @@ export class EarlierLogs {
   async forget(erasures: EarlierErasures): Promise<boolean> {
     const last = new Map(erasures.packs.map(({ generation, bodies }) => [generation, bodies.at(-1)!.leaf]))
     let isDone = this.#areGoneElsewhere(erasures)
-    for (const [generation, leaf] of last) {
-      const replica = this.#options.replicaOf(generation)
-      if (replica !== undefined && !(await isForgotten(replica, leaf))) isDone = false
-    }
+    for (const [generation, leaf] of last) if (!(await this.#isForgotten(generation, leaf))) isDone = false
     if (isDone) for (const pack of erasures.packs) this.#gone.delete(nameOf(erasures, pack))
     return isDone
+  }
+
+  /** Whether an erasure waits for the replica of an ended group to leave this node. */
+  awaits(generation: number): boolean {
+    return this.#awaited.has(generation)
+  }
+
+  /**
+   * Whether the bodies up to a leaf are in no state, snapshot or write-ahead log here. The root log goes on, and clears its
+   * own. The replica of an ended group has them until it leaves, and its entries outlast it in the log that all groups share.
+   */
+  async #isForgotten(generation: number, leaf: number): Promise<boolean> {
+    const replica = this.#options.replicaOf(generation)
+    if (replica === undefined) return this.#options.purgeLeft()
+    if (equalBytes(replica.ledger.group, group0)) return replica.forget(leaf)
+    this.#awaited.add(generation)
+    return false
   }
 
   #areGoneElsewhere(erasures: EarlierErasures): boolean {
@@ -117,7 +135,7 @@ export class EarlierLogs {
   }
 
   async #follow(from: string, frame: Named): Promise<void> {
-    const { entries, trailOf, needsTrail, replicaOf, send } = this.#options
+    const { entries, trailOf, needsTrail, send } = this.#options
     const { by, erasure, generation, bodies } = frame
     const members = entries().find(({ group }) => equalBytes(group, by))?.members
     if (members?.members.some(({ peerId }) => toHex(peerId) === from) !== true) return
@@ -138,20 +156,14 @@ export class EarlierLogs {
         const agreed = left.flatMap((each) => agreedOf(each, [...order.named.values()], members.quorum))
         if (agreed.length > 0) await trail.erase(agreed)
         if (countOf(agreed) < countOf(left)) return
-        const replica = replicaOf(generation)
-        if (replica !== undefined && !(await isForgotten(replica, bodies.at(-1)!.leaf))) return
+        if (!(await this.#isForgotten(generation, bodies.at(-1)!.leaf))) return
         this.#orders.delete(name)
       } finally {
         order.isBusy = false
       }
-    }
+    } else if (!(await this.#isForgotten(generation, bodies.at(-1)!.leaf))) return
     send(from, { type: 'bodiesGone', by, erasure, generation, leaf })
   }
-}
-
-/** The root log goes on. The replica of an ended group has its last snapshot and its log until it leaves this node. */
-function isForgotten(replica: Pick<GroupMember, 'ledger' | 'forget'>, leaf: number): boolean | Promise<boolean> {
-  return equalBytes(replica.ledger.group, group0) && replica.forget(leaf)
 }
 
 const nameOf = ({ by, erasure }: Pick<EarlierErasures, 'by' | 'erasure'>, pack: NamedPack): string =>

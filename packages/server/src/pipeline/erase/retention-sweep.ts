@@ -35,6 +35,8 @@ const pauseTicks = 10
 export interface SweptLog {
   readonly ledger: Pick<Ledger, 'retention' | 'treeSize' | 'logTime' | 'successors'>
   readonly trail: TrailStore
+  /** The trail is that of an earlier log, whose last pack never fills. */
+  readonly isEnded?: boolean
   readonly replica: { status(): { readonly publishedSize: number } }
   readonly ownSnapshots: { readonly oldestTreeSize: number; wish(): Promise<boolean> }
 }
@@ -64,8 +66,8 @@ export class RetentionSweep {
   #next = 0
   /** Packs that were not looked at yet, the newest last. `to` is behind the last one. */
   #unseen: { readonly from: number; to: number }[] = []
-  /** At the last step: the namespaces for which packs were looked at, and the first leaf that was here. */
-  #before: { readonly forgetting: readonly string[]; readonly trailFrom: number } = { forgetting: [], trailFrom: 0 }
+  /** At the last step: the namespaces for which packs were looked at, and the leaves that were here. */
+  #before = { forgetting: [] as readonly string[], trailFrom: 0, size: 0 }
   /** Packs that the round has still to look at. */
   #round: number[] = []
   /** Waits for a checkpoint of this size. */
@@ -112,9 +114,10 @@ export class RetentionSweep {
     if (keepMs === undefined || ledger.successors.length > 0) return undefined
     const { forgetting } = ledger.retention
     // Packs that come from a peer have what that one had not dropped yet.
-    const isFetched = trail.trailFrom > this.#before.trailFrom
+    const hasGrown = this.#log.isEnded === true && trail.size !== this.#before.size
+    const isFetched = trail.trailFrom > this.#before.trailFrom || hasGrown
     if (isFetched || forgetting.some((name) => !this.#before.forgetting.includes(name))) this.#beginAnew()
-    this.#before = { forgetting, trailFrom: trail.trailFrom }
+    this.#before = { forgetting, trailFrom: trail.trailFrom, size: trail.size }
     if (this.#found !== undefined) {
       return replica.status().publishedSize < this.#found.size ? undefined : this.#drop(this.#found)
     }
@@ -145,6 +148,7 @@ export class RetentionSweep {
 
   /** Snapshots carry the last leaves before them, with equal bytes on all replicas. */
   get #end(): number {
+    if (this.#log.isEnded === true) return Math.ceil(this.#log.trail.size / packLeaves)
     const { oldestTreeSize } = this.#log.ownSnapshots
     return oldestTreeSize === 0 ? 0 : trailFromOf(oldestTreeSize) / packLeaves
   }
@@ -157,6 +161,7 @@ export class RetentionSweep {
   /** Where little is written, snapshots come too seldom. */
   #isSnapshotDue(keepMs: number): boolean {
     const { treeSize, logTime } = this.#log.ledger
+    if (this.#log.isEnded === true) return false
     return treeSize >= (this.#end + 2) * packLeaves && logTime > this.#wishedAt + waitMs(keepMs)
   }
 
@@ -192,8 +197,9 @@ export class RetentionSweep {
 
   async #lookAt(pack: number): Promise<Omit<LookedAt, 'pack'>> {
     const turns = new Turns(leavesAtOnce)
+    const length = Math.min(packLeaves, this.#log.trail.size - pack * packLeaves)
     const leaves = await Promise.all(
-      Array.from({ length: packLeaves }, (_, slot) => turns.take(() => this.#lookAtLeaf(pack * packLeaves + slot))),
+      Array.from({ length }, (_, slot) => turns.take(() => this.#lookAtLeaf(pack * packLeaves + slot))),
     )
     return {
       outdated: leaves.flatMap(({ leaf, commands }) => (commands.length > 0 ? { leaf, commands } : [])),

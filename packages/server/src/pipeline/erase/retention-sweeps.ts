@@ -61,12 +61,7 @@ function endedLog(log: SweptLog, trail: TrailStore): SweptLog {
       return log.replica
     },
     trail,
-    // The last leaves may stand in snapshots of the root log.
-    ownSnapshots: {
-      get oldestTreeSize() {
-        return trail.size
-      },
-      wish: () => Promise.resolve(true),
-    },
+    isEnded: true,
+    ownSnapshots: log.ownSnapshots,
   }
 }
