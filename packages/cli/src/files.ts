@@ -1,8 +1,8 @@
 /** Reads and writes files that the user names. Errors contain the path. */
 import type { ReadStream } from 'node:fs'
-import { access, constants, open, readFile, rename, stat, writeFile } from 'node:fs/promises'
+import { access, constants, open, readFile, stat, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { CipherlogError, decodeFileText, DecodeError, plainBytes } from '@cipherlog/core'
+import { CipherlogError, decodeFileText, DecodeError, plainBytes, utf8 } from '@cipherlog/core'
 
 /** @throws CipherlogError `ERR_FILE`, also if it has more than `bytesMax` bytes */
 export async function readBytes(path: string, bytesMax = Infinity): Promise<Uint8Array> {
@@ -46,18 +46,21 @@ export async function readText(path: string): Promise<string> {
  */
 export async function writeNew(path: string, content: Uint8Array | string, mode = 0o644): Promise<void> {
   try {
-    await writeFile(path, content, { flag: 'wx', mode })
+    await writeFile(path, content, { flag: 'wx', mode, flush: true })
   } catch (cause) {
     throw new CipherlogError('ERR_FILE', `${path} cannot be written${why(cause)}.`, { cause, details: { path } })
   }
 }
 
-/** Replaces a file as a whole: after a crash it is the old one or the new one. @throws CipherlogError `ERR_FILE` */
-export async function replaceContent(path: string, content: Uint8Array | string): Promise<void> {
-  const next = `${path}.new`
+/**
+ * Replaces a file as a whole, and durably: after a crash or a power loss it is the old one or the new one.
+ * @param mode - 0o600 for a file that only its owner may read.
+ * @throws CipherlogError `ERR_FILE`
+ */
+export async function replaceContent(path: string, content: Uint8Array | string, mode = 0o666): Promise<void> {
+  const { replaceFile } = await import('@cipherlog/client/cluster-folder')
   try {
-    await writeFile(next, content)
-    await rename(next, path)
+    await replaceFile(path, typeof content === 'string' ? utf8(content) : content, undefined, mode)
   } catch (cause) {
     throw new CipherlogError('ERR_FILE', `${path} cannot be written${why(cause)}.`, { cause, details: { path } })
   }

@@ -48,7 +48,7 @@ export interface Import<R extends SourceRecord> {
   readonly togetherMax?: number
 }
 
-/** Saving costs about a millisecond. What was written since is written again after a kill, to no effect. */
+/** Saving waits for the disk. What was written since is written again after a kill, to no effect. */
 const saveEveryMs = 250
 
 /** @throws CipherlogError if not all records are on the log. The message says which are, and how to go on. */

@@ -3,9 +3,10 @@
  * continues after an interruption.
  */
 import { createHash } from 'node:crypto'
-import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
+import { replaceContent } from '../files.ts'
 
 const schema = z.strictObject({
   file: z.string(),
@@ -51,9 +52,7 @@ export class ImportStateFile {
 
   async save(state: ImportState): Promise<void> {
     await mkdir(dirname(this.#path), { recursive: true, mode: 0o700 })
-    const next = `${this.#path}.next`
-    await writeFile(next, JSON.stringify(state), { mode: 0o600 })
-    await rename(next, this.#path)
+    await replaceContent(this.#path, JSON.stringify(state), 0o600)
   }
 
   /** The import is complete. */

@@ -15,6 +15,7 @@ import { openKeyringFile } from './keyring-file.ts'
 import { readProfile, type Profile } from './profile.ts'
 
 export { clusterAt } from './cluster-at.ts'
+export { replaceFile } from './file-memory.ts'
 
 /**
  * Memory of applications. Several may run at a time. The commands have a file of their own, which one process at a time

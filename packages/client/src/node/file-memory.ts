@@ -47,8 +47,13 @@ async function readContents(path: string): Promise<Map<string, Uint8Array>> {
 }
 
 /** Writes a temporary file, syncs it, renames it, and syncs the folder. */
-export async function replaceFile(path: string, content: Uint8Array, temporary = `${path}.new`): Promise<void> {
-  const file = await open(temporary, 'w', 0o600)
+export async function replaceFile(
+  path: string,
+  content: Uint8Array,
+  temporary = `${path}.new`,
+  mode = 0o600,
+): Promise<void> {
+  const file = await open(temporary, 'w', mode)
   try {
     await file.writeFile(content)
     await file.sync()
