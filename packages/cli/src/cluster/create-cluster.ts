@@ -12,6 +12,7 @@ import { encodeTrustPolicy, possessionOf } from '@cipherlog/registry'
 import { cosignerMemberOf, freePorts, generateNodeKeys, portProblem } from '@cipherlog/server'
 import type { Host } from '../hosts.ts'
 import { bundledCircuits, isDevelopment } from './circuits.ts'
+import { ignoreInGit } from '../git-ignore.ts'
 import { clusterFiles, hostDirectory } from './layout.ts'
 import { apiUrl, peersAddress, writeHostFolder, writeNodeFiles } from './node-files.ts'
 import { formatProfile, readProfile, type Profile } from './profile.ts'
@@ -67,6 +68,7 @@ export async function createCluster(directory: string, options: NewCluster): Pro
   await mkdir(dirname(resolve(directory)), { recursive: true })
   const draft = await mkdtemp(join(dirname(resolve(directory)), `.${basename(directory)}-`))
   try {
+    await ignoreInGit(draft)
     const plans = ports.map((place, i) => ({ number: i + 1, keys: generateNodeKeys(random), ...place }))
     const keyring = await createKeyringFile(join(draft, clusterFiles.keyring), {
       passphrase,

@@ -6,6 +6,7 @@ import { CipherlogError, decodeFileText, readU32, toHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
 import { readNodeKeys, writeNodeKeys } from '@cipherlog/server'
 import { parse, stringify } from 'smol-toml'
+import { makeSecretFolder } from '../git-ignore.ts'
 import { clusterFiles, nodeFiles, type NodeFiles } from './layout.ts'
 import { witnessesIn, type WitnessSettings } from './witnesses.ts'
 
@@ -52,7 +53,7 @@ export async function writeNodeFiles(directory: string, number: number, plan: No
  * @returns the folder.
  */
 export async function writeHostFolder(directory: string, plan: NodePlan, genesis: Uint8Array): Promise<string> {
-  await mkdir(directory, { recursive: true })
+  await makeSecretFolder(directory)
   await writeNodeKeys(join(directory, 'node.keys'), plan.keys)
   await writeFile(join(directory, clusterFiles.genesis), genesis)
   const witnesses = await witnessesIn(join(directory, '../..'))

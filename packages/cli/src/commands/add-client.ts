@@ -2,7 +2,7 @@
  * `cipherlog clients add`: a client that makes its keys elsewhere and sends a request (`cipherlog join`), one whose
  * folder is made here, or one that sends its public key only.
  */
-import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import type { Invited, LackingKeyset, Operator } from '@cipherlog/client/operator'
@@ -15,6 +15,7 @@ import { formatProfile, readProfile } from '../cluster/profile.ts'
 import { contextOf, type Context, type Io } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
 import { readBytes, requireAbsent, writeNew } from '../files.ts'
+import { makeSecretFolder } from '../git-ignore.ts'
 import { checkGrants, collectGrants, everything } from '../grants.ts'
 import { readPassphrase } from '../passphrase.ts'
 import { withOperator } from '../session.ts'
@@ -184,7 +185,7 @@ async function addLocalClient(
     { confirm: true, question: "Passphrase for the new client's keyring: " },
   )
   return withOperator(context, async (operator, log) => {
-    await mkdir(directory, { recursive: true })
+    await makeSecretFolder(directory)
     try {
       const added = await inviteHere(context, operator, log, { ...registration, path: file('keyring'), passphrase })
       await writeFile(file('trustPolicy'), await readBytes(profile.trustPolicyFile))

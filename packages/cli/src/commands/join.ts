@@ -2,7 +2,7 @@
  * `cipherlog join`: a person or service gets a folder of its own for a cluster of others. Its keys are made here; the
  * operator gets the public halves as one line of text, and one line comes back.
  */
-import { access, mkdir, writeFile } from 'node:fs/promises'
+import { access, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Keyring } from '@cipherlog/client'
 import { equalBytes, toHex } from '@cipherlog/core'
@@ -13,6 +13,7 @@ import { formatProfile, readProfile } from '../cluster/profile.ts'
 import { contextOf, type Context, type Io } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
 import { readText } from '../files.ts'
+import { makeSecretFolder } from '../git-ignore.ts'
 import { lockFile } from '../session.ts'
 import { shown } from './init.ts'
 
@@ -60,7 +61,7 @@ async function request(context: Context, address: string | undefined): Promise<v
   const { directory, output } = context
   const { cluster, name } = await clusterToJoin(context, address)
   const { requestToJoin } = await import('@cipherlog/client/operator')
-  await mkdir(directory, { recursive: true })
+  await makeSecretFolder(directory)
   const line = await withLock(lockFile(context), async () => {
     const keyring = await ownKeyring(context)
     const made = await requestToJoin(keyring, cluster)

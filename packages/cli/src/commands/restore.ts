@@ -12,6 +12,7 @@ import type { Restored } from '../cluster/restore-cluster.ts'
 import { confirm } from '../confirm.ts'
 import { contextOf, type Context, type Io } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
+import { ignoreInGit } from '../git-ignore.ts'
 import { requireHosts } from '../hosts.ts'
 import { showAuditProgress } from './audit.ts'
 import { hostOption, shown } from './init.ts'
@@ -42,6 +43,7 @@ export function addRestore(program: Command, io: Io): void {
         throw new UsageError('--base-port is for --host; nodes here go on at the ports that clients know.')
       }
       await requireStopped(context.directory)
+      await ignoreInGit(context.directory)
       // Before a long audit.
       for (const path of options.erasures ?? []) await access(path)
       const { restoreCluster } = await import('../cluster/restore-cluster.ts')

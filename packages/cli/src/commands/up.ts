@@ -12,6 +12,7 @@ import { runningPid } from '../cluster/pid-file.ts'
 import { readProfile, type Profile } from '../cluster/profile.ts'
 import { startWhatCan, stopNodes } from '../cluster/run-nodes.ts'
 import { contextOf, type Context, type Io } from '../context.ts'
+import { ignoreInGit } from '../git-ignore.ts'
 import { whateverThereIs, withGuest, withLog } from '../session.ts'
 import { table } from '../table.ts'
 import { countOf, initCluster, initDefaults, shown } from './init.ts'
@@ -49,6 +50,7 @@ export function addUp(program: Command, io: Io): void {
       const context = contextOf(command, io)
       const isNew = !(await exists(join(context.directory, clusterFiles.profile)))
       const profile = isNew ? await init(context, options) : await readProfile(context.directory)
+      await ignoreInGit(context.directory)
       const here = await nodesOf(context, options)
       const stopSignal = io.stopSignal()
       if (here.length === 0) {

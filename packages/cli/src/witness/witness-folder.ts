@@ -8,13 +8,14 @@
  *
  * Never bring back an older copy of this folder: the witness could then sign another history.
  */
-import { mkdir, open, readFile, rename, stat, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { mkdir, readFile, stat, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { CipherlogError, fromBase64, toBase64, toHex, utf8, type Random } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { generateSigningKey, publicKeyOf } from '@cipherlog/crypto/signature'
 import { cosignatureKeyType, formatVkey, openNote, type VerifierKey } from '@cipherlog/merkle/verify'
-import { readText, writeNew } from '../files.ts'
+import { readText, replaceContent, writeNew } from '../files.ts'
+import { makeSecretFolder } from '../git-ignore.ts'
 import { parsePolicyLines } from './policy-lines.ts'
 import type { WitnessStore } from './witness.ts'
 
@@ -34,6 +35,7 @@ export function vkeyOf({ name, secretKey }: WitnessKey): string {
 /** @throws CipherlogError `ERR_FILE` if there is a witness in the folder. */
 export async function createWitness(folder: string, name: string, random: Random): Promise<WitnessKey> {
   const { secretKey } = generateSigningKey(random)
+  await makeSecretFolder(folder)
   await mkdir(join(folder, files.signed), { recursive: true })
   await mkdir(join(folder, files.splitViews), { recursive: true })
   await writeNew(join(folder, files.key), `${name}\n${toBase64(secretKey)}\n`, 0o600)
@@ -87,7 +89,7 @@ export function signedNotes(folder: string, key: VerifierKey): WitnessStore {
       return known.get(origin)
     },
     async write(origin, note) {
-      await replaceDurably(fileOf(origin), note)
+      await replaceContent(fileOf(origin), note, 0o600)
       known.set(origin, note)
     },
   }
@@ -108,25 +110,6 @@ async function readSigned(file: string, key: VerifierKey): Promise<string | unde
     if (!(cause instanceof CipherlogError)) throw cause
     const message = `${file} is damaged, so this witness no longer knows what it has signed: make a new one, with a new key.`
     throw new CipherlogError('ERR_WITNESS_STATE', message, { cause })
-  }
-}
-
-/** After a power loss the file is the old one or the new one. */
-async function replaceDurably(file: string, text: string): Promise<void> {
-  const next = `${file}.next`
-  const handle = await open(next, 'w', 0o600)
-  try {
-    await handle.writeFile(text)
-    await handle.datasync()
-  } finally {
-    await handle.close()
-  }
-  await rename(next, file)
-  const directory = await open(dirname(file), 'r')
-  try {
-    await directory.sync()
-  } finally {
-    await directory.close()
   }
 }
 

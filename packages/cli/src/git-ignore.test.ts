@@ -1,0 +1,35 @@
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { ignoreInGit, makeSecretFolder } from './git-ignore.ts'
+
+let root: string
+beforeEach(async () => {
+  root = await mkdtemp(join(tmpdir(), 'cipherlog-ignore-'))
+})
+afterEach(() => rm(root, { recursive: true }))
+
+async function patternsIn(folder: string): Promise<string[]> {
+  return (await readFile(join(folder, '.gitignore'), 'utf8')).split('\n').filter((line) => /^[^#]/.test(line))
+}
+
+test('git ignores all of a new folder, and all of one that an older version has made', async () => {
+  await makeSecretFolder(join(root, 'new/inner'))
+  await writeFile(join(root, 'me.keyring'), '')
+  await ignoreInGit(root)
+  expect([await patternsIn(join(root, 'new/inner')), await patternsIn(root)]).toEqual([['*'], ['*']])
+})
+
+test.each([['src'], ['.git', 'me.keyring']])('only the secrets are ignored in a folder with %s', async (...names) => {
+  for (const name of names) await mkdir(join(root, name))
+  await makeSecretFolder(root)
+  expect(await patternsIn(root)).toContain('/me.*')
+  expect(await patternsIn(root)).not.toContain('*')
+})
+
+test("a user's own .gitignore stays as it is", async () => {
+  await writeFile(join(root, '.gitignore'), 'dist\n')
+  await makeSecretFolder(root)
+  expect(await patternsIn(root)).toEqual(['dist'])
+})
