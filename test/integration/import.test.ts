@@ -202,7 +202,7 @@ longTest('names come back with their values', async () => {
   for (const { id, ...value } of people) {
     expect(await done('get', 'others', id, '--partition', 'north')).toMatchObject({ value })
   }
-  expect((await cipherlog(['export', 'others'])).out).toBe('')
+  expect((await cipherlog(['export', 'others'])).out.match(/"cipherlog.partition":"north"/g)).toHaveLength(2)
   expect((await cipherlog(['export', 'others', '--partition', 'north'])).out.split('\n')).toHaveLength(3)
 })
 
@@ -254,4 +254,37 @@ longTest('Ctrl-C ends an import of amounts soon, and the same command adds the r
   expect(await interrupted('SIGINT', ...options)).toBe(69)
   expect(await done(...options)).toMatchObject({ duplicates: 0 })
   expect(await done('read', 'refunds')).toMatchObject({ sum: '-25', count: 5 })
+})
+
+// It comes last, because an erasure adds an entry to the namespaces of other tests.
+test('values come back from each format with their partition, expiry and subject', async () => {
+  const formats = ['csv', 'json', 'jsonl']
+  for (const name of ['tickets', ...formats]) await done('namespaces', 'create', name, '--machine', 'kv')
+  const rows = await file('tickets.txt', 'no:owner:2030\na:ida:@door\nb:jo:gate\n')
+  await done('import', 'tickets', rows, '--separator', ':', '--name-field', 'no', '--subject-field', 'owner')
+  await done('put', 'tickets', 'a', '{"":"=day pass"}', '--partition', 'west', '--expires-in', '1d', '--subject', 'ida')
+  const exported = async (namespace: string) => {
+    const rows = JSON.parse((await cipherlog(['export', namespace, '--format', 'json'])).out) as object[]
+    return new Set(rows.map((row) => ({ ...row, 'cipherlog.position': undefined })))
+  }
+  const original = await exported('tickets')
+  expect([...original].filter((row) => 'cipherlog.expiresAt' in row)).toMatchObject([{ 'cipherlog.partition': 'west' }])
+  for (const format of formats) {
+    const path = join(folder, `tickets.${format}`)
+    await done('export', 'tickets', '--out', path)
+    await done('import', format, path, '--name-field', 'cipherlog.name')
+    expect(await exported(format), format).toEqual(original)
+  }
+
+  const text = await readFile(join(folder, 'tickets.jsonl'), 'utf8')
+  const foreign = await file('foreign.jsonl', text.replaceAll('subjectId":"', '$&00'))
+  const refused = await cipherlog(['import', 'csv', foreign, '--name-field', 'cipherlog.name'])
+  expect(refused).toMatchObject({ code: 2, err: expect.stringContaining('subjects of another cluster') as string })
+
+  await done('namespaces', 'create', 'visits', '--machine', 'log')
+  const visits = await file('visits.jsonl', '{"by":"ida"}\n{"by":"jo"}\n')
+  await done('append', 'visits', '--lines', visits, '--subject-field', 'by')
+  await done('erase', '--subject', 'ida', '--yes')
+  for (const format of formats) expect([...(await exported(format))], format).toMatchObject([{ owner: 'jo' }])
+  expect([...(await exported('visits'))]).toMatchObject([{ by: 'jo' }])
 })

@@ -7,13 +7,24 @@ test('parseExactJson() takes whatever JSON.stringify writes', () => {
   fc.assert(
     fc.property(fc.jsonValue({ maxDepth: 5 }), (value) => {
       const text = JSON.stringify(value)
-      fc.pre(!/[eE]\+|\d{20,}(?![\d.]*[eE.])/.test(text)) // Whole numbers above 2^64-1 are refused.
+      fc.pre(!/\d{20,}(?![\d.]*[eE.])/.test(text)) // Whole numbers above 2^64-1 come back with an exponent.
       expect(toExactJson(parseExactJson(text) as Value)).toBe(text)
     }),
   )
 })
 
+test('every finite floating-point number comes back as the same number', () => {
+  const edges = fc.constantFrom(2 ** 53, -(2 ** 60), 2 ** 64, 1e20, 1.989e30, Number.MAX_VALUE)
+  fc.assert(
+    fc.property(fc.oneof(edges, fc.double({ noNaN: true, noDefaultInfinity: true })), (number) => {
+      expect(parseExactJson(toExactJson(number))).toBe(number)
+    }),
+  )
+})
+
 test.each([
+  '1e25',
+  '100000000000000000000',
   '1.10',
   '-0',
   '0.0',
@@ -34,7 +45,7 @@ test.each([
   '18446744073709551616',
   '-18446744073709551617',
   '9007199254740993.0',
-  '1e25',
+  '1.00000000000000001e25',
   '-1e999',
 ])('parseExactJson() refuses %s, which would become another number', (text) => {
   expect(() => parseExactJson(`{"a":[${text}]}`)).toThrow('The value, line 1, column 7: ')

@@ -67,6 +67,8 @@ export function toExactJson(value: Value, nonFinite: (value: number) => string =
   if (typeof value === 'bigint') return String(value)
   if (typeof value === 'number' && !Number.isFinite(value)) return nonFinite(value)
   if (Object.is(value, -0)) return '-0'
+  // Plain digits would be read as an integer of 64 bits.
+  if (typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER) return value.toExponential()
   if (typeof value !== 'object' || value === null) return JSON.stringify(value)
   if (value instanceof Uint8Array) return JSON.stringify(toHex(value))
   if (value instanceof Date) return JSON.stringify(value)
@@ -134,11 +136,10 @@ function lossInText(text: string): string | undefined {
 
 function lossInNumber(source: string, value: number): string | undefined {
   if (!Number.isFinite(value)) return `the number ${shortened(source)} is too large for JSON; put it in quotes`
-  if (Number.isInteger(value) && !Number.isSafeInteger(value))
-    return `the whole number ${shortened(source)} does not fit 64 bits; put it in quotes`
-  if (decimalOf(source) !== decimalOf(String(value)))
-    return `the number ${shortened(source)} would become ${value}; put it in quotes to keep all digits`
-  return undefined
+  if (decimalOf(source) === decimalOf(String(value))) return undefined
+  return /^-?\d+$/.test(source)
+    ? `the whole number ${shortened(source)} does not fit 64 bits; put it in quotes`
+    : `the number ${shortened(source)} would become ${value}; put it in quotes to keep all digits`
 }
 
 const shortened = (source: string): string => (source.length > 40 ? `${source.slice(0, 40)}…` : source)

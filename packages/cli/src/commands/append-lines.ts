@@ -2,6 +2,7 @@
 import type { Context } from '../context.ts'
 import { runImport } from '../import/import-run.ts'
 import { readRecords, type RecordForm } from '../import/record-lines.ts'
+import { checkSubjectPlan } from '../import/record-subject.ts'
 
 export interface LinesOptions extends RecordForm {
   /** A file, or `-` for standard input. */
@@ -12,13 +13,14 @@ export interface LinesOptions extends RecordForm {
 
 export async function appendLines(context: Context, namespace: string, options: LinesOptions): Promise<void> {
   const { output } = context
+  checkSubjectPlan(options)
   let isJson = false
   const { written, duplicates, last } = await runImport(context, {
     ...{ namespace, source: options.lines, unit: 'line', first: options.fromLine },
     read: (chunks, name) => readRecords(chunks, name, options),
     write: (log, record, keyed) => {
       isJson = record.isJson
-      return log.log(namespace).append(record.value, keyed)
+      return log.log(namespace).append(record.value, { ...keyed, ...record.about })
     },
   })
   output.result(

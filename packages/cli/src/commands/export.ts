@@ -10,7 +10,7 @@ import { contextOf, type Context, type Io } from '../context.ts'
 import { toStrictJson } from '../exact-json.ts'
 import { UsageError } from '../exit-codes.ts'
 import { csvCell } from '../export/csv-cells.ts'
-import { exportedFields, type ExportedFields } from '../export/exported-fields.ts'
+import { exportedFields, isAdded, valueField, type ExportedFields } from '../export/exported-fields.ts'
 import { openStream, requireWritable } from '../files.ts'
 import { decimalText } from '../import/amount.ts'
 import { readLines } from '../import/lines.ts'
@@ -101,7 +101,7 @@ async function rowsOf(
   }
   if (machine === 'kv') {
     if (after !== undefined) throw new UsageError('--after is for logs. Values are exported together.')
-    return (found) => values(log.kv(namespace, partitionOf(options)), found)
+    return (found) => values(log.kv(namespace, partitionOf(options)), options.partition === undefined, found)
   }
   if (machine !== undefined && machine !== 'log')
     throw new UsageError(`${namespace} is a ${machine}. An export takes a log, a kv or a counter.`)
@@ -122,21 +122,28 @@ async function* records(
 ): AsyncGenerator<ExportedFields> {
   for await (const entry of log.watch({ ...range, namespace, caughtUp: true })) {
     if (entry.caughtUp === true) return
-    const { verdictName, op, position, logTime, value, problem } = entry
+    const { verdictName, op, position, logTime, value, problem, subjectId } = entry
     if (verdictName !== 'applied' || op !== 'append') continue
     if (problem !== undefined) found.unreadable++
     if (value === undefined) continue
     found.records++
     found.last = position
-    yield exportedFields({ position, time: new Date(logTime).toISOString() }, value)
+    yield exportedFields({ position, time: new Date(logTime).toISOString(), subjectId }, value)
   }
 }
 
-async function* values(kv: Kv, found: Found): AsyncGenerator<ExportedFields> {
+/** The export of one partition does not name it, so that an import can put its values anywhere. */
+async function* values(kv: Kv, allPartitions: boolean, found: Found): AsyncGenerator<ExportedFields> {
   const onProblem = (): void => void found.unreadable++
-  for await (const { name, position, value } of kv.list({ onProblem })) {
+  for await (const { name, position, value, partition, expiresAt, subjectId } of kv.list({
+    onProblem,
+    allPartitions,
+  })) {
     found.records++
-    yield exportedFields({ position, name }, value)
+    yield exportedFields(
+      { position, name, partition: allPartitions ? partition : undefined, expiresAt, subjectId },
+      value,
+    )
   }
 }
 
@@ -205,13 +212,17 @@ async function* csvOf(rows: ReadRows, found: Found): AsyncGenerator<string> {
   const first: Found = { records: 0, unreadable: 0, last: undefined }
   for await (const row of rows(first)) for (const name of Object.keys(row)) columns.add(name)
   if (columns.size === 0) return
+  // An import recognises the table by its first column, and objects list fields that are named by numbers first.
+  const names = [...columns].toSorted((a, b) => Number(isAdded(b)) - Number(isAdded(a)))
   // Excel takes a file without the mark for Windows-1252.
-  yield `\ufeff${[...columns].map(csvCell).join()}\r\n`
+  yield `\ufeff${names.map(csvCell).join()}\r\n`
   for await (const row of rows(found, first.last)) {
     if (Object.keys(row).some((name) => !columns.has(name))) {
       throw new CipherlogError('ERR_CANCELED', 'Stopped: values with new fields were written meanwhile. Try again.')
     }
-    yield `${[...columns].map((name) => csvCell(Object.hasOwn(row, name) ? row[name] : undefined)).join()}\r\n`
+    // With an empty cell, the record null would come back as an object without fields.
+    const cells = row[valueField] === null ? { ...row, [valueField]: 'null' } : row
+    yield `${names.map((name) => csvCell(Object.hasOwn(cells, name) ? cells[name] : undefined)).join()}\r\n`
   }
 }
 
@@ -234,7 +245,7 @@ async function writeTexts({ stdout, output }: Context, out: string | undefined, 
   }
   const part = `${out}.part`
   try {
-    await pipeline(counted, createWriteStream(part))
+    await pipeline(counted, createWriteStream(part, { flush: true }))
     await rename(part, out)
   } catch (error) {
     await rm(part, { force: true })

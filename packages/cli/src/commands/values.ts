@@ -28,6 +28,7 @@ interface AppendOptions extends ValueOptions {
   readonly lines?: string
   readonly fromLine?: number
   readonly keyField?: readonly string[]
+  readonly subjectField?: string
 }
 
 interface GetOptions extends PartitionOptions {
@@ -72,14 +73,14 @@ export function addValues(program: Command, io: Io): void {
       'with --lines: a field that names each record, such as id; one that was appended in the last eight days is left out; may be repeated',
       (name: string, before: readonly string[] = []) => [...before, name],
     )
+    .option('--subject-field <name>', 'with --lines: the field that says whom each record is about')
     .action(async (namespace: string, value: string | undefined, options: AppendOptions, command: Command) => {
       const context = contextOf(command, io)
       const { lines, fromLine, keyField } = options
       if (lines !== undefined) {
         if (value !== undefined) throw new UsageError('Give a value or --lines, not both.')
         if (options.receipt !== undefined || options.bytes === true)
-          throw new UsageError('--lines goes with --text, --from-line and --key-field only.')
-        if (options.subject !== undefined) throw new UsageError('--subject is for one record, without --lines.')
+          throw new UsageError('--lines goes with neither --bytes nor --receipt.')
         if (options.idempotencyKey !== undefined)
           throw new UsageError('One key is for one record; with --lines name the field that holds it: --key-field id.')
         await appendLines(context, namespace, { ...options, lines })
@@ -88,6 +89,7 @@ export function addValues(program: Command, io: Io): void {
       if (value === undefined) throw new UsageError('Give a value, or --lines with a file. See --help.')
       if (fromLine !== undefined || keyField !== undefined)
         throw new UsageError('--from-line and --key-field go with --lines.')
+      if (options.subjectField !== undefined) throw new UsageError('--subject-field goes with --lines.')
       const given = await readValue(value, options, context)
       await write(context, options, (log) =>
         log.log(namespace).append(given.value, { ...keyOf(options), ...subjectOf(options) }),

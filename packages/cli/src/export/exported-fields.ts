@@ -3,6 +3,7 @@
  * A record that has no fields stands in `cipherlog.value`. An import turns them back into the same record.
  */
 import type { Value } from '@cipherlog/client'
+import { UsageError } from '../exit-codes.ts'
 import { isFields } from '../import/fields.ts'
 
 export type ExportedFields = { readonly [name: string]: Value }
@@ -12,24 +13,73 @@ const own = 'cipherlog.'
 export const positionField = `${own}position`
 export const nameField = `${own}name`
 const timeField = `${own}time`
-const valueField = `${own}value`
+const partitionField = `${own}partition`
+const expiryField = `${own}expiresAt`
+const subjectField = `${own}subjectId`
+export const valueField = `${own}value`
+
+/** What a record has beside its value, and gets again in an import. */
+export interface Attributes {
+  readonly partition?: string | undefined
+  /** Milliseconds since 1970. */
+  readonly expiresAt?: number | undefined
+  readonly subjectId?: string | undefined
+}
+
+interface Described extends Attributes {
+  readonly position: string
+  readonly time?: string
+  readonly name?: string
+}
+
+/** Whether an export has added this field. */
+export const isAdded = (field: string): boolean => field.startsWith(own)
+
+export function isExported(value: Value): value is ExportedFields {
+  return isFields(value) && Object.hasOwn(value, positionField)
+}
 
 export function exportedFields(
-  { position, time, name }: { readonly position: string; readonly time?: string; readonly name?: string },
+  { position, time, name, partition, expiresAt, subjectId }: Described,
   value: Value,
 ): ExportedFields {
-  const hasFields = isFields(value) && !Object.keys(value).some((field) => field.startsWith(own))
+  const hasFields = isFields(value) && !Object.keys(value).some(isAdded)
   return {
     ...(name === undefined ? {} : { [nameField]: name }),
     [positionField]: position,
     ...(time === undefined ? {} : { [timeField]: time }),
+    ...(partition === undefined ? {} : { [partitionField]: partition }),
+    ...(expiresAt === undefined ? {} : { [expiryField]: new Date(expiresAt).toISOString() }),
+    ...(subjectId === undefined ? {} : { [subjectField]: subjectId }),
     ...(hasFields ? value : { [valueField]: value }),
   }
 }
 
 /** The record as it was before its export. Other records are returned unchanged. */
 export function importedValue(value: Value): Value {
-  if (!isFields(value) || !Object.hasOwn(value, positionField)) return value
+  if (!isExported(value)) return value
   if (Object.hasOwn(value, valueField)) return value[valueField]!
-  return Object.fromEntries(Object.entries(value).filter(([field]) => !field.startsWith(own)))
+  return Object.fromEntries(Object.entries(value).filter(([field]) => !isAdded(field)))
+}
+
+/**
+ * The attributes of an exported record. Other records have none.
+ * @param where - begins the error, such as `people.csv, line 7`.
+ * @throws UsageError if one is not as an export writes it.
+ */
+export function importedAttributes(value: Value, where: string): Attributes {
+  if (!isExported(value)) return {}
+  const textOf = (field: string, isValid: (text: string) => boolean, form: string): string | undefined => {
+    const text = value[field] ?? undefined
+    if (text === undefined || (typeof text === 'string' && isValid(text))) return text
+    throw new UsageError(`${where}: the field ${field} must be ${form}.`)
+  }
+  // Date.parse() alone takes 1/2/2026, and a time without a zone as local time.
+  const isTime = (text: string): boolean => /T.*(?:Z|[+-]\d\d:\d\d)$/.test(text) && Date.parse(text) >= 0
+  const expiry = textOf(expiryField, isTime, 'a time with its zone, such as 2026-11-02T08:00:00Z')
+  return {
+    partition: textOf(partitionField, (text) => text !== '', 'the name of a partition'),
+    expiresAt: expiry === undefined ? undefined : Date.parse(expiry),
+    subjectId: textOf(subjectField, (text) => /^[0-9a-f]+\.[0-9a-f]+$/.test(text), 'as the export has written it'),
+  }
 }

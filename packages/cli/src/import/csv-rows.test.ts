@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
 import { csvRows, type CsvRow } from './csv-rows.ts'
 
-async function rowsOf(text: string, needed: readonly string[] = [], length = 7): Promise<CsvRow[]> {
+async function rowsOf(text: string, needed: readonly string[] = [], length = 7, separator?: string): Promise<CsvRow[]> {
   async function* pieces(): AsyncGenerator<string> {
     for (let at = 0; at < text.length; at += length) yield text.slice(at, at + length)
   }
   const found: CsvRow[] = []
-  for await (const rows of csvRows(pieces(), 'bills.csv', needed)) found.push(...rows)
+  for await (const rows of csvRows(pieces(), 'bills.csv', needed, separator)) found.push(...rows)
   return found
 }
 
@@ -39,6 +39,25 @@ test.each([
 test('the separator can be named in a line above, as for Excel', async () => {
   expect(await rowsOf(`sep=;\r\n${written(';')}`)).toEqual(rows.map((row) => ({ ...row, line: row.line + 1 })))
   expect(await rowsOf('a;b\n1,5;2,5\n1,7;3,2\n')).toMatchObject([{ fields: { a: '1,5', b: '2,5' } }, {}])
+})
+
+test.each([
+  ['decimal commas', 'item;weight, kg\nnails;1.200,5\nwire;-0,25 kg\n', [], { item: 'nails', 'weight, kg': '1.200,5' }],
+  ['a needed column', 'no|city,country\n7|Lund,SE\n', ['no'], { no: '7', 'city,country': 'Lund,SE' }],
+  ['a needed column below a title', 'Stock, May\nno;kg, net\n7;1,5\n', ['no'], { no: '7', 'kg, net': '1,5' }],
+])('of two separators that are equally regular, %s can tell the right one', async (_what, text, needed, fields) => {
+  expect((await rowsOf(text, needed))[0]!.fields).toEqual(fields)
+})
+
+test('a table that can be split in two ways is refused until its separator is named', async () => {
+  const text = 'no;last,first\n7;Holm,Ida\n'
+  await expect(rowsOf(text)).rejects.toThrow("can be split at ',' or at ';' equally well")
+  expect(await rowsOf(text, [], 7, ';')).toMatchObject([{ fields: { no: '7', 'last,first': 'Holm,Ida' } }])
+})
+
+test('an older export is recognised although a field that is named by a number comes first', async () => {
+  const [row] = await rowsOf('7,cipherlog.position,team,"",phone\r\nx,o#1.0,"\t@ops",y,\r\n')
+  expect(row!.fields).toEqual({ 7: 'x', 'cipherlog.position': 'o#1.0', team: '@ops', '': 'y' })
 })
 
 test('spaces around a field are dropped unless it is in quotes', async () => {

@@ -7,6 +7,7 @@
 import { CsvError, parse } from 'csv-parse'
 import { UsageError } from '../exit-codes.ts'
 import { withFormulas } from '../export/csv-cells.ts'
+import { headerRowsMax, separatorOf } from './csv-separator.ts'
 import { nameAmong } from './fields.ts'
 
 export interface CsvRow {
@@ -21,9 +22,6 @@ interface Row {
   readonly cells: readonly (string | undefined)[]
 }
 
-const separators = [',', ';', '\t', '|'] as const
-/** Rows in which the names of the columns are looked for. */
-const headerRowsMax = 20
 /** The separator is found out from this many characters. */
 const beginLength = 65536
 /** Longer than any record that fits into a bundle. */
@@ -33,6 +31,7 @@ const rowBytesMax = 32 * 1024 * 1024
  * @param pieces - of the text, without a byte order mark.
  * @param name - of the source, for errors.
  * @param needed - columns that must be there. They tell the row with the names from a title above it.
+ * @param separator - by default it is found out from the text.
  * @returns the rows that came together.
  * @throws UsageError, with the line, on what is no table with a name for each column.
  */
@@ -40,48 +39,49 @@ export async function* csvRows(
   pieces: AsyncIterable<string>,
   name: string,
   needed: readonly string[],
+  separator?: string,
 ): AsyncGenerator<CsvRow[]> {
   let parser: RowParser | undefined
   let begin = ''
   const table = new Table(name, needed)
+  const start = (): RowParser => {
+    const told = toldSeparator.exec(begin)?.[1]
+    const isExported = exported.test(begin)
+    if (isExported) table.takeNamesAsTheyAre()
+    const delimiter = separator ?? told ?? separatorOf(begin, name, needed)
+    return new RowParser(name, { delimiter, firstLine: told === undefined ? 1 : 2, isExported })
+  }
   for await (const piece of pieces) {
     if (parser === undefined) {
       begin += piece
       if (begin.length < beginLength) continue
-      parser = new RowParser(name, begin)
+      parser = start()
       yield table.rows(await parser.read(begin))
     } else yield table.rows(await parser.read(piece))
   }
   if (parser === undefined) {
-    parser = new RowParser(name, begin)
+    parser = start()
     yield table.rows(await parser.read(begin))
   }
   yield table.rows(await parser.end())
   table.requireHeader()
 }
 
-/** The one that stands most regularly in the lines. */
-function separatorOf(begin: string): string {
-  const lines = begin
-    .replaceAll(/"[^"]*"/g, '')
-    .split(/\r\n|\r|\n/)
-    .slice(0, headerRowsMax)
-  const regularity = (separator: string): number => {
-    const counts = lines.map((line) => line.split(separator).length - 1).filter((count) => count > 0)
-    return Math.max(0, ...counts.map((count) => counts.filter((other) => other === count).length))
-  }
-  return separators.reduce((best, next) => (regularity(next) > regularity(best) ? next : best))
-}
-
 /** Excel can be told the separator in a line of its own. */
 const toldSeparator = /^sep=(.)(?=\r|\n)/i
 
-/** `cipherlog export` has written the table. */
-const exported = /^"?cipherlog\./
+/** `cipherlog export` has written the table: records, whose own columns older versions may have put first, or sums. */
+const exported = /^"?cipherlog\.|^[^\r\n]*,cipherlog\.position[,\r\n]|^cell,(?:unnamed,)?sum,count,position,time[,\r\n]/
 
 /** The text as it was before the export. */
 function exportedCell(cell: string, { quoting }: { readonly quoting: boolean }): string | undefined {
   return cell === '' && !quoting ? undefined : withFormulas(cell)
+}
+
+interface Dialect {
+  readonly delimiter: string
+  readonly firstLine: number
+  readonly isExported: boolean
 }
 
 class RowParser {
@@ -91,19 +91,18 @@ class RowParser {
   #surplus = 0
   #lastLine = 0
 
-  constructor(name: string, begin: string) {
+  constructor(name: string, { delimiter, firstLine, isExported }: Dialect) {
     this.#name = name
-    const told = toldSeparator.exec(begin)?.[1]
     this.#parser = parse({
-      delimiter: told ?? separatorOf(begin),
-      from_line: told === undefined ? 1 : 2,
+      delimiter,
+      from_line: firstLine,
       record_delimiter: ['\r\n', '\n', '\r'],
       relax_column_count: true,
       skip_empty_lines: true,
       skip_records_with_empty_values: true,
       trim: true,
       max_record_size: rowBytesMax,
-      ...(exported.test(begin) ? { cast: exportedCell } : {}),
+      ...(isExported ? { cast: exportedCell } : {}),
       on_record: (cells: string[], { lines }) => {
         // In quotes the parser counts \r\n as two lines.
         const text = cells.join('')
@@ -149,7 +148,8 @@ class RowParser {
 
 interface Header {
   readonly line: number
-  readonly names: readonly string[]
+  /** Undefined for a column without a name. */
+  readonly names: readonly (string | undefined)[]
 }
 
 /** Gives each field the name of its column. */
@@ -159,16 +159,25 @@ class Table {
   /** Rows above the names. */
   readonly #above: Header[] = []
   #header: Header | undefined
+  #takesAnyName = false
 
   constructor(name: string, needed: readonly string[]) {
     this.#name = name
     this.#needed = needed
   }
 
+  /** In an export, numbers and the empty text are names too. */
+  takeNamesAsTheyAre(): void {
+    this.#takesAnyName = true
+  }
+
   rows(rows: readonly Row[]): CsvRow[] {
     return rows.flatMap((row) => {
       if (this.#header !== undefined) return [{ line: row.line, fields: this.#fieldsOf(row, this.#header) }]
-      const header = { line: row.line, names: row.cells.map((cell) => cell ?? '') }
+      const header = {
+        line: row.line,
+        names: row.cells.map((cell) => (cell === '' && !this.#takesAnyName ? undefined : cell)),
+      }
       if (this.#missing(header).length === 0) this.#header = this.#checked(header)
       else if (this.#above.push(header) === headerRowsMax) this.requireHeader()
       return []
@@ -186,19 +195,20 @@ class Table {
   }
 
   #missing({ names }: Header): readonly string[] {
-    return this.#needed.filter((column) => nameAmong(names, column) === undefined)
+    const named = names.filter((name) => name !== undefined)
+    return this.#needed.filter((column) => nameAmong(named, column) === undefined)
   }
 
   #checked(header: Header): Header {
     const { line, names } = header
-    const twice = names.find((name, i) => name !== '' && names.indexOf(name) !== i)
+    const twice = names.find((name, i) => name !== undefined && names.indexOf(name) !== i)
     if (twice !== undefined) {
       throw new UsageError(
         `${this.#name}, line ${line}: the column ${JSON.stringify(twice)} stands there twice. Give each column a name of its own.`,
       )
     }
-    const value = names.find((name) => isValue(name))
-    if (value === undefined) return header
+    const value = names.find((name = '') => isValue(name))
+    if (value === undefined || this.#takesAnyName) return header
     throw new UsageError(
       `${this.#name}, line ${line}: ${JSON.stringify(value)} is no name of a column. Put a line with the names of the columns above the first record.`,
     )
@@ -206,13 +216,13 @@ class Table {
 
   #fieldsOf({ line, cells }: Row, { line: headerLine, names }: Header): Record<string, string> {
     const where = `${this.#name}, line ${line}`
-    const unnamed = cells.findIndex((cell = '', i) => cell !== '' && (names[i] ?? '') === '')
+    const unnamed = cells.findIndex((cell = '', i) => cell !== '' && names[i] === undefined)
     if (unnamed !== -1) {
       throw new UsageError(
         `${where}: ${JSON.stringify(cells[unnamed])} stands in column ${unnamed + 1}, which has no name in line ${headerLine}. Name the column, put a field that holds a separator in quotes, or take out a title above the names.`,
       )
     }
-    const missing = names.findIndex((name, i) => name !== '' && i >= cells.length)
+    const missing = names.findIndex((name, i) => name !== undefined && i >= cells.length)
     if (missing !== -1) {
       throw new UsageError(
         `${where} ends before the column ${JSON.stringify(names[missing])}. Is the file complete? Take out what is no record.`,
@@ -220,7 +230,7 @@ class Table {
     }
     const fields = names.map((name, i) => [name, cells[i]] as const)
     return Object.fromEntries(
-      fields.filter((field): field is [string, string] => field[0] !== '' && field[1] !== undefined),
+      fields.filter((field): field is [string, string] => field[0] !== undefined && field[1] !== undefined),
     )
   }
 }

@@ -50,5 +50,6 @@ export function textOfField(value: Value | undefined, field: string): string | u
 }
 
 export function isFields(value: Value | undefined): value is Fields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof Uint8Array)
+  if (typeof value !== 'object' || value === null) return false
+  return !Array.isArray(value) && !(value instanceof Uint8Array) && !(value instanceof Date)
 }

@@ -38,6 +38,10 @@ test('jsonValues() takes the one list of records out of an object', async () => 
   expect(await textsOf(around(records[0]!), 'lines')).toEqual([around(records[0]!)])
 })
 
+test('no item of the list of records is skipped', async () => {
+  expect(await textsOf('{"data":[{"a":1},7,"x",[{"b":2}]],"tags":["y"]}')).toEqual(['{"a":1}', '7', '"x"', '[{"b":2}]'])
+})
+
 test('an object without a list of records is a record, and so are several objects', async () => {
   const event = '{"user":{"groups":[{"a":1}]},"ips":["10.0.0.7"],"none":[]}'
   expect(await textsOf(event)).toEqual([event])

@@ -25,6 +25,7 @@ const depths = { values: 0, list: 1, object: 2 } as const
  * @param name - of the source, for errors.
  * @param form - `lines`: each object is a record, even if it holds a list of records. `unknown`: the same, but one object alone that
  *   holds a list of records is refused, because it may be meant either way.
+ * @param onNote - told what the source has beside its records.
  * @returns the records that came together.
  * @throws UsageError, CipherlogError `ERR_FILE` if it cannot be taken apart.
  */
@@ -32,6 +33,7 @@ export async function* jsonValues(
   pieces: AsyncIterable<string>,
   name: string,
   form: 'lines' | 'document' | 'unknown',
+  onNote?: (note: string) => void,
 ): AsyncGenerator<JsonText[]> {
   let finder: ValueFinder | undefined
   // One object alone may hold the records. So it is kept until another value follows, or until it is too long for a record.
@@ -48,12 +50,14 @@ export async function* jsonValues(
     found += first.find(piece).length
     const depth = depthOf(first, form, { found, length })
     if (depth === undefined) continue
+    if (depth === depths.object)
+      onNote?.(`${name}: the items of its list are the records. Any field beside the list is left out.`)
     finder = new ValueFinder(depth, name)
     for (const part of kept.splice(0)) yield finder.find(part)
   }
   if (finder === undefined) {
     const text = kept.join('')
-    finder = new ValueFinder(holdsRecords(text, name, form) ? depths.object : depths.values, name)
+    finder = new ValueFinder(holdsRecords(text, name, form, onNote) ? depths.object : depths.values, name)
     yield finder.find(text)
   }
   yield finder.end()
@@ -74,7 +78,12 @@ function depthOf(
 }
 
 /** Whether the only value of a text is an object around a list of records. */
-function holdsRecords(text: string, name: string, form: 'document' | 'unknown' | 'lines'): boolean {
+function holdsRecords(
+  text: string,
+  name: string,
+  form: 'document' | 'unknown' | 'lines',
+  onNote?: (note: string) => void,
+): boolean {
   let value: unknown
   try {
     value = JSON.parse(text)
@@ -88,10 +97,18 @@ function holdsRecords(text: string, name: string, form: 'document' | 'unknown' |
   if (lists.length === 0) return false
   const names = lists.map(([list]) => JSON.stringify(list)).join(' and ')
   if (lists.length > 1) throw severalLists(name, names)
-  if (form === 'document') return true
-  throw new UsageError(
-    `${name} is one object with the list ${names}. Say --format json if each item of the list is a record, or --format jsonl if the object is one.`,
-  )
+  if (form !== 'document') {
+    throw new UsageError(
+      `${name} is one object with the list ${names}. Say --format json if each item of the list is a record, or --format jsonl if the object is one.`,
+    )
+  }
+  const others = Object.keys(value).filter((field) => field !== lists[0]![0])
+  if (others.length > 0) {
+    onNote?.(
+      `${name}: the items of the list ${names} are the records, and these fields are left out: ${others.map((field) => JSON.stringify(field)).join(', ')}. With --format jsonl the whole object is one record.`,
+    )
+  }
+  return true
 }
 
 const isObject = (value: unknown): boolean => typeof value === 'object' && value !== null && !Array.isArray(value)
@@ -192,6 +209,7 @@ class ValueFinder {
     if (this.#isBetween(character)) return false
     if (this.#recordDepth < depths.object) return true
     const field = this.#field
+    if (field.ofRecords === field.number) return true
     if (!field.isList || character !== '{') return false
     field.ofRecords ??= field.number
     if (field.ofRecords !== field.number) throw severalLists(this.#name, '')

@@ -1,10 +1,18 @@
 import { Readable } from 'node:stream'
 import { expect, test } from 'vitest'
+import { toStrictJson } from '../exact-json.ts'
+import { exportedFields } from '../export/exported-fields.ts'
 import { plannedRecords, type ImportPlan, type PlannedRecord } from './planned-records.ts'
 
-async function planned(text: string, plan: ImportPlan, name = 'bills.csv'): Promise<PlannedRecord[]> {
+async function planned(
+  text: string,
+  plan: ImportPlan,
+  name = 'bills.csv',
+  onNote?: (note: string) => void,
+): Promise<PlannedRecord[]> {
   const found: PlannedRecord[] = []
-  for await (const records of plannedRecords(Readable.from([Buffer.from(text)]), name, plan)) found.push(...records)
+  for await (const records of plannedRecords(Readable.from([Buffer.from(text)]), name, plan, onNote))
+    found.push(...records)
   return found
 }
 
@@ -82,4 +90,47 @@ test('the ending of a file tells its format, and the text does where there is no
   await expect(planned('[{"id":1},{"id":}]', {}, 'a.json')).rejects.toThrow(
     'a.json, line 1, column 17: a value belongs',
   )
+})
+
+async function notesOf(text: string, plan: ImportPlan, name: string): Promise<string[]> {
+  const notes: string[] = []
+  await planned(text, plan, name, (note) => void notes.push(note))
+  return notes
+}
+
+test('a name that comes again is reported with both lines, however it is composed', async () => {
+  const text = `sku,n\ncaf\u00e9,1\ntea,2\ncafe\u0301,3\n${'tea,4\n'.repeat(6)}`
+  const notes = await notesOf(text, { nameField: 'sku' }, 'stock.csv')
+  expect(notes[0]).toContain('stock.csv, line 4 has the same name as line 2')
+  expect(notes.slice(5)).toEqual(['In all, 7 records replace an earlier one of the same name.'])
+})
+
+test('fields beside the list of records are reported', async () => {
+  expect(await notesOf('{"order":7,"items":[{"n":1}]}', {}, 'a.json')).toEqual([
+    expect.stringContaining('left out: "order"'),
+  ])
+  expect(await notesOf('{"Records":[{"n":1}]}', {}, 'a.json')).toEqual([])
+})
+
+test('records get the subject of the command line or of their field', async () => {
+  const abouts = async (plan: ImportPlan) => (await planned(bills, plan)).slice(0, 2).map(({ about }) => about)
+  expect(await abouts({ subjectField: 'Customer' })).toEqual([{ subject: 'fjord' }, { subject: 'lake' }])
+  expect(await abouts({ subject: 'all' })).toEqual([{ subject: 'all' }, { subject: 'all' }])
+  await expect(planned('id,who\n1,\n', { subjectField: 'who' })).rejects.toThrow('line 2 has no text or number')
+})
+
+test('an exported record has its partition, expiry and subject again', async () => {
+  const attributes = { partition: 'north', expiresAt: Date.UTC(2031, 0, 2), subjectId: 'ab.cd' }
+  const text = [attributes, {}]
+    .map((each) => toStrictJson(exportedFields({ position: 'o#1.0', name: 'a', ...each }, new Date(5))))
+    .join('\n')
+  const plan = { nameField: 'cipherlog.name', partition: 'rest' }
+  const value = '1970-01-01T00:00:00.005Z'
+  expect(await planned(text, plan, 'a.jsonl')).toMatchObject([
+    { value, partition: 'north', expiresAt: attributes.expiresAt, about: { subjectId: 'ab.cd' } },
+    { value, partition: 'rest', expiresAt: undefined },
+  ])
+  expect(await notesOf(text, plan, 'a.jsonl')).toEqual([])
+  expect((await planned(text, { ...plan, dropSubjects: true }, 'a.jsonl'))[0]!.about).toEqual({})
+  await expect(planned(text.replace(/2031[^"]*/, '1/2/2031'), plan, 'a.jsonl')).rejects.toThrow('a time with its zone')
 })

@@ -1,22 +1,28 @@
 /** What becomes of the records of a source: records of a log, names with values, or amounts in cells. */
-import type { Value } from '@cipherlog/client'
+import type { SubjectOptions, Value } from '@cipherlog/client'
 import { utf8 } from '@cipherlog/core'
 import { UsageError } from '../exit-codes.ts'
-import { importedValue } from '../export/exported-fields.ts'
+import { importedAttributes, importedValue, isExported } from '../export/exported-fields.ts'
 import { amountOf } from './amount.ts'
 import { fieldOf, textOfField, withoutField } from './fields.ts'
 import type { SourceRecord } from './import-run.ts'
 import { emptyChain, nextChain } from './import-state.ts'
 import { keyOfRecord } from './record-key.ts'
+import { chainWithSubjects, subjectOfRecord, type SubjectPlan } from './record-subject.ts'
+import { RepeatedNames } from './repeated-names.ts'
 import { sourceValues, type SourceFormat } from './source-values.ts'
 
 /** Fields may be columns of a table, fields of JSON, or fields inside others, such as `data.tokens`. */
-export interface ImportPlan {
+export interface ImportPlan extends SubjectPlan {
   readonly format?: SourceFormat | undefined
+  readonly separator?: string | undefined
+  /** Exported records do not get their subjects again. */
+  readonly dropSubjects?: boolean | undefined
   /** Tell records apart. */
   readonly keyField?: readonly string[] | undefined
   /** For a kv: holds the name. */
   readonly nameField?: string | undefined
+  /** For records that name no partition of their own. */
   readonly partition?: string | undefined
   /** For a counter. */
   readonly amountField?: string | undefined
@@ -35,6 +41,10 @@ export interface PlannedRecord extends SourceRecord {
   readonly name: string
   readonly cell: string
   readonly amount: bigint
+  readonly partition?: string | undefined
+  /** Milliseconds since 1970. */
+  readonly expiresAt?: number | undefined
+  readonly about?: SubjectOptions
 }
 
 /** Names of values and cells, in bytes. */
@@ -46,28 +56,38 @@ const partMax = 2n ** 31n - 1n
 /** More than currencies and cloud bills have. */
 export const decimalsMax = 18
 
-/** @throws UsageError, with the line, on the first record that does not fit the plan; else as sourceValues(). */
+/**
+ * @param onNote - told what the import leaves out or replaces.
+ * @throws UsageError, with the line, on the first record that does not fit the plan; else as sourceValues().
+ */
 export async function* plannedRecords(
   chunks: AsyncIterable<Uint8Array | string>,
   name: string,
   plan: ImportPlan,
+  onNote: (note: string) => void = () => {},
 ): AsyncGenerator<PlannedRecord[]> {
-  const { format, keyField, nameField, amountField, cellField, decimals = 0, isSummed, round } = plan
+  const { format, separator, keyField, nameField, amountField, cellField, decimals = 0, isSummed, round } = plan
   const exactDecimals = round === true ? decimalsMax : decimals
-  const columns = [...(keyField ?? []), nameField, amountField, cellField].filter((field) => field !== undefined)
+  const columns = [...(keyField ?? []), nameField, amountField, cellField, plan.subjectField].filter(
+    (field) => field !== undefined,
+  )
   // Another plan makes other records of the same text.
   let chain = nextChain(
     emptyChain,
     JSON.stringify([nameField, plan.partition, amountField, cellField, decimals, isSummed, round]),
   )
+  chain = chainWithSubjects(chain, plan)
   let number = 0
+  const names = new RepeatedNames(name, onNote)
   const sums = new Map<string, bigint>()
-  for await (const values of sourceValues(chunks, name, { format, columns })) {
+  for await (const values of sourceValues(chunks, name, { format, separator, columns, onNote })) {
     const records = values.map(({ value, text, place }): PlannedRecord => {
       const where = `${name}, ${place}`
       chain = nextChain(chain, text)
+      const { partition = plan.partition, expiresAt, subjectId } = importedAttributes(value, where)
       return {
-        ...{ number: ++number, size: text.length, place, chain },
+        ...{ number: ++number, size: text.length, place, chain, partition, expiresAt },
+        about: subjectIn(value, subjectId, plan, where),
         key: keyField && keyOfRecord(value, keyField, where),
         value: importedValue(nameField === undefined ? value : withoutField(value, nameField)),
         name: nameField === undefined ? '' : nameIn(value, nameField, where),
@@ -75,9 +95,11 @@ export async function* plannedRecords(
         amount: amountField === undefined ? 0n : amountIn(value, amountField, exactDecimals, isSummed === true, where),
       }
     })
+    if (nameField !== undefined) for (const record of records) names.add(record.partition, record.name, record.place)
     if (isSummed !== true) yield records
     else for (const { cell, amount } of records) sums.set(cell, (sums.get(cell) ?? 0n) + amount)
   }
+  names.end()
   if (isSummed === true) yield partsOf(sums, 10n ** BigInt(exactDecimals - decimals), chain)
 }
 
@@ -104,6 +126,17 @@ function partsOf(sums: ReadonlyMap<string, bigint>, unit: bigint, chainOfAll: st
 function rounded(sum: bigint, unit: bigint): bigint {
   const magnitude = ((sum < 0n ? -sum : sum) * 2n + unit) / (2n * unit)
   return sum < 0n ? -magnitude : magnitude
+}
+
+/** @param subjectId - what an export says. The command line overrides it. */
+function subjectIn(value: Value, subjectId: string | undefined, plan: ImportPlan, where: string): SubjectOptions {
+  const { subject, subjectField, dropSubjects } = plan
+  if ((subject ?? subjectField) === undefined)
+    return subjectId === undefined || dropSubjects === true ? {} : { subjectId }
+  // An export may mix records of people with others, such as settings.
+  const hadNone = isExported(value) && subjectId === undefined
+  if (hadNone && subjectField !== undefined && textOfField(value, subjectField) === undefined) return {}
+  return subjectOfRecord(value, plan, where)
 }
 
 function nameIn(value: Value, field: string, where: string): string {

@@ -2,15 +2,16 @@
  * Records from lines: JSON if the first one is an object or a list, else text. Records stay for ever, so a file that
  * mixes both is refused, and so is JSON that goes on in the next line.
  */
-import type { Value } from '@cipherlog/client'
+import type { SubjectOptions, Value } from '@cipherlog/client'
 import { beginsLikeJson, jsonOf } from '../arguments.ts'
 import { UsageError } from '../exit-codes.ts'
 import type { SourceRecord } from './import-run.ts'
 import { emptyChain, nextChain } from './import-state.ts'
 import { readLines } from './lines.ts'
 import { keyOfRecord } from './record-key.ts'
+import { chainWithSubjects, subjectOfRecord, type SubjectPlan } from './record-subject.ts'
 
-export interface RecordForm {
+export interface RecordForm extends SubjectPlan {
   /** Lines are text, even if they look like JSON. */
   readonly text?: boolean
   /** Fields that tell records apart. */
@@ -20,6 +21,7 @@ export interface RecordForm {
 export interface ParsedLine extends SourceRecord {
   readonly value: Value
   readonly isJson: boolean
+  readonly about: SubjectOptions
 }
 
 /**
@@ -31,10 +33,10 @@ export interface ParsedLine extends SourceRecord {
 export async function* readRecords(
   chunks: AsyncIterable<Uint8Array | string>,
   name: string,
-  { text: keepText = false, keyField }: RecordForm,
+  { text: keepText = false, keyField, ...plan }: RecordForm,
 ): AsyncGenerator<ParsedLine[]> {
   let first: { readonly line: number; readonly isJson: boolean } | undefined
-  let chain = emptyChain
+  let chain = chainWithSubjects(emptyChain, plan)
   for await (const lines of readLines(chunks, name)) {
     const records: ParsedLine[] = []
     try {
@@ -47,7 +49,8 @@ export async function* readRecords(
         const value = (isJson ? jsonOf(text, true, `${name}, `, { line, column: 1 }) : text) as Value
         chain = nextChain(chain, text)
         const key = keyField && keyOfRecord(value, keyField, `${name}, line ${line}`)
-        records.push({ number: line, place: `line ${line}`, value, size: text.length, chain, isJson, key })
+        const about = subjectOfRecord(value, plan, `${name}, line ${line}`)
+        records.push({ number: line, place: `line ${line}`, value, size: text.length, chain, isJson, key, about })
       }
     } finally {
       // Also what stands before a fault.

@@ -22,6 +22,16 @@ const formatsOfFiles: Readonly<Record<string, SourceFormat>> = {
   ...{ jsonl: 'jsonl', ndjson: 'jsonl', json: 'json' },
 }
 
+export interface SourceOptions {
+  readonly format?: SourceFormat | undefined
+  /** Separates the fields of a table. It implies the format `csv`. */
+  readonly separator?: string | undefined
+  /** Columns that a table must have. */
+  readonly columns: readonly string[]
+  /** Told what the source has beside its records. */
+  readonly onNote?: ((note: string) => void) | undefined
+}
+
 /** What the ending of a file's name says, if anything. */
 export function formatOfFile(name: string): SourceFormat | undefined {
   return formatsOfFiles[/\.(\w+)$/.exec(name)?.[1]?.toLowerCase() ?? '']
@@ -29,20 +39,19 @@ export function formatOfFile(name: string): SourceFormat | undefined {
 
 /**
  * @param name - of the source. Its ending tells the format unless `format` does. Else the text does.
- * @param columns - that a table must have.
  * @returns the records that came together.
  * @throws UsageError, CipherlogError `ERR_FILE`, with the line, on what is no such text.
  */
 export async function* sourceValues(
   chunks: AsyncIterable<Uint8Array | string>,
   name: string,
-  { format, columns }: { readonly format?: SourceFormat | undefined; readonly columns: readonly string[] },
+  { format, separator, columns, onNote }: SourceOptions,
 ): AsyncGenerator<SourceValue[]> {
-  const known = format ?? formatOfFile(name)
+  const known = format ?? (separator === undefined ? formatOfFile(name) : 'csv')
   const { opening, pieces } = await withOpening(textPieces(chunks, name))
   // JSON is often saved as `.json`, one record a line. jsonValues() takes both.
   if (known === 'csv' || (known === undefined && !/[[{]/.test(opening))) {
-    for await (const rows of csvRows(pieces, name, columns)) {
+    for await (const rows of csvRows(pieces, name, columns, separator)) {
       yield rows.map(({ line, fields }) => ({
         value: fields,
         text: JSON.stringify(Object.entries(fields)),
@@ -52,7 +61,7 @@ export async function* sourceValues(
     return
   }
   const form = known === 'jsonl' ? 'lines' : known === 'json' ? 'document' : 'unknown'
-  for await (const values of jsonValues(pieces, name, form)) {
+  for await (const values of jsonValues(pieces, name, form, onNote)) {
     yield values.map(({ text, begin }) => ({
       value: valueOf(text, name, begin),
       text,

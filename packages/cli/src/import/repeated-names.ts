@@ -1,0 +1,36 @@
+/** Reports names that come more than once in an import into a kv, where only the last value of each stays. */
+
+/** Names that are remembered, which takes about 100 MB. A source may be larger than memory. */
+const namesMax = 1_000_000
+/** Repetitions that are reported with their places. */
+const shownMax = 5
+
+export class RepeatedNames {
+  readonly #source: string
+  readonly #onNote: (note: string) => void
+  /** The place of the last record under each name. */
+  readonly #places = new Map<string, string>()
+  #count = 0
+
+  constructor(source: string, onNote: (note: string) => void) {
+    this.#source = source
+    this.#onNote = onNote
+  }
+
+  add(partition: string | undefined, name: string, place: string): void {
+    // Names are the same however their letters are composed.
+    const key = JSON.stringify([partition, name]).normalize()
+    const before = this.#places.get(key)
+    if (before !== undefined || this.#places.size < namesMax) this.#places.set(key, place)
+    if (before === undefined || ++this.#count > shownMax) return
+    this.#onNote(
+      `${this.#source}, ${place} has the same name as ${before}, ${JSON.stringify(name)}, and replaces its value.`,
+    )
+  }
+
+  /** Call it after the last record. */
+  end(): void {
+    if (this.#count > shownMax) this.#onNote(`In all, ${this.#count} records replace an earlier one of the same name.`)
+    if (this.#places.size === namesMax) this.#onNote(`Only the first ${namesMax} names were checked for repetitions.`)
+  }
+}
