@@ -52,6 +52,7 @@ import { nodeDial } from './node/node-connection.ts'
 import { type TlsTrust } from './node/http2-session.ts'
 import { learnNameKeys } from './name-keys.ts'
 import { LazyProver, type AmountProver } from './prover.ts'
+import { readWithinLimits } from './read-retries.ts'
 import { ReadSigner } from './read-signer.ts'
 import { readLog, type LogPage, type ReadOptions } from './read-log.ts'
 import { Reader } from './reader.ts'
@@ -419,7 +420,7 @@ export class Cipherlog {
    */
   read(options: ReadOptions = {}): Promise<LogPage> {
     const { readMsMax = readMsMaxDefault } = this.#options
-    return withinLimits(this.clock, options, (limits) => readLog(this.#log, options, readMsMax, limits?.signal))
+    return readWithinLimits(this.replicas, options, (signal) => readLog(this.#log, options, readMsMax, signal))
   }
 
   /**

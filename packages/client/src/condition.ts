@@ -40,20 +40,21 @@ export function hasCondition(options: ValueOptions): boolean {
 /**
  * The condition that the options ask for.
  * @param otherKey - stored key of another spelling under which the name is read too.
- * @throws TypeError, RangeError on invalid options; PolicyError `ERR_POLICY_ORIGIN` on a position of another log.
+ * @throws TypeError, RangeError on invalid options; PolicyError `ERR_POLICY_ORIGIN` on a position of another cluster.
+ *   The caller checks that the cluster has the position's log.
  */
 export function conditionOf(
   { ifPosition, ifAbsent }: ValueOptions,
-  logs: Pick<Logs, 'named'>,
+  logs: Pick<Logs, 'generationOf'>,
   otherKey: Uint8Array | undefined,
 ): Condition {
   if (ifPosition === undefined) return { otherKey }
   if (ifAbsent === true) throw new TypeError('a name with the value at ifPosition is not absent; say one of the two')
   const { origin, leaf, command } = parsePosition(ifPosition)
   if (command === undefined) throw new RangeError(`${ifPosition} names a whole leaf; a value has origin#leaf.command`)
-  const log = logs.named(origin)
-  if (log === undefined) {
+  const generation = logs.generationOf(origin)
+  if (generation === undefined) {
     throw new PolicyError('ERR_POLICY_ORIGIN', `${ifPosition} is a position of another cluster's log.`)
   }
-  return { position: { generation: log.generation, leaf, command }, otherKey }
+  return { position: { generation, leaf, command }, otherKey }
 }

@@ -10,7 +10,7 @@ import { listCells, type CellListOptions, type CellPage, type ListedCell } from 
 import { type CellNames } from './cell-names.ts'
 import { secretsOfSlices } from './cell-secrets.ts'
 import { checkedCellName } from './content.ts'
-import { eachWithinLimits, endingByItself, withinLimits, type CallLimits, type CallOptions } from './call-limits.ts'
+import { endingByItself, type CallLimits, type CallOptions } from './call-limits.ts'
 import { underNameKey } from './name-key-turns.ts'
 import { type WriteOptions } from './idempotency-key.ts'
 import { type Keyring } from './keyring.ts'
@@ -18,6 +18,7 @@ import { pageOf } from './listing.ts'
 import { findNamespace } from './namespaces.ts'
 import { openSlice } from './open-slice.ts'
 import { type LazyProver, type ProveStage } from './prover.ts'
+import { readEachWithinLimits, readWithinLimits } from './read-retries.ts'
 import { type Reader } from './reader.ts'
 import { type RegistryView } from './registry-view.ts'
 import { type Replicas } from './replicas.ts'
@@ -128,10 +129,10 @@ export class Counter {
   ): Promise<CounterReading | undefined> {
     const { cell = '', onProgress } = options
     checkedCellName(cell)
-    return withinLimits(this.#context.writer.clock, options, (limits) => {
+    return readWithinLimits(this.#context.replicas, options, (signal) => {
       const progress = (fraction: number): void => {
         // Ends the search too, which would go on for minutes.
-        limits?.signal.throwIfAborted()
+        signal?.throwIfAborted()
         onProgress?.(fraction)
       }
       const { reader } = this.#context
@@ -162,15 +163,17 @@ export class Counter {
   list(options: CellListOptions & { readonly values: true }): AsyncGenerator<ListedCell & CounterReading>
   list(options?: CellListOptions): AsyncGenerator<ListedCell>
   list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
-    return eachWithinLimits(this.#context.writer.clock, options, (left) => this.#list(options, left))
+    return readEachWithinLimits<ListedCell>(this.#context.replicas, options, ({ last, limit }, left) =>
+      this.#list({ ...options, after: last?.cursor ?? options.after, limit }, left),
+    )
   }
 
   /** One page of {@link Counter.list}, of 256 entries if `limit` does not say otherwise. */
   page(options: CellListOptions & { readonly values: true }): Promise<CellPage<ListedCell & CounterReading>>
   page(options?: CellListOptions): Promise<CellPage>
   page(options: CellListOptions = {}): Promise<CellPage> {
-    return withinLimits(this.#context.writer.clock, options, (limits) =>
-      pageOf(options.limit, (limit) => this.#list({ ...options, limit }, limits?.signal)),
+    return readWithinLimits(this.#context.replicas, options, (signal) =>
+      pageOf(options.limit, (limit) => this.#list({ ...options, limit }, signal)),
     )
   }
 

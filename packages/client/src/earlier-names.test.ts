@@ -67,5 +67,5 @@ test('conditions, jobs that run again, lists and histories hold across the group
   for await (const { op, value } of b.history('seat')) past.push(op, value)
   expect(past).toEqual(['put', 'taken', 'put', 'free'])
   expect((await a.get('seat', { at: position }))?.value).toBe('free')
-  await expect(a.get('seat', { at: job.position })).rejects.toMatchObject({ code: 'ERR_POLICY_ORIGIN' })
+  expect((await a.get('seat', { at: job.position }))?.value).toBe('free')
 })

@@ -6,6 +6,7 @@ import { type LogPart, type PartEnd, type PartStart } from './log-parts.ts'
 import { logTimeOf } from './log-time.ts'
 import { type LogView } from './log-view.ts'
 import { presentThenNew } from './present-leaves.ts'
+import { passesByItself } from './read-retries.ts'
 import { faultOf } from './replicas.ts'
 
 /**
@@ -64,6 +65,7 @@ export async function* followLog(
       const connection = replicas.connection(address)
       // A replica that does not know older logs would read out the newest one instead.
       if (treeSize !== undefined && (await connection.status()).olderGenerations?.includes(generation) !== true) {
+        if (!wasRestoredSince(view, generation)) throw notHereYet(origin)
         lacking.add(address)
         continue
       }
@@ -77,9 +79,9 @@ export async function* followLog(
         if (!isInOrder || leaf.leaf >= (treeSize ?? Infinity)) {
           throw new VerificationError('ERR_VERIFY_ORDER', 'The replica repeats or leaves out leaves; ask another one.')
         }
-        heardAt = clock.monotonic()
         replicas.events.answered(address)
         if (leaf.record.length === 0) {
+          heardAt = clock.monotonic()
           next = leaf.leaf
           if (isBehind(partEnd, next)) return undefined
           if (partEnd?.lastLeaf === Infinity && next > 0) {
@@ -94,6 +96,7 @@ export async function* followLog(
         if (partEnd !== undefined && isBehind(partEnd, leaf.leaf, logTimeOf(leaf.record))) return undefined
         const isLastResort = doubted + 1 >= replicas.addresses.length
         const entries = await entriesOf(context, { ...leaf, generation }, namespace, isLastResort)
+        heardAt = clock.monotonic()
         next = leaf.leaf + 1
         attempt = 0
         doubted = 0
@@ -114,7 +117,7 @@ export async function* followLog(
       }
       if (signsOfRestore.has(code)) await requireSameGeneration(view)
       // The root log names those that go on from an ended log a moment later. Until then it cannot be said where to read on.
-      const fault = code === 'ERR_POLICY_GENERATION' ? 'final' : code === logEnded ? 'passing' : faultOf(error)
+      const fault = code === 'ERR_POLICY_GENERATION' ? 'final' : passesByItself(error) ? 'passing' : faultOf(error)
       if (fault === 'final' || (fault === 'doubtful' && ++doubted >= replicas.addresses.length)) throw error
       if (patience !== undefined && clock.monotonic() > heardAt + patience.msMax) throw error
       await sleep(clock, replicas.backoff(attempt, error))
@@ -138,6 +141,17 @@ async function requireSameGeneration(view: LogView): Promise<void> {
     // The next attempt to read meets any other error too.
     if (errorCode(error) === 'ERR_POLICY_GENERATION') throw error
   }
+}
+
+/** Only a restore may leave a log out. The trail of one that was split or merged reaches each replica of its successors. */
+function wasRestoredSince({ logs }: LogView, generation: number): boolean {
+  return logs.root.view.generation > generation
+}
+
+function notHereYet(origin: string): CipherlogError {
+  return new CipherlogError('ERR_TRAIL_NOT_HERE', `The replica does not have the log ${origin} yet; try again.`, {
+    details: { origin },
+  })
 }
 
 function notKept(origin: string, byAll: boolean): CipherlogError {

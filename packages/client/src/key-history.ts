@@ -2,14 +2,15 @@
  * What was stored under a name before: all its values and deletions, or the value at a position. Replicas search their
  * logs for it. Each version is proven. That none is left out is what the replica says.
  */
-import { CipherlogError, decode, equalBytes, errorCode, VerificationError } from '@cipherlog/core'
+import { equalBytes, VerificationError } from '@cipherlog/core'
 import { valuesMax, type CommandPlace, type KeyHistory } from '@cipherlog/api'
-import { batchRecord, leafKinds, leafRecord } from '@cipherlog/format'
+import { placeOf } from '@cipherlog/registry'
 import { type CallOptions } from './call-limits.ts'
 import { type Connection, type HistoryQuery } from './connection.ts'
 import { type Value } from './content.ts'
 import { anotherCommand } from './errors.ts'
-import { notKnown, problems, type ListedPlace } from './listing.ts'
+import { notKnown, type ListedPlace } from './listing.ts'
+import { logTimeOf } from './log-time.ts'
 import { findNamespace } from './namespaces.ts'
 import {
   factsOf,
@@ -24,10 +25,14 @@ import {
 import { BehindError } from './replicas.ts'
 import { composed, readableForms } from './spellings.ts'
 import { proofIn, proveLeaf } from './stored-command.ts'
-import { watchStart } from './watch-start.ts'
+import { isProblemOfValue } from './value-problems.ts'
+import { parsePosition, watchStart } from './watch-start.ts'
 
 export interface HistoryOptions extends CallOptions {
-  /** Only versions up to this position, which counts too: `position` of anything that was read or written. */
+  /**
+   * Only versions up to this position, which counts too: `position` of anything that was read or written. A position in
+   * a group that never had the name is compared by log time, so the answer is as exact as the clocks of the two leaders.
+   */
   readonly until?: string | undefined
   /** Largest number of versions; default: all. */
   readonly limit?: number | undefined
@@ -44,12 +49,15 @@ export interface Version<T = Value> extends Omit<Read<T>, 'value' | 'newest'> {
   readonly problem: string | undefined
 }
 
-/** The versions of a name, the newest first. */
+/**
+ * The versions of a name, the newest first.
+ * @param options.skip - the position of a version that the caller has already.
+ */
 export async function* versionsOf(
   context: ReadContext,
   place: ListedPlace,
   name: string,
-  { until, limit = Infinity }: HistoryOptions,
+  { until, limit = Infinity, skip }: HistoryOptions & { readonly skip?: string | undefined },
 ): AsyncGenerator<Version> {
   if (limit !== Infinity && (!Number.isSafeInteger(limit) || limit < 1)) {
     throw new RangeError('limit is a number of versions, 1 or above')
@@ -59,6 +67,7 @@ export async function* versionsOf(
     const { head, logTime } = found.put
     const op = head.op as Version['op']
     const facts = { ...factsOf(found.put), op, logTime }
+    if (facts.position === skip) continue
     try {
       const content = await openVersion(place, found)
       if (content === undefined) continue
@@ -67,7 +76,7 @@ export async function* versionsOf(
       yield { ...facts, ...subject, value: op === 'put' ? value : undefined, problem: undefined }
     } catch (error) {
       // A faulty writer must not hide what was there before.
-      if (!(error instanceof CipherlogError) || !problems.has(error.code)) throw error
+      if (!isProblemOfValue(error)) throw error
       yield { ...facts, value: undefined, problem: error.code }
     }
     if (--left === 0) return
@@ -86,7 +95,7 @@ export async function valueAt(
     const content = await openVersion(place, found)
     if (content === undefined) return undefined
     const read = readFrom(found.put, content)
-    const hasExpired = read.expiresAt !== undefined && read.expiresAt <= (await logTimeAt(found.reader, position))
+    const hasExpired = read.expiresAt !== undefined && read.expiresAt <= (await logTimeAt(context, position))
     return hasExpired ? undefined : read
   }
   return undefined
@@ -138,10 +147,7 @@ async function* commandsOf(
   }
 }
 
-/**
- * The commands of a name in one form, under all name keys. Everything under a later key was written later. In a cluster with many
- * logs the log of that key may not know the position of an older command.
- */
+/** The commands of a name in one form, under all name keys. Everything under a later key was written later. */
 async function* searchAll(
   context: ReadContext,
   place: ListedPlace,
@@ -150,23 +156,40 @@ async function* searchAll(
   max: number,
 ): AsyncGenerator<FoundCommand, undefined> {
   let isLater = false
-  let ofOtherLog: Error | undefined
   for (const { key } of context.reader.names.keysOf(place, name)) {
     const query = { namespace: place.namespace, key, max, linearizable: true }
-    try {
-      for await (const found of search(context, name, query, isLater ? undefined : until)) {
-        // Only the position of this very command says that nothing under a later key counts.
-        if (!isLater && ofOtherLog !== undefined && factsOf(found.put).position !== until) throw ofOtherLog
-        isLater = true
-        yield found
-      }
-    } catch (error) {
-      if (isLater || errorCode(error) !== 'ERR_POLICY_ORIGIN') throw error
-      ofOtherLog = error as Error
+    for await (const found of searchUntil(context, name, query, isLater ? undefined : until)) {
+      isLater = true
+      yield found
     }
   }
-  if (!isLater && ofOtherLog !== undefined) throw ofOtherLog
   return undefined
+}
+
+/** Commands in one answer where the later ones have to be passed over. */
+const passedOverMin = 32
+
+/**
+ * The commands of a key up to a position. The logs that served the key follow each other, so a position in one of them is
+ * exact. A log that never served it ran beside them, and only log time relates the two. At equal times the generation decides,
+ * which is right wherever one log succeeds the other.
+ */
+async function* searchUntil(
+  context: ReadContext,
+  name: string,
+  query: HistoryQuery,
+  until: string | undefined,
+): AsyncGenerator<FoundCommand> {
+  const { logs } = context.view
+  const log = until === undefined ? undefined : await logs.require(parsePosition(until).origin)
+  if (log === undefined || logs.hasServed(log, placeOf(query.namespace, query.key))) {
+    yield* search(context, name, query, until)
+    return
+  }
+  const logTime = await logTimeAt(context, until!)
+  for await (const found of search(context, name, { ...query, max: Math.max(query.max, passedOverMin) }, undefined)) {
+    if ((found.put.logTime - logTime || found.place.generation - log.generation) < 0) yield found
+  }
 }
 
 async function* search(
@@ -223,18 +246,19 @@ async function readPage(reader: Reader, name: string, query: HistoryQuery, until
   })
 }
 
-/** By the log's own clock, proven. */
-async function logTimeAt({ context }: Reader, position: string): Promise<number> {
-  const { view, replicas } = context
-  const { generation, knownSize } = watchStart(view.lineage, { after: position })
-  const leaf = knownSize - 1
-  const record = await replicas.read(async (connection: Connection) => {
-    const answer = await connection.receipt(leaf, publishedMsMax, generation)
-    const { leafRecord: record, tlogProof } = proofIn(answer)
-    await proveLeaf(view, connection, { index: leaf, record, tlogProof })
-    return record
+/** The proven log time of a position in any log of the cluster, milliseconds. */
+async function logTimeAt({ view: { logs } }: ReadContext, position: string): Promise<number> {
+  return logs.readingHeirOf(await logs.require(parsePosition(position).origin), async ({ view, replicas }) => {
+    await logs.trace({ view })
+    const { generation, knownSize } = watchStart(view.lineage, { after: position })
+    const leaf = knownSize - 1
+    return replicas.read(async (connection: Connection) => {
+      const answer = await connection.receipt(leaf, publishedMsMax, generation)
+      const { leafRecord: record, tlogProof } = proofIn(answer)
+      await proveLeaf(view, connection, { index: leaf, record, tlogProof })
+      return logTimeOf(record)
+    })
   })
-  return record[2] === leafKinds.batchRecord ? decode(batchRecord, record).logTime : decode(leafRecord, record).logTime
 }
 
 /** Time to wait until a leaf is published. */

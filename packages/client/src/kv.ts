@@ -3,7 +3,7 @@ import { errorCode } from '@cipherlog/core'
 import { type Condition, type Expiry } from '@cipherlog/format'
 import { idempotencyKeysSince } from '@cipherlog/registry'
 import { type AtomicWrite } from './atomic.ts'
-import { eachWithinLimits, withinLimits, type CallLimits, type CallOptions } from './call-limits.ts'
+import { withinLimits, type CallLimits, type CallOptions } from './call-limits.ts'
 import { conditionOf, hasCondition, type NameWriteOptions, type ValueOptions } from './condition.ts'
 import { checkedName, checkedPartition, type Value } from './content.ts'
 import { acrossNameKeys } from './earlier-names.ts'
@@ -13,6 +13,7 @@ import { listNames, pageOf, type Listed, type ListOptions, type ListPage } from 
 import { underNameKey } from './name-key-turns.ts'
 import { type StoredName } from './names.ts'
 import { findNamespace } from './namespaces.ts'
+import { readEachWithinLimits, readWithinLimits } from './read-retries.ts'
 import { type Read, type Reader } from './reader.ts'
 import { requireRules } from './require-rules.ts'
 import type { Sealable } from './sealable.ts'
@@ -22,6 +23,7 @@ import { readableForms, storedForms } from './spellings.ts'
 import { subjectOfWrite, type SubjectOptions } from './subject.ts'
 import { subjectAndExpiryAfter, type UpdateOptions } from './update-options.ts'
 import { UpdateQueue } from './update-queue.ts'
+import { parsePosition } from './watch-start.ts'
 import { type CommandPlace, type Done, type Writer } from './writer.ts'
 
 /** How often an update begins. Each time that it has to, another write was applied. */
@@ -52,6 +54,11 @@ export interface KvOptions {
 
 /** Options of `put`. */
 export interface PutOptions extends NameWriteOptions, ExpiryOptions {}
+
+interface KvWrite extends AtomicWrite {
+  /** The position that its condition names, if it has one. */
+  readonly ifPosition: string | undefined
+}
 
 /** `T` is what the application stores here. The compiler checks it; what others have written may be anything. */
 export class Kv<T = Value> {
@@ -84,7 +91,7 @@ export class Kv<T = Value> {
    */
   async put(name: string, value: Sealable<T>, options: PutOptions = {}): Promise<Done> {
     return withinLimits(this.#writer.clock, options, (limits) =>
-      this.#write(() => this.toPut(name, value, options), limits, options.idempotencyKey),
+      this.#write(() => this.#putOf(name, value, options), limits, options.idempotencyKey),
     )
   }
 
@@ -102,7 +109,7 @@ export class Kv<T = Value> {
     const { at, linearizable = true, replicas = 'one' } = options
     if (!['one', 'quorum', 'all'].includes(replicas)) throw new RangeError("replicas is 'one', 'quorum' or 'all'")
     if (at !== undefined && replicas !== 'one') throw new TypeError('replicas is for the newest value, not for `at`')
-    return withinLimits(this.#writer.clock, options, () =>
+    return readWithinLimits(this.#reader.context.replicas, options, () =>
       at === undefined
         ? this.#reader.read(this, name, { linearizable, replicas })
         : valueAt(this.#reader.context, this, name, at),
@@ -119,14 +126,15 @@ export class Kv<T = Value> {
    *   as {@link Kv.get}.
    */
   list(options: ListOptions = {}): AsyncGenerator<Listed<T>> {
-    return eachWithinLimits(this.#writer.clock, options, () =>
-      listNames(this.#reader.context, this, options),
+    const { context } = this.#reader
+    return readEachWithinLimits<Listed>(context.replicas, options, ({ last, limit }) =>
+      listNames(context, this, { ...options, after: last?.cursor ?? options.after, limit }),
     ) as AsyncGenerator<Listed<T>>
   }
 
   /** One page of {@link Kv.list}, of 256 entries if `limit` does not say otherwise. */
   page(options: ListOptions = {}): Promise<ListPage<T>> {
-    return withinLimits(this.#writer.clock, options, () =>
+    return readWithinLimits(this.#reader.context.replicas, options, () =>
       pageOf(options.limit, (limit) => listNames(this.#reader.context, this, { ...options, limit })),
     ) as Promise<ListPage<T>>
   }
@@ -137,8 +145,9 @@ export class Kv<T = Value> {
    */
   history(name: string, options: HistoryOptions = {}): AsyncGenerator<Version<T>> {
     checkedName(name)
-    return eachWithinLimits(this.#writer.clock, options, () =>
-      versionsOf(this.#reader.context, this, name, options),
+    const { context } = this.#reader
+    return readEachWithinLimits<Version>(context.replicas, options, ({ last, limit }) =>
+      versionsOf(context, this, name, { until: last?.position ?? options.until, limit, skip: last?.position }),
     ) as AsyncGenerator<Version<T>>
   }
 
@@ -160,12 +169,12 @@ export class Kv<T = Value> {
     return withinLimits(this.#writer.clock, options, (limits) =>
       this.#updates.run(queued, async (awaitChange) => {
         for (let attempt = 1; ; attempt++) {
-          const read = await this.get(name, { signal: limits?.signal })
+          const read = await this.get(name, { timeoutMs: options.timeoutMs, signal: limits?.signal })
           const value = await awaitChange(change(read?.value))
           if (value === undefined) return undefined
           const ofWrite = { ...subjectAndExpiryAfter(read, options), ifPosition: read?.position }
           try {
-            return await this.#write(() => this.toPut(name, value, ofWrite), limits)
+            return await this.#write(() => this.#putOf(name, value, ofWrite), limits)
           } catch (error) {
             if (errorCode(error) !== 'ERR_REJECTED_CHANGED' || attempt === updateAttemptsMax) throw error
           }
@@ -190,7 +199,7 @@ export class Kv<T = Value> {
 
   async #delete(name: string, options: NameWriteOptions, limits: CallLimits | undefined): Promise<Done> {
     if (!this.#isKnown) await this.#find()
-    const deletion = this.#write(() => this.toDelete(name, options), limits, options.idempotencyKey)
+    const deletion = this.#write(() => this.#deleteOf(name, options), limits, options.idempotencyKey)
     // Other forms of the name come from earlier versions, and nothing writes them any more. These knew no partitions.
     const others = this.#reader.hasOlderForms(this)
       ? storedForms(name).filter((form) => form !== checkedName(name))
@@ -242,6 +251,10 @@ export class Kv<T = Value> {
 
   /** As {@link Kv.put}, but nothing is sent before `log.atomic` gets the write, together with others. */
   toPut(name: string, value: Sealable<T>, options: ValueOptions & ExpiryOptions = {}): AtomicWrite {
+    return this.#putOf(name, value, options)
+  }
+
+  #putOf(name: string, value: Sealable<T>, options: ValueOptions & ExpiryOptions): KvWrite {
     const stored = checkedName(name)
     return this.#writeOf(
       'put',
@@ -255,6 +268,10 @@ export class Kv<T = Value> {
 
   /** As {@link Kv.delete}, but nothing is sent before `log.atomic` gets the write, together with others. */
   toDelete(name: string, options: ValueOptions = {}): AtomicWrite {
+    return this.#deleteOf(name, options)
+  }
+
+  #deleteOf(name: string, options: ValueOptions): KvWrite {
     const stored = checkedName(name)
     return this.#writeOf('delete', name, stored, this.#deletionOf(stored), options)
   }
@@ -268,7 +285,7 @@ export class Kv<T = Value> {
     await findNamespace(this.#writer.view, this.namespace, 'kv')
   }
 
-  async #write(writeOf: () => AtomicWrite, limits: CallLimits | undefined, idempotencyKey?: string): Promise<Done> {
+  async #write(writeOf: () => KvWrite, limits: CallLimits | undefined, idempotencyKey?: string): Promise<Done> {
     if (!this.#isKnown) await this.#find()
     // The caller may change the value from here on.
     const given = writeOf()
@@ -309,18 +326,24 @@ export class Kv<T = Value> {
     content: Uint8Array,
     options: ValueOptions,
     expiry?: Expiry,
-  ): AtomicWrite {
+  ): KvWrite {
     const { namespace, partition } = this
     const condition = hasCondition(options) ? this.#conditionOf(name, stored, options) : undefined
     const args = condition === undefined && expiry === undefined ? undefined : { condition, expiry }
     const place = this.#placeOf(op, stored, options)
     const now = () => this.#asChecked(this.#writeOf(op, name, stored, content, options, expiry))
-    return { namespace, partition, name, place, content, args, now }
+    return { namespace, partition, name, place, content, args, now, ifPosition: options.ifPosition }
   }
 
   /** The write with a condition that the log can check. */
-  #asChecked(write: AtomicWrite): AtomicWrite | Promise<AtomicWrite> {
+  #asChecked(write: KvWrite): AtomicWrite | Promise<AtomicWrite> {
     const condition = write.args?.condition
+    if (write.ifPosition !== undefined) {
+      // Another program may have read the position in a group that this one has not heard of yet.
+      const { logs } = this.#writer.view
+      const { origin } = parsePosition(write.ifPosition)
+      if (logs.named(origin) === undefined) return logs.require(origin).then(() => this.#asChecked(write))
+    }
     const mayBeElsewhere =
       this.#reader.names.areSeveral(this.namespace) ||
       (condition?.otherKey !== undefined && this.#writer.view.logs.areMany)

@@ -15,6 +15,7 @@ import { findNamespace } from './namespaces.ts'
 import { isGone, type ProvenPut, type Read, type ReadContext, type Reader, wrongName } from './reader.ts'
 import { BehindError } from './replicas.ts'
 import { composed } from './spellings.ts'
+import { isProblemOfValue } from './value-problems.ts'
 
 export interface ListOptions extends CallOptions {
   /**
@@ -65,11 +66,6 @@ export interface UnreadableValue {
   readonly client: Uint8Array
   readonly error: CipherlogError
 }
-
-/** Errors of a single value. Its writer or this keyring is the reason, so no other replica could help. */
-export const problems: ReadonlySet<string> = new Set([
-  ...['ERR_KEY_MISSING', 'ERR_OPEN_FAILED', 'ERR_DECODE_CONTENT', 'ERR_VERIFY_NAME', 'ERR_VERIFY_COMMIT'],
-])
 
 /** A namespace, or one of its partitions. */
 export interface ListedPlace {
@@ -261,7 +257,7 @@ async function openEntry(
     const inPartition = content.partition === undefined ? {} : { partition: content.partition }
     return { name, ...inPartition, ...reader.readOf(namespace, put, content), cursor: toHex(key) }
   } catch (error) {
-    if (onProblem === undefined || !(error instanceof CipherlogError) || !problems.has(error.code)) throw error
+    if (onProblem === undefined || !isProblemOfValue(error)) throw error
     onProblem({ position: `${origin}#${leaf}.${command}`, client, error })
     return undefined
   }

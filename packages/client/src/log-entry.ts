@@ -3,16 +3,26 @@
  * opened if the keyring has the key. A replica cannot forge a command. Until a checkpoint covers them, it can forge
  * verdicts and the order, and can leave out commands. `receipt` of an entry proves position and verdict.
  */
-import { CipherlogError, PolicyError, VerificationError, type TimedClock } from '@cipherlog/core'
-import { splitBodies, verdictName, verdicts, type CommandHead, type TrustPolicy, type Verdict } from '@cipherlog/format'
-import { withinLimits, type CallOptions } from './call-limits.ts'
+import { CipherlogError, errorCode, VerificationError, type TimedClock } from '@cipherlog/core'
+import {
+  readPolicies,
+  splitBodies,
+  verdictName,
+  verdicts,
+  type CommandHead,
+  type TrustPolicy,
+  type Verdict,
+} from '@cipherlog/format'
+import { type CallOptions } from './call-limits.ts'
 import { type WatchedLeaf } from './connection.ts'
 import { type Value } from './content.ts'
+import { readWithinLimits } from './read-retries.ts'
 import { type Reader } from './reader.ts'
 import { fetchReceipt, type Receipt } from './receipt.ts'
 import { type LogView } from './log-view.ts'
 import { type Replicas } from './replicas.ts'
 import { bodyOf, openBundle, type StoredBundle } from './stored-command.ts'
+import { isProblemOfValue } from './value-problems.ts'
 
 /** One command. Commands that put key envelopes on the log are left out. */
 export interface WatchEntry {
@@ -44,13 +54,14 @@ export interface WatchEntry {
   /** Only if the value was opened and has a subject: as `subjectId` of a read. */
   readonly subjectId?: string
   /**
-   * Why it was not opened: an error code, such as `ERR_KEY_MISSING`, or `ERR_POLICY_READ` where contents are for readers
-   * with a grant.
+   * Why it was not opened: an error code, such as `ERR_KEY_MISSING`. `ERR_ERASED`: it was erased, or is older than its
+   * namespace keeps records. `ERR_POLICY_READ`: the namespace is not public, and the replica withholds the contents, for one
+   * of these reasons or because the client has no grant. A passing fault is never a problem: the iteration waits.
    */
   readonly problem: string | undefined
   /** Proves position and verdict, once a checkpoint covers them. */
   receipt(options?: CallOptions): Promise<Receipt>
-  /** An entry is a command. The other kind is {@link file://./watch.ts}'s `CaughtUp`. */
+  /** An entry is a command. The other kind is `CaughtUp`. */
   readonly caughtUp?: undefined
 }
 
@@ -145,7 +156,7 @@ async function entryOf(
     ...(content?.subjectId === undefined ? {} : { subjectId: content.subjectId }),
     problem,
     receipt: (options = {}) =>
-      withinLimits(context.clock, options, () =>
+      readWithinLimits(context.replicas, options, () =>
         fetchReceipt(
           context,
           { log: view, leaf, command, verdict, signed, duplicate: false, signedAnswer: new Uint8Array(0) },
@@ -155,9 +166,12 @@ async function entryOf(
   }
 }
 
-/** If a value cannot be opened, the entry says why. A faulty writer must not end the iteration. */
+/**
+ * If a value cannot be opened, the entry says why: a faulty writer must not end the iteration. Any other error is thrown,
+ * because a consumer would count the entry as done without ever seeing its value.
+ */
 async function opened(
-  { reader }: LogContext,
+  { reader, view }: LogContext,
   client: Uint8Array,
   head: CommandHead,
   verdict: Verdict,
@@ -166,13 +180,22 @@ async function opened(
   if (verdict !== verdicts.applied || head.envelope === undefined || head.ciphertext === undefined) {
     return { content: undefined, problem: undefined }
   }
+  if (ciphertext === 'withheld') {
+    const namespace = await view.find(({ registry }) => registry.namespace(head.namespace))
+    const isPublic = namespace?.readPolicy === readPolicies.public
+    return { content: undefined, problem: isPublic ? 'ERR_ERASED' : 'ERR_POLICY_READ' }
+  }
   try {
-    if (ciphertext === 'withheld')
-      throw new PolicyError('ERR_POLICY_READ', 'The contents are for readers with a grant.')
     const content = await reader.open(client, head, bodyOf(ciphertext, head.ciphertext.sha256))
     return { content, problem: undefined }
   } catch (error) {
-    if (!(error instanceof CipherlogError)) throw error
-    return { content: undefined, problem: error.code }
+    if (!isProblemOfValue(error) && !isEnvelopeWithheld(error)) throw error
+    return { content: undefined, problem: errorCode(error) }
   }
+}
+
+/** The subject was erased, or the grant ended, between the leaf and the request for its envelope. */
+function isEnvelopeWithheld(error: unknown): boolean {
+  if (!(error instanceof CipherlogError)) return false
+  return error.code === 'ERR_ERASED' || (error.code === 'ERR_POLICY_READ' && error.details['reason'] === 'grant')
 }

@@ -7,7 +7,8 @@ import { logsBefore, type Lineage } from './lineage.ts'
 import { type LogRange } from './log-range.ts'
 import { leafAt, millisecondsOf } from './log-time.ts'
 import { positionsOf } from './places.ts'
-import { generationOfOrigin, generationsOf, parsePosition, placeOf } from './watch-start.ts'
+import { requireKept } from './restored-place.ts'
+import { generationsOf, lineageOf, parsePosition, placeOf } from './watch-start.ts'
 
 export interface PartStart {
   readonly leaf: number
@@ -189,13 +190,16 @@ async function readPlace(whole: LogContext, contexts: readonly LogContext[], pla
   let lineages: readonly Lineage[] = contexts.map(({ view }) => view.lineage)
   const at = new Map<string, { readonly leaf: number; readonly command?: number }>()
   const before = new Set<string>()
-  for (const text of positionsOf(place)) {
+  const positions = positionsOf(place)
+  // The reader may have read other groups too. What they go on from was read.
+  if (positions.some((text) => lineageOf(lineages, text) === undefined)) {
+    lineages = (await contextsFor(whole, undefined)).map(({ view }) => view.lineage)
+  }
+  requireKept(whole.view.logs, lineages, positions)
+  for (const text of positions) {
     const { origin, leaf, command } = parsePosition(text)
-    const knows = (lineage: Lineage): boolean => generationOfOrigin(lineage, origin) !== undefined
-    // The reader may have read other groups too. What they go on from was read.
-    if (!lineages.some(knows)) lineages = (await contextsFor(whole, undefined)).map(({ view }) => view.lineage)
     // A position of another cluster has its error from here.
-    const lineage = lineages.find(knows) ?? contexts[0]!.view.lineage
+    const lineage = lineageOf(lineages, text) ?? contexts[0]!.view.lineage
     const { generation } = placeOf(lineage, text)
     const known = at.get(origin)
     const isLater =

@@ -11,13 +11,14 @@ import {
   concatBytes,
   equalBytes,
   errorCode,
+  PolicyError,
   sleep,
   toHex,
   type Random,
   type TimedClock,
 } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
-import { placeOf } from '@cipherlog/registry'
+import { placeOf, servesPlace } from '@cipherlog/registry'
 import { type Connection, type Dial } from './connection.ts'
 import { logEnded } from './delivery.ts'
 import { Directory, hasDirectory } from './directory.ts'
@@ -62,6 +63,8 @@ export class Logs {
   readonly #opening = new Map<string, Promise<OpenLog>>()
   /** Logs whose beginning is proven, or is being proven. */
   readonly #traced = new Map<string, Promise<void>>()
+  /** They learn the addresses of new members from each directory. */
+  readonly #replicasOfGroups = new Map<GroupEntry, Replicas>()
 
   constructor(options: LogsOptions) {
     this.#options = options
@@ -85,9 +88,12 @@ export class Logs {
   async find(place: () => Uint8Array): Promise<OpenLog> {
     const known = this.at(place)
     if (known !== undefined) return known
+    return this.#open((await this.#young()).at(place()))
+  }
+
+  async #young(): Promise<Directory> {
     const directory = this.#directory
-    const young = directory !== undefined && this.#isYoung(directory) ? directory : await this.renew()
-    return this.#open(young.at(place()))
+    return directory !== undefined && this.#isYoung(directory) ? directory : this.renew()
   }
 
   /**
@@ -125,7 +131,7 @@ export class Logs {
   /** The logs that have the newest commands of a namespace, or of all namespaces. */
   async newestOf(namespace?: string): Promise<OpenLog[]> {
     if (!this.areMany) return [this.root]
-    const { entries } = this.#directory ?? (await this.renew())
+    const { entries } = await this.#young()
     const begin = placeOf(namespace ?? '')
     const end = namespace === undefined ? undefined : concatBytes(begin.subarray(0, -1), Uint8Array.of(1))
     const serving = entries.filter(
@@ -145,6 +151,55 @@ export class Logs {
   named(origin: string): LogId | undefined {
     const { view } = this.#options
     return view.logAt(origin) ?? this.#directory?.entries.find((entry) => originOf(view, entry) === origin)
+  }
+
+  /**
+   * As {@link Logs.named}. Another client may know of newer groups, and replicas publish one after the other. So each replica
+   * is asked for its directory before the log counts as unknown.
+   */
+  async lookUp(origin: string): Promise<LogId | undefined> {
+    const { replicas } = this.#options
+    if (this.generationOf(origin) === undefined) return undefined
+    // A request that is under way may be older than the origin, so there is one more than there are replicas.
+    for (let asked = 0; this.named(origin) === undefined && asked <= replicas.addresses.length; asked++) {
+      if (asked > 1) replicas.next(replicas.preferred)
+      await this.#newest()
+    }
+    return this.named(origin)
+  }
+
+  /** As {@link Logs.lookUp}. @throws PolicyError `ERR_POLICY_ORIGIN` if the cluster has no such log. */
+  async require(origin: string): Promise<LogId> {
+    const log = await this.lookUp(origin)
+    if (log !== undefined) return log
+    throw new PolicyError(
+      'ERR_POLICY_ORIGIN',
+      `This cluster has no log ${origin}: the position is of another cluster, or a restore has removed its group.`,
+    )
+  }
+
+  /** The generation in an origin; undefined if the origin is of another cluster. Such a log need not exist. */
+  generationOf(origin: string): number | undefined {
+    const ofCluster = (text: string) => /^(.+)\/[0-9a-f]{32}\/(0|[1-9][0-9]{0,14})$/.exec(text) ?? []
+    const [, cluster, generation] = ofCluster(origin)
+    return cluster === ofCluster(this.root.view.history.origin)[1] ? Number(generation) : undefined
+  }
+
+  /** Whether the range of a log, ended or not, includes a place. */
+  hasServed(log: LogId, place: Uint8Array): boolean {
+    if (equalBytes(log.group, this.root.view.group)) return true
+    const entry = this.#directory?.of(log)
+    return entry !== undefined && servesPlace(entry, place)
+  }
+
+  /** Runs `read` on a log, or after its end on one that has its leaves, sessions and idempotency keys. */
+  readingHeirOf<T>(log: LogId, read: (log: OpenLog) => Promise<T>): Promise<T> {
+    return this.unlessEnded(async () => {
+      const directory = this.#directory
+      // The directory has no entry for a generation of the root log that a restore ended.
+      const entry = equalBytes(log.group, this.root.view.group) ? directory?.entries[0] : directory?.of(log)
+      return read(await (entry === undefined ? this.of(log) : this.#open(directory!.heirOf(entry))))
+    })
   }
 
   /** Runs `read` on the log that serves a place. If that log has ended, it runs again on the next one. */
@@ -246,7 +301,11 @@ export class Logs {
     const { view, replicas } = this.#options
     this.#renewing ??= replicas
       .read((connection) => Directory.fetch(connection, view))
-      .then((directory) => (this.#directory = directory))
+      .then((directory) => {
+        this.#directory = directory
+        for (const [entry, ofGroup] of this.#replicasOfGroups) ofGroup.learn(addressesOf(directory, entry))
+        return directory
+      })
       .finally(() => (this.#renewing = undefined))
     return this.#renewing
   }
@@ -301,9 +360,14 @@ export class Logs {
     const { view: root, replicas: ofRoot, memory, clock, random, readMsMax } = this.#options
     const directory = this.#directory!
     const before = await Promise.all(directory.before(entry).map((log) => this.#know(log)))
-    const addresses = entry.members.members.flatMap(({ peerId }) => directory.addresses.get(toHex(peerId)) ?? [])
+    const addresses = addressesOf(this.#directory!, entry)
     const endpoints = addresses.length === 0 ? ofRoot.addresses : addresses
-    const replicas = new Replicas({ endpoints, dial: dialGroup(ofRoot, entry.group), clock, random, readMsMax })
+    const replicas = new Replicas({
+      ...{ endpoints, dial: dialGroup(ofRoot, entry.group), clock, random, readMsMax },
+      // The group may have moved. If the root log does not answer either, the waiting calls report their own errors.
+      onConnection: ({ kind }) => void (kind === 'disconnected' && this.renew().catch(() => undefined)),
+    })
+    this.#replicasOfGroups.set(entry, replicas)
     const view: GroupView = new GroupView({
       root,
       directory: () => this.#directory!,
@@ -316,6 +380,13 @@ export class Logs {
     })
     return { view, replicas, before }
   }
+}
+
+/** The members of a group. Those of the groups that succeed it answer for it after its own have left. */
+function addressesOf(directory: Directory, log: GroupEntry): string[] {
+  const entry = directory.of(log) ?? log
+  const members = [entry, ...directory.heirsOf(entry)].flatMap((each) => each.members.members)
+  return members.flatMap(({ peerId }) => directory.addresses.get(toHex(peerId)) ?? [])
 }
 
 const acceptNewest = async (view: LogView, connection: Connection): Promise<unknown> =>

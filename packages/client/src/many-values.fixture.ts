@@ -48,12 +48,23 @@ export function dialManyValues(log: TestLog, requests: ManyValuesLog = [], atOnc
         const group = log.groups.find(({ ledger }) => equalBytes(ledger.group, id))!
         return dialManyValues(group, requests, atOnceMax)(endpoint, checkPeerKey, onFollowed)
       },
-      /** Looks at each command of the log. */
-      async history({ namespace, key, max, before = { generation: 0, leaf: Infinity, command: 0 } }) {
+      /** Looks at each command of the log, and of the groups that it succeeds. */
+      async history({
+        namespace,
+        key,
+        max,
+        before = { generation: log.ledger.generation, leaf: Infinity, command: 0 },
+      }) {
         requests.push('history')
         const values: ProvenCommand[] = []
-        for (let leaf = Math.min(before.leaf, log.size - 1); leaf > 0; leaf--) {
-          const { record, signed, body } = await connection.leaf(leaf)
+        const { olderGenerations = [] } = await connection.status()
+        const older = log.groups.filter(({ ledger }) => olderGenerations.includes(ledger.generation))
+        const leaves = [...older, log].flatMap(({ size, ledger: { generation } }) =>
+          Array.from({ length: size - 1 }, (_, i) => ({ generation, leaf: i + 1 })),
+        )
+        for (const { generation, leaf } of leaves.reverse()) {
+          if ((generation - before.generation || leaf - before.leaf) > 0) continue
+          const { record, signed, body } = await connection.leaf(leaf, generation)
           const bundle = bundleOfLeaf({ entry: record, signed })
           if (bundle === undefined) continue
           const bodies = bodiesOfLeaf(bundle, body)
@@ -64,16 +75,16 @@ export function dialManyValues(log: TestLog, requests: ManyValuesLog = [], atOnc
               head.key !== undefined &&
               equalBytes(head.key, key) &&
               verdicts[command] === 0 &&
-              !(leaf === before.leaf && command >= before.command),
+              !(generation === before.generation && leaf === before.leaf && command >= before.command),
           )
           if (wanted.length === 0) continue
-          const { tlogProof } = proofIn(await connection.receipt(leaf, 0))
+          const { tlogProof } = proofIn(await connection.receipt(leaf, 0, generation))
           const { proof: hashes, checkpoint } = parseTlogProof(tlogProof)
-          const proven = { generation: log.ledger.generation, leaf, record, signed, proof: { hashes, checkpoint } }
+          const proven = { generation, leaf, record, signed, proof: { hashes, checkpoint } }
           for (const [command] of wanted.reverse()) {
             values.push({ leaf: proven, command, ciphertext: bodies[command]!.ciphertext! })
             if (values.length === max) {
-              return { values, next: { generation: proven.generation, leaf, command }, appliedLeafCount: log.size }
+              return { values, next: { generation, leaf, command }, appliedLeafCount: log.size }
             }
           }
         }
@@ -96,4 +107,11 @@ export function dialManyValues(log: TestLog, requests: ManyValuesLog = [], atOnc
     }
     return Object.assign(connection, more)
   }
+}
+
+/** All entries of an iteration. */
+export async function allOf<T>(entries: AsyncIterable<T>): Promise<T[]> {
+  const all: T[] = []
+  for await (const entry of entries) all.push(entry)
+  return all
 }

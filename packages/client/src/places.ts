@@ -25,6 +25,6 @@ export async function learnLogs({ view }: LogContext, { after, until }: LogRange
   for (const place of [after, until]) {
     if (typeof place !== 'string') continue
     const origins = positionsOf(place).map((position) => parsePosition(position).origin)
-    if (origins.some((origin) => view.logs.named(origin) === undefined)) await view.logs.learn()
+    for (const origin of origins) await view.logs.lookUp(origin)
   }
 }

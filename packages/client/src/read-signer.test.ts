@@ -57,7 +57,7 @@ test('a watch is signed from the first leaf on of which something is withheld', 
 test('a watch of a public namespace is never signed, whatever is withheld beside it', async () => {
   world.testLog.intercept = withholdUnsigned
   const { value: entry } = await log.watch({ namespace: 'orders' }).next()
-  expect(entry).toMatchObject({ value: undefined, problem: 'ERR_POLICY_READ' })
+  expect(entry).toMatchObject({ value: undefined, problem: 'ERR_ERASED' })
 })
 
 test('a client that the log does not know signs nothing, and is told what the replica says', async () => {

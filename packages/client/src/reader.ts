@@ -5,7 +5,8 @@ import { commandArguments, expiryTime, verdicts, type CommandHead } from '@ciphe
 import { placeOf as placeOfKey } from '@cipherlog/registry'
 import { type Connection, type ProvenCommand } from './connection.ts'
 import { decodeContent, type Content, type Value } from './content.ts'
-import { type Envelopes } from './envelopes.ts'
+import { logEnded } from './delivery.ts'
+import { type Envelopes, type OpenedEnvelope } from './envelopes.ts'
 import { anotherCommand, keyMissing } from './errors.ts'
 import { isBefore, type Position } from './history.ts'
 import { type Keyring } from './keyring.ts'
@@ -255,9 +256,9 @@ export class Reader {
 
   /** Opens the ciphertext of a command whose head is verified. */
   async open(client: Uint8Array, head: CommandHead, ciphertext: Uint8Array): Promise<OpenedContent> {
-    const { envelopes, cluster } = this.#options
+    const { cluster } = this.#options
     if (head.envelope === undefined) throw keyMissing('anything to open a command without an envelope')
-    const { key: contentKey, subject } = await envelopes.openWithSubject(head.envelope, this.#options.replicas)
+    const { key: contentKey, subject } = await this.#openEnvelope(head, head.envelope)
     const context = contextOf(cluster, client, head)
     const content = decodeContent(openValue({ contentKey, context, sealed: ciphertext }))
     return subject === undefined ? content : { ...content, subjectId: subjectIdOf(cluster, subject) }
@@ -270,6 +271,20 @@ export class Reader {
     } catch (error) {
       if (errorCode(error) === 'ERR_ERASED') return undefined
       throw error
+    }
+  }
+
+  /** This log may have ended since it gave the command. The log that serves the key now has its envelopes. */
+  async #openEnvelope({ namespace, key }: CommandHead, id: Uint8Array): Promise<OpenedEnvelope> {
+    const { envelopes, replicas, view } = this.#options
+    try {
+      return await envelopes.openWithSubject(id, replicas)
+    } catch (error) {
+      if (errorCode(error) !== logEnded) throw error
+      return view.logs.reading(
+        () => placeOfKey(namespace, key),
+        (log) => envelopes.openWithSubject(id, log.replicas),
+      )
     }
   }
 

@@ -263,12 +263,21 @@ export class RegistryView implements LogView {
 
   async #refresh(): Promise<ProvenView> {
     const { replicas, clock } = this.#options
+    /** Addresses whose newest checkpoint is older than one that this client has verified. */
+    const older = new Set<string>()
+    const prove = (connection: Connection, address: string) =>
+      this.#prove(connection).catch((error: unknown) => {
+        if (offersOlderLog(error)) older.add(address)
+        throw error
+      })
     try {
       // Several replicas may be asked at a time. Only the proof of the first one is adopted.
-      const adopt = await replicas.readProof((connection) => this.#prove(connection))
+      const adopt = await replicas.readProof(prove)
       return await adopt()
     } catch (error) {
-      if (error instanceof BehindError && error.details['note'] !== undefined) {
+      // A replica that has not answered may be the only one that has published the newest checkpoint.
+      const replicaCount = Math.min(replicas.addresses.length, this.#view ? this.signers.members.length : Infinity)
+      if (offersOlderLog(error) && older.size >= replicaCount) {
         throw new PolicyError(
           'ERR_POLICY_ROLLED_BACK',
           'Every replica offers an older log than this client has verified: it was rolled back. Keep both checkpoints.',
@@ -400,6 +409,10 @@ export class RegistryView implements LogView {
     }
     return this.#policyChain.policy
   }
+}
+
+function offersOlderLog(error: unknown): error is BehindError {
+  return error instanceof BehindError && error.details['note'] !== undefined
 }
 
 /** The client's memory of a generation that has ended. */

@@ -177,6 +177,11 @@ export class Replicas {
     }
   }
 
+  /** Adds addresses that a replica has named. They are not verified: the replica there must still show a listed key. */
+  learn(addresses: readonly string[]): void {
+    for (const address of addresses) this.#indexOf(address)
+  }
+
   /** Index of an address that a replica has named among the known ones; -1 if it is invalid or the list is full. */
   #indexOf(address: string): number {
     if (!isAddress(address)) return -1
@@ -325,15 +330,15 @@ export class Replicas {
    * As {@link read}, but also from replicas whose TLS key is not pinned, for data that is verified by itself. Otherwise
    * a client that was away while every replica was replaced could never learn of the new ones.
    */
-  readProof<T>(ask: (connection: Connection) => Promise<T>): Promise<T> {
+  readProof<T>(ask: (connection: Connection, address: string) => Promise<T>): Promise<T> {
     return this.read(async (connection, address) => {
       try {
-        return await ask(connection)
+        return await ask(connection, address)
       } catch (error) {
         if (!(error instanceof CipherlogError) || error.code !== 'ERR_POLICY_ENDPOINT') throw error
         const other = this.#options.dial(address, () => undefined)
         try {
-          return await ask(other)
+          return await ask(other, address)
         } finally {
           other.close()
         }
@@ -462,7 +467,9 @@ class WithoutAnswer {
     }
     // The first attempt may meet a connection from before the replica was restarted.
     const isAway = error.code === 'ERR_UNAVAILABLE' || error.code === 'ERR_POLICY_ENDPOINT'
-    if (isAway) this.#attemptsLeft.set(address, (this.#attemptsLeft.get(address) ?? 3) - 1)
+    // What is left of an ended group may have no leader and no trail for ever. The caller asks the root log instead.
+    if (isAway || this.error?.code === 'ERR_GROUP_ENDED')
+      this.#attemptsLeft.set(address, (this.#attemptsLeft.get(address) ?? 3) - 1)
   }
 
   /** Addresses that need not be asked again. */

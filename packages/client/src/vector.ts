@@ -6,7 +6,7 @@ import { CipherlogError, utf8, type Random } from '@cipherlog/core'
 import { bfvSuites, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import { loadBfvClient } from '@cipherlog/crypto/seal'
 import { type NamespaceDefinition, type StoredSlice } from '@cipherlog/format'
-import { eachWithinLimits, withinLimits, type CallOptions } from './call-limits.ts'
+import { type CallOptions } from './call-limits.ts'
 import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
 import { readCell } from './cell-proof.ts'
 import { secretsOfSlices } from './cell-secrets.ts'
@@ -16,6 +16,7 @@ import { underNameKey } from './name-key-turns.ts'
 import { type WriteOptions } from './idempotency-key.ts'
 import { pageOf } from './listing.ts'
 import { findNamespace } from './namespaces.ts'
+import { readEachWithinLimits, readWithinLimits } from './read-retries.ts'
 import { startHead, withBodies } from './seal-command.ts'
 import { type SealedCommand } from './session.ts'
 import { type Done, type Sealing } from './writer.ts'
@@ -78,7 +79,7 @@ export class Vector {
   async read(options: CallOptions & { readonly cell?: string } = {}): Promise<VectorReading | undefined> {
     const { cell = '' } = options
     checkedCellName(cell)
-    return withinLimits(this.#context.writer.clock, options, () =>
+    return readWithinLimits(this.#context.replicas, options, () =>
       readForms(this.#context.reader, this.namespace, cell, (key) => this.#readKey(key), sumOfVectors),
     )
   }
@@ -111,14 +112,16 @@ export class Vector {
   list(options: CellListOptions & { readonly values: true }): AsyncGenerator<ListedCell & VectorReading>
   list(options?: CellListOptions): AsyncGenerator<ListedCell>
   list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
-    return eachWithinLimits(this.#context.writer.clock, options, () => this.#list(options))
+    return readEachWithinLimits<ListedCell>(this.#context.replicas, options, ({ last, limit }) =>
+      this.#list({ ...options, after: last?.cursor ?? options.after, limit }),
+    )
   }
 
   /** One page of {@link Vector.list}, of 256 entries if `limit` does not say otherwise. */
   page(options: CellListOptions & { readonly values: true }): Promise<CellPage<ListedCell & VectorReading>>
   page(options?: CellListOptions): Promise<CellPage>
   page(options: CellListOptions = {}): Promise<CellPage> {
-    return withinLimits(this.#context.writer.clock, options, () =>
+    return readWithinLimits(this.#context.replicas, options, () =>
       pageOf(options.limit, (limit) => this.#list({ ...options, limit })),
     )
   }

@@ -68,18 +68,54 @@ export function placeOf(
       { details: { generation, current: lineage.generation } },
     )
   }
+  const cut = cutBefore(lineage, position)
+  if (cut !== undefined) throw restored(position, cut)
+  return { generation, ...place }
+}
+
+/** Where a backup ends in one log. */
+export interface Cut {
+  /** The last position that was kept. */
+  readonly goOnAfter: string
+  readonly restoredSize: number
+  /** The generation that continues from there. */
+  readonly generation: number
+}
+
+/** The end of a log of the lineage; undefined if it has not ended. */
+export function cutOf(lineage: Lineage, generation: number): Cut | undefined {
+  const start = lineage.endOf(generation)?.start
+  if (start === undefined) return undefined
+  const restoredSize = start.end.treeSize
+  return {
+    goOnAfter: `${lineage.originOf(generation)}#${restoredSize - 1}`,
+    restoredSize,
+    generation: start.generation,
+  }
+}
+
+/** The cut that removed a position of the lineage; undefined if the position was kept. */
+export function cutBefore(lineage: Lineage, position: string): Cut | undefined {
+  const { origin, leaf } = parsePosition(position)
+  const generation = generationOfOrigin(lineage, origin)!
   // A generation that is not in the chain was removed as a whole.
   const kept = generationsOf(lineage).findLast((known) => known <= generation)!
-  const end = lineage.endOf(kept)?.start.end.treeSize
-  if (end !== undefined && (kept !== generation || place.leaf >= end)) {
-    const goOnAfter = `${lineage.originOf(kept)}#${end - 1}`
-    throw new PolicyError(
-      'ERR_POLICY_RESTORED',
-      `The cluster was restored from a backup that ends before ${position}: what stood there is lost, and numbers after it mean other commands now. To go on with all that was written since, read on after ${goOnAfter}.`,
-      { details: { position, goOnAfter, restoredSize: end, generation: lineage.endOf(kept)!.start.generation } },
-    )
-  }
-  return { generation, ...place }
+  const cut = cutOf(lineage, kept)
+  return cut !== undefined && (kept !== generation || leaf >= cut.restoredSize) ? cut : undefined
+}
+
+export function restored(position: string, cut: Cut): PolicyError {
+  return new PolicyError(
+    'ERR_POLICY_RESTORED',
+    `The cluster was restored from a backup that ends before ${position}: what stood there is lost, and numbers after it mean other commands now. To go on with all that was written since, read on after ${cut.goOnAfter}.`,
+    { details: { position, ...cut } },
+  )
+}
+
+/** The first of the lineages that has the log of a position. */
+export function lineageOf(lineages: readonly Lineage[], position: string): Lineage | undefined {
+  const { origin } = parsePosition(position)
+  return lineages.find((lineage) => generationOfOrigin(lineage, origin) !== undefined)
 }
 
 /** Undefined if the origin is of another cluster. */

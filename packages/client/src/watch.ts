@@ -10,6 +10,7 @@ import { partsOf, partsSince, type LogPart, type PartStart } from './log-parts.t
 import { type LogRange } from './log-range.ts'
 import { type LogView } from './log-view.ts'
 import { joinPlaces, learnLogs } from './places.ts'
+import { despitePassingFaults } from './read-retries.ts'
 import { generationsOf } from './watch-start.ts'
 
 export { type CaughtUp } from './follow-log.ts'
@@ -56,6 +57,10 @@ export async function* follow(
   whole.replicas.connection()
   const ended = new AbortController()
   const signal = AbortSignal.any([whole.replicas.closed, ended.signal, ...(options.signal ? [options.signal] : [])])
+  const persistently = <T>(work: () => Promise<T>): Promise<T | undefined> =>
+    unlessAborted(signal, () =>
+      despitePassingFaults(whole.replicas, { timeoutMs: patience?.msMax ?? Infinity, signal }, work),
+    )
   let tellsEnd = options.caughtUp === true
   /** Logs that are read now, and those that were read before and that no other of these goes on from. */
   let legs: Leg[] = []
@@ -95,15 +100,15 @@ export async function* follow(
     begun.forEach(ask)
   }
   try {
-    const isBegun = await unlessAborted(signal, async () => {
+    const first = await persistently(async () => {
       await learnLogs(whole, options)
       const contexts = await contextsFor(whole, namespace)
       const parts = await partsOf(whole, contexts, options)
       if (namespace !== undefined && !waitForNamespace) await requireNamespace(contexts[0]!.view, namespace)
-      add(parts)
-      return true
+      return parts
     })
-    if (isBegun !== true) return
+    if (first === undefined) return
+    add(first)
     beginReady()
     while (legs.some(({ isDone }) => !isDone)) {
       if (arrived.length === 0) await new Promise<void>((resolve) => (wake = resolve))
@@ -112,7 +117,7 @@ export async function* follow(
       if (done === true) {
         leg.isDone = true
         if (value !== undefined) {
-          const next = await unlessAborted(signal, () => partsBehind(whole, options, leg.part, value, known))
+          const next = await persistently(() => partsBehind(whole, options, leg.part, value, known))
           if (next === undefined) return
           legs = legs.filter((each) => each !== leg)
           add(next)

@@ -81,6 +81,22 @@ describe('a node in a cluster with many logs', () => {
     expect(await watched(replica, 0)).toEqual({ size })
   })
 
+  it('does not tell a reader of a range that an ended log has all commands', async () => {
+    many = await ManyLogs.start(['r1'])
+    const { root } = many.nodes[0]!.groups
+    const read = async (fromLeaf: number, lastLeaf: number): Promise<number> => {
+      let count = 0
+      const query = { fromLeaf, lastLeaf, namespace: undefined }
+      for await (const { record } of root.replica.watch(query, AbortSignal.timeout(10_000)))
+        count += Math.sign(record.length)
+      return count
+    }
+    const size = endOf(root.ledger)!
+    expect([await read(0, size - 1), await read(size - 1, 0)]).toEqual([size, size])
+    await expect(read(0, size)).rejects.toMatchObject({ code: 'ERR_GROUP_ENDED' })
+    await expect(read(Number.MAX_SAFE_INTEGER, 0)).rejects.toMatchObject({ code: 'ERR_GROUP_ENDED' })
+  })
+
   it('lets its groups follow the key events of the root log', async () => {
     many = await ManyLogs.start(['r1'])
     const { cluster } = many

@@ -392,12 +392,16 @@ export class Reads {
     asker: Asker,
     signal: AbortSignal,
   ): AsyncGenerator<WatchedLeaf> {
-    const { caughtUp, stopped } = this.#options
+    const { ledger, caughtUp, stopped } = this.#options
     const { fromLeaf, lastLeaf, namespace, knownSize = 0, singleBodies } = query
     const isBackwards = lastLeaf < fromLeaf
     await this.#requireSize(trail, isBackwards ? knownSize : Math.max(fromLeaf, knownSize))
     if (trail === this.#options.trail) await caughtUp()
-    const { size } = trail
+    const endsAt = trail === this.#options.trail ? endOf(ledger) : undefined
+    // Newer commands are in the logs that succeed this one, so the reader must not believe that it has them all.
+    const isCutShort = endsAt !== undefined && Math.max(fromLeaf, lastLeaf) >= endsAt
+    if (isCutShort && isBackwards) throw groupEnded()
+    const size = Math.min(trail.size, endsAt ?? Infinity)
     const [first, end, step] = isBackwards
       ? [Math.min(fromLeaf, size - 1), lastLeaf - 1, -1]
       : [fromLeaf, Math.min(lastLeaf + 1, size), 1]
@@ -407,6 +411,7 @@ export class Reads {
       const watched = await this.#turns.take(() => this.#watched(trail, leaf, { namespace, singleBodies, asker }))
       if (watched !== undefined) yield watched
     }
+    if (isCutShort) throw groupEnded()
     if (!isBackwards) yield { leaf: Math.max(fromLeaf, end), record: nothing, signed: nothing, body: nothing }
   }
 

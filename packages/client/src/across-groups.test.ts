@@ -1,0 +1,126 @@
+/** Positions and reads that cross groups, also from handles that have not heard of the newest ones. */
+import { CipherlogError, NotLeaderError, RefusedError } from '@cipherlog/core'
+import { suites } from '@cipherlog/format'
+import { placeOf } from '@cipherlog/registry'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { type Cipherlog } from './cipherlog.ts'
+import { allOf, dialManyValues } from './many-values.fixture.ts'
+import { type TestLog } from './test-log.fixture.ts'
+import { testWorld, type TestWorld } from './test-world.fixture.ts'
+
+let world: TestWorld
+let testLog: TestLog
+let log: Cipherlog
+const handles: Cipherlog[] = []
+
+async function connect(): Promise<Cipherlog> {
+  handles.push(await world.connect({ dial: dialManyValues(testLog), readMsMax: 20_000 }))
+  return handles.at(-1)!
+}
+
+beforeEach(async () => {
+  world = await testWorld()
+  testLog = world.testLog
+  await world.operator.createNamespace({ name: 'rates', machine: 'kv', suite: suites.hpkeXwing, keyset: world.keyset })
+  await world.operator.enableGroups()
+  log = await connect()
+})
+afterEach(() => Promise.all(handles.splice(0).map((handle) => handle.close())))
+
+/** `orders` goes to the lower group, and `rates` to the upper one. */
+async function split(): Promise<void> {
+  await testLog.groups[0]!.split(placeOf('rates'))
+  await testLog.groups[0]!.record()
+}
+
+async function merge(): Promise<void> {
+  const [, lower, upper] = testLog.groups
+  await lower!.merge(upper!)
+  await lower!.record()
+}
+
+test('a position of a group that a handle has not heard of works as a condition and in a read', async () => {
+  const rates = (handle: Cipherlog) => handle.kv('rates', { partition: 'fx' })
+  const stale = [await connect(), await connect(), await connect(), await connect()] as const
+  for (const handle of stale) await rates(handle).get('chf')
+  await split()
+  const { position } = await rates(log).put('chf', 1)
+  expect((await rates(stale[0]).get('chf', { at: position }))?.value).toBe(1)
+  const second = await rates(stale[1]).put('chf', 2, { ifPosition: position })
+  const [third] = await stale[2].atomic([rates(stale[2]).toPut('chf', 3, { ifPosition: second.position })])
+  await rates(stale[3]).delete('chf', { ifPosition: third!.position })
+  expect(await rates(log).get('chf')).toBeUndefined()
+})
+
+test('a condition that names a group which the cluster does not have is refused, whatever its numbers', async () => {
+  const { position } = await log.kv('rates').put('chf', 1)
+  const ifPosition = position.replace(/[0-9a-f]{32}/, 'ab'.repeat(16))
+  await expect(log.kv('rates').put('chf', 2, { ifPosition })).rejects.toMatchObject({ code: 'ERR_POLICY_ORIGIN' })
+})
+
+test('a name is read at the position of a write in another group, before and after both are merged', async () => {
+  const write = async (rate: number) => {
+    await log.kv('orders').put('last rate', rate)
+    await log.kv('rates').put('chf', rate, { expiresIn: '1h' })
+  }
+  await write(10)
+  await split()
+  const inLower = (await log.log('audit').append('before the second rates')).position
+  await write(20)
+  const inUpper = (await log.kv('rates').put('usd', 0)).position
+  await write(30)
+  const read = async () => [
+    (await log.kv('rates').get('chf', { at: inLower }))?.value,
+    (await log.kv('orders').get('last rate', { at: inUpper }))?.value,
+    (await allOf(log.kv('orders').history('last rate', { until: inUpper }))).map(({ value }) => value),
+  ]
+  expect(await read()).toEqual([10, 20, [20, 10]])
+  await merge()
+  await write(40)
+  expect(await read()).toEqual([10, 20, [20, 10]])
+})
+
+test('a value is opened although its group ends between the page and the request for its key', async () => {
+  await log.kv('rates').put('chf', 1, { subject: 'bank' })
+  const reader = await connect()
+  let isSplit = false
+  testLog.intercept = async ({ method }, next) => {
+    if (method === 'envelope' && !isSplit) {
+      isSplit = true
+      await split()
+    }
+    return next()
+  }
+  expect(await allOf(reader.kv('rates').list())).toMatchObject([{ name: 'chf', value: 1 }])
+  expect(isSplit).toBe(true)
+})
+
+test.each([new CipherlogError('ERR_TRAIL_NOT_HERE', 'Ask another one.'), new NotLeaderError(undefined)])(
+  'a read leaves an ended group although its last replica keeps answering $code',
+  async (error) => {
+    await log.kv('rates').put('chf', 1)
+    await split()
+    let asked = 0
+    testLog.intercept = async ({ group, endpoint, method }, next) => {
+      if (group !== testLog.groups[0] || method !== 'value') return next()
+      if (endpoint !== testLog.endpoints[2]) throw new RefusedError('ERR_GROUP_ENDED', 'The log has ended.')
+      asked++
+      throw error
+    }
+    expect((await log.kv('rates').get('chf'))?.value).toBe(1)
+    expect(asked).toBeLessThanOrEqual(3)
+  },
+)
+
+test('a reader waits for the log before a split, and does not skip it, while no replica has its trail yet', async () => {
+  await log.log('audit').append('before')
+  await split()
+  await log.log('audit').append('after')
+  let lacking = 5
+  testLog.intercept = async ({ method, group }, next) => {
+    const answer = await next()
+    if (method !== 'status' || group === undefined || lacking-- <= 0) return answer
+    return { ...(answer as object), olderGenerations: [] }
+  }
+  expect((await log.read({ namespace: 'audit' })).entries.map(({ value }) => value)).toEqual(['before', 'after'])
+})
