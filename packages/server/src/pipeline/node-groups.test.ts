@@ -83,6 +83,7 @@ describe('a node in a cluster with many logs', () => {
 
   it('does not tell a reader of a range that an ended log has all commands', async () => {
     many = await ManyLogs.start(['r1'])
+    await many.group()
     const { root } = many.nodes[0]!.groups
     const read = async (fromLeaf: number, lastLeaf: number): Promise<number> => {
       let count = 0
