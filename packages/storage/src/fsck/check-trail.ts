@@ -14,7 +14,7 @@ import {
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
 import { type Disk } from '../disk/disk.ts'
-import { leafProblem } from '../trail/check-leaf.ts'
+import { leafProblem, zeroedInLeaf } from '../trail/check-leaf.ts'
 import { PackTable, packTableBytes, readSlot } from '../trail/pack.ts'
 import { parseTile, tileOf } from '../trail/recover-trail.ts'
 import { entriesRow, firstTile, hashBytes, hashRow, type TileRowFormat } from '../trail/tile-row.ts'
@@ -100,7 +100,9 @@ async function checkPacks(
   const [bundle, body] = packs
   if (bundle === undefined || body === undefined) return
   for (const [at, entry] of entries.entries()) {
-    const problem = leafProblem({ entry, signed: slotOf(bundle, at), body: slotOf(body, at) })
+    const leaf = { entry, signed: slotOf(bundle, at), body: slotOf(body, at) }
+    // Erasure and retention leave whole bodies of zeros. Only an audit can tell whether the log accounts for each of them.
+    const problem = leafProblem(leaf, (heads) => zeroedInLeaf(heads, leaf.body))
     if (problem !== undefined) report(bundlePath(index), `does not fit leaf ${index * tileWidthMax + at}: ${problem}`)
   }
 }

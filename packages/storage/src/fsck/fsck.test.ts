@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { utf8 } from '@cipherlog/core'
-import { formatCheckpoint, formatNote, tilePath } from '@cipherlog/merkle/verify'
+import { bodyPath, formatCheckpoint, formatNote, tilePath } from '@cipherlog/merkle/verify'
 import { openDataDirectory } from '../data-directory.ts'
 import { createLevelStateStore } from '../state-store/level-state-store.ts'
 import { makeLeaves } from '../trail/leaves.fixture.ts'
@@ -172,6 +172,22 @@ describe('fsck()', () => {
     const { problems } = await check((directory) => flip(path.join(directory, 'trail', file), at))
     expect(problems.map((one) => one.path).sort()).toEqual([...expected].sort())
     for (const one of problems) expect(one).toMatchObject({ store: 'trail', remedy: 'remake' })
+  })
+
+  it('takes an erased body for no damage, and a body with only some zeros for damage', async () => {
+    const erase = async (directory: string): Promise<void> => {
+      const trail = await openFileTrail(path.join(directory, 'trail'), treeSize)
+      await trail.erase([{ leaf: 10, commands: [0] }])
+      await trail.close()
+    }
+    expect((await check(erase)).problems).toEqual([])
+    const { problems } = await check(async (directory) => {
+      const file = path.join(directory, 'trail', bodyPath(0))
+      const bytes = await readFile(file)
+      const at = bytes.indexOf('ciphertext 10 ')
+      await writeFile(file, bytes.fill(0, at, at + 4))
+    })
+    expect(problems).toMatchObject([{ store: 'trail', problem: expect.stringContaining('leaf 10') as string }])
   })
 
   it('finds a file that is missing or cut off', async () => {
