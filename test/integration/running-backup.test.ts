@@ -39,7 +39,6 @@ function backUp(
   return fetchBackup(source, {
     to,
     earlier,
-    recipients: [],
     mark: unused,
     others: unused,
     onProgress() {},
@@ -132,7 +131,7 @@ test('a backup that fails leaves the others as they are, and the next one goes o
   }
   const attempt = addBackupTo(folder, 1, (to, earlier) =>
     fetchBackup(failing, {
-      ...{ to, earlier: earlier.slice(0, 0), recipients: [], onProgress() {} },
+      ...{ to, earlier: earlier.slice(0, 0), onProgress() {} },
       ...{ mark: () => Promise.resolve(), others: () => Promise.resolve([]) },
     }),
   )

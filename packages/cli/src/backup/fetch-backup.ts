@@ -8,7 +8,17 @@
  */
 import { createHash, type Hash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { CipherlogError, concatBytes, decode, encode, fromBase64, readU32, toHex, utf8 } from '@cipherlog/core'
+import {
+  CipherlogError,
+  concatBytes,
+  decode,
+  encode,
+  errorCode,
+  fromBase64,
+  readU32,
+  toHex,
+  utf8,
+} from '@cipherlog/core'
 import {
   backedUpEnvelopes,
   backedUpEnvelopesBytesMax,
@@ -28,6 +38,8 @@ const atOnce = 8
 const publishMsMax = 60_000
 /** Time for the replicas to choose a leader. */
 const electionMs = 5_000
+/** Time for a node to offer the trail of an ended group again: it closes the files when its replica leaves, often at a backup. */
+const reopenMs = 15_000
 const pollMs = 200
 
 type Source = Pick<ClusterClient, 'backup' | 'status'>
@@ -35,8 +47,6 @@ type Source = Pick<ClusterClient, 'backup' | 'status'>
 export interface FetchOptions {
   /** New folder. */
   readonly to: string
-  /** Recipients of age; none: nothing is encrypted. */
-  readonly recipients: readonly string[]
   /** Folders of earlier backups, complete or not. The first that has a file gives it. */
   readonly earlier: readonly string[]
   /** Replicas that give groups which the first one lacks. */
@@ -45,6 +55,8 @@ export interface FetchOptions {
   readonly mark: () => Promise<void>
   /** Time without a leader after which the cluster counts as one without a quorum; default: 5 s. */
   readonly electionMsMax?: number
+  /** Time after which a trail that no replica offers counts as missing; default: 15 s. */
+  readonly reopenMsMax?: number
   /** Files. */
   readonly onProgress: (done: number, total: number) => void
 }
@@ -63,9 +75,9 @@ export interface FetchedBackup {
 
 /** @throws CipherlogError `ERR_UNAVAILABLE`, `ERR_TIMEOUT`, `ERR_BACKUP_TRAIL` */
 export async function fetchBackup(first: Source, options: FetchOptions): Promise<FetchedBackup> {
-  const { to, recipients, earlier, others, mark, onProgress, electionMsMax = electionMs } = options
+  const { to, earlier, others, mark, onProgress, electionMsMax = electionMs, reopenMsMax = reopenMs } = options
   const time = Date.now()
-  const folder = new BackupFolder(to, recipients)
+  const folder = new BackupFolder(to, [])
   const envelopes = new Envelopes(folder)
   const sizes = new Map<string, number>()
   const areMany = (await planOf(first)).event !== undefined
@@ -77,25 +89,25 @@ export async function fetchBackup(first: Source, options: FetchOptions): Promise
     }
   }
   if (areMany) await mark()
-  const { logs, event, missing } = await plannedLogs(sources, sizes, { areMany, electionMsMax })
+  const { logs, event, missing } = await plannedLogs(sources, sizes, { areMany, electionMsMax, reopenMsMax })
   for (const { source, group } of logs) {
     if (group !== undefined) await envelopes.add(source, group, sizes.get(group) ?? 0)
   }
 
   const manifest: Manifest = {
-    ...{ version: 1, time, encryptedTo: recipients },
+    ...{ version: 1, time, encryptedTo: [] },
     logs: logs.map(({ folder: place, size, checkpoint }) => ({ folder: place, size, origin: originOf(checkpoint) })),
   }
   // First, so that the next attempt can use what this one has if it fails.
   await folder.writePlain(manifestName, `${JSON.stringify(manifest, undefined, 2)}\n`)
   const before = await Promise.all(earlier.map(async (place) => ({ place, manifest: await readManifest(place) })))
   const usable = before.flatMap(({ place, manifest: its }) =>
-    its !== undefined && its.encryptedTo.join() === recipients.join() ? [{ place, manifest: its }] : [],
+    its?.encryptedTo.length === 0 ? [{ place, manifest: its }] : [],
   )
   const files = logs.flatMap((log) => [...filesOf(log.size)].map((file) => ({ log, file })))
   let [done, newFiles] = [0, 0]
   await inParallel(files, async ({ log, file }) => {
-    if (!(await takeOver(folder, usable, log, file))) newFiles++
+    if (!(await whileReopened(reopenMsMax, () => takeOver(folder, usable, log, file)))) newFiles++
     onProgress(++done, files.length)
   })
   for (const log of logs) {
@@ -156,9 +168,14 @@ async function requireLeader(source: Source, electionMsMax: number): Promise<voi
 async function plannedLogs(
   sources: readonly Source[],
   sizes: ReadonlyMap<string, number>,
-  { areMany, electionMsMax }: { readonly areMany: boolean; readonly electionMsMax: number },
+  {
+    areMany,
+    electionMsMax,
+    reopenMsMax,
+  }: { readonly areMany: boolean; readonly electionMsMax: number; readonly reopenMsMax: number },
 ): Promise<{ logs: SourcedLog[]; event: number | undefined; missing: readonly string[] }> {
   const end = performance.now() + publishMsMax
+  let missingUntil: number | undefined
   for (;;) {
     const [first, ...others] = await Promise.all(sources.map(planOf))
     const { event } = first!
@@ -173,7 +190,10 @@ async function plannedLogs(
         logs.push(...found.map((log) => ({ ...log, source: sources[i + 1]! })))
         missing = missing.filter((group) => !found.some((log) => groupOf(log)[0] === group))
       }
-      return { logs, event, missing }
+      missingUntil ??= performance.now() + reopenMsMax
+      if (missing.length === 0 || performance.now() > missingUntil) return { logs, event, missing }
+      await sleep(pollMs)
+      continue
     }
     if (performance.now() > end) {
       throw new CipherlogError(
@@ -183,6 +203,19 @@ async function plannedLogs(
     }
     await requireLeader(sources[0]!, electionMsMax)
     await sleep(pollMs)
+  }
+}
+
+/** Fetches again while the replica lacks a file, or breaks it off. */
+async function whileReopened<T>(msMax: number, fetch: () => Promise<T>): Promise<T> {
+  for (let end: number | undefined; ; await sleep(pollMs)) {
+    try {
+      return await fetch()
+    } catch (error) {
+      end ??= performance.now() + msMax
+      if (!['ERR_BACKUP_TRAIL', 'ERR_UNAVAILABLE'].includes(errorCode(error) ?? '') || performance.now() > end)
+        throw error
+    }
   }
 }
 
@@ -228,6 +261,7 @@ async function fetchFile(
   let before: string | undefined
   for (;;) {
     if (answer.status !== 200) {
+      await whole(answer.body)
       throw new CipherlogError('ERR_BACKUP_TRAIL', `The replica lacks ${path}; take the backup of another replica.`)
     }
     const tag = answer.headers['etag']
@@ -359,7 +393,14 @@ async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
 async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
   let next = 0
   const worker = async (): Promise<void> => {
-    while (next < items.length) await work(items[next++]!)
+    try {
+      while (next < items.length) await work(items[next++]!)
+    } finally {
+      next = items.length
+    }
   }
-  await Promise.all(Array.from({ length: atOnce }, worker))
+  // After a failure nothing may go on writing into a folder that is removed.
+  const workers = Array.from({ length: atOnce }, worker)
+  await Promise.allSettled(workers)
+  await Promise.all(workers)
 }

@@ -7,12 +7,11 @@
  * lacks.
  */
 import { existsSync } from 'node:fs'
-import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { rebuildState, type AuditProgress, type RebuiltGroup } from '@cipherlog/audit'
-import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
+import type { AuditProgress, RebuiltGroup } from '@cipherlog/audit'
 import { openKeyringFile } from '@cipherlog/client'
-import { CipherlogError, equalBytes, fromHex, toHex } from '@cipherlog/core'
+import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import { roles, type KeyQuorum, type NodeKeys } from '@cipherlog/format'
 import { Ledger, type State } from '@cipherlog/machine'
 import {
@@ -34,12 +33,14 @@ import {
   writeRestoredData,
   type Backup,
 } from '@cipherlog/server'
+import { rebuildCompleted } from '../backup/completed-backup.ts'
 import { openedBackupAt } from '../backup/decrypted-backup.ts'
+import { policyOf, rebuildBackup } from '../backup/rebuild-backup.ts'
 import { placesOn, type Place } from './create-cluster.ts'
 import { erasedByNodes, erasedBySource, originOfTrail, type EndOf } from './erased-since.ts'
 import { fitting, formatErasures, roomBeside, type Erasure } from './erasure-list.ts'
 import { UsageError } from '../exit-codes.ts'
-import { clusterFiles, hostDirectory, nodeFiles } from './layout.ts'
+import { clusterFiles, hostDirectory, listNodes, nodeFiles } from './layout.ts'
 import { apiUrl, peersAddress, writeHostFolder, writeNodeFiles } from './node-files.ts'
 import { formatProfile, type Profile } from './profile.ts'
 import { beginGroups, ledgerOptions } from './restore-groups.ts'
@@ -97,15 +98,25 @@ export function operatorsOfBackup(operators: KeyQuorum, keys: readonly OperatorS
  * enough operator keys in the keyring, `ERR_PASSPHRASE`.
  */
 export async function restoreCluster(profile: Profile, options: RestoreOptions): Promise<Restored> {
+  const scratch = await mkdtemp(join(profile.directory, 'restoring-'))
+  try {
+    return await restoreWith(profile, options, scratch)
+  } finally {
+    await rm(scratch, { recursive: true, force: true })
+  }
+}
+
+async function restoreWith(profile: Profile, options: RestoreOptions, scratch: string): Promise<Restored> {
   const trustPolicy = await readTrustPolicy(profile.trustPolicyFile)
   const keyring = await openKeyringFile(profile.keyringFile, {
     passphrase: options.passphrase,
     token: profile.token,
   })
-  const { state, report, policyChain, backup, groups } = await rebuild(options, {
-    ...trustPolicy,
-    // They sign later than replicas, and a restore takes everything that the backup has.
-    witnessesRequired: 0,
+  const { state, report, policyChain, backup, groups } = await rebuildCompleted(await openBackup(options.backup), {
+    ...{ name: options.backup, onProgress: options.onProgress, scratch },
+    // Witnesses sign later than replicas, and a restore takes everything that the backup has.
+    trustPolicy: { ...trustPolicy, witnessesRequired: 0 },
+    sources: [...(options.erasures ?? []), ...(await listNodes(profile.directory)).map((node) => node.dataDirectory)],
   })
   const old = await Ledger.open(state, ledgerOptions)
   if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
@@ -197,10 +208,11 @@ export async function writeJoinerData(
   start: OpenedGroupStart,
   options: { readonly backup: string; readonly peerId: Uint8Array; readonly dataDir: string },
 ): Promise<void> {
-  const { cluster, group } = start.start
+  const { cluster } = start.start
   // The backup may be valid and still be another one. The group start identifies the right one.
-  const trustPolicy = { version: 1 as const, cluster, group, generation: 0, witnesses: [], witnessesRequired: 0 }
-  const { state, policyChain, backup } = await rebuild({ backup: await openedBackupAt(options.backup) }, trustPolicy)
+  const name = await openedBackupAt(options.backup)
+  const backup = await openBackup(name)
+  const { state, policyChain } = await rebuildBackup(backup, { name, trustPolicy: policyOf(cluster) })
   const old = await Ledger.open(state, ledgerOptions)
   if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
   const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
@@ -251,35 +263,6 @@ async function deleteStrays(ledger: Ledger, state: State): Promise<void> {
   const keys: Uint8Array[] = []
   for await (const key of ledger.strayKeys()) keys.push(key)
   for (const key of keys) state.delete(key)
-}
-
-async function rebuild(
-  { backup: folder, onProgress }: Pick<RestoreOptions, 'backup'> & Partial<Pick<RestoreOptions, 'onProgress'>>,
-  trustPolicy: Awaited<ReturnType<typeof readTrustPolicy>>,
-) {
-  const backup = await openBackup(folder)
-  const verifier = await createWorkerVerifier({ threads: 2 })
-  try {
-    const { report, state, policyChain, groups } = await rebuildState(trailDirectory(backup.trail), {
-      trustPolicy,
-      verifier,
-      wrapsOf: backup.wrapsOf,
-      olderGenerations: backup.olderTrails.map(({ path }) => trailDirectory(path)),
-      groups: backup.groupTrails.map(({ path }) => trailDirectory(path)),
-      ...(onProgress === undefined ? {} : { onProgress }),
-    })
-    if (state === undefined || policyChain === undefined) {
-      const [first] = [...report.problems, ...report.findings]
-      const why = first === undefined ? 'it is not complete' : `${first.where}: ${first.message}`
-      throw new CipherlogError('ERR_AUDIT_INVALID', `The backup in ${folder} cannot be restored: ${why}`)
-    }
-    if (report.cluster !== undefined && !equalBytes(fromHex(report.cluster), trustPolicy.cluster)) {
-      throw new CipherlogError('ERR_AUDIT_INVALID', `The backup in ${folder} is of another cluster.`)
-    }
-    return { backup, report, state, policyChain, groups }
-  } finally {
-    await verifier.close()
-  }
 }
 
 const nodesOf = ({ directory }: Profile): string => join(directory, 'nodes')

@@ -7,6 +7,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import type { BackupContents, ClusterClient } from '@cipherlog/server'
 import type { Command } from 'commander'
 import { integer } from '../arguments.ts'
+import type { Checked } from '../backup/checked-backup.ts'
 import type { FetchedBackup } from '../backup/fetch-backup.ts'
 import { listNodes, nodeNumbered, type NodeFiles } from '../cluster/layout.ts'
 import { stopRunning } from '../cluster/pid-file.ts'
@@ -33,7 +34,7 @@ interface TestOptions {
 export function addBackup(program: Command, io: Io): void {
   const backup = program
     .command('backup')
-    .description('copy what a restore needs, while the nodes serve; no key is in it')
+    .description('copy what a restore needs, while the nodes serve, and check it; no key is in it')
     .argument('<folder>', 'new folder; with --keep, one with a backup for each run')
     .option(
       '--node <n>',
@@ -109,19 +110,29 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
   }
   const { fetchBackup } = await import('../backup/fetch-backup.ts')
   const { addBackupTo, makeBackup } = await import('../backup/kept-backups.ts')
-  const start = performance.now()
-  const make = (to: string, earlier: readonly string[]): Promise<FetchedBackup> =>
-    fetchBackup(replicas.first, {
-      ...{ to, recipients, earlier, others: () => replicas.others() },
+  const { checkedBackup, requireAllGroups } = await import('../backup/checked-backup.ts')
+  const fetch = (to: string, earlier: readonly string[]): Promise<FetchedBackup> => {
+    const start = performance.now()
+    return fetchBackup(replicas.first, {
+      ...{ to, earlier, others: () => replicas.others() },
       mark: () => replicas.mark(),
       onProgress: (done, total) => context.output.progress(progressBar(done, total, performance.now() - start)),
     })
+  }
+  const make = (to: string, earlier: readonly string[]) =>
+    checkedBackup({ to, earlier, recipients, fetch, onProgress: showAuditProgress(context.output) })
   try {
     if (keep === undefined) {
-      showBackup(context, folder, await makeBackup(folder, make))
+      const made = await makeBackup(folder, make)
+      requireAllGroups(made, howToComplete(folder))
+      showBackup(context, folder, made)
       return
     }
-    const { made, path, removed } = await addBackupTo(folder, keep, make)
+    const { made, path, removed } = await addBackupTo(folder, keep, async (to, earlier) => {
+      const contents = await make(to, earlier)
+      requireAllGroups(contents, 'No older backup was removed. Start a node that has the group, and try again.')
+      return contents
+    })
     await replicas.tell(made.time)
     showBackup(context, path, { ...made, removed })
   } finally {
@@ -215,10 +226,11 @@ async function nodeAt({ directory }: Context, chosen: string): Promise<ChosenNod
 function showBackup(
   { output }: Context,
   folder: string,
-  contents: BackupContents & Partial<FetchedBackup> & { readonly removed?: readonly string[] },
+  contents: BackupContents &
+    Partial<FetchedBackup> & { readonly checked: Checked; readonly removed?: readonly string[] },
 ): void {
   output.progress(undefined)
-  const { treeSize, envelopes, groups, newFiles, removed = [] } = contents
+  const { treeSize, envelopes, groups, newFiles, checked, removed = [] } = contents
   const fetched = newFiles === undefined ? '' : ` ${newFiles} files are new.`
   output.result(
     { folder, ...contents },
@@ -226,16 +238,20 @@ function showBackup(
   )
   if (groups !== undefined) output.note(`It has ${groups.copied.length} groups.`)
   if (removed.length > 0) output.note(`Removed ${removed.map(shown).join(', ')}.`)
-  if (groups === undefined || groups.missing.length === 0) return
+  if (checked !== 'files') return
   output.note(
-    `It lacks ${groups.missing.join(', ')}. A restore needs them: run this command on hosts that have them before the next backup, and put the folders below \`groups\` and \`envelopes\` together.`,
+    "Its files are whole. The log has an application's own state machine, so verdicts and wrapped keys were not checked: `rebuildState` of the audit package does that with the machine.",
   )
 }
+
+const howToComplete = (folder: string): string =>
+  `The rest is in ${shown(folder)}. Start a node that has the group, and make another backup. Or run this command on its host before the next backup, and put the folders below \`groups\` and \`envelopes\` together.`
 
 /** Copies the disk of a node that does not run. A node has only some of the groups, so others may have to rest. */
 async function copyStopped(context: Context, folder: string, node: ChosenNode): Promise<void> {
   const { addToBackup, backUp } = await import('@cipherlog/server')
   const { makeBackup } = await import('../backup/kept-backups.ts')
+  const { checkBackup, requireAllGroups } = await import('../backup/checked-backup.ts')
   const data = await dataOf(node.configFile)
   context.output.progress('Copying …')
   const made = await makeBackup(folder, async (to) => {
@@ -245,8 +261,9 @@ async function copyStopped(context: Context, folder: string, node: ChosenNode): 
       const options = { ...(await dataOf(other.configFile)), to }
       contents = await resting(other, () => addToBackup(options, contents))
     }
-    return contents
+    return { ...contents, checked: await checkBackup(to, contents, showAuditProgress(context.output)) }
   })
+  requireAllGroups(made, howToComplete(folder))
   showBackup(context, folder, made)
 }
 

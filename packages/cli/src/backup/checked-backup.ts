@@ -1,0 +1,108 @@
+/**
+ * Makes a backup and proves that a restore can use it.
+ *
+ * The replicas serve while they are copied. An erasure, a rewrap or retention behind the chosen checkpoint can remove what that
+ * checkpoint still needs, and a file of an earlier backup can be damaged. So a copy that fails the check is made again.
+ */
+import { mkdtemp, rename, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { AuditProgress } from '@cipherlog/audit'
+import { CipherlogError, errorCode } from '@cipherlog/core'
+import { openBackup, type BackupContents } from '@cipherlog/server'
+import { encryptBackup } from './encrypted-backup.ts'
+import type { FetchedBackup } from './fetch-backup.ts'
+import { rebuildBackup, UnusableBackupError } from './rebuild-backup.ts'
+
+/**
+ * What each further attempt reuses. The files of the last attempt make it fast, so that little can change meanwhile. One attempt
+ * reuses nothing, in case these files are damaged.
+ */
+const retries = ['last attempt', 'nothing', 'last attempt'] as const
+
+/**
+ * `restore`: a restore can use the backup. `files`: its files are whole, and the log has a state machine of an application,
+ * without which the verdicts cannot be computed. `nothing`: it lacks groups.
+ */
+export type Checked = 'restore' | 'files' | 'nothing'
+
+export interface CheckedOptions {
+  /** New folder. */
+  readonly to: string
+  /** Folders of earlier backups, complete or not. */
+  readonly earlier: readonly string[]
+  /** Recipients of age; none: nothing is encrypted. */
+  readonly recipients: readonly string[]
+  /** Writes a backup that is not encrypted. */
+  readonly fetch: (to: string, earlier: readonly string[]) => Promise<FetchedBackup>
+  readonly onProgress: (progress: AuditProgress) => void
+}
+
+/**
+ * A backup that lacks groups is returned too: see {@link requireAllGroups}.
+ * @throws as `fetch` and {@link checkBackup}.
+ */
+export async function checkedBackup(options: CheckedOptions): Promise<FetchedBackup & { readonly checked: Checked }> {
+  const { to, earlier, recipients } = options
+  if (recipients.length === 0) return fetchUntilUsable(options)
+  // This command has no key that opens the backup, and its folder may be on storage that must not see plain files.
+  const scratch = await mkdtemp(join(tmpdir(), 'cipherlog-backup-'))
+  try {
+    const plain = join(scratch, 'plain')
+    const made = await fetchUntilUsable({ ...options, to: plain, earlier: [] })
+    return { ...made, newFiles: await encryptBackup(plain, { to, earlier, recipients }) }
+  } finally {
+    await rm(scratch, { recursive: true, force: true })
+  }
+}
+
+async function fetchUntilUsable({ to, earlier, fetch, onProgress }: CheckedOptions) {
+  const last = `${to}.last`
+  try {
+    for (let attempt = 0, reused = earlier; ; attempt++) {
+      const made = await fetch(to, reused)
+      try {
+        return { ...made, checked: await checkBackup(to, made, onProgress) }
+      } catch (error) {
+        const next = retries[attempt]
+        if (next === undefined || !['ERR_AUDIT_INVALID', 'ERR_BACKUP_WRAPS'].includes(errorCode(error) ?? ''))
+          throw error
+        await rm(last, { recursive: true, force: true })
+        await rename(to, last)
+        reused = next === 'nothing' ? [] : [last]
+      }
+    }
+  } finally {
+    await rm(last, { recursive: true, force: true })
+  }
+}
+
+/**
+ * Does what a restore does first: audits all trails from their first leaves, and computes the state with its wrapped keys.
+ * @throws CipherlogError `ERR_AUDIT_INVALID`, `ERR_BACKUP_WRAPS`
+ */
+export async function checkBackup(
+  folder: string,
+  { groups }: Pick<BackupContents, 'groups'>,
+  onProgress: (progress: AuditProgress) => void,
+): Promise<Checked> {
+  if (groups !== undefined && groups.missing.length > 0) return 'nothing'
+  try {
+    await rebuildBackup(await openBackup(folder), { name: folder, onProgress })
+    return 'restore'
+  } catch (error) {
+    if (error instanceof UnusableBackupError && error.needsMachine) return 'files'
+    throw error
+  }
+}
+
+/** @param advice - a sentence. @throws CipherlogError `ERR_BACKUP_TRAIL` if the backup lacks groups. */
+export function requireAllGroups({ groups }: Pick<BackupContents, 'groups'>, advice: string): void {
+  if (groups === undefined || groups.missing.length === 0) return
+  const { missing } = groups
+  throw new CipherlogError(
+    'ERR_BACKUP_TRAIL',
+    `The backup lacks group ${missing.join(', ')}, so it cannot be restored. ${advice}`,
+    { details: { groups: missing } },
+  )
+}

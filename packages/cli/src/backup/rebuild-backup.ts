@@ -1,0 +1,75 @@
+/** Audits a backup and computes its state: the first step of a restore, and the check of each new backup. */
+import { rebuildState, type AuditProgress, type AuditReport, type RebuiltGroup } from '@cipherlog/audit'
+import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
+import { CipherlogError, equalBytes, fromHex } from '@cipherlog/core'
+import { group0, type TrustPolicy } from '@cipherlog/format'
+import type { State } from '@cipherlog/machine'
+import { clusterOfSigned } from '@cipherlog/registry'
+import type { Backup } from '@cipherlog/server'
+
+export interface RebuiltBackup {
+  readonly report: AuditReport
+  readonly state: State
+  readonly policyChain: Uint8Array
+  readonly groups: readonly RebuiltGroup[]
+}
+
+export interface RebuildOptions {
+  /** Folder of the backup, for messages. */
+  readonly name: string
+  /** Default: the cluster that the backup itself names. */
+  readonly trustPolicy?: TrustPolicy
+  readonly onProgress?: ((progress: AuditProgress) => void) | undefined
+}
+
+/** `ERR_AUDIT_INVALID`: a restore cannot use the backup. */
+export class UnusableBackupError extends CipherlogError {
+  /** Groups whose trails the backup lacks, in hex. */
+  readonly missingGroups: readonly string[]
+  /** The files are whole, but the verdicts need a state machine of an application. */
+  readonly needsMachine: boolean
+
+  constructor(name: string, { problems, findings }: AuditReport) {
+    const missingGroups = findings.flatMap(({ code, where }) =>
+      code === 'group not at hand' ? (/[0-9a-f]{32}$/.exec(where)?.[0] ?? []) : [],
+    )
+    const [first] = [...problems, ...findings]
+    const why =
+      missingGroups.length > 0 && problems.length === 0
+        ? `it lacks the trail of group ${missingGroups.join(', ')}. If that group had ended, copy groups/${missingGroups[0]}/trail from the data of a node or from another backup into this one.`
+        : first === undefined
+          ? 'it is not complete'
+          : `${first.where}: ${first.message}`
+    super('ERR_AUDIT_INVALID', `The backup in ${name} cannot be restored: ${why}`)
+    this.missingGroups = missingGroups
+    this.needsMachine = problems.length > 0 && problems.every(({ code }) => code === 'ERR_MACHINE_UNKNOWN')
+  }
+}
+
+/** @throws UnusableBackupError; CipherlogError `ERR_BACKUP_WRAPS`, `ERR_AUDIT_INVALID` if it is of another cluster. */
+export async function rebuildBackup(backup: Backup, options: RebuildOptions): Promise<RebuiltBackup> {
+  const { name, onProgress, trustPolicy = policyOf(clusterOfSigned(backup.signedGenesis)) } = options
+  const verifier = await createWorkerVerifier({ threads: 2 })
+  try {
+    const { report, state, policyChain, groups } = await rebuildState(trailDirectory(backup.trail), {
+      trustPolicy,
+      verifier,
+      wrapsOf: backup.wrapsOf,
+      olderGenerations: backup.olderTrails.map(({ path }) => trailDirectory(path)),
+      groups: backup.groupTrails.map(({ path }) => trailDirectory(path)),
+      ...(onProgress === undefined ? {} : { onProgress }),
+    })
+    if (state === undefined || policyChain === undefined) throw new UnusableBackupError(name, report)
+    if (report.cluster !== undefined && !equalBytes(fromHex(report.cluster), trustPolicy.cluster)) {
+      throw new CipherlogError('ERR_AUDIT_INVALID', `The backup in ${name} is of another cluster.`)
+    }
+    return { report, state, policyChain, groups }
+  } finally {
+    await verifier.close()
+  }
+}
+
+/** Trusts every generation of a cluster, without witnesses. */
+export function policyOf(cluster: Uint8Array): TrustPolicy {
+  return { version: 1, cluster, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 }
+}

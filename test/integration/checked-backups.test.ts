@@ -1,0 +1,174 @@
+/** A backup counts only if a restore can use it. */
+import { execFileSync } from 'node:child_process'
+import { cp, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { json } from 'node:stream/consumers'
+import {
+  connectCluster,
+  cosignerMemberOf,
+  openBackup,
+  readNodeKeys,
+  type BackupPlan,
+  type ClusterClient,
+} from '@cipherlog/server'
+import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { readManifest } from '../../packages/cli/src/backup/backup-folder.ts'
+import { checkBackup, checkedBackup, requireAllGroups } from '../../packages/cli/src/backup/checked-backup.ts'
+import { rebuildCompleted } from '../../packages/cli/src/backup/completed-backup.ts'
+import { withDecrypted } from '../../packages/cli/src/backup/decrypted-backup.ts'
+import { fetchBackup } from '../../packages/cli/src/backup/fetch-backup.ts'
+import { addBackupTo, backupsIn } from '../../packages/cli/src/backup/kept-backups.ts'
+import { createWorld, type World } from './world.ts'
+
+let folder: string
+beforeAll(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'cipherlog-checked-'))
+})
+afterAll(() => rm(folder, { recursive: true, force: true }))
+
+const check = (backup: string) => checkBackup(backup, {}, () => {})
+
+async function flipLastByte(file: string): Promise<void> {
+  const bytes = await readFile(file)
+  bytes[bytes.length - 1]! ^= 1
+  await writeFile(file, bytes)
+}
+
+describe('a new backup', () => {
+  let world: World
+  let replica: ClusterClient
+  beforeAll(async () => {
+    world = await createWorld({ nodes: 1 })
+    const keys = await readNodeKeys(join(world.cluster.directory, '1', 'node.keys'))
+    const address = world.cluster.replicas[0]!.node!.peersAddress
+    replica = await connectCluster({ address, keys, accept: [cosignerMemberOf(keys).tlsKey] })
+    await (await world.log.kv('orders').put('last', 0)).receipt()
+  })
+  afterAll(async () => {
+    replica?.close()
+    await world?.close()
+  })
+
+  /** Only full tiles are reused. */
+  async function fillTile(): Promise<void> {
+    const orders = world.log.kv('orders')
+    let done = await orders.put('busy', 0)
+    while (done.leaf < 256) done = await orders.put('busy', done.leaf)
+    await done.receipt()
+  }
+
+  /** As `backup --keep 1`. @param backup - stands between the command and the replica. */
+  function backUp(name: string, backup: ClusterClient['backup'] = replica.backup, recipients: string[] = []) {
+    const source = { backup, status: () => replica.status() }
+    const ofOneLog = { mark: () => Promise.resolve(), others: () => Promise.resolve([]), onProgress() {} }
+    const fetch = (to: string, earlier: readonly string[]) =>
+      fetchBackup(source, { ...ofOneLog, to, earlier, reopenMsMax: 1_000 })
+    return addBackupTo(join(folder, name), 1, async (to, earlier) => {
+      const made = await checkedBackup({ to, earlier, recipients, fetch, onProgress() {} })
+      requireAllGroups(made, 'Try again.')
+      return made
+    })
+  }
+
+  const withoutWraps: ClusterClient['backup'] = async (path, options) => {
+    const answer = await replica.backup(path, options)
+    if (!path.startsWith('/envelopes/')) return answer
+    for await (const _ of answer.body);
+    return { ...answer, body: Readable.from([]) }
+  }
+
+  /** A replica that lacks a group in its first plans. */
+  const lackingGroup =
+    (plans: number): ClusterClient['backup'] =>
+    async (path, options) => {
+      const answer = await replica.backup(path, options)
+      if (path !== '') return answer
+      const plan = (await json(answer.body)) as BackupPlan
+      return {
+        ...answer,
+        body: Readable.from([
+          Buffer.from(JSON.stringify({ ...plan, event: 1, missing: plans-- > 0 ? ['ab'.repeat(16)] : [] })),
+        ]),
+      }
+    }
+
+  test.each(['plain', 'encrypted'])(
+    'that is %s and cannot be restored fails, and the older one stays',
+    async (kind) => {
+      const recipients = kind === 'plain' ? [] : [await identityToRecipient(await generateIdentity())]
+      const { path, made } = await backUp(kind, replica.backup, recipients)
+      expect(made.checked).toBe('restore')
+      await expect(backUp(kind, withoutWraps, recipients)).rejects.toMatchObject({ code: 'ERR_BACKUP_WRAPS' })
+      await expect(backUp(kind, lackingGroup(Infinity), recipients)).rejects.toMatchObject({ code: 'ERR_BACKUP_TRAIL' })
+      expect(await backupsIn(join(folder, kind))).toEqual([path])
+    },
+  )
+
+  test('waits for a trail that a node closes and opens again', async () => {
+    const plans = lackingGroup(4)
+    let refusals = 3
+    const { made } = await backUp('reopened', (path, options) =>
+      !path.includes('/entries/') || refusals-- <= 0 ? plans(path, options) : replica.backup('/no-such-file'),
+    )
+    expect(made.checked).toBe('restore')
+  })
+
+  test('does not inherit a damaged file of the one before', async () => {
+    await fillTile()
+    const first = await backUp('damaged')
+    await flipLastByte(join(first.path, 'trail/tile/bundle/000'))
+    await expect(check(first.path)).rejects.toMatchObject({ code: 'ERR_AUDIT_INVALID' })
+    const second = await backUp('damaged')
+    expect(await check(second.path)).toBe('restore')
+    expect((await readdir(join(folder, 'damaged'))).filter((name) => name.startsWith('.unfinished'))).toEqual([])
+  })
+
+  test('that is encrypted links the unchanged tiles of the one before, unless they are damaged', async () => {
+    const key = await generateIdentity()
+    const [identity, recipients] = [join(folder, 'key.txt'), [await identityToRecipient(key)]]
+    await writeFile(identity, key)
+    const inodes = (backup: string) =>
+      Promise.all(
+        ['entries', 'bundle'].map(async (name) => (await stat(join(backup, `trail/tile/${name}/000.age`))).ino),
+      )
+    await fillTile()
+    const first = await backUp('linked', replica.backup, recipients)
+    await flipLastByte(join(first.path, 'trail/tile/bundle/000.age'))
+    const before = await inodes(first.path)
+    const second = await backUp('linked', replica.backup, recipients)
+    expect((await inodes(second.path)).map((inode, i) => inode === before[i])).toEqual([true, false])
+    expect(await withDecrypted(second.path, { identity, scratch: folder }, check)).toBe('restore')
+  })
+})
+
+/** Release 62ad0f7 wrote these, and refused to restore them. */
+describe('a backup of an earlier version', () => {
+  beforeAll(() => {
+    execFileSync('tar', ['-xzf', join(import.meta.dirname, 'refused-backups.tar.gz'), '-C', folder])
+  })
+
+  test.each(['subject-erased-in-group', 'rewrapped-in-group', 'put-after-erasure', 'erased-by-merge'])(
+    'can be restored: %s',
+    async (name) => {
+      expect(await check(join(folder, name))).toBe('restore')
+    },
+  )
+
+  test('that lacks an ended group takes its trail from elsewhere, and never that of a group that served', async () => {
+    const whole = join(folder, 'erased-by-merge')
+    const groups = (await readManifest(whole))!.logs.flatMap((log) => /^groups\/(\w+)/.exec(log.folder)?.[1] ?? [])
+    const restoreWithout = async (group: string, sources: readonly string[]) => {
+      const name = await mkdtemp(join(folder, 'lacking-'))
+      await cp(whole, name, { recursive: true, filter: (path) => !path.endsWith(group) })
+      return rebuildCompleted(await openBackup(name), { name, sources, scratch: `${name}-scratch` })
+    }
+    const [ended, serving] = [groups[1]!, groups.at(-1)!]
+    const lacks = (group: string) => ({ code: 'ERR_AUDIT_INVALID', message: expect.stringContaining(group) as string })
+    await expect(restoreWithout(ended, [folder])).rejects.toMatchObject(lacks(ended))
+    expect((await restoreWithout(ended, [folder, whole])).report.complete).toBe(true)
+    await expect(restoreWithout(serving, [whole])).rejects.toMatchObject(lacks(serving))
+  })
+})
