@@ -62,7 +62,7 @@ export function addClients(program: Command, io: Io): void {
       if (readers.length === 0) return
       const others = readers.map(({ reader, opens }) => [reader, opens.join(', ')])
       context.output.note(
-        `${table(['reader without a client', 'opens'], others)}\nThe keyring that created a keyset is such a reader. Remove any other with \`cipherlog keys rotate KEYSET --without READER --grace 0s\`.`,
+        `${table(['reader without a client', 'opens'], others)}\nRevoking a client does not remove these readers. Remove one that you do not know with \`cipherlog keys rotate KEYSET --without READER --grace 0s\`.`,
       )
     })
 }

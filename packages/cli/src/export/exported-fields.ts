@@ -71,14 +71,17 @@ export function importedAttributes(value: Value, where: string): Attributes {
   if (!isExported(value)) return {}
   const textOf = (field: string, isValid: (text: string) => boolean, form: string): string | undefined => {
     const text = value[field] ?? undefined
-    if (text === undefined || (typeof text === 'string' && isValid(text))) return text
+    // A spreadsheet may have saved an empty cell in quotes.
+    if (text === undefined || text === '') return undefined
+    if (typeof text === 'string' && isValid(text)) return text
     throw new UsageError(`${where}: the field ${field} must be ${form}.`)
   }
   // Date.parse() alone takes 1/2/2026, and a time without a zone as local time.
-  const isTime = (text: string): boolean => /T.*(?:Z|[+-]\d\d:\d\d)$/.test(text) && Date.parse(text) >= 0
+  const isTime = (text: string): boolean =>
+    /^\+?\d{4,6}-\d\d-\d\d[T ][\d:.]+(?:Z|[+-]\d\d:?\d\d)$/.test(text) && Date.parse(text) >= 0
   const expiry = textOf(expiryField, isTime, 'a time with its zone, such as 2026-11-02T08:00:00Z')
   return {
-    partition: textOf(partitionField, (text) => text !== '', 'the name of a partition'),
+    partition: textOf(partitionField, () => true, 'the name of a partition'),
     expiresAt: expiry === undefined ? undefined : Date.parse(expiry),
     subjectId: textOf(subjectField, (text) => /^[0-9a-f]+\.[0-9a-f]+$/.test(text), 'as the export has written it'),
   }

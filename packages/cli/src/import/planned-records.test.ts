@@ -134,3 +134,12 @@ test('an exported record has its partition, expiry and subject again', async () 
   expect((await planned(text, { ...plan, dropSubjects: true }, 'a.jsonl'))[0]!.about).toEqual({})
   await expect(planned(text.replace(/2031[^"]*/, '1/2/2031'), plan, 'a.jsonl')).rejects.toThrow('a time with its zone')
 })
+
+test('an export that another program has saved again keeps its attributes', async () => {
+  const text =
+    '"cipherlog.position","cipherlog.partition","cipherlog.expiresAt"\n"o#1.0","",""\n"o#2.0","p","2031-01-02 01:00:00+0100"\n'
+  expect(await planned(text, {})).toMatchObject([
+    { partition: undefined, expiresAt: undefined },
+    { partition: 'p', expiresAt: Date.UTC(2031, 0, 2) },
+  ])
+})
