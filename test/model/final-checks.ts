@@ -1,0 +1,101 @@
+/** What must hold after any sequence of steps. The checks run in this order, and each leaves the cluster running. */
+import assert from 'node:assert/strict'
+import { readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { listNodes } from '@cipherlog/cli/cluster'
+import { toHex } from '@cipherlog/core'
+import { isSameName, type Target } from './model.ts'
+import { backUp, restore, stopAll } from './operations/cluster.ts'
+import { checkErased, searchErased } from './operations/erasing.ts'
+import { checkRead, endWatches, resume } from './operations/following.ts'
+import { kvNamespaces, partitions } from './operations/operation.ts'
+import { checkGet, checkHistory, checkList, checkSums } from './operations/reads.ts'
+import { type Handle, type Scene } from './scene.ts'
+
+export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void>>> = {
+  async reads(scene) {
+    await checkReads(scene, 'veteran')
+    await endWatches(scene)
+  },
+
+  erased: checkErased,
+
+  async backedUp(scene) {
+    await backUp(scene)
+    searchErased(scene, join(scene.kept.backup!.folder, 'latest/'))
+  },
+
+  async audit(scene) {
+    const { cluster } = scene
+    const backup = join(scene.kept.backup!.folder, 'latest')
+    // A node need not have every group, so the trails of all logs are audited together as the backup has them.
+    const data = cluster.shape.nodes === 1 ? join(cluster.directory, 'nodes/1/data') : backup
+    await stopAll(scene)
+    const older = readdirSync(data)
+      .filter((name) => /^trail-\d+$/.test(name))
+      .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+    await cluster.command('audit', 'verify', join(data, 'trail'), ...older.flatMap((name) => ['--older', join(data, name)]))
+  },
+
+  async fsck(scene) {
+    await stopAll(scene)
+    for (const { number } of await listNodes(scene.cluster.directory)) {
+      await scene.cluster.command('node', 'fsck', String(number))
+    }
+  },
+
+  async restored(scene) {
+    await stopAll(scene)
+    await restore(scene)
+    await checkReads(scene, 'veteran')
+  },
+
+  /** The namespace with the most values is exported, and imported into a new one. */
+  async export(scene) {
+    const { cluster, model } = scene
+    await cluster.start()
+    const [namespace] = kvNamespaces.toSorted((a, b) => model.values(b).length - model.values(a).length)
+    const values = model.values(namespace!)
+    if (values.length === 0) return
+    const file = join(scene.folder, `export.${['jsonl', 'json'][values.length % 2]}`)
+    const log = await scene.handle('veteran')
+    const { keyset } = log.view.current.registry.namespace(namespace!)!
+    await cluster.command('export', namespace!, '--out', file)
+    await cluster.command('namespaces', 'create', 'copy', '--machine', 'kv', '--keyset', toHex(keyset))
+    await cluster.command('import', 'copy', file)
+    const copyOf = async ({ partition, name }: Target) => log.kv('copy', { partition }).get(name)
+    for (const command of values) {
+      const copy = await copyOf(command)
+      assert.deepEqual(copy?.value, command.value, 'a value after export and import')
+      assert.equal(copy?.expiresAt !== undefined, command.expiresAt !== undefined, 'an expiry after export and import')
+    }
+    if (!values.some(({ subject }) => subject === 'ada')) return
+    await log.eraseSubject('ada')
+    for (const command of values) {
+      const isThere = (await copyOf(command)) !== undefined
+      assert.equal(isThere, command.subject !== 'ada', 'whether an imported value outlives the erasure of a subject')
+    }
+  },
+}
+
+async function checkReads(scene: Scene, handle: Handle): Promise<void> {
+  const log = await scene.handle(handle)
+  const { commands, sharedSet } = scene.model.stored
+  await checkRead(scene, log, {})
+  for (const namespace of scene.kept.readers.keys()) await resume(scene, log, namespace)
+  const targets = commands.filter(
+    (command, i) => command.op !== 'append' && commands.findIndex((each) => isSameName(each, command)) === i,
+  )
+  await Promise.all(targets.map((target) => checkGet(scene, log, target)))
+  for (const target of targets) {
+    if (scene.model.versions(target).length > 1) await checkHistory(scene, log, target)
+  }
+  for (const namespace of kvNamespaces) {
+    for (const partition of partitions) {
+      const isUsed = targets.some((target) => target.namespace === namespace && target.partition === partition)
+      if (isUsed) await checkList(scene, log, { namespace, partition })
+    }
+  }
+  assert.equal((await log.kv('notes').get('list')) !== undefined, sharedSet !== undefined, 'whether the merging set is there')
+  await checkSums(scene, log)
+}

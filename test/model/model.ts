@@ -1,0 +1,271 @@
+/**
+ * What the documentation promises, as plain lists and maps. The model imports nothing, and it knows nothing of groups, keys,
+ * nodes or failures: none of them may change what an application reads.
+ *
+ * Time is counted in whole hours, and passes only in {@link Model.wait}.
+ */
+
+export interface Target {
+  readonly namespace: string
+  readonly partition?: string | undefined
+  /** Empty in a namespace of the machine `log`. */
+  readonly name: string
+}
+
+export interface Write extends Target {
+  readonly op: 'put' | 'delete' | 'append'
+  readonly value?: unknown
+  readonly subject?: string | undefined
+  /** Hour from which the value is absent. */
+  readonly expiresAt?: number | undefined
+  /** The write applies only if the name's value is at this position. `null` demands that the name is absent. */
+  readonly ifPosition?: string | null | undefined
+}
+
+/** A write that the cluster has acknowledged. */
+export interface Command extends Write {
+  readonly position: string
+  readonly hour: number
+  /** No reader may get the content, and no disk may keep it. */
+  isErased: boolean
+  /** The namespace's retention has passed, so replicas may drop the content at any time. */
+  mayBeDropped: boolean
+}
+
+export interface Sum {
+  readonly values: readonly number[]
+  readonly count: number
+}
+
+/** A set in which an addition wins over a removal that did not know of it. */
+export interface MergingSet {
+  /** Items by a tag that is unique for each addition. */
+  readonly added: Map<number, string>
+  readonly removed: Set<number>
+}
+
+/** The owner of an idempotency key, the key, and a text that is equal for commands that do the same. */
+export interface Keyed {
+  readonly client: string
+  readonly namespace: string
+  readonly key: string
+  readonly content: string
+}
+
+export type Verdict =
+  | { readonly is: 'applied' }
+  | { readonly is: 'duplicate'; readonly position: string }
+  | { readonly is: 'ERR_REJECTED_CHANGED' | 'ERR_REJECTED_REPEATED' }
+
+export interface Bounds {
+  readonly prefix?: string | undefined
+  readonly from?: string | undefined
+  readonly to?: string | undefined
+}
+
+/** Everything that a backup holds. */
+interface Stored {
+  readonly commands: Command[]
+  /** By namespace and cell. */
+  readonly sums: Map<string, Sum>
+  readonly idempotencyKeys: Map<string, { readonly content: string; readonly position: string; readonly hour: number }>
+  /** Hours for which a namespace keeps old content. */
+  readonly retention: Map<string, number>
+  /** Positions that each consumer is done with. */
+  readonly consumed: Map<string, Set<string>>
+  /** The copy of the merging set that is on the log. */
+  sharedSet: MergingSet | undefined
+  /** The client that was invited and is not revoked. */
+  guest: string | undefined
+}
+
+export interface Backup {
+  readonly stored: Stored
+  readonly erasureCount: number
+}
+
+/** The subject under which the merging set is stored. */
+export const subjectOfSet = 'ada'
+const idempotencyHours = 8 * 24
+
+export class Model {
+  hour = 0
+  stored: Stored
+  /** The offline copies of the merging set, by device. */
+  readonly #copies = new Map<string, MergingSet>()
+  /** A restore does not undo these. */
+  readonly #erasures: (Target | string)[] = []
+  #tags = 0
+
+  constructor(retention: Readonly<Record<string, number>>) {
+    this.stored = {
+      commands: [],
+      sums: new Map(),
+      idempotencyKeys: new Map(),
+      retention: new Map(Object.entries(retention)),
+      consumed: new Map(),
+      sharedSet: undefined,
+      guest: undefined,
+    }
+  }
+
+  // Writes
+
+  /** The verdict on writes that are applied together. */
+  verdict(writes: readonly Write[], keyed?: Keyed): Verdict {
+    const first = keyed && this.stored.idempotencyKeys.get(idOfKey(keyed))
+    if (first !== undefined && this.hour < first.hour + idempotencyHours) {
+      return first.content === keyed!.content
+        ? { is: 'duplicate', position: first.position }
+        : { is: 'ERR_REJECTED_REPEATED' }
+    }
+    const holds = (write: Write): boolean =>
+      write.ifPosition === undefined || write.ifPosition === (this.get(write)?.position ?? null)
+    return { is: writes.every(holds) ? 'applied' : 'ERR_REJECTED_CHANGED' }
+  }
+
+  apply(write: Write, position: string): void {
+    this.stored.commands.push({ ...write, position, hour: this.hour, isErased: false, mayBeDropped: false })
+    this.#applyRetention()
+  }
+
+  useKey(keyed: Keyed, position: string): void {
+    this.stored.idempotencyKeys.set(idOfKey(keyed), { content: keyed.content, position, hour: this.hour })
+  }
+
+  /** The write that `update` makes: it keeps the subject and the expiry of the value that it changes. */
+  updateOf(target: Target, value: unknown): Write {
+    const { subject, expiresAt } = this.get(target) ?? {}
+    return { ...targetOf(target), op: 'put', value, subject, expiresAt }
+  }
+
+  add(namespace: string, cell: string, values: readonly number[]): void {
+    const { values: before = [], count = 0 } = this.sum(namespace, cell) ?? {}
+    const sum = { values: values.map((value, i) => value + (before[i] ?? 0)), count: count + 1 }
+    this.stored.sums.set(`${namespace} ${cell}`, sum)
+  }
+
+  /** Erases all versions of a name, or everything under a subject. Later writes stay. */
+  erase(what: Target | string): void {
+    this.#erasures.push(what)
+    this.#erase(what)
+  }
+
+  #erase(what: Target | string): void {
+    for (const command of this.stored.commands) {
+      if (typeof what === 'string' ? command.subject === what : isSameName(command, what)) command.isErased = true
+    }
+    if (what === subjectOfSet) this.stored.sharedSet = undefined
+  }
+
+  // Reads
+
+  /** All commands of a name, the oldest first. */
+  versions(target: Target): Command[] {
+    return this.stored.commands.filter((command) => isSameName(command, target))
+  }
+
+  get(target: Target): Command | undefined {
+    const newest = this.versions(target).at(-1)
+    return newest !== undefined && isPresent(newest, this.hour) ? newest : undefined
+  }
+
+  /** The newest command of a name at the moment of another command, and whether the name had its value then. */
+  at(target: Target, moment: Command): { readonly command: Command | undefined; readonly isPresent: boolean } {
+    const { commands } = this.stored
+    const command = commands.slice(0, commands.indexOf(moment) + 1).findLast((each) => isSameName(each, target))
+    return { command, isPresent: command !== undefined && isPresent(command, moment.hour) }
+  }
+
+  /** The values of all partitions of a namespace, in the order of their names' bytes. */
+  values(namespace: string, { prefix = '', from, to }: Bounds = {}): Command[] {
+    return this.stored.commands
+      .filter((command) => command.namespace === namespace && this.get(command) === command)
+      .filter(({ name }) => name.startsWith(prefix))
+      .filter(({ name }) => (from === undefined || order(name, from) >= 0) && (to === undefined || order(name, to) < 0))
+      .sort((a, b) => order(a.name, b.name))
+  }
+
+  sum(namespace: string, cell: string): Sum | undefined {
+    return this.stored.sums.get(`${namespace} ${cell}`)
+  }
+
+  // The merging set
+
+  addItem(device: string, item: string): void {
+    this.#copy(device).added.set(++this.#tags, item)
+  }
+
+  removeItem(device: string, item: string): void {
+    const { added, removed } = this.#copy(device)
+    for (const [tag, each] of added) if (each === item) removed.add(tag)
+  }
+
+  /** Merges a device's copy with the one on the log. @returns the items of the result, sorted. */
+  sync(device: string): string[] {
+    const copy = this.#copy(device)
+    for (const [tag, item] of this.stored.sharedSet?.added ?? []) copy.added.set(tag, item)
+    for (const tag of this.stored.sharedSet?.removed ?? []) copy.removed.add(tag)
+    this.stored.sharedSet = structuredClone(copy)
+    return [...new Set([...copy.added].flatMap(([tag, item]) => (copy.removed.has(tag) ? [] : [item])))].sort()
+  }
+
+  #copy(device: string): MergingSet {
+    if (!this.#copies.has(device)) this.#copies.set(device, { added: new Map(), removed: new Set() })
+    return this.#copies.get(device)!
+  }
+
+  // Time, retention and backups
+
+  wait(hours: number): void {
+    this.hour += hours
+    this.#applyRetention()
+  }
+
+  setRetention(namespace: string, hours: number): void {
+    this.stored.retention.set(namespace, hours)
+    this.#applyRetention()
+  }
+
+  #applyRetention(): void {
+    for (const command of this.stored.commands) {
+      const hours = this.stored.retention.get(command.namespace)
+      if (hours === undefined) continue
+      const versions = this.versions(command)
+      const replacedAt = versions[versions.indexOf(command) + 1]?.hour ?? Infinity
+      const oldSince = command.op === 'put' ? Math.min(replacedAt, command.expiresAt ?? Infinity) : command.hour
+      if (this.hour >= oldSince + hours) command.mayBeDropped = true
+    }
+  }
+
+  backup(): Backup {
+    return { stored: structuredClone(this.stored), erasureCount: this.#erasures.length }
+  }
+
+  /** Loses everything after the backup, except the erasures. */
+  restore({ stored, erasureCount }: Backup): void {
+    this.stored = structuredClone(stored)
+    for (const what of this.#erasures.slice(erasureCount)) this.#erase(what)
+    this.#applyRetention()
+  }
+}
+
+export function isSameName(a: Target, b: Target): boolean {
+  return a.namespace === b.namespace && a.partition === b.partition && a.name === b.name
+}
+
+export function targetOf({ namespace, partition, name }: Target): Target {
+  return { namespace, partition, name }
+}
+
+function isPresent({ op, isErased, expiresAt = Infinity }: Command, hour: number): boolean {
+  return op === 'put' && !isErased && hour < expiresAt
+}
+
+function idOfKey({ client, namespace, key }: Keyed): string {
+  return `${client} ${namespace} ${key}`
+}
+
+function order(a: string, b: string): number {
+  return Buffer.compare(Buffer.from(a), Buffer.from(b))
+}

@@ -1,0 +1,74 @@
+/** Erasure and retention. */
+import assert from 'node:assert/strict'
+import { readdirSync, readFileSync } from 'node:fs'
+import { join, relative } from 'node:path'
+import { Operator } from '@cipherlog/client/operator'
+import { type Done } from '@cipherlog/client'
+import { targetOf, type Target } from '../model.ts'
+import { type Scene } from '../scene.ts'
+import { hourMs, kvOf, oneOf, operation, target } from './operation.ts'
+
+const by = oneOf('admin', 'admin', 'veteran', 'fresh')
+/** The docs allow a minute for the replicas of ended groups to leave. */
+const erasedMsMax = 240_000
+
+export const erasing = {
+  erase: operation('write', 4, { by, ...target }, async (scene, step) =>
+    erased(scene, targetOf(step), [await kvOf(await scene.handle(step.by), step).erase(step.name)]),
+  ),
+
+  eraseSubject: operation('write', 7, { by, subject: oneOf('ada', 'ada', 'bob') }, async (scene, { by, subject }) =>
+    erased(scene, subject, await (await scene.handle(by)).eraseSubject(subject)),
+  ),
+
+  untilErased: operation('alone', 1, {}, checkErased),
+
+  keep: operation('alone', 1, { namespace: oneOf('people', 'events'), hours: oneOf(1, 72) }, async (scene, step) => {
+    await new Operator(await scene.handle('admin')).setRetention(step.namespace, step.hours * hourMs)
+    scene.model.setRetention(step.namespace, step.hours)
+  }),
+}
+
+function erased({ model, kept }: Scene, what: Target | string, done: readonly Done[]): void {
+  model.erase(what)
+  kept.erasures.push(...done)
+  for (const { position, subject, isErased, op } of model.stored.commands) {
+    const { ciphertext, wraps = [] } = kept.bytes.get(position) ?? {}
+    if (isErased && op !== 'delete' && ciphertext !== undefined) {
+      kept.erasedBytes.set(`the ciphertext at ${position}`, ciphertext)
+    }
+    if (subject !== what) continue
+    for (const [i, piece] of wraps.entries()) kept.erasedBytes.set(`key ${i} that came with ${position}`, piece)
+  }
+}
+
+/** Waits until all replicas have signed, and then searches every file of the nodes for the erased bytes. */
+export async function checkErased(scene: Scene): Promise<void> {
+  const { erasures } = scene.kept
+  if (erasures.length === 0) return
+  const log = await scene.handle('admin')
+  await log.untilErased(erasures, { timeoutMs: erasedMsMax })
+  assert.ok((await log.erasureStatus(erasures)).isDone, 'the status of an erasure that has ended')
+  searchErased(scene, join(scene.cluster.directory, 'nodes'))
+}
+
+export function searchErased({ kept }: Scene, folder: string): void {
+  if (kept.erasedBytes.size === 0) return
+  for (const entry of readdirSync(folder, { recursive: true, withFileTypes: true })) {
+    const path = join(entry.parentPath, entry.name)
+    const bytes = entry.isFile() ? contentOf(path) : undefined
+    for (const [what, piece] of kept.erasedBytes) {
+      assert.ok(bytes?.includes(piece) !== true, `erased bytes are in a file: ${relative(folder, path)} has ${what}`)
+    }
+  }
+}
+
+/** Undefined if a running node has removed the file since it was listed. */
+function contentOf(path: string): Buffer | undefined {
+  try {
+    return readFileSync(path)
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    throw error
+  }
+}

@@ -1,0 +1,163 @@
+/** Readers of the log: `read`, `watch` and `consume`, and the cursors that they keep. */
+import assert from 'node:assert/strict'
+import { type Cipherlog, type ReadOptions, type WatchEntry } from '@cipherlog/client'
+import { type Command } from '../model.ts'
+import { type Scene } from '../scene.ts'
+import { eventually, sleep } from '../world/sleep.ts'
+import { by, codeOf, kvNamespaces, logNamespaces, oneOf, operation } from './operation.ts'
+import { isOwed } from './reads.ts'
+
+const namespace = oneOf(undefined, undefined, 'people', 'people', 'events', 'sorted', 'recent')
+const modelled: readonly string[] = [...kvNamespaces, ...logNamespaces]
+
+export const following = {
+  read: operation('read', 5, { by, namespace, backwards: oneOf(false, true), limit: oneOf(2, 100) }, async (scene, step) =>
+    checkRead(scene, await scene.handle(step.by), { namespace: step.namespace, backwards: step.backwards, limit: step.limit }),
+  ),
+
+  /** Goes on after the last entry that an earlier step has read. */
+  resume: operation('read', 5, { by, namespace }, async (scene, { by, namespace }) =>
+    resume(scene, await scene.handle(by), namespace),
+  ),
+
+  catchUp: operation('read', 3, { by, namespace }, async (scene, { by, namespace }) => {
+    const entries: WatchEntry[] = []
+    for await (const entry of (await scene.handle(by)).watch({ namespace, caughtUp: true })) {
+      if (entry.caughtUp === true) break
+      entries.push(entry)
+    }
+    checkEntries(scene, entries, commandsOf(scene, namespace))
+  }),
+
+  /** Begins a watch that runs beside all later steps. */
+  watch: operation('write', 2, { namespace }, async (scene, { namespace }) => {
+    const [log, stop, entries] = [await scene.handle('veteran'), new AbortController(), new Array<WatchEntry>()]
+    const running = (async () => {
+      for await (const entry of log.watch({ namespace, signal: stop.signal })) entries.push(entry)
+      assert.ok(stop.signal.aborted, 'a watch has ended by itself')
+    })().catch(scene.fail)
+    scene.kept.watches.push({ namespace, entries, stop: () => (stop.abort(), running) })
+  }),
+
+  /** A consumer takes some of its entries, and ends in order. None of them comes again, and none is left out. */
+  consume: operation('write', 3, { by, namespace: oneOf('people', 'events'), count: oneOf(1, 3, 100) }, async (scene, step) => {
+    const { consumed } = scene.model.stored
+    const done = consumed.get(step.namespace) ?? new Set()
+    consumed.set(step.namespace, done)
+    const pending = commandsOf(scene, step.namespace).filter(({ position }) => !done.has(position))
+    const stop = new AbortController()
+    const options = { namespace: step.namespace, places: 'offsets', signal: stop.signal }
+    const consumer = (await scene.handle(step.by)).consume(step.namespace, options)
+    const given: WatchEntry[] = []
+    const missing = (): Command[] => pending.filter((each) => isOwed(each) && !given.some(isAt(each)))
+    for (;;) {
+      // An entry counts as done when the next one is asked for.
+      const isLast = given.length >= step.count || missing().length === 0
+      const timer = setTimeout(() => stop.abort(), isLast ? 3000 : 90_000)
+      const next = await consumer.next().finally(() => clearTimeout(timer))
+      if (next.done === true || isLast) break
+      given.push(next.value)
+    }
+    await consumer.return(undefined)
+    const isWhole = given.length < step.count
+    checkEntries(scene, given, isWhole ? pending : pending.filter((command) => given.some(isAt(command))))
+    for (const { position } of given) done.add(position)
+  }),
+}
+
+export async function checkRead(scene: Scene, log: Cipherlog, options: ReadOptions): Promise<void> {
+  const entries = await readAll(log, options)
+  checkEntries(scene, options.backwards === true ? entries.reverse() : entries, commandsOf(scene, options.namespace))
+}
+
+export async function resume(scene: Scene, log: Cipherlog, namespace: string | undefined): Promise<void> {
+  const reader = scene.kept.readers.get(namespace) ?? { after: undefined, seen: new Set<string>() }
+  scene.kept.readers.set(namespace, reader)
+  let entries: WatchEntry[] | undefined
+  for (let restores = scene.history.restores; entries === undefined; restores--) {
+    try {
+      entries = await readAll(log, { namespace, after: reader.after })
+    } catch (error) {
+      if (codeOf(error) !== 'ERR_POLICY_RESTORED' || restores === 0) throw error
+      reader.after = (error as { details: { goOnAfter: string } }).details.goOnAfter
+    }
+  }
+  const unseen = commandsOf(scene, namespace).filter(({ position }) => !reader.seen.has(position))
+  checkEntries(scene, entries, unseen)
+  for (const { position } of unseen) reader.seen.add(position)
+  reader.after = entries.at(-1)?.resume ?? reader.after
+}
+
+/** Ends the running watches, once each has given all that was written. */
+export async function endWatches(scene: Scene): Promise<void> {
+  for (const { namespace, entries, stop } of scene.kept.watches.splice(0)) {
+    const commands = commandsOf(scene, namespace)
+    try {
+      await eventually(() => assert.ok(commands.filter(isOwed).every((each) => entries.some(isAt(each))), 'a watch lacks entries'))
+      await sleep(0)
+    } finally {
+      await stop()
+    }
+    checkEntries(scene, entries, commands, { wasEarlier: true })
+  }
+}
+
+async function readAll(log: Cipherlog, options: ReadOptions): Promise<WatchEntry[]> {
+  const entries: WatchEntry[] = []
+  let cursor: string | undefined
+  do {
+    const page = await log.read({ ...options, cursor })
+    entries.push(...page.entries)
+    cursor = page.cursor
+  } while (cursor !== undefined)
+  return entries
+}
+
+function commandsOf({ model }: Scene, namespace: string | undefined): Command[] {
+  return model.stored.commands.filter((command) => namespace === undefined || command.namespace === namespace)
+}
+
+const isAt =
+  ({ position }: Command) =>
+  (entry: WatchEntry): boolean =>
+    entry.position === position
+
+/**
+ * The entries must be these commands, each once, and in their order. Only entries of different groups have no order.
+ * @param wasEarlier - the entries may have been read before an erasure.
+ */
+function checkEntries(
+  { history }: Scene,
+  all: readonly WatchEntry[],
+  commands: readonly Command[],
+  { wasEarlier = false } = {},
+): void {
+  const entries = all.filter(
+    ({ namespace, op, verdictName }) =>
+      modelled.includes(namespace) && verdictName === 'applied' && ['put', 'delete', 'append'].includes(op),
+  )
+  const last = new Map<string, number>()
+  for (const entry of entries) {
+    const { position, namespace, partition, name, op, value, problem } = entry
+    const index = commands.findIndex((command) => command.position === position)
+    assert.ok(index >= 0, `the reader is given an entry that it has had, or that nobody wrote: ${op} at ${position}`)
+    assert.equal(entries.filter(isAt(commands[index]!)).length, 1, 'how often an entry is given')
+    const command = commands[index]!
+    if (problem !== undefined) {
+      assert.ok(!isOwed(command), `an entry comes without its value, with the problem ${problem}`)
+    } else {
+      assert.ok(!command.isErased || wasEarlier || op === 'delete', 'an erased entry comes with its value')
+      assert.deepEqual(
+        { namespace, partition, name, op, value: value ?? undefined },
+        { ...{ namespace: command.namespace, partition: command.partition, name: command.name }, op: command.op, value: command.value },
+        'an entry of the log',
+      )
+    }
+    if (history.hasSplit && history.hasNewNameKey) continue
+    const line = history.hasSplit ? JSON.stringify([command.namespace, command.partition ?? command.name]) : ''
+    assert.ok((last.get(line) ?? -1) < index, 'entries come in another order than they were written')
+    last.set(line, index)
+  }
+  const missing = commands.filter((command) => isOwed(command) && !entries.some(isAt(command)))
+  assert.equal(missing.length, 0, `the reader lacks entries: ${missing.map(({ position }) => position).join(', ')}`)
+}

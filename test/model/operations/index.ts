@@ -1,0 +1,13 @@
+/** All operations, by the names that steps have. */
+import { cluster } from './cluster.ts'
+import { erasing } from './erasing.ts'
+import { following } from './following.ts'
+import { keys } from './keys.ts'
+import { type Operation } from './operation.ts'
+import { reads } from './reads.ts'
+import { writes } from './writes.ts'
+
+export const operations: Readonly<Record<string, Operation>> = {
+  ...{ ...writes, ...reads, ...following },
+  ...{ ...erasing, ...keys, ...cluster },
+}

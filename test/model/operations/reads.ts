@@ -1,0 +1,169 @@
+/** Reads of values and sums. */
+import assert from 'node:assert/strict'
+import { verifyReceipt, type Cipherlog, type Read } from '@cipherlog/client'
+import { isSameName, type Bounds, type Command, type Target } from '../model.ts'
+import { type Scene } from '../scene.ts'
+import { eventually } from '../world/sleep.ts'
+import { by, cells, codeOf, kvNamespace, kvOf, names, oneOf, operation } from './operation.ts'
+import { partition, pick, picked, target } from './operation.ts'
+
+const bound = oneOf(undefined, undefined, 'a', ...names, 'ada\0', 'ada/1\0', 'bob\u{10ffff}', 't')
+
+export const reads = {
+  get: operation('read', 8, { by, ...target, replicas: oneOf('one', 'one', 'quorum', 'all') }, async (scene, step) => {
+    const read = await kvOf(await scene.handle(step.by), step).get(step.name, { replicas: step.replicas })
+    assert.deepEqual(factsOf(read), factsOf(scene.model.get(step)), 'the newest value')
+  }),
+
+  at: operation('read', 5, { by, version: pick, moment: pick }, async (scene, { by, version, moment }) => {
+    const { commands } = scene.model.stored
+    const target = picked(commands.filter(({ op }) => op !== 'append'), version)
+    if (target !== undefined) await checkAt(scene, await scene.handle(by), target, picked(commands, moment)!)
+  }),
+
+  history: operation('read', 3, { by, ...target }, async (scene, step) =>
+    checkHistory(scene, await scene.handle(step.by), step),
+  ),
+
+  list: operation(
+    'read',
+    5,
+    { by, namespace: kvNamespace, partition, prefix: bound, from: bound, to: bound },
+    async (scene, { by, namespace, partition, prefix, from, to }) => {
+      const isOrdered = namespace === 'sorted'
+      const bounds = isOrdered ? { prefix, from, to } : { prefix }
+      await checkList(scene, await scene.handle(by), { namespace, partition }, bounds)
+    },
+  ),
+
+  /** The next page of a list that an earlier step has begun. What is there all the time comes exactly once. */
+  page: operation('read', 4, { by, namespace: kvNamespace }, async (scene, { by, namespace }) => {
+    const { model, kept } = scene
+    const lasting = model.values(namespace).filter(({ partition }) => partition === undefined)
+    const list = kept.lists.get(namespace) ?? { after: undefined, seen: [], lasting }
+    const { entries, next } = await (await scene.handle(by)).kv(namespace).page({ limit: 2, after: list.after })
+    for (const entry of entries) {
+      assert.deepEqual(factsOf(entry), factsOf(model.get({ namespace, name: entry.name })), 'an entry of a page')
+    }
+    list.seen.push(...entries.map(({ name }) => name))
+    list.after = next
+    kept.lists.set(namespace, list)
+    if (next !== undefined) return
+    kept.lists.delete(namespace)
+    for (const { name } of list.lasting) {
+      assert.equal(list.seen.filter((each) => each === name).length, 1, `how often the pages have ${name}`)
+    }
+  }),
+
+  sums: operation('read', 2, { by }, async (scene, { by }) => checkSums(scene, await scene.handle(by))),
+
+  receipt: operation('read', 2, { write: pick }, async (scene, { write }) => {
+    const done = scene.kept.writes.get(picked(scene.model.stored.commands, write)?.position ?? '')
+    if (done === undefined) return
+    const { bytes, bundle, position } = await done.receipt()
+    const { trustPolicy } = await scene.handle('admin')
+    verifyReceipt({ receipt: bytes, bundle, command: done.command, trustPolicy })
+    assert.equal(position, done.position, 'the position of a receipt')
+  }),
+
+  ready: operation('read', 1, { by }, async (scene, { by }) => {
+    const log = await scene.handle(by)
+    await eventually(() => log.ready())
+    assert.equal((await log.status()).replicas.length, scene.cluster.shape.nodes, 'the replicas in the status')
+  }),
+}
+
+/** What a reader is told of a value. The model counts whole hours, so only the existence of an expiry is compared. */
+function factsOf(read: Pick<Read<unknown>, 'position' | 'expiresAt'> & { readonly value?: unknown } | Command | undefined) {
+  return read && { value: read.value, position: read.position, expires: read.expiresAt !== undefined }
+}
+
+export async function checkGet({ model }: Scene, log: Cipherlog, target: Target): Promise<void> {
+  const read = await kvOf(log, target).get(target.name)
+  assert.deepEqual(factsOf(read), factsOf(model.get(target)), `the newest value of ${target.namespace} ${target.name}`)
+}
+
+async function checkAt({ model, history }: Scene, log: Cipherlog, target: Target, moment: Command): Promise<void> {
+  const { command, isPresent } = model.at(target, moment)
+  let read: Read | undefined
+  try {
+    read = await kvOf(log, target).get(target.name, { at: moment.position })
+  } catch (error) {
+    // Groups that run side by side have no common order.
+    const mayBeApart = history.hasSplit && (!isSameName(target, moment) || history.hasNewNameKey)
+    if (codeOf(error) === 'ERR_POLICY_ORIGIN' && mayBeApart) return
+    if (codeOf(error) === 'ERR_ERASED' && (command?.isErased === true || command?.mayBeDropped === true)) return
+    throw error
+  }
+  if (read === undefined && command?.mayBeDropped === true) return
+  assert.deepEqual(factsOf(read), factsOf(isPresent ? command : undefined), 'the value at a position')
+}
+
+export async function checkHistory({ model }: Scene, log: Cipherlog, target: Target): Promise<void> {
+  const versions = await collect(kvOf(log, target).history(target.name))
+  const opened = versions.filter(({ problem }) => problem === undefined)
+  const isThere = ({ position }: Command): boolean => opened.some((each) => each.position === position)
+  const expected = model
+    .versions(target)
+    .filter((command) => (command.op === 'put' && command.isErased ? false : isThere(command) || isOwed(command)))
+  assert.deepEqual(opened.map(factsOf), expected.map(factsOf).reverse(), `the history of ${target.name}`)
+}
+
+/** Whether a reader must be given a command. */
+export function isOwed({ isErased, mayBeDropped }: Command): boolean {
+  return !isErased && !mayBeDropped
+}
+
+export async function checkList(
+  { model }: Scene,
+  log: Cipherlog,
+  { namespace, partition }: Omit<Target, 'name'>,
+  bounds: Bounds = {},
+): Promise<void> {
+  const listed = await collect(kvOf(log, { namespace, partition }).list(bounds))
+  const expected = model.values(namespace, bounds).filter((each) => each.partition === partition)
+  const isOrdered = namespace === 'sorted'
+  const [found, wanted] = [listed, expected].map((all) => all.map((each) => ({ name: each.name, ...factsOf(each) })))
+  if (!isOrdered) for (const all of [found!, wanted!]) all.sort((a, b) => a.name.localeCompare(b.name))
+  assert.deepEqual(found, wanted, `the list of ${namespace}`)
+}
+
+
+/** A sum is proven as of a batch record, so it may be a moment behind another handle's contribution. */
+export async function checkSums({ model, history }: Scene, log: Cipherlog): Promise<void> {
+  const counter = log.counter('revenue')
+  const expected = (namespace: string) => cells.flatMap((name) => {
+    const sum = model.sum(namespace, name)
+    return sum === undefined ? [] : [{ name, ...sum }]
+  })
+  const byName = (a: { name: string }, b: { name: string }): number => a.name.localeCompare(b.name)
+  await eventually(async () => {
+    const { entries } = await counter.page({ values: true })
+    const found = entries.map(({ name, value, count }) => ({ name, values: [Number(value)], count }))
+    assert.deepEqual(found.sort(byName), expected('revenue'), 'the sums')
+  })
+  const sums = expected('revenue')
+  if (sums.length > 0) {
+    const total = sums.reduce((sum, { values }) => sum + BigInt(values[0]!), 0n)
+    assert.equal((await counter.total(cells))?.value, total, 'the total of the sums')
+    assert.equal((await counter.read({ cell: sums[0]!.name }))?.count, sums[0]!.count, 'the count of a sum')
+    assert.equal((await collect(counter.list())).length, sums.length, 'the number of cells')
+  }
+  if (!history.hasVectors) return
+  const vector = log.vector('latency')
+  await eventually(async () => {
+    const { entries } = await vector.page({ values: true })
+    const found = entries.map(({ name, values, count }) => ({ name, values, count }))
+    assert.deepEqual(found.sort(byName), expected('latency'), 'the vectors')
+  })
+  for await (const { name } of vector.list()) {
+    const { values, count } = model.sum('latency', name)!
+    assert.deepEqual((await vector.statistics({ cell: name }))?.means, [values[0]! / count], 'the mean of a vector')
+  }
+}
+
+async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const all: T[] = []
+  for await (const item of items) all.push(item)
+  return all
+}

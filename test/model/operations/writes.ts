@@ -1,0 +1,202 @@
+/** Writes of every kind. Each must get the verdict that the model gives. */
+import assert from 'node:assert/strict'
+import { CommandOutcomeUnknownError, type Cipherlog, type Done, type Value } from '@cipherlog/client'
+import { set, sync, type MergingSet } from '@cipherlog/client/merging'
+import { subjectOfSet, targetOf, type Keyed, type Target, type Write } from '../model.ts'
+import { type Handle, type Scene } from '../scene.ts'
+import { by, cells, codeOf, hourMs, kvNamespace, kvOf, logNamespaces, name, names } from './operation.ts'
+import { oneOf, operation, partition, subject, target } from './operation.ts'
+
+const condition = oneOf(undefined, undefined, undefined, undefined, 'absent', 'current', 'current', 'older')
+const hours = oneOf(undefined, undefined, undefined, 1, 72)
+const key = oneOf(undefined, undefined, undefined, 'job-1', 'job-2')
+type Condition = 'absent' | 'current' | 'older' | undefined
+
+export const writes = {
+  put: operation('write', 30, { by, ...target, subject, hours, condition, key }, (scene, step) => {
+    const write = putOf(scene, step)
+    const options = { ...optionsOf(write, step), idempotencyKey: step.key }
+    return send(scene, step, [write], async (log) => [await kvOf(log, step).put(step.name, write.value as Value, options)])
+  }),
+
+  delete: operation('write', 4, { by, ...target, condition, key }, (scene, step) => {
+    const write: Write = { ...targetOf(step), op: 'delete', ifPosition: positionFor(scene, step, step.condition) }
+    const options = { ...optionsOf(write, {}), idempotencyKey: step.key }
+    return send(scene, step, [write], async (log) => [await kvOf(log, step).delete(step.name, options)])
+  }),
+
+  append: operation('write', 10, { by, namespace: oneOf('events', ...logNamespaces), subject, key }, (scene, step) => {
+    const { namespace, subject, key: idempotencyKey } = step
+    const value = { n: scene.next() }
+    return send(scene, step, [{ namespace, name: '', op: 'append', value, subject }], async (log) => [
+      await log.log(namespace).append(value, { subject, idempotencyKey }),
+    ])
+  }),
+
+  atomic: operation('write', 4, { by, namespace: oneOf('people', 'prices'), name, subject, hours, condition, key }, (scene, step) => {
+    const first = putOf(scene, { ...step, partition: 'bank' })
+    const other = names.find((each) => each !== step.name)!
+    const second: Write = { ...targetOf(first), name: other, op: 'delete' }
+    return send(scene, step, [first, second], (log) => {
+      const kv = kvOf(log, first)
+      const both = [kv.toPut(first.name, first.value as Value, optionsOf(first, step)), kv.toDelete(other)]
+      return log.atomic(both, { idempotencyKey: step.key })
+    })
+  }),
+
+  update: operation('write', 6, { by, ...target }, (scene, step) => {
+    const before = scene.model.get(step)?.value
+    const write = scene.model.updateOf(step, { n: scene.next() })
+    const change = (value: unknown): Value => {
+      assert.deepEqual(value, before, 'update is given another value than the newest')
+      return write.value as Value
+    }
+    return send(scene, step, [write], async (log) => [(await kvOf(log, step).update(step.name, change))!])
+  }),
+
+  /** Many names at once, so that a group has a middle at which it can be split. */
+  fill: operation('write', 3, { by, namespace: kvNamespace, partition, subject }, async (scene, step) => {
+    const kv = kvOf(await scene.handle(step.by), step)
+    const all = [...names, 'cy', 'dan'].map((name) => putOf(scene, { ...step, name }))
+    await send(scene, step, all, () =>
+      Promise.all(all.map(({ name, value }) => kv.put(name, value as Value, { subject: step.subject }))),
+    )
+  }),
+
+  /** A job that runs again. */
+  repeat: operation('write', 4, {}, async (scene) => scene.kept.repeat?.()),
+
+  count: operation('write', 2, { by, cell: oneOf(...cells), amount: oneOf(1, 250, -70), key }, (scene, step) =>
+    contribute(scene, { ...step, namespace: 'revenue', values: [step.amount] }, (log) =>
+      log.counter('revenue').add(BigInt(step.amount), { cell: step.cell, idempotencyKey: step.key }),
+    ),
+  ),
+
+  measure: operation('alone', 1, { by, cell: oneOf(...cells), sample: oneOf(2, -5), key }, async (scene, step) => {
+    if (!scene.history.hasVectors) {
+      // Only readers of this moment get its key.
+      if (scene.model.stored.guest !== undefined) return
+      const limits = ['--length', '2', '--max-abs', '100', '--max-count', '100']
+      await scene.cluster.command('namespaces', 'create', 'latency', '--machine', 'vector', ...limits)
+      scene.history.hasVectors = true
+    }
+    await contribute(scene, { ...step, namespace: 'latency', values: [step.sample, step.sample ** 2] }, (log) =>
+      log.vector('latency').addSample([step.sample], { cell: step.cell, idempotencyKey: step.key }),
+    )
+  }),
+
+  merge: operation(
+    'write',
+    3,
+    { by, device: oneOf('phone', 'laptop'), add: oneOf(undefined, 'milk', 'jam'), remove: oneOf(undefined, 'milk') },
+    async (scene, { by, device, add, remove }) => {
+      const { model, kept } = scene
+      let copy = kept.copies.get(device) ?? set.empty
+      if (remove !== undefined) (model.removeItem(device, remove), (copy = set.remove(copy, remove)))
+      if (add !== undefined) (model.addItem(device, add), (copy = set.add(copy, device, add)))
+      const notes = (await scene.handle(by)).kv<MergingSet>('notes')
+      if (model.stored.sharedSet === undefined) {
+        await notes.put('list', set.empty, { subject: subjectOfSet, ifAbsent: true })
+      }
+      kept.copies.set(device, await sync(notes, 'list', set, copy))
+      assert.deepEqual(set.values(kept.copies.get(device)!).sort(), model.sync(device), 'the merged set')
+    },
+  ),
+}
+
+function putOf(scene: Scene, step: Target & { subject?: string; hours?: number; condition?: Condition }): Write {
+  return {
+    ...targetOf(step),
+    ...{ op: 'put', value: { n: scene.next() }, subject: step.subject },
+    expiresAt: step.hours && scene.model.hour + step.hours,
+    ifPosition: positionFor(scene, step, step.condition),
+  }
+}
+
+function positionFor({ model }: Scene, target: Target, condition: Condition): string | null | undefined {
+  if (condition === undefined) return undefined
+  if (condition === 'absent') return null
+  return (condition === 'older' ? model.versions(target).at(-2) : model.get(target))?.position ?? null
+}
+
+function optionsOf({ subject, ifPosition }: Write, { hours }: { readonly hours?: number | undefined }) {
+  return {
+    ...(subject === undefined ? {} : { subject }),
+    ...(hours === undefined ? {} : { expiresIn: hours * hourMs }),
+    ...(ifPosition === undefined ? {} : ifPosition === null ? { ifAbsent: true } : { ifPosition }),
+  }
+}
+
+interface Sender {
+  readonly by: Handle
+  readonly key?: string | undefined
+}
+
+function send(scene: Scene, step: Sender, all: readonly Write[], call: (log: Cipherlog) => Promise<Done[]>) {
+  const content = JSON.stringify(all.map(({ op, partition, name, value }) => [op, partition, name, value]))
+  return decide(scene, step, { namespace: all[0]!.namespace, content, all }, call, (done) => {
+    const { ciphertexts, wraps } = scene.cluster.wire.take()
+    for (const [i, write] of all.entries()) {
+      scene.model.apply(write, done[i]!.position)
+      scene.kept.writes.set(done[i]!.position, done[i]!)
+      // With several writes at once, or one that was sealed again, it is not known which bytes belong to which.
+      const isKnown = ciphertexts.length === 1
+      const ownKeys = write.subject !== undefined && all.every((each) => each.subject === write.subject) ? wraps : []
+      scene.kept.bytes.set(done[i]!.position, { ciphertext: isKnown ? ciphertexts[0] : undefined, wraps: ownKeys })
+    }
+  })
+}
+
+function contribute(
+  scene: Scene,
+  step: Sender & { readonly namespace: string; readonly cell: string; readonly values: readonly number[] },
+  call: (log: Cipherlog) => Promise<Done>,
+): Promise<void> {
+  const { namespace, cell, values } = step
+  return decide(
+    scene,
+    step,
+    { namespace, content: JSON.stringify([cell, values]), all: [] },
+    async (log) => [await call(log)],
+    () => scene.model.add(namespace, cell, values),
+  )
+}
+
+/** Makes a call, and compares its outcome with the model's verdict. */
+async function decide(
+  scene: Scene,
+  step: Sender,
+  command: { readonly namespace: string; readonly content: string; readonly all: readonly Write[] },
+  call: (log: Cipherlog) => Promise<Done[]>,
+  onApplied: (done: Done[]) => void,
+): Promise<void> {
+  const { namespace, content, all } = command
+  const client = scene.clientOf(step.by)
+  const keyed: Keyed | undefined = step.key === undefined ? undefined : { client, namespace, key: step.key, content }
+  // A position that a restore has removed is no condition any more.
+  const { restores } = scene.history
+  if (keyed !== undefined) {
+    scene.kept.repeat = async () => {
+      const isStale = scene.history.restores > restores && all.some(({ ifPosition }) => typeof ifPosition === 'string')
+      const hasPassed = all.some(({ expiresAt }) => expiresAt !== undefined) && scene.model.verdict([], keyed).is === 'applied'
+      if (!isStale && !hasPassed) await decide(scene, step, command, call, onApplied)
+    }
+  }
+  const log = await scene.handle(step.by)
+  const expected = scene.model.verdict(all, keyed)
+  scene.cluster.wire.take()
+  let done: Done[]
+  try {
+    done = await call(log)
+  } catch (error) {
+    if (error instanceof CommandOutcomeUnknownError || !codeOf(error)?.startsWith('ERR_REJECTED_')) throw error
+    return assert.equal(codeOf(error), expected.is, `the write is rejected with ${codeOf(error)}, not ${expected.is}`)
+  }
+  const [{ position, duplicate }] = done as [Done]
+  if (expected.is === 'duplicate') {
+    return assert.deepEqual({ position, duplicate }, { position: expected.position, duplicate: true }, 'a repeated write')
+  }
+  assert.equal(expected.is, 'applied', `the write is applied, not ${expected.is}`)
+  onApplied(done)
+  if (keyed !== undefined) scene.model.useKey(keyed, position)
+}

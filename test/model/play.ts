@@ -1,0 +1,113 @@
+/** Plays one scenario against a new cluster, and then makes the final checks. */
+import { AssertionError } from 'node:assert'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { inspect } from 'node:util'
+import { finalChecks } from './final-checks.ts'
+import { operations } from './operations/index.ts'
+import { codeOf } from './operations/operation.ts'
+import { type Scenario, type Step } from './scenario.ts'
+import { Scene } from './scene.ts'
+import { Cluster, copyTemplate } from './world/cluster.ts'
+import { type Host } from './world/hosts.ts'
+
+export interface Failure {
+  /** The operation or final check. */
+  readonly at: string
+  /** Number of the steps that had begun. */
+  readonly steps: number
+  /** The same for failures of one kind, so that shrinking keeps to it. */
+  readonly kind: string
+  readonly message: string
+}
+
+export interface PlayOptions {
+  /** Names of operations and final checks to leave out, in order to look behind a known fault. */
+  readonly without: readonly string[]
+  /** Prints each step, and keeps the files of the run. */
+  readonly verbose: boolean
+}
+
+/** A step that takes longer hangs. */
+const stepMsMax = 12 * 60_000
+
+/** @returns undefined if everything held. */
+export async function play(host: Host, scratch: string, scenario: Scenario, options: PlayOptions): Promise<Failure | undefined> {
+  const folder = mkdtempSync(join(scratch, 'run-'))
+  const { promise: failed, reject: fail } = Promise.withResolvers<never>()
+  failed.catch(() => undefined)
+  const cluster = new Cluster(host, join(folder, 'cluster'), scenario, fail)
+  const scene = new Scene(cluster, folder, fail)
+  let [at, steps] = ['start', 0]
+  const guarded = async (name: string, work: () => Promise<unknown>): Promise<void> => {
+    at = name
+    if (options.verbose) console.log(new Date(Date.now()).toISOString(), Math.round(process.cpuUsage().user / 1000), name)
+    // The clock jumps during a wait.
+    const timer = name === 'wait' ? undefined : setTimeout(() => fail(new Error('The step hangs.')), stepMsMax)
+    await Promise.race([work(), failed]).finally(() => clearTimeout(timer))
+  }
+  process.on('unhandledRejection', fail).on('uncaughtException', fail)
+  try {
+    await copyTemplate(host, scratch, scenario, cluster.directory)
+    await guarded('start', async () => (await cluster.start(), await scene.handle('veteran'), scene.handle('admin')))
+    let change: Promise<void> | undefined
+    for (const step of scenario.steps) {
+      const { kind } = operations[step.op]!
+      if (kind !== 'read' && kind !== 'write') await guarded(at, async () => change)
+      steps++
+      if (step.overlaps === true) {
+        change = take(scene, step).catch(fail)
+        at = step.op
+        continue
+      }
+      await guarded(step.op, async () => (await take(scene, step), await change, scene.close(['fresh'])))
+    }
+    await guarded(at, async () => change)
+    for (const [name, check] of Object.entries(finalChecks)) {
+      if (!options.without.includes(name)) await guarded(`final ${name}`, () => check(scene))
+    }
+    return undefined
+  } catch (error) {
+    return { at, steps, ...describe(error, at) }
+  } finally {
+    for (const { stop } of scene.kept.watches) void stop()
+    await cluster.close()
+    await cluster.stop('crash')
+    process.off('unhandledRejection', fail).off('uncaughtException', fail)
+    if (options.verbose) console.log(`The files of the run are in ${folder}.`)
+    else rmSync(folder, { recursive: true, force: true })
+  }
+}
+
+async function take(scene: Scene, step: Step): Promise<void> {
+  const { kind, run } = operations[step.op]!
+  const { wire } = scene.cluster
+  const { stalls } = wire
+  if (kind === 'read') wire.mayStall = true
+  try {
+    await run(scene, step as never)
+  } catch (error) {
+    // A call that stalls may take a read past its deadline. The read may then fail, but it must not give a wrong answer.
+    if (kind !== 'read' || wire.stalls === stalls || error instanceof AssertionError) throw error
+    await take(scene, step)
+  } finally {
+    if (kind === 'read') wire.mayStall = false
+  }
+  for (const list of scene.kept.lists.values()) list.lasting = list.lasting.filter((each) => scene.model.get(each))
+}
+
+function describe(error: unknown, at: string): Pick<Failure, 'kind' | 'message'> {
+  if (error instanceof AssertionError) {
+    const [claim] = error.message.split('\n') as [string]
+    const show = (value: unknown): string => inspect(value, { depth: 4, breakLength: Infinity })
+    const values = error.operator === '==' ? '' : `\n  found    ${show(error.actual)}\n  expected ${show(error.expected)}`
+    return { kind: `${at}: ${claim.split(/:| of /)[0]}`, message: `${claim}${values}` }
+  }
+  const message = error instanceof Error ? error.message : String(error)
+  const code = /ERR_\w+/.exec(`${codeOf(error)} ${message}`)?.[0]
+  const where = error instanceof Error ? (error.stack ?? '').split('\n').filter((line) => line.includes('/packages/')) : []
+  return {
+    kind: `${at}: ${code ?? message.slice(0, 20)}`,
+    message: [`${codeOf(error) ?? 'Error'}: ${message}`, ...where.slice(0, 5)].join('\n'),
+  }
+}

@@ -1,0 +1,45 @@
+/** `npm run test:model`: plays many seeds of the model test. docs/TESTING.md describes the options. */
+import { join } from 'node:path'
+import { parseArgs } from 'node:util'
+import { report, runJob } from './runner.ts'
+import type { Scenario } from './scenario.ts'
+
+process.env['NODE_COMPILE_CACHE'] ??= join(import.meta.dirname, '../../node_modules/.cache/node')
+
+const { values } = parseArgs({
+  options: {
+    seeds: { type: 'string', default: '100' },
+    first: { type: 'string', default: '1' },
+    seed: { type: 'string', multiple: true },
+    scenario: { type: 'string' },
+    jobs: { type: 'string', default: '2' },
+    without: { type: 'string', default: '' },
+    real: { type: 'boolean', default: false },
+    shrink: { type: 'boolean', default: false },
+    verbose: { type: 'boolean', default: false },
+  },
+})
+const { real, shrink, verbose } = values
+const runs =
+  values.scenario !== undefined
+    ? [JSON.parse(values.scenario) as Scenario]
+    : (values.seed?.map(Number) ?? Array.from({ length: Number(values.seeds) }, (_, i) => Number(values.first) + i))
+/** Runs of one process. A new process pays for its start, and an old one has grown. */
+const batchSize = Math.min(100, Math.ceil(runs.length / Number(values.jobs)))
+const waiting: (number | Scenario)[] = [...runs]
+let [passed, failed] = [0, 0]
+
+async function work(): Promise<void> {
+  while (waiting.length > 0) {
+    const job = { runs: waiting.splice(0, batchSize), real, shrink, verbose, without: values.without.split(',') }
+    for await (const result of runJob(job)) {
+      if (result.failure === undefined) passed++
+      else (failed++, console.log(`${report(result, real)}\n`))
+      if ((passed + failed) % (real ? 1 : 50) === 0) console.error(`${passed + failed} of ${runs.length} …`)
+    }
+  }
+}
+
+await Promise.all(Array.from({ length: Number(values.jobs) }, work))
+console.log(`${real ? 'With real processes' : 'On virtual time'}: ${passed} passed, ${failed} failed`)
+process.exitCode = failed === 0 && passed > 0 ? 0 : 1

@@ -1,0 +1,81 @@
+/** One run: the cluster, the model, and what the application keeps from one step to the next. */
+import { join } from 'node:path'
+import { type Cipherlog, type Done, type WatchEntry } from '@cipherlog/client'
+import { type MergingSet } from '@cipherlog/client/merging'
+import { Model, type Backup, type Command } from './model.ts'
+import { retention, type Cluster } from './world/cluster.ts'
+
+/**
+ * `veteran` has run since the start, `fresh` is opened for one step, and `admin` makes the changes. These three are one client.
+ * `guest` is another client, with a folder of its own; without one, the veteran takes its steps.
+ */
+export const handles = ['veteran', 'fresh', 'admin', 'guest'] as const
+export type Handle = (typeof handles)[number]
+
+export interface RunningWatch {
+  readonly namespace: string | undefined
+  readonly entries: WatchEntry[]
+  readonly stop: () => Promise<void>
+}
+
+export class Scene {
+  readonly model = new Model(retention)
+  readonly cluster: Cluster
+  /** For files of this run. */
+  readonly folder: string
+  /** Ends the run. For failures of work in the background. */
+  readonly fail: (error: unknown) => void
+  /** Facts that decide which answers the docs allow. */
+  readonly history = { hasGroups: false, hasSplit: false, hasNewNameKey: false, restores: 0, hasVectors: false }
+  readonly kept = {
+    /** Pieces of what was sent for each position. */
+    bytes: new Map<string, { readonly ciphertext: Buffer | undefined; readonly wraps: readonly Buffer[] }>(),
+    /** The results of writes, for their receipts. */
+    writes: new Map<string, Done>(),
+    /** Erasures that the present generation has acknowledged, and the pieces that must leave the disks. */
+    erasures: [] as Done[],
+    erasedBytes: new Map<string, Buffer>(),
+    /** Sends the last write with an idempotency key again. */
+    repeat: undefined as (() => Promise<void>) | undefined,
+    /** Readers of the log, by namespace. */
+    readers: new Map<string | undefined, { after: string | undefined; readonly seen: Set<string> }>(),
+    /** Lists that were begun, with the names that have been there ever since. */
+    lists: new Map<string, { after: string | undefined; readonly seen: string[]; lasting: Command[] }>(),
+    watches: [] as RunningWatch[],
+    copies: new Map<string, MergingSet>(),
+    backup: undefined as { readonly folder: string; readonly model: Backup; readonly history: object } | undefined,
+  }
+  readonly #open = new Map<string, Cipherlog>()
+  #count = 0
+
+  constructor(cluster: Cluster, folder: string, fail: (error: unknown) => void) {
+    this.cluster = cluster
+    this.folder = folder
+    this.fail = fail
+  }
+
+  /** A number that this run has not used. */
+  next(): number {
+    return ++this.#count
+  }
+
+  /** The name of the client behind a handle. */
+  clientOf(handle: Handle): string {
+    return (handle === 'guest' ? this.model.stored.guest : undefined) ?? 'me'
+  }
+
+  async handle(handle: Handle): Promise<Cipherlog> {
+    const client = this.clientOf(handle)
+    const name = client !== 'me' ? client : handle === 'guest' ? 'veteran' : handle
+    if (!this.#open.has(name)) {
+      this.#open.set(name, await this.cluster.open(client === 'me' ? undefined : join(this.folder, client)))
+    }
+    return this.#open.get(name)!
+  }
+
+  /** @param names - default: all handles. */
+  async close(names: readonly string[] = [...this.#open.keys()]): Promise<void> {
+    await this.cluster.close(names.flatMap((name) => this.#open.get(name) ?? []))
+    for (const name of names) this.#open.delete(name)
+  }
+}

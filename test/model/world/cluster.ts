@@ -1,0 +1,125 @@
+/** A cluster's folder with its nodes, the command `cipherlog`, and handles of the SDK. */
+import { cpSync } from 'node:fs'
+import { join } from 'node:path'
+import { Readable, Writable } from 'node:stream'
+import { run } from '@cipherlog/cli'
+import { createCluster, listNodes, registerOwnClient } from '@cipherlog/cli/cluster'
+import { Cipherlog, inMemory } from '@cipherlog/client'
+import { randomOf } from '../../../packages/testkit/src/simulation/blueprint.ts'
+import { Prng } from '../../../packages/testkit/src/prng.ts'
+import { type Host, type Node } from './hosts.ts'
+import { prover } from './stand-in-circuits.ts'
+import { Wire } from './wire.ts'
+
+export interface Shape {
+  readonly nodes: number
+  /** Default: the newest rules. */
+  readonly rules?: number
+}
+
+/** Hours for which namespaces keep old content at first. */
+export const retention = { prices: 0, recent: 1 }
+
+const passphrase = 'correct-horse'
+
+export class Cluster {
+  readonly wire = new Wire()
+  readonly directory: string
+  readonly shape: Shape
+  readonly host: Host
+  readonly #onFailure: (error: unknown) => void
+  readonly #running = new Map<number, Node>()
+  readonly #handles = new Set<Cipherlog>()
+
+  /** @param onFailure - called if a node ends by itself. */
+  constructor(host: Host, directory: string, shape: Shape, onFailure: (error: unknown) => void) {
+    this.host = host
+    this.directory = directory
+    this.shape = shape
+    this.#onFailure = onFailure
+  }
+
+  /** Starts the nodes that do not run. */
+  async start(): Promise<void> {
+    const stopped = (await listNodes(this.directory)).filter(({ number }) => !this.#running.has(number))
+    await Promise.all(
+      stopped.map(async (files) => this.#running.set(files.number, await this.host.start(files, this.#onFailure))),
+    )
+  }
+
+  /** @param numbers - default: all nodes. */
+  async stop(how: keyof Node = 'stop', numbers: readonly number[] = [...this.#running.keys()]): Promise<void> {
+    await Promise.all(
+      numbers.map(async (number) => {
+        await this.#running.get(number)?.[how]()
+        this.#running.delete(number)
+      }),
+    )
+  }
+
+  /** A program that has just started. */
+  async open(directory = this.directory): Promise<Cipherlog> {
+    const log = await Cipherlog.open(directory, { passphrase, memory: inMemory(), prover, dial: this.wire.dial })
+    this.#handles.add(log)
+    return log
+  }
+
+  /** @param logs - default: all handles. */
+  async close(logs: readonly Cipherlog[] = [...this.#handles]): Promise<void> {
+    for (const log of logs) if (this.#handles.delete(log)) await log.close()
+  }
+
+  /** Runs a command with `--json`. @returns its last line. @throws if it does not end with 0. */
+  async command<T = unknown>(...words: string[]): Promise<T> {
+    const said = { stdout: '', stderr: '' }
+    const into = (name: keyof typeof said) => new Writable({ write: (chunk, _, done) => ((said[name] += chunk), done()) })
+    const code = await run([...(words.includes('--dir') ? [] : ['--dir', this.directory]), '--json', ...words], {
+      ...{ stdin: Readable.from([]), stdout: into('stdout'), stderr: into('stderr') },
+      env: { CIPHERLOG_PASSPHRASE: passphrase, CIPHERLOG_NEW_PASSPHRASE: passphrase },
+      stopSignal: () => new AbortController().signal,
+    })
+    if (code !== 0) {
+      const message = `cipherlog ${words.join(' ')} ended with ${code}: ${said.stderr.trim() || said.stdout.trim()}`
+      throw new Error(message.slice(0, 1500))
+    }
+    return JSON.parse(said.stdout.trim().split('\n').at(-1) || 'null') as T
+  }
+}
+
+const templates = new Map<string, Promise<{ readonly directory: string; readonly stoppedAt: number }>>()
+
+/** Copies a stopped cluster that has its namespaces into `directory`. It is made once for each shape. */
+export async function copyTemplate(host: Host, scratch: string, shape: Shape, directory: string): Promise<void> {
+  const name = `template-${shape.nodes}-${shape.rules ?? 'newest'}`
+  if (!templates.has(name)) templates.set(name, makeTemplate(host, join(scratch, name), shape))
+  const template = await templates.get(name)!
+  cpSync(template.directory, directory, { recursive: true })
+  host.begin(template.stoppedAt + 1000)
+}
+
+async function makeTemplate(host: Host, directory: string, shape: Shape) {
+  await createCluster(directory, {
+    ...{ name: 'example.test/model', nodes: shape.nodes, passphrase, logN: 14 },
+    ...(shape.rules === undefined ? {} : { rulesVersion: shape.rules }),
+    // With the same name key, a name is in the same group each time that a seed runs.
+    random: randomOf(new Prng(1)),
+  })
+  const cluster = new Cluster(host, directory, shape, (error) => {
+    throw error
+  })
+  await cluster.start()
+  await registerOwnClient(await cluster.open())
+  await cluster.close()
+  const create = (name: string, machine: string, ...more: string[]) =>
+    cluster.command<{ keyset: string }>('namespaces', 'create', name, '--machine', machine, ...more)
+  const first = ['--keyset', (await create('people', 'kv')).keyset]
+  const second = ['--keyset', (await create('sorted', 'kv', '--ordered', '--read', 'granted')).keyset]
+  await create('events', 'log', ...first)
+  await create('notes', 'kv', ...first)
+  await create('offsets', 'kv', ...second)
+  await create('prices', 'kv', '--keep', 'newest', ...second)
+  await create('recent', 'log', '--keep', `${retention.recent}h`, ...second)
+  await create('revenue', 'counter')
+  await cluster.stop()
+  return { directory, stoppedAt: Date.now() }
+}

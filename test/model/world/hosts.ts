@@ -1,0 +1,63 @@
+/** The two ways to run nodes: in this process on virtual time, or each in a process of its own. */
+import { startNodeProcess, type NodeFiles } from '@cipherlog/cli/cluster'
+import { createLogger, loadConfig, startNode } from '@cipherlog/server'
+import { type VirtualTime } from './virtual-time.ts'
+
+export interface Node {
+  stop(): Promise<void>
+  /** Kills a process. A node on virtual time stops in order: the simulator covers what a crash does to its disk. */
+  crash(): Promise<void>
+}
+
+export interface Host {
+  readonly isVirtual: boolean
+  /** @param onFailure - called if the node ends by itself. */
+  start(files: NodeFiles, onFailure: (error: unknown) => void): Promise<Node>
+  /** Moves all clocks ahead. Nodes in processes of their own must be stopped first. */
+  jump(ms: number): void
+  /** Prepares for a new run on a cluster that was stopped at this time. */
+  begin(now: number): void
+}
+
+/** Short files of the write-ahead log and few heartbeats make runs cheaper. */
+const settings = { CIPHERLOG_STORAGE_LOG_BYTES_MAX: String(4 * 1024 * 1024), CIPHERLOG_TUNING_TICK_MS: '200' }
+
+export function virtualHost(time: VirtualTime): Host {
+  return {
+    isVirtual: true,
+    async start({ configFile }, onFailure) {
+      const { config } = await loadConfig({ file: configFile, env: settings, flags: {} })
+      const level = process.env['MODEL_NODE_LOG'] === undefined ? 'silent' : 'info'
+      const node = await startNode(config, { logger: createLogger({ level, pretty: true }), onFatal: onFailure })
+      return { stop: node.stop, crash: node.stop }
+    },
+    jump: time.jump,
+    begin: time.reset,
+  }
+}
+
+export async function realHost(): Promise<Host> {
+  const clock = import.meta.resolve('./shifted-clock.ts')
+  const { shiftClocks } = await import('./shifted-clock.ts')
+  process.env['NODE_OPTIONS'] = `${process.env['NODE_OPTIONS'] ?? ''} --import=${clock}`
+  const pids = new Set<number>()
+  process.on('exit', () => pids.forEach((pid) => process.kill(pid, 'SIGKILL')))
+  return {
+    isVirtual: false,
+    async start(files, onFailure) {
+      const node = await startNodeProcess(files)
+      let isExpected = false
+      pids.add(node.pid)
+      void node.exited.then((how) => {
+        pids.delete(node.pid)
+        if (!isExpected) onFailure(new Error(`Node ${files.number} ended with ${how}; see ${files.logFile}.`))
+      })
+      return {
+        stop: () => ((isExpected = true), node.stop()),
+        crash: () => ((isExpected = true), node.kill()),
+      }
+    },
+    jump: shiftClocks,
+    begin: (now) => shiftClocks(now - Date.now()),
+  }
+}

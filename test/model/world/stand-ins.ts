@@ -1,0 +1,30 @@
+/**
+ * The only modules of the product that the model test replaces. A verification key with a known trapdoor makes proofs cheap, and
+ * nodes verify them as they verify any other. On virtual time, work of worker threads is done in the main thread, because the
+ * clock cannot wait for a thread.
+ */
+import { registerHooks } from 'node:module'
+
+const ofEveryRun = { 'cli/src/cluster/circuits.ts': './stand-in-circuits.ts' }
+const ofVirtualTime = {
+  'proof/src/worker/index.ts': './stand-in-threads.ts',
+  'server/src/host/vector-evaluator.ts': './stand-in-threads.ts',
+}
+
+/** Call it before the product is imported. */
+export function useStandIns(isVirtual: boolean): void {
+  const packages = new URL('../../../packages/', import.meta.url)
+  const standIns = new Map(
+    Object.entries({ ...ofEveryRun, ...(isVirtual ? ofVirtualTime : {}) }).map(([module, standIn]) => [
+      new URL(module, packages).href,
+      new URL(standIn, import.meta.url).href,
+    ]),
+  )
+  registerHooks({
+    resolve(specifier, context, next) {
+      const found = next(specifier, context)
+      const url = standIns.get(found.url)
+      return url === undefined || url === context.parentURL ? found : { ...found, url }
+    },
+  })
+}

@@ -1,0 +1,82 @@
+/** The network of the SDK's handles. It makes single calls fail, and keeps a piece of each ciphertext and key that is sent. */
+import { type Connection, type Dial } from '@cipherlog/client'
+import { CipherlogError, decode, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
+import { commandBundle, entryKinds, signedCommandBundle, splitBodies } from '@cipherlog/format'
+import { nodeDial } from '../../../packages/client/src/node/node-connection.ts'
+import { sleep } from './sleep.ts'
+
+export const failingCalls = [
+  ...['propose', 'values', 'list', 'history', 'envelope', 'receipt', 'checkpoint', 'groups'],
+  ...['leaf', 'tile', 'session', 'keyEvents', 'findCommand', 'cell'],
+] as const
+
+/** `refused`: the request is not sent. `lost`: the answer is lost. `stalled`: no answer comes until the transport gives up. */
+export const failures = ['refused', 'lost', 'stalled'] as const
+type Failure = (typeof failures)[number]
+
+/** The transport's limit for one call. */
+const stallMs = 20_000
+
+export class Wire {
+  /** Calls stall only while this is true: a write that stalls may rightly end with an unknown outcome. */
+  mayStall = false
+  stalls = 0
+  /** Pieces of the ciphertexts that were sent since the last {@link Wire.take}. */
+  #ciphertexts: Buffer[] = []
+  /** Pieces of the wrapped keys of subjects, likewise. */
+  #wraps: Buffer[] = []
+  readonly #armed = new Map<string, Failure>()
+  readonly #seen = new Set<string>()
+
+  failOnce(call: string, failure: Failure): void {
+    this.#armed.set(call, failure)
+  }
+
+  take(): { readonly ciphertexts: Buffer[]; readonly wraps: Buffer[] } {
+    return { ciphertexts: this.#ciphertexts.splice(0), wraps: this.#wraps.splice(0) }
+  }
+
+  readonly dial: Dial = (...args) => this.#watched(nodeDial({ kind: 'pinned' })(...args))
+
+  #watched(connection: Connection): Connection {
+    return new Proxy(connection, {
+      get: (target, name: string) => {
+        const member: unknown = Reflect.get(target, name)
+        if (typeof member !== 'function') return member
+        if (name === 'inGroup') return (group: Uint8Array) => this.#watched(target.inGroup!(group))
+        return (...args: unknown[]) => {
+          if (name === 'propose') this.#record(args[0] as Parameters<Connection['propose']>[0])
+          const call = (): unknown => Reflect.apply(member, target, args)
+          const failure = this.#armed.get(name)
+          if (failure === undefined || (failure === 'stalled' && !this.mayStall)) return call()
+          this.#armed.delete(name)
+          return this.#fail(name, failure, call)
+        }
+      },
+    })
+  }
+
+  async #fail(name: string, failure: Failure, call: () => unknown): Promise<never> {
+    if (failure === 'refused') throw new CipherlogError('ERR_UNAVAILABLE', 'The model test refuses this call once.')
+    if (failure === 'stalled') {
+      this.stalls++
+      await sleep(stallMs)
+    } else await call()
+    if (name === 'propose') throw new ProposalOutcomeUnknownError()
+    throw new CipherlogError(failure === 'lost' ? 'ERR_UNAVAILABLE' : 'ERR_CANCELED', 'The model test loses this answer.')
+  }
+
+  #record({ kind, signed, body }: Parameters<Connection['propose']>[0]): void {
+    if (kind !== entryKinds.commandBundle) return
+    const { heads } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+    for (const [i, { ciphertext, wraps }] of splitBodies(heads, body).entries()) {
+      const part = heads[i]!.op === 'envelope' ? wraps : ciphertext
+      if (part === undefined) continue
+      // The end of a part is a tag or a ciphertext, so it is random.
+      const piece = Buffer.from(part.subarray(-16))
+      if (this.#seen.has(toHex(piece))) continue
+      this.#seen.add(toHex(piece))
+      ;(part === wraps ? this.#wraps : this.#ciphertexts).push(piece)
+    }
+  }
+}
