@@ -10,12 +10,23 @@ process.env['NODE_COMPILE_CACHE'] ??= join(import.meta.dirname, 'node_modules/.c
 const faults = [
   'packages/server/src/host/{doubt,membership}.test.ts',
   ...['test/integration/faults-*.test.ts', 'test/integration/crashes.test.ts'],
-  'test/integration/{ceremony,contended-writes,group-nodes,groups,containers,hosts,membership,once,operations,operators,people,placement,rekey,released-programs,released-upgrade,rules,token}.test.ts',
+  'test/integration/{ceremony,contended-writes,group-nodes,groups,containers,hosts,membership,once,operations,operators,people,placement,rekey,released-upgrade,rules,token}.test.ts',
 ]
 /** Files of which `npm test` runs a short form. */
 const longForms = globSync(['packages/*/src/**/*.test.ts', 'test/**/*.test.ts'], { cwd: import.meta.dirname }).filter(
   (file) => readFileSync(join(import.meta.dirname, file), 'utf8').includes(`from '@cipherlog/testkit/long-form'`),
 )
+/** A test with real processes for each promise, in its long form. CI runs these after `npm test`. */
+const promises = Object.values({
+  proofs: 'proofs',
+  groups: 'groups',
+  erasure: 'faults-erasures',
+  restore: 'faults-restored-groups',
+  install: 'package',
+  'rolling upgrade': 'released-upgrade',
+  'released data and programs': 'released-checks',
+  'all features together': 'faults-model',
+}).map((name) => `test/integration/${name}.test.ts`)
 /** Each known bug in a process of its own: as long. */
 const mutants = 'test/simulation/mutants.test.ts'
 /** Limits only end a test that hangs. The runner's own second for `expect.poll` would fail on a busy machine. */
@@ -52,7 +63,7 @@ export default defineConfig({
       {
         test: {
           name: 'simulation',
-          include: ['test/simulation/**/*.test.ts'],
+          include: ['test/simulation/**/*.test.ts', 'test/model/*.test.ts'],
           exclude: [mutants],
           ...sharedModules,
         },
@@ -80,6 +91,7 @@ export default defineConfig({
           ...patient,
         },
       },
+      { test: { name: 'promises', include: promises, env: { CIPHERLOG_LONG_TESTS: '1' }, maxWorkers: 2, ...patient } },
       {
         test: {
           name: 'faults',

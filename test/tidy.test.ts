@@ -282,7 +282,7 @@ describe('tidy', () => {
   test('every package and source keeps the rules', { timeout: tidyMsMax }, () => {
     const sources = globSync('{packages/*/{src,bin},test,scripts,examples,circuits}/**/*.ts', { cwd: root })
       .map((path) => path.replaceAll('\\', '/'))
-      .filter((path) => !/(?:^|\/)(?:node_modules|gen|dist|artifacts)\//.test(path))
+      .filter((path) => !/(?:^|\/)(?:node_modules|gen|dist|artifacts|test\/released\/\w+)\//.test(path))
       .toSorted()
       .map((path) => sourceOf(path, readFileSync(join(root, path), 'utf8')))
     expect(sources.length).toBeGreaterThan(20)

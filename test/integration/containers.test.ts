@@ -8,7 +8,8 @@ import { chmod, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { afterEach, describe, expect, test } from 'vitest'
+import { describeUnless } from '@cipherlog/testkit/skipping'
+import { afterEach, expect, test } from 'vitest'
 import { Machines } from './machines.ts'
 import { noNamespaces } from './namespaces.ts'
 
@@ -16,7 +17,7 @@ const root = fileURLToPath(new URL('../../', import.meta.url))
 const reason = noNamespaces()
 const replicas = [0, 1, 2]
 
-describe.runIf(reason === undefined)(`containers (${reason ?? 'as network namespaces'})`, () => {
+describeUnless(reason)(`containers (as network namespaces)`, () => {
   let folder: string
   let machines: Machines
   /** The script and all that it has started. */
@@ -101,8 +102,4 @@ cd ../$pod && exec "\${@//\\/data/.}"`,
     )
     expect(await runSection('In Kubernetes')).toMatch(/https:\/\/cipherlog-1\.cipherlog:7443 +(leader|follower)/)
   })
-})
-
-test.runIf(reason !== undefined)(`there are no containers here: ${reason}`, () => {
-  expect(reason).not.toBe('')
 })

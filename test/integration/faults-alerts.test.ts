@@ -14,7 +14,8 @@ import { group0, type NodeKeys } from '@cipherlog/format'
 import { cosignerMemberOf, parseAddress, readNodeKeys } from '@cipherlog/server'
 import { signLines } from '@cipherlog/server/pipeline'
 import { type Browser, type Page } from 'playwright-core'
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { describeUnless, needs, testUnless } from '@cipherlog/testkit/skipping'
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { type Finding } from '../../packages/server/src/problem.ts'
 import { createPeerTransport } from '../../packages/server/src/host/peers.ts'
 import { buildPage } from '../../scripts/pack/page.ts'
@@ -37,17 +38,13 @@ const fakeTime = (offset: string): readonly string[] => {
 const missing = hasBrowser ? programs.find((program) => spawnSync('which', [program]).status !== 0) : 'chromium'
 const reason = missing === undefined ? noNamespaces() : `needs the program ${missing}`
 
-test.runIf(hasPrometheus)('each alert fires for made series, and none for those of a healthy cluster', async () => {
+testUnless(needs('Prometheus', hasPrometheus))('each alert fires for made series, and none for those of a healthy cluster', async () => {
   const rules = join(deploy, 'prometheus-alerts.test.yaml')
   const { stdout } = await promisify(execFile)('promtool', ['test', 'rules', rules])
   expect(stdout).toContain('SUCCESS')
 })
 
-test.runIf(reason !== undefined)(`no fault is caused here: ${reason}`, () => {
-  expect(reason).not.toBe('')
-})
-
-describe.runIf(reason === undefined)('a real cluster and a real Prometheus', () => {
+describeUnless(reason)('a real cluster and a real Prometheus', () => {
   let namespaces: Namespaces
   let cluster: ProcessCluster
   let prometheus: Prometheus

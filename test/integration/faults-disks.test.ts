@@ -4,7 +4,8 @@ import { mkdir, open, rm, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { lastWords, type NodeFiles } from '@cipherlog/cli/cluster'
 import { errorCode } from '@cipherlog/core'
-import { afterEach, describe, expect, test } from 'vitest'
+import { needs, testUnless } from '@cipherlog/testkit/skipping'
+import { afterEach, describe, expect } from 'vitest'
 import { Load } from './load.ts'
 import { caughtUp, expectCleanAudits, waitForLeader } from './observe.ts'
 import { createKv, startProcesses, type ProcessCluster } from './processes.ts'
@@ -40,7 +41,7 @@ describe('a full disk', () => {
     await cluster.close()
   })
 
-  test.runIf(canMount)(
+  testUnless(needs('the right to mount', canMount))(
     'stops its node with a sentence; the others go on, and with room again it follows (as root)',
     async () => {
       cluster = await startProcesses({
@@ -68,7 +69,7 @@ describe('a full disk', () => {
     },
   )
 
-  test.runIf(canMount)(
+  testUnless(needs('the right to mount', canMount))(
     'ends writes before it is full, not the node, and they go on when there is room (as root)',
     async () => {
       cluster = await startProcesses({ nodes: 1, prepare: ([node]) => mount(node!) })

@@ -8,7 +8,8 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { freePorts } from '@cipherlog/server'
-import { afterAll, expect, test } from 'vitest'
+import { needs, testUnless } from '@cipherlog/testkit/skipping'
+import { afterAll, expect } from 'vitest'
 
 const root = join(import.meta.dirname, '../..')
 const containerfile = join(root, 'deploy/Containerfile')
@@ -55,9 +56,8 @@ async function makeBase(name: string): Promise<void> {
   await buildah('commit', '--rm', container, name)
 }
 
-test.runIf(canBuild)(
+testUnless(needs('root, buildah and debootstrap', canBuild))(
   'a replica runs from the image, and the command writes to it',
-  { timeout: 1_200_000 },
   async () => {
     folder = await mkdtemp(join(tmpdir(), 'cipherlog-image-'))
     const [packages, work] = [join(folder, 'packages'), join(folder, 'work')]
@@ -101,4 +101,5 @@ test.runIf(canBuild)(
     expect(await cipherlog('get', 'orders', 'order-42')).toBe('1999')
     expect(await run('stat', '--format=%u', join(data, 'data'))).toBe(`${uid}`)
   },
+  1_200_000,
 )

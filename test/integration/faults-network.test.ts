@@ -3,7 +3,8 @@
  * namespace of its own; without root or the right to make them there is nothing to run.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { describeUnless } from '@cipherlog/testkit/skipping'
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { Load } from './load.ts'
 import { Namespaces, noNamespaces } from './namespaces.ts'
 import { caughtUp, expectCleanAudits, statusOf, waitForLeader } from './observe.ts'
@@ -13,7 +14,7 @@ const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 
 const everyone = [1, 2, 3]
 const reason = noNamespaces()
 
-describe.runIf(reason === undefined)(`links that are cut (seed ${seed}; ${reason ?? 'in network namespaces'})`, () => {
+describeUnless(reason)(`links that are cut (seed ${seed}; in network namespaces)`, () => {
   let namespaces: Namespaces
   let cluster: ProcessCluster
   let load: Load
@@ -94,8 +95,4 @@ describe.runIf(reason === undefined)(`links that are cut (seed ${seed}; ${reason
     await load.finish()
     await expectCleanAudits(cluster)
   })
-})
-
-test.runIf(reason !== undefined)(`links are not cut here: ${reason}`, () => {
-  expect(reason).not.toBe('')
 })

@@ -5,7 +5,8 @@ import { join } from 'node:path'
 import { auditTrail } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
 import { decodeTrustPolicy } from '@cipherlog/registry'
-import { afterAll, expect, test } from 'vitest'
+import { needs, testUnless } from '@cipherlog/testkit/skipping'
+import { afterAll, expect } from 'vitest'
 import { buildPage } from '../../scripts/pack/page.ts'
 import { auditInBrowser, openAuditor } from './browser-audit.ts'
 import { hasBrowser, startBrowser } from './browser.ts'
@@ -14,7 +15,7 @@ import { writeTrail } from './many-records.ts'
 const folder = await mkdtemp(join(tmpdir(), 'cipherlog-page-records-'))
 afterAll(() => rm(folder, { recursive: true, force: true }))
 
-test.runIf(hasBrowser)('the page verifies 100,000 records without a freeze', { timeout: 600_000 }, async () => {
+testUnless(needs('Chromium', hasBrowser))('the page verifies 100,000 records without a freeze', async () => {
   const [{ trail, policy }, browser] = await Promise.all([
     writeTrail(folder, 102_400, 256),
     startBrowser(),
@@ -36,4 +37,4 @@ test.runIf(hasBrowser)('the page verifies 100,000 records without a freeze', { t
   } finally {
     await browser.close()
   }
-})
+}, 600_000)

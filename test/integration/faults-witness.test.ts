@@ -14,6 +14,7 @@ import { decode } from '@cipherlog/core'
 import { receipt as receiptCodec } from '@cipherlog/format'
 import { parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
 import { freePorts } from '@cipherlog/server'
+import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
@@ -95,7 +96,7 @@ async function goProgram(): Promise<string> {
   return file
 }
 
-test.runIf(hasGo)('a Go program verifies the live log, and that it only grows', async () => {
+testUnless(needs('Go with golang.org/x/mod', hasGo))('a Go program verifies the live log, and that it only grows', async () => {
   const { replicas } = JSON.parse(await cipherlog('status', '--json')) as { replicas: { endpoint: string }[] }
   const vkeys = await vkeysOfLog()
   const program = await goProgram()
@@ -106,7 +107,7 @@ test.runIf(hasGo)('a Go program verifies the live log, and that it only grows', 
   expect(await check()).toMatch(/it extends the tree of \d+ records that was seen before\n$/)
 })
 
-test.runIf(hasGo)('the Go program is a witness: clients demand its signature, and get it', async () => {
+testUnless(needs('Go with golang.org/x/mod', hasGo))('the Go program is a witness: clients demand its signature, and get it', async () => {
   const vkeys = await vkeysOfLog()
   const [port] = await freePorts(1)
   const line = await start(await goProgram(), ['witness', 'witness.example/go', `127.0.0.1:${port}`, ...vkeys])

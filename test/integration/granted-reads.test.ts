@@ -12,7 +12,7 @@ import { type Cipherlog, type Identity, type WatchEntry } from '@cipherlog/clien
 import { fromHex, systemRandom, toHex } from '@cipherlog/core'
 import { readPolicies, suites, type Grant } from '@cipherlog/format'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { releases } from '../released/releases.ts'
+import { firstRelease } from '../released/releases.ts'
 import { unpackSoftware } from '../released/software.ts'
 import { passphrase, startProcesses } from './processes.ts'
 import { amountCircuit, createWorld, everything, type World } from './world.ts'
@@ -154,7 +154,7 @@ describe('namespaces that are read with a grant', () => {
   })
 })
 
-test.each(releases)(
+test.each([firstRelease])(
   'while a cluster changes from $name, clients with the grant read from the replicas that know signed requests',
   async (release) => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-granted-'))

@@ -8,7 +8,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { describeUnless } from '@cipherlog/testkit/skipping'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Machines } from './machines.ts'
 import { noNamespaces } from './namespaces.ts'
 
@@ -35,7 +36,7 @@ interface Status {
   }[]
 }
 
-describe.runIf(reason === undefined)(`hosts of their own (${reason ?? 'in network namespaces'})`, () => {
+describeUnless(reason)(`hosts of their own (in network namespaces)`, () => {
   let folder: string
   let machines: Machines
   const nodes = new Map<string, ChildProcess>()
@@ -174,8 +175,4 @@ describe.runIf(reason === undefined)(`hosts of their own (${reason ?? 'in networ
     expect(await shell('admin', 'cipherlog get orders order-42')).toBe('{"total":1999}\n')
     expect(await shell('admin', 'cipherlog cluster status')).toContain(`https://${nameOf(3)}:7443`)
   })
-})
-
-test.runIf(reason !== undefined)(`there are no hosts of their own here: ${reason}`, () => {
-  expect(reason).not.toBe('')
 })

@@ -10,7 +10,8 @@ import { Cipherlog, Keyring } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import { type Browser, type BrowserContextOptions, type Page } from 'playwright-core'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { describeUnless, needs } from '@cipherlog/testkit/skipping'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { buildPage } from '../../scripts/pack/page.ts'
 import { hasBrowser, startBrowser } from './browser.ts'
 import { compareAudits } from './page-audit.ts'
@@ -19,7 +20,7 @@ import { compareAudits } from './page-audit.ts'
 const well = /^Port\s\d+ leads, and every node that answers is up to date/
 const dist = join(import.meta.dirname, '../../packages/web/dist')
 
-describe.runIf(hasBrowser)('the page', () => {
+describeUnless(needs('Chromium', hasBrowser))('the page', () => {
   let cluster: TestCluster
   let browser: Browser
 

@@ -7,7 +7,8 @@ import { chmod, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { describeUnless, needs } from '@cipherlog/testkit/skipping'
+import { afterEach, beforeEach, expect, test } from 'vitest'
 
 const canMount = process.getuid?.() === 0 && spawnSync('mount', ['--version']).status === 0
 const stores = ['data directory', 'log', 'state', 'snapshots', 'trail', 'trail of a snapshot', 'signed head', 'notes']
@@ -59,7 +60,7 @@ function openAll(
   return JSON.parse(stdout) as ReturnType<typeof openAll>
 }
 
-describe.runIf(canMount)('a store whose disk refuses it', () => {
+describeUnless(needs('the right to mount', canMount))('a store whose disk refuses it', () => {
   let folder: string
   beforeEach(async () => (folder = await mkdtemp(join(tmpdir(), 'cipherlog-refusing-'))))
   afterEach(async () => {

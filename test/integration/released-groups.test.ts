@@ -10,7 +10,7 @@ import { type Cipherlog } from '@cipherlog/client'
 import { afterAll, expect, test } from 'vitest'
 import { cipherlog } from '../released/command.ts'
 import { readBack, recordsOf, registryOf } from '../released/read-back.ts'
-import { passphrase, readExpected, releases, unpackData, type ExpectedReceipt } from '../released/releases.ts'
+import { firstRelease, passphrase, readExpected, unpackData, type ExpectedReceipt } from '../released/releases.ts'
 import { quickenKeyring } from './quick-keyring.ts'
 
 const made: { readonly folder: string; readonly cluster: string }[] = []
@@ -26,7 +26,7 @@ interface Group {
   readonly successors: readonly string[]
 }
 
-test.each(releases)(
+test.each([firstRelease])(
   'a cluster of $name gets two groups, and everything it held is there and proven',
   async (release) => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-released-'))

@@ -10,7 +10,7 @@ import { run } from '@cipherlog/cli'
 import { openProfile } from '@cipherlog/client/cluster-folder'
 import { afterEach, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
-import { releases } from '../released/releases.ts'
+import { firstRelease } from '../released/releases.ts'
 import { unpackSoftware } from '../released/software.ts'
 import { caughtUp } from './observe.ts'
 import { createKv, passphrase, startProcesses, type ProcessCluster } from './processes.ts'
@@ -22,7 +22,7 @@ afterEach(async () => {
   if (folder !== undefined) await rm(folder, { recursive: true, force: true })
 })
 
-test.each(releases)('`cluster rules 3` names the node of $name that does not know them, and asks', async (release) => {
+test.each([firstRelease])('`cluster rules 3` names the node of $name that does not know them, and asks', async (release) => {
   folder = await mkdtemp(join(tmpdir(), 'cipherlog-rules-'))
   const software = await unpackSoftware(release, folder)
   const old = new Set([2])

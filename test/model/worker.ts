@@ -16,6 +16,8 @@ export interface Job extends PlayOptions {
 
 export interface Result {
   readonly seed: number | undefined
+  /** Public methods that this process has called so far. */
+  readonly called: readonly string[]
   readonly failure?: Failure & { readonly scenario: Scenario }
 }
 
@@ -26,6 +28,7 @@ const { realHost, virtualHost } = await import('./world/hosts.ts')
 const { play } = await import('./play.ts')
 const { scenarioOf, shrink } = await import('./scenario.ts')
 
+const called = (await import('./public-methods.ts')).recordCalls()
 const host = time === undefined ? await realHost() : virtualHost(time)
 // Virtual time stands still during a sync, so a disk in memory only makes the runs shorter.
 const scratch = mkdtempSync(join(!job.real && existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'cipherlog-model-'))
@@ -43,7 +46,7 @@ for (const run of job.runs) {
       return found?.kind === kind
     })
   }
-  const result: Result = { seed: typeof run === 'number' ? run : undefined, ...(failure && { failure: { ...failure, scenario } }) }
+  const result: Result = { seed: typeof run === 'number' ? run : undefined, called: [...called], ...(failure && { failure: { ...failure, scenario } }) }
   console.log(`result ${JSON.stringify(result)}`)
 }
 process.exit(0)

@@ -3,10 +3,8 @@
  * names it promised and programs that use them. README.md says how a release gets its folder.
  */
 import { execFileSync } from 'node:child_process'
-import { globSync } from 'node:fs'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
-import { basename, dirname, join } from 'node:path'
-import { zstdDecompressSync } from 'node:zlib'
+import { join } from 'node:path'
 import { freePorts } from '@cipherlog/server'
 import { type Tagged } from './tagged.ts'
 
@@ -16,15 +14,14 @@ export interface Release {
   readonly directory: string
 }
 
-/** All that are kept, oldest first by name. */
-export const releases: readonly Release[] = globSync(join(import.meta.dirname, '*', releaseFile('data')))
-  .toSorted()
-  .map((path) => ({ name: basename(dirname(path)), directory: dirname(path) }))
+/** The oldest first. */
+export const releases: readonly Release[] = ['ac55792', '62ad0f7'].map((name) => ({
+  name,
+  directory: join(import.meta.dirname, name),
+}))
 
-/** Files of a release. */
-export function releaseFile(what: 'data' | 'expected' | 'software' | 'surface'): string {
-  return { data: 'data.tar.zst', expected: 'expected.json', software: 'software.tgz', surface: 'surface.txt' }[what]
-}
+/** It has rules 2 and one log. What follows describes its data; later releases read theirs with programs of their own. */
+export const firstRelease: Release = releases[0]!
 
 /** Of all keyrings; those of other clients have the name of the client and a space before it. */
 export const passphrase = 'correct horse battery'
@@ -81,13 +78,12 @@ export interface Expected {
 }
 
 export async function readExpected({ directory }: Release): Promise<Expected> {
-  return JSON.parse(await readFile(join(directory, releaseFile('expected')), 'utf8')) as Expected
+  return JSON.parse(await readFile(join(directory, 'expected.json'), 'utf8')) as Expected
 }
 
 /** Unpacks the data into a folder. Its clusters get free ports, since those of then may be taken. */
 export async function unpackData({ directory }: Release, to: string): Promise<void> {
-  const tar = zstdDecompressSync(await readFile(join(directory, releaseFile('data'))))
-  execFileSync('tar', ['-xf', '-', '-C', to], { input: tar })
+  execFileSync('tar', ['-xJf', join(directory, 'data.tar.xz'), '-C', to])
   const entries = await readdir(to, { recursive: true, withFileTypes: true })
   const files = entries
     .filter(({ name }) => name.endsWith('.toml'))

@@ -12,7 +12,7 @@ import { pathToFileURL } from 'node:url'
 import type * as cluster from '@cipherlog/cli/cluster'
 import type * as client from '@cipherlog/client'
 import type * as operator from '@cipherlog/client/operator'
-import { releaseFile, type Release } from './releases.ts'
+import { type Release } from './releases.ts'
 
 const libraries = join(import.meta.dirname, '../../node_modules')
 
@@ -27,7 +27,7 @@ export interface ReleasedSoftware {
 
 /** Unpacks the program of a release into a folder. */
 export async function unpackSoftware({ directory }: Release, to: string): Promise<ReleasedSoftware> {
-  const tarball = join(directory, releaseFile('software'))
+  const tarball = join(directory, 'software.tgz')
   const root = join(to, 'node_modules/cipherlog')
   await mkdir(root, { recursive: true })
   execFileSync('tar', ['-xzf', tarball, '--strip-components=1', '-C', root])

@@ -2,6 +2,7 @@ import { createHash, createHmac } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { equalBytes, type Random, systemRandom } from '@cipherlog/core'
 import fc from 'fast-check'
+import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { describe, expect, test } from 'vitest'
 import { labelledHash, labels, sha256 } from '../hash/index.ts'
 import { contentAt, openValue, padme, sealedBytes, sealValue, sealValues } from './index.ts'
@@ -115,7 +116,7 @@ describe.each<[string, Seal | undefined]>([
   })
 })
 
-test.runIf(native !== undefined)(
+testUnless(needs('the native addon', native !== undefined))(
   'the native hmacSha256() gives the MAC of OpenSSL, and touches nothing before it',
   () => {
     for (let length = 0; length <= 130; length++) {

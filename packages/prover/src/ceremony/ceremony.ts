@@ -7,6 +7,8 @@
  * The last one at the powers of tau is the first one at the proving keys. So with two people the file goes from the first
  * to the second and back. It is checked before a secret is added, and never trusted.
  */
+// A program that imports these sources has compiler settings of its own, which do not name the declarations.
+/// <reference path="../snarkjs.d.ts" />
 import { randomBytes } from 'node:crypto'
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import { verificationKeyFromSnarkjs } from '@cipherlog/proof'

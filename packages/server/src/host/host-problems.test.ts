@@ -1,6 +1,7 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { expect, test } from 'vitest'
 import { HostProblems, lookAtHost, type HostFacts } from './host-problems.ts'
 
@@ -19,7 +20,7 @@ test('a host is judged by what its system says, and not by what it does not say'
   expect(await codesOf(bad)).toEqual(['files-few', 'swapped', 'clock-free', 'keys-readable'])
 })
 
-test.runIf(process.platform === 'linux')(
+testUnless(needs('Linux', process.platform === 'linux'))(
   'Linux says how many files may be open, and the mode of the keys',
   async () => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-host-'))

@@ -1,0 +1,68 @@
+/** The public methods of the SDK and the operator, and the reasons why some of them have no operation in the model. */
+import { Cipherlog } from '@cipherlog/client'
+import { Operator } from '@cipherlog/client/operator'
+import { AppendLog } from '../../packages/client/src/append-log.ts'
+import { Counter } from '../../packages/client/src/counter.ts'
+import { Kv } from '../../packages/client/src/kv.ts'
+import { LowLevel } from '../../packages/client/src/low-level.ts'
+import { Vector } from '../../packages/client/src/vector.ts'
+
+const classes = { Cipherlog, Kv, AppendLog, Counter, Vector, LowLevel, Operator }
+
+const reasons: Readonly<Record<string, readonly string[]>> = {
+  'It builds bundles by hand, in order to test what honest clients never send (verdicts.test.ts).': [
+    ...['LowLevel.sealPut', 'LowLevel.sealAppend', 'LowLevel.replaceBodies', 'LowLevel.sealBundle'],
+    ...['LowLevel.proposeBundle', 'Counter.sealAdd'],
+  ],
+  'It is needed only if a restore has more erasures than a group start can list (faults-restored-erasures.test.ts).': [
+    'LowLevel.eraseHidden',
+  ],
+  'It settles a write whose outcome is unknown, and the model allows no write to end so (once.test.ts).': [
+    ...['Cipherlog.resume', 'Cipherlog.lookUp'],
+  ],
+  'A rekey of vectors needs megabytes of keys and seconds of work in each run (rekey.test.ts).': [
+    'Cipherlog.makeKeySwitches',
+  ],
+  'It changes who may sign events, which no read of an application shows (operators.test.ts).': [
+    ...['Operator.setOperators', 'Operator.recoverOperators', 'Operator.refuseOperators'],
+    ...['Operator.draft', 'Operator.submitSigned'],
+  ],
+  'It changes the nodes of the root log, which the simulator does under faults (simulation.test.ts, group-nodes.test.ts).': [
+    ...['Operator.cosignerSet', 'Operator.addNode', 'Operator.setZone', 'Operator.retireNode'],
+  ],
+  'It needs an entry at which replicas stop, which only the simulator can make (simulation.test.ts).': [
+    'Operator.quarantine',
+  ],
+  'It makes values or older backups unreadable on purpose (faults-keys-page.test.ts).': [
+    ...['Operator.compromiseKeyVersion', 'Operator.destroyKeyVersion'],
+  ],
+  'It decides when a key is rotated; the model rotates keys directly (faults-keys-page.test.ts).': [
+    ...['Operator.setKeyRules', 'Operator.rotateDueKeys'],
+  ],
+  'The model has one guest with fixed rights, who joins by an invitation (granted-reads.test.ts).': [
+    ...['Operator.addClient', 'Operator.setGrants'],
+  ],
+}
+
+export const excused: readonly string[] = Object.values(reasons).flat()
+
+export const publicMethods: readonly string[] = Object.entries(classes).flatMap(([name, { prototype }]) =>
+  Object.entries(Object.getOwnPropertyDescriptors(prototype))
+    .filter(([method, { value }]) => method !== 'constructor' && typeof value === 'function')
+    .map(([method]) => `${name}.${method}`),
+)
+
+/** @returns the methods that are called from now on. */
+export function recordCalls(): ReadonlySet<string> {
+  const called = new Set<string>()
+  for (const name of publicMethods) {
+    const [owner, method] = name.split('.') as [keyof typeof classes, string]
+    const { prototype } = classes[owner]
+    const original = Reflect.get(prototype, method) as (...args: unknown[]) => unknown
+    Reflect.set(prototype, method, function (this: unknown, ...args: unknown[]) {
+      called.add(name)
+      return original.apply(this, args)
+    })
+  }
+  return called
+}
