@@ -38,11 +38,14 @@ const fakeTime = (offset: string): readonly string[] => {
 const missing = hasBrowser ? programs.find((program) => spawnSync('which', [program]).status !== 0) : 'chromium'
 const reason = missing === undefined ? noNamespaces() : `needs the program ${missing}`
 
-testUnless(needs('Prometheus', hasPrometheus))('each alert fires for made series, and none for those of a healthy cluster', async () => {
-  const rules = join(deploy, 'prometheus-alerts.test.yaml')
-  const { stdout } = await promisify(execFile)('promtool', ['test', 'rules', rules])
-  expect(stdout).toContain('SUCCESS')
-})
+testUnless(needs('Prometheus', hasPrometheus))(
+  'each alert fires for made series, and none for those of a healthy cluster',
+  async () => {
+    const rules = join(deploy, 'prometheus-alerts.test.yaml')
+    const { stdout } = await promisify(execFile)('promtool', ['test', 'rules', rules])
+    expect(stdout).toContain('SUCCESS')
+  },
+)
 
 describeUnless(reason)('a real cluster and a real Prometheus', () => {
   let namespaces: Namespaces

@@ -6,7 +6,7 @@ test.each([1, 2])(
   'seed %i of the model test holds with real processes',
   async (seed) => {
     for await (const result of runJob({ runs: [seed], real: true })) {
-      expect(result.failure, report(result, true)).toBeUndefined()
+      expect(result.failures, report(result, true)).toEqual([])
     }
   },
   900_000,

@@ -15,26 +15,30 @@ import { writeTrail } from './many-records.ts'
 const folder = await mkdtemp(join(tmpdir(), 'cipherlog-page-records-'))
 afterAll(() => rm(folder, { recursive: true, force: true }))
 
-testUnless(needs('Chromium', hasBrowser))('the page verifies 100,000 records without a freeze', async () => {
-  const [{ trail, policy }, browser] = await Promise.all([
-    writeTrail(folder, 102_400, 256),
-    startBrowser(),
-    buildPage(),
-  ])
-  try {
-    const trustPolicy = decodeTrustPolicy(new Uint8Array(await readFile(policy)))
-    const expected = await auditTrail(trailDirectory(trail), { trustPolicy })
-    const page = await openAuditor(browser, policy)
-    const { report, ms, longestTaskMs, longestFrameMs } = await auditInBrowser(page, trail)
-    expect(report).toEqual(JSON.parse(JSON.stringify(expected)))
-    expect(report).toMatchObject({ valid: true, complete: true })
-    console.log(
-      `The audit took ${Math.round(ms)} ms; the longest task of the page took ${Math.round(longestTaskMs)} ms.`,
-    )
-    // Shares, because machines differ. A busy machine delays frames that the page had ready.
-    expect(longestTaskMs / ms).toBeLessThan(0.01)
-    expect(longestFrameMs / ms).toBeLessThan(0.05)
-  } finally {
-    await browser.close()
-  }
-}, 600_000)
+testUnless(needs('Chromium', hasBrowser))(
+  'the page verifies 100,000 records without a freeze',
+  async () => {
+    const [{ trail, policy }, browser] = await Promise.all([
+      writeTrail(folder, 102_400, 256),
+      startBrowser(),
+      buildPage(),
+    ])
+    try {
+      const trustPolicy = decodeTrustPolicy(new Uint8Array(await readFile(policy)))
+      const expected = await auditTrail(trailDirectory(trail), { trustPolicy })
+      const page = await openAuditor(browser, policy)
+      const { report, ms, longestTaskMs, longestFrameMs } = await auditInBrowser(page, trail)
+      expect(report).toEqual(JSON.parse(JSON.stringify(expected)))
+      expect(report).toMatchObject({ valid: true, complete: true })
+      console.log(
+        `The audit took ${Math.round(ms)} ms; the longest task of the page took ${Math.round(longestTaskMs)} ms.`,
+      )
+      // Shares, because machines differ. A busy machine delays frames that the page had ready.
+      expect(longestTaskMs / ms).toBeLessThan(0.01)
+      expect(longestFrameMs / ms).toBeLessThan(0.05)
+    } finally {
+      await browser.close()
+    }
+  },
+  600_000,
+)

@@ -96,31 +96,37 @@ async function goProgram(): Promise<string> {
   return file
 }
 
-testUnless(needs('Go with golang.org/x/mod', hasGo))('a Go program verifies the live log, and that it only grows', async () => {
-  const { replicas } = JSON.parse(await cipherlog('status', '--json')) as { replicas: { endpoint: string }[] }
-  const vkeys = await vkeysOfLog()
-  const program = await goProgram()
-  const args = ['verify', `${replicas[0]!.endpoint}/trail`, ...vkeys]
-  const check = async (): Promise<string> => (await promisify(execFile)(program, args, { cwd: folder })).stdout
-  expect(await check()).toMatch(/^example.*: \d+ records are those of the signed tree\nrecord \d+ is included\n$/)
-  await cipherlog('put', 'orders', 'order-43', '1')
-  expect(await check()).toMatch(/it extends the tree of \d+ records that was seen before\n$/)
-})
+testUnless(needs('Go with golang.org/x/mod', hasGo))(
+  'a Go program verifies the live log, and that it only grows',
+  async () => {
+    const { replicas } = JSON.parse(await cipherlog('status', '--json')) as { replicas: { endpoint: string }[] }
+    const vkeys = await vkeysOfLog()
+    const program = await goProgram()
+    const args = ['verify', `${replicas[0]!.endpoint}/trail`, ...vkeys]
+    const check = async (): Promise<string> => (await promisify(execFile)(program, args, { cwd: folder })).stdout
+    expect(await check()).toMatch(/^example.*: \d+ records are those of the signed tree\nrecord \d+ is included\n$/)
+    await cipherlog('put', 'orders', 'order-43', '1')
+    expect(await check()).toMatch(/it extends the tree of \d+ records that was seen before\n$/)
+  },
+)
 
-testUnless(needs('Go with golang.org/x/mod', hasGo))('the Go program is a witness: clients demand its signature, and get it', async () => {
-  const vkeys = await vkeysOfLog()
-  const [port] = await freePorts(1)
-  const line = await start(await goProgram(), ['witness', 'witness.example/go', `127.0.0.1:${port}`, ...vkeys])
-  await writeFile(join(folder, 'go.txt'), line)
-  // Who never ends a request must not stay.
-  const idle = connect(port!, '127.0.0.1')
-  idle.write('POST /add-checkpoint HTTP/1.1\r\n')
-  const left = once(idle.resume(), 'close', { signal: AbortSignal.timeout(20_000) })
-  await cipherlog('witness', 'ask', 'go.txt')
-  for (const name of ['one', 'two']) {
-    await cipherlog('put', 'orders', name, '1', '--receipt', `${name}.receipt`)
-    expect(await signersOf(`${name}.receipt`)).toContain('witness.example/go')
-    expect(await cipherlog('receipt', 'verify', `${name}.receipt`)).toMatch(/\nvalid\n$/)
-  }
-  await left
-})
+testUnless(needs('Go with golang.org/x/mod', hasGo))(
+  'the Go program is a witness: clients demand its signature, and get it',
+  async () => {
+    const vkeys = await vkeysOfLog()
+    const [port] = await freePorts(1)
+    const line = await start(await goProgram(), ['witness', 'witness.example/go', `127.0.0.1:${port}`, ...vkeys])
+    await writeFile(join(folder, 'go.txt'), line)
+    // Who never ends a request must not stay.
+    const idle = connect(port!, '127.0.0.1')
+    idle.write('POST /add-checkpoint HTTP/1.1\r\n')
+    const left = once(idle.resume(), 'close', { signal: AbortSignal.timeout(20_000) })
+    await cipherlog('witness', 'ask', 'go.txt')
+    for (const name of ['one', 'two']) {
+      await cipherlog('put', 'orders', name, '1', '--receipt', `${name}.receipt`)
+      expect(await signersOf(`${name}.receipt`)).toContain('witness.example/go')
+      expect(await cipherlog('receipt', 'verify', `${name}.receipt`)).toMatch(/\nvalid\n$/)
+    }
+    await left
+  },
+)

@@ -110,29 +110,30 @@ test('cipherlog log prints what was written lately, newest first', async () => {
   expect(values).toEqual([{ step: 11 }, { step: 10 }])
 })
 
-for (const release of releases) longTest(`pages and watches are the same with a node of release ${release.name}`, async () => {
-  const folder = await mkdtemp(join(tmpdir(), 'cipherlog-follow-'))
-  const software = await unpackSoftware(release, folder)
-  const { startWith } = software
-  const old = await startProcesses({ nodes: 1, create: software.cluster.createCluster, startWith: () => startWith })
-  try {
-    await createKv(old, 'orders')
-    const orders = old.log.kv('orders')
-    for (let i = 0; i < 5; i++) await orders.put(`order-${i}`, i)
-    const read = async (options: Parameters<Cipherlog['read']>[0]): Promise<unknown[]> => {
-      const { entries } = await old.log.read({ namespace: 'orders', ...options })
-      return entries.map(({ value }) => value)
+for (const release of releases)
+  longTest(`pages and watches are the same with a node of release ${release.name}`, async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'cipherlog-follow-'))
+    const software = await unpackSoftware(release, folder)
+    const { startWith } = software
+    const old = await startProcesses({ nodes: 1, create: software.cluster.createCluster, startWith: () => startWith })
+    try {
+      await createKv(old, 'orders')
+      const orders = old.log.kv('orders')
+      for (let i = 0; i < 5; i++) await orders.put(`order-${i}`, i)
+      const read = async (options: Parameters<Cipherlog['read']>[0]): Promise<unknown[]> => {
+        const { entries } = await old.log.read({ namespace: 'orders', ...options })
+        return entries.map(({ value }) => value)
+      }
+      expect(await read({ limit: 3 })).toEqual([0, 1, 2])
+      expect(await read({ limit: 3, backwards: true })).toEqual([4, 3, 2])
+      let count = 0
+      for await (const { caughtUp } of old.log.watch({ namespace: 'orders', caughtUp: true })) {
+        if (caughtUp) break
+        count++
+      }
+      expect(count).toBe(5)
+    } finally {
+      await old.close()
+      await rm(folder, { recursive: true })
     }
-    expect(await read({ limit: 3 })).toEqual([0, 1, 2])
-    expect(await read({ limit: 3, backwards: true })).toEqual([4, 3, 2])
-    let count = 0
-    for await (const { caughtUp } of old.log.watch({ namespace: 'orders', caughtUp: true })) {
-      if (caughtUp) break
-      count++
-    }
-    expect(count).toBe(5)
-  } finally {
-    await old.close()
-    await rm(folder, { recursive: true })
-  }
-})
+  })

@@ -30,5 +30,9 @@ const programs = join(firstRelease.directory, 'program/run.sh')
 test(`the program of ${firstRelease.name} fits the types`, (context) => expectOk(context, programs, 'types'))
 
 for (const part of ['program', 'commands']) {
-  longTest(`what was written for ${firstRelease.name} runs: ${part}`, (context) => expectOk(context, programs, part), checkMsMax)
+  longTest(
+    `what was written for ${firstRelease.name} runs: ${part}`,
+    (context) => expectOk(context, programs, part),
+    checkMsMax,
+  )
 }

@@ -1,4 +1,4 @@
-/** What must hold after any sequence of steps. The checks run in this order, and each leaves the cluster running. */
+/** What must hold after any sequence of steps. The checks run in this order. */
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,13 +8,14 @@ import { isSameName, type Target } from './model.ts'
 import { backUp, restore, stopAll } from './operations/cluster.ts'
 import { checkErased, searchErased } from './operations/erasing.ts'
 import { checkRead, endWatches, resume } from './operations/following.ts'
-import { kvNamespaces, partitions } from './operations/operation.ts'
+import { kvNamespaces, logNamespaces, partitions } from './operations/operation.ts'
 import { checkGet, checkHistory, checkList, checkSums } from './operations/reads.ts'
-import { type Handle, type Scene } from './scene.ts'
+import { writes } from './operations/writes.ts'
+import { type Scene } from './scene.ts'
 
 export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void>>> = {
   async reads(scene) {
-    await checkReads(scene, 'veteran')
+    await checkReads(scene)
     await endWatches(scene)
   },
 
@@ -23,6 +24,9 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
   async backedUp(scene) {
     await backUp(scene)
     searchErased(scene, join(scene.kept.backup!.folder, 'latest/'))
+    // A reader sees writes that the restore will lose.
+    await writeEverywhere(scene)
+    await resume(scene, await scene.handle('veteran'), undefined)
   },
 
   async audit(scene) {
@@ -34,7 +38,12 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
     const older = readdirSync(data)
       .filter((name) => /^trail-\d+$/.test(name))
       .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-    await cluster.command('audit', 'verify', join(data, 'trail'), ...older.flatMap((name) => ['--older', join(data, name)]))
+    await cluster.command(
+      'audit',
+      'verify',
+      join(data, 'trail'),
+      ...older.flatMap((name) => ['--older', join(data, name)]),
+    )
   },
 
   async fsck(scene) {
@@ -47,7 +56,8 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
   async restored(scene) {
     await stopAll(scene)
     await restore(scene)
-    await checkReads(scene, 'veteran')
+    await writeEverywhere(scene)
+    await checkReads(scene)
   },
 
   /** The namespace with the most values is exported, and imported into a new one. */
@@ -78,8 +88,13 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
   },
 }
 
-async function checkReads(scene: Scene, handle: Handle): Promise<void> {
-  const log = await scene.handle(handle)
+/** After most splits these namespaces are in different groups. */
+async function writeEverywhere(scene: Scene): Promise<void> {
+  for (const namespace of logNamespaces) await writes.append.run(scene, { by: 'veteran', namespace })
+}
+
+async function checkReads(scene: Scene): Promise<void> {
+  const log = await scene.handle('veteran')
   const { commands, sharedSet } = scene.model.stored
   await checkRead(scene, log, {})
   for (const namespace of scene.kept.readers.keys()) await resume(scene, log, namespace)
@@ -96,6 +111,10 @@ async function checkReads(scene: Scene, handle: Handle): Promise<void> {
       if (isUsed) await checkList(scene, log, { namespace, partition })
     }
   }
-  assert.equal((await log.kv('notes').get('list')) !== undefined, sharedSet !== undefined, 'whether the merging set is there')
+  assert.equal(
+    (await log.kv('notes').get('list')) !== undefined,
+    sharedSet !== undefined,
+    'whether the merging set is there',
+  )
   await checkSums(scene, log)
 }

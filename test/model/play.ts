@@ -31,17 +31,20 @@ export interface PlayOptions {
 /** A step that takes longer hangs. */
 const stepMsMax = 12 * 60_000
 
-/** @returns undefined if everything held. */
-export async function play(host: Host, scratch: string, scenario: Scenario, options: PlayOptions): Promise<Failure | undefined> {
+/** @returns nothing if everything held. A read or a final check that fails changes nothing, so the run goes on after it. */
+export async function play(host: Host, scratch: string, scenario: Scenario, options: PlayOptions): Promise<Failure[]> {
   const folder = mkdtempSync(join(scratch, 'run-'))
   const { promise: failed, reject: fail } = Promise.withResolvers<never>()
   failed.catch(() => undefined)
   const cluster = new Cluster(host, join(folder, 'cluster'), scenario, fail)
   const scene = new Scene(cluster, folder, fail)
   let [at, steps] = ['start', 0]
+  const failures: Failure[] = []
+  const record = (error: unknown): void => void failures.push({ at, steps, ...describe(error, at) })
   const guarded = async (name: string, work: () => Promise<unknown>): Promise<void> => {
     at = name
-    if (options.verbose) console.log(new Date(Date.now()).toISOString(), Math.round(process.cpuUsage().user / 1000), name)
+    if (options.verbose)
+      console.log(new Date(Date.now()).toISOString(), Math.round(process.cpuUsage().user / 1000), name)
     // The clock jumps during a wait.
     const timer = name === 'wait' ? undefined : setTimeout(() => fail(new Error('The step hangs.')), stepMsMax)
     await Promise.race([work(), failed]).finally(() => clearTimeout(timer))
@@ -60,15 +63,18 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
         at = step.op
         continue
       }
-      await guarded(step.op, async () => (await take(scene, step), await change, scene.close(['fresh'])))
+      await guarded(step.op, async () => {
+        await (kind === 'read' ? take(scene, step).catch(record) : take(scene, step))
+        await change
+        await scene.close(['fresh'])
+      })
     }
     await guarded(at, async () => change)
     for (const [name, check] of Object.entries(finalChecks)) {
-      if (!options.without.includes(name)) await guarded(`final ${name}`, () => check(scene))
+      if (!options.without.includes(name)) await guarded(`final ${name}`, () => check(scene).catch(record))
     }
-    return undefined
   } catch (error) {
-    return { at, steps, ...describe(error, at) }
+    record(error)
   } finally {
     for (const { stop } of scene.kept.watches) void stop()
     await cluster.close()
@@ -77,6 +83,7 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
     if (options.verbose) console.log(`The files of the run are in ${folder}.`)
     else rmSync(folder, { recursive: true, force: true })
   }
+  return failures
 }
 
 async function take(scene: Scene, step: Step): Promise<void> {
@@ -100,12 +107,14 @@ function describe(error: unknown, at: string): Pick<Failure, 'kind' | 'message'>
   if (error instanceof AssertionError) {
     const [claim] = error.message.split('\n') as [string]
     const show = (value: unknown): string => inspect(value, { depth: 4, breakLength: Infinity })
-    const values = error.operator === '==' ? '' : `\n  found    ${show(error.actual)}\n  expected ${show(error.expected)}`
+    const values =
+      error.operator === '==' ? '' : `\n  found    ${show(error.actual)}\n  expected ${show(error.expected)}`
     return { kind: `${at}: ${claim.split(/:| of /)[0]}`, message: `${claim}${values}` }
   }
   const message = error instanceof Error ? error.message : String(error)
   const code = /ERR_\w+/.exec(`${codeOf(error)} ${message}`)?.[0]
-  const where = error instanceof Error ? (error.stack ?? '').split('\n').filter((line) => line.includes('/packages/')) : []
+  const where =
+    error instanceof Error ? (error.stack ?? '').split('\n').filter((line) => line.includes('/packages/')) : []
   return {
     kind: `${at}: ${code ?? message.slice(0, 20)}`,
     message: [`${codeOf(error) ?? 'Error'}: ${message}`, ...where.slice(0, 5)].join('\n'),

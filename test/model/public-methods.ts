@@ -27,9 +27,8 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
     ...['Operator.setOperators', 'Operator.recoverOperators', 'Operator.refuseOperators'],
     ...['Operator.draft', 'Operator.submitSigned'],
   ],
-  'It changes the nodes of the root log, which the simulator does under faults (simulation.test.ts, group-nodes.test.ts).': [
-    ...['Operator.cosignerSet', 'Operator.addNode', 'Operator.setZone', 'Operator.retireNode'],
-  ],
+  'It changes the nodes of the root log, which the simulator does under faults (simulation.test.ts, group-nodes.test.ts).':
+    [...['Operator.cosignerSet', 'Operator.addNode', 'Operator.setZone', 'Operator.retireNode']],
   'It needs an entry at which replicas stop, which only the simulator can make (simulation.test.ts).': [
     'Operator.quarantine',
   ],

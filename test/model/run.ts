@@ -15,7 +15,7 @@ const { values } = parseArgs({
     jobs: { type: 'string', default: '2' },
     without: { type: 'string', default: '' },
     real: { type: 'boolean', default: false },
-    shrink: { type: 'boolean', default: false },
+    shrink: { type: 'string' },
     verbose: { type: 'boolean', default: false },
   },
 })
@@ -33,7 +33,7 @@ async function work(): Promise<void> {
   while (waiting.length > 0) {
     const job = { runs: waiting.splice(0, batchSize), real, shrink, verbose, without: values.without.split(',') }
     for await (const result of runJob(job)) {
-      if (result.failure === undefined) passed++
+      if (result.failures.length === 0) passed++
       else (failed++, console.log(`${report(result, real)}\n`))
       if ((passed + failed) % (real ? 1 : 50) === 0) console.error(`${passed + failed} of ${runs.length} …`)
     }

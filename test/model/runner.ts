@@ -7,12 +7,21 @@ import type { Job, Result } from './worker.ts'
 
 /** @throws if the process ends before it has a result for each run. */
 export async function* runJob(job: Pick<Job, 'runs'> & Partial<Job>): AsyncGenerator<Result> {
-  const whole: Job = { real: false, shrink: false, verbose: false, without: [], ...job }
-  const child = spawn(process.execPath, ['--max-semi-space-size=64', ...process.execArgv.filter((flag) => flag.startsWith('--cpu-prof')), join(import.meta.dirname, 'worker.ts'), JSON.stringify(whole)], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-    // The bundled commands of the integration tests would hide the modules that have stand-ins.
-    env: { ...process.env, NODE_OPTIONS: '', ...(whole.real ? {} : { UV_THREADPOOL_SIZE: '1' }) },
-  })
+  const whole: Job = { real: false, verbose: false, without: [], ...job }
+  const child = spawn(
+    process.execPath,
+    [
+      '--max-semi-space-size=64',
+      ...process.execArgv.filter((flag) => flag.startsWith('--cpu-prof')),
+      join(import.meta.dirname, 'worker.ts'),
+      JSON.stringify(whole),
+    ],
+    {
+      stdio: ['ignore', 'pipe', 'inherit'],
+      // The bundled commands of the integration tests would hide the modules that have stand-ins.
+      env: { ...process.env, NODE_OPTIONS: '', ...(whole.real ? {} : { UV_THREADPOOL_SIZE: '1' }) },
+    },
+  )
   const ended = once(child, 'exit')
   let count = 0
   try {
@@ -21,19 +30,25 @@ export async function* runJob(job: Pick<Job, 'runs'> & Partial<Job>): AsyncGener
       else yield (count++, JSON.parse(line.slice('result '.length)) as Result)
     }
     const [code] = (await ended) as [number | null]
-    if (count < job.runs.length) throw new Error(`The model test ended with ${code} in ${JSON.stringify(job.runs[count])}.`)
+    if (count < job.runs.length)
+      throw new Error(`The model test ended with ${code} in ${JSON.stringify(job.runs[count])}.`)
   } finally {
     child.kill()
   }
 }
 
 /** For people: what failed, the steps, and the command that plays them again. */
-export function report({ seed, failure }: Result, real = false): string {
-  if (failure === undefined) return `seed ${seed}: passed`
-  const { at, message, scenario } = failure
-  const steps = scenario.steps.map(({ op, ...args }) => `  ${op} ${Object.entries(args).map(([name, value]) => `${name}=${JSON.stringify(value)}`).join(' ')}`)
+export function report({ seed, scenario, failures }: Result, real = false): string {
+  const who = seed === undefined ? 'The scenario' : `Seed ${seed}`
+  const distinct = failures.filter(({ kind }, i) => failures.findIndex((each) => each.kind === kind) === i)
+  const steps = scenario.steps.map(
+    ({ op, ...args }) =>
+      `  ${op} ${Object.entries(args)
+        .map(([name, value]) => `${name}=${JSON.stringify(value)}`)
+        .join(' ')}`,
+  )
   return [
-    `${seed === undefined ? 'The scenario' : `Seed ${seed}`} failed at "${at}": ${message}`,
+    ...distinct.map(({ at, steps, message }) => `${who} failed at "${at}" (step ${steps}): ${message}`),
     `Steps on ${scenario.nodes} node(s)${scenario.rules === undefined ? '' : ` under rules ${scenario.rules}`}:`,
     ...steps,
     `npm run test:model -- ${real ? '--real ' : ''}--scenario '${JSON.stringify(scenario)}'`,

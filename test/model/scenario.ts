@@ -25,7 +25,14 @@ const costly = ['measure', 'idle', 'invite']
  * "Swarm Testing", ISSTA 2012).
  */
 export function scenarioOf(seed: number, without: readonly string[] = []): Scenario {
-  const chance = (name: string) => (name === 'put' ? oneOf(true) : name === 'split' ? oneOf(true, true, false) : costly.includes(name) ? oneOf(true, false, false, false) : oneOf(true, false))
+  const chance = (name: string) =>
+    name === 'put'
+      ? oneOf(true)
+      : name === 'split'
+        ? oneOf(true, true, false)
+        : costly.includes(name)
+          ? oneOf(true, false, false, false)
+          : oneOf(true, false)
   const scenario = fc
     .record({
       nodes: oneOf(1, 1, 1, 1, 1, 3),
@@ -42,7 +49,9 @@ export function scenarioOf(seed: number, without: readonly string[] = []): Scena
             .tuple(args, oneOf(false, kind === 'change'))
             .map(([own, overlaps]): Step => ({ op, ...own, ...(overlaps ? { overlaps } : {}) })),
         }))
-      return fc.array(fc.oneof(...steps), { minLength: length, maxLength: length }).map((steps) => ({ nodes, rules, steps }))
+      return fc
+        .array(fc.oneof(...steps), { minLength: length, maxLength: length })
+        .map((steps) => ({ nodes, rules, steps }))
     })
   // As JSON, so that a scenario that was printed runs the same.
   return JSON.parse(JSON.stringify(fc.sample(fc.noBias(scenario), { seed, numRuns: 1 })[0])) as Scenario
@@ -64,7 +73,8 @@ export async function shrink(scenario: Scenario, fails: (scenario: Scenario) => 
   }
   for (const [i, step] of best.steps.entries()) {
     const { overlaps: _o, partition: _p, hours, condition: _c, key: _k, ...rest } = step
-    const plain = step.op === 'put' || step.op === 'atomic' ? rest : { ...rest, ...(hours === undefined ? {} : { hours }) }
+    const plain =
+      step.op === 'put' || step.op === 'atomic' ? rest : { ...rest, ...(hours === undefined ? {} : { hours }) }
     if (Object.keys(plain).length < Object.keys(step).length) await takes({ ...best, steps: best.steps.with(i, plain) })
   }
   return best

@@ -9,7 +9,8 @@ import { useVirtualTime } from './world/virtual-time.ts'
 
 export interface Job extends PlayOptions {
   readonly real: boolean
-  readonly shrink: boolean
+  /** Shrinks each run towards its first failure that contains this text. */
+  readonly shrink?: string | undefined
   /** Seeds, or scenarios written out. */
   readonly runs: readonly (number | Scenario)[]
 }
@@ -18,7 +19,8 @@ export interface Result {
   readonly seed: number | undefined
   /** Public methods that this process has called so far. */
   readonly called: readonly string[]
-  readonly failure?: Failure & { readonly scenario: Scenario }
+  readonly scenario: Scenario
+  readonly failures: readonly Failure[]
 }
 
 const job = JSON.parse(process.argv[2]!) as Job
@@ -36,17 +38,18 @@ process.on('exit', () => job.verbose || rmSync(scratch, { recursive: true, force
 
 for (const run of job.runs) {
   let scenario = typeof run === 'number' ? scenarioOf(run, job.without) : run
-  let failure = await play(host, scratch, scenario, job)
-  if (failure !== undefined) scenario = { ...scenario, steps: scenario.steps.slice(0, failure.steps) }
-  if (failure !== undefined && job.shrink) {
-    const { kind } = failure
-    scenario = await shrink(scenario, async (candidate) => {
-      const found = await play(host, scratch, candidate, job)
-      if (found?.kind === kind) failure = found
-      return found?.kind === kind
+  let failures = await play(host, scratch, scenario, job)
+  const aim = failures.find(
+    ({ kind, message }) => job.shrink !== undefined && `${kind} ${message}`.includes(job.shrink),
+  )
+  if (aim !== undefined) {
+    scenario = await shrink({ ...scenario, steps: scenario.steps.slice(0, aim.steps) }, async (candidate) => {
+      const found = (await play(host, scratch, candidate, job)).filter(({ kind }) => kind === aim.kind)
+      if (found.length > 0) failures = found
+      return found.length > 0
     })
   }
-  const result: Result = { seed: typeof run === 'number' ? run : undefined, called: [...called], ...(failure && { failure: { ...failure, scenario } }) }
+  const result: Result = { seed: typeof run === 'number' ? run : undefined, scenario, failures, called: [...called] }
   console.log(`result ${JSON.stringify(result)}`)
 }
 process.exit(0)

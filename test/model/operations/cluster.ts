@@ -17,17 +17,24 @@ export const cluster = {
   split: operation(
     'change',
     7,
-    { at: oneOf(undefined, undefined, 'notes', 'people', 'prices', 'sorted'), group: pick },
+    { at: oneOf(undefined, undefined, undefined, 'notes', 'people', 'prices', 'sorted'), group: pick },
     async (scene, { at, group }) => {
       await groupsOn(scene)
       const groups = await serving(scene)
       const place = Buffer.from(`${at}\0`)
-      const chosen = at === undefined ? picked(groups, group)! : groups.findLast(({ from }) => place.compare(from) >= 0)!
+      const chosen =
+        at === undefined ? picked(groups, group)! : groups.findLast(({ from }) => place.compare(from) >= 0)!
       if (at !== undefined && Buffer.from(chosen.from).toString().replace(/\0+$/, '') === at) return
       const { hasSplit } = scene.history
       scene.history.hasSplit = true
       try {
-        await scene.cluster.command('cluster', 'groups', 'split', chosen.group, ...(at === undefined ? [] : ['--at', at]))
+        await scene.cluster.command(
+          'cluster',
+          'groups',
+          'split',
+          chosen.group,
+          ...(at === undefined ? [] : ['--at', at]),
+        )
       } catch (error) {
         // A group without data has no middle. The only group has all data.
         const names = scene.model.values('people').filter(({ partition }) => partition === undefined)
@@ -41,7 +48,10 @@ export const cluster = {
   mergeGroups: operation('change', 4, { group: pick }, async (scene, { group }) => {
     const groups = await serving(scene)
     const members = (each: GroupInfo | undefined) => each?.members.toSorted().join()
-    const left = picked(groups.filter((each, i) => members(each) === members(groups[i + 1])), group)
+    const left = picked(
+      groups.filter((each, i) => members(each) === members(groups[i + 1])),
+      group,
+    )
     if (left !== undefined) await scene.cluster.command('cluster', 'groups', 'merge', left.group)
   }),
 
@@ -52,7 +62,14 @@ export const cluster = {
     const { group, members } = picked(await serving(scene), step.group)!
     const peerId = await peerIdOf(picked(await listNodes(scene.cluster.directory), step.node)!)
     if (members.join() === peerId) return
-    await scene.cluster.command('cluster', 'groups', 'move', group, members.includes(peerId) ? '--from' : '--to', peerId)
+    await scene.cluster.command(
+      'cluster',
+      'groups',
+      'move',
+      group,
+      members.includes(peerId) ? '--from' : '--to',
+      peerId,
+    )
   }),
 
   raiseRules: operation('change', 1, {}, async (scene) => {
@@ -65,7 +82,7 @@ export const cluster = {
   backup: operation('alone', 2, {}, backUp),
 
   restore: operation('alone', 2, {}, async (scene) => {
-    if (scene.kept.backup === undefined) return
+    if (scene.kept.backup === undefined) return backUp(scene)
     await stopAll(scene)
     await restore(scene)
   }),
@@ -89,8 +106,11 @@ export const cluster = {
     await sleep(5000)
   }),
 
-  failOnce: operation('write', 4, { call: oneOf('envelope', 'propose', ...failingCalls), failure: oneOf(...failures) }, (scene, step) =>
-    Promise.resolve(scene.cluster.wire.failOnce(step.call, step.failure)),
+  failOnce: operation(
+    'write',
+    4,
+    { call: oneOf('envelope', 'propose', ...failingCalls), failure: oneOf(...failures) },
+    (scene, step) => Promise.resolve(scene.cluster.wire.failOnce(step.call, step.failure)),
   ),
 }
 

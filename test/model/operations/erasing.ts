@@ -6,6 +6,7 @@ import { Operator } from '@cipherlog/client/operator'
 import { type Done } from '@cipherlog/client'
 import { targetOf, type Target } from '../model.ts'
 import { type Scene } from '../scene.ts'
+import { sleep } from '../world/sleep.ts'
 import { hourMs, kvOf, oneOf, operation, target } from './operation.ts'
 
 const by = oneOf('admin', 'admin', 'veteran', 'fresh')
@@ -21,7 +22,15 @@ export const erasing = {
     erased(scene, subject, await (await scene.handle(by)).eraseSubject(subject)),
   ),
 
-  untilErased: operation('alone', 1, {}, checkErased),
+  untilErased: operation('alone', 2, { isBusy: oneOf(false, true) }, async (scene, { isBusy }) => {
+    let isOver = false
+    const erased = checkErased(scene).finally(() => (isOver = true))
+    const traffic = async (): Promise<void> => {
+      for (await sleep(3000); isBusy && !isOver; await sleep(3000))
+        await (await scene.handle('admin')).kv('notes').put('busy', 1)
+    }
+    await Promise.all([erased, traffic()])
+  }),
 
   keep: operation('alone', 1, { namespace: oneOf('people', 'events'), hours: oneOf(1, 72) }, async (scene, step) => {
     await new Operator(await scene.handle('admin')).setRetention(step.namespace, step.hours * hourMs)

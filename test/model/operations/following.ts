@@ -11,8 +11,16 @@ const namespace = oneOf(undefined, undefined, 'people', 'people', 'events', 'sor
 const modelled: readonly string[] = [...kvNamespaces, ...logNamespaces]
 
 export const following = {
-  read: operation('read', 5, { by, namespace, backwards: oneOf(false, true), limit: oneOf(2, 100) }, async (scene, step) =>
-    checkRead(scene, await scene.handle(step.by), { namespace: step.namespace, backwards: step.backwards, limit: step.limit }),
+  read: operation(
+    'read',
+    5,
+    { by, namespace, backwards: oneOf(false, true), limit: oneOf(2, 100) },
+    async (scene, step) =>
+      checkRead(scene, await scene.handle(step.by), {
+        namespace: step.namespace,
+        backwards: step.backwards,
+        limit: step.limit,
+      }),
   ),
 
   /** Goes on after the last entry that an earlier step has read. */
@@ -40,29 +48,34 @@ export const following = {
   }),
 
   /** A consumer takes some of its entries, and ends in order. None of them comes again, and none is left out. */
-  consume: operation('write', 3, { by, namespace: oneOf('people', 'events'), count: oneOf(1, 3, 100) }, async (scene, step) => {
-    const { consumed } = scene.model.stored
-    const done = consumed.get(step.namespace) ?? new Set()
-    consumed.set(step.namespace, done)
-    const pending = commandsOf(scene, step.namespace).filter(({ position }) => !done.has(position))
-    const stop = new AbortController()
-    const options = { namespace: step.namespace, places: 'offsets', signal: stop.signal }
-    const consumer = (await scene.handle(step.by)).consume(step.namespace, options)
-    const given: WatchEntry[] = []
-    const missing = (): Command[] => pending.filter((each) => isOwed(each) && !given.some(isAt(each)))
-    for (;;) {
-      // An entry counts as done when the next one is asked for.
-      const isLast = given.length >= step.count || missing().length === 0
-      const timer = setTimeout(() => stop.abort(), isLast ? 3000 : 90_000)
-      const next = await consumer.next().finally(() => clearTimeout(timer))
-      if (next.done === true || isLast) break
-      given.push(next.value)
-    }
-    await consumer.return(undefined)
-    const isWhole = given.length < step.count
-    checkEntries(scene, given, isWhole ? pending : pending.filter((command) => given.some(isAt(command))))
-    for (const { position } of given) done.add(position)
-  }),
+  consume: operation(
+    'write',
+    3,
+    { by, namespace: oneOf('people', 'events'), count: oneOf(1, 3, 100) },
+    async (scene, step) => {
+      const { consumed } = scene.model.stored
+      const done = consumed.get(step.namespace) ?? new Set()
+      consumed.set(step.namespace, done)
+      const pending = commandsOf(scene, step.namespace).filter(({ position }) => !done.has(position))
+      const stop = new AbortController()
+      const options = { namespace: step.namespace, places: 'offsets', signal: stop.signal }
+      const consumer = (await scene.handle(step.by)).consume(step.namespace, options)
+      const given: WatchEntry[] = []
+      const missing = (): Command[] => pending.filter((each) => isOwed(each) && !given.some(isAt(each)))
+      for (;;) {
+        // An entry counts as done when the next one is asked for.
+        const isLast = given.length >= step.count || missing().length === 0
+        const timer = setTimeout(() => stop.abort(), isLast ? 3000 : 90_000)
+        const next = await consumer.next().finally(() => clearTimeout(timer))
+        if (next.done === true || isLast) break
+        given.push(next.value)
+      }
+      await consumer.return(undefined)
+      const isWhole = given.length < step.count
+      checkEntries(scene, given, isWhole ? pending : pending.filter((command) => given.some(isAt(command))))
+      for (const { position } of given) done.add(position)
+    },
+  ),
 }
 
 export async function checkRead(scene: Scene, log: Cipherlog, options: ReadOptions): Promise<void> {
@@ -93,7 +106,12 @@ export async function endWatches(scene: Scene): Promise<void> {
   for (const { namespace, entries, stop } of scene.kept.watches.splice(0)) {
     const commands = commandsOf(scene, namespace)
     try {
-      await eventually(() => assert.ok(commands.filter(isOwed).every((each) => entries.some(isAt(each))), 'a watch lacks entries'))
+      await eventually(() =>
+        assert.ok(
+          commands.filter(isOwed).every((each) => entries.some(isAt(each))),
+          'a watch lacks entries',
+        ),
+      )
       await sleep(0)
     } finally {
       await stop()
@@ -149,7 +167,11 @@ function checkEntries(
       assert.ok(!command.isErased || wasEarlier || op === 'delete', 'an erased entry comes with its value')
       assert.deepEqual(
         { namespace, partition, name, op, value: value ?? undefined },
-        { ...{ namespace: command.namespace, partition: command.partition, name: command.name }, op: command.op, value: command.value },
+        {
+          ...{ namespace: command.namespace, partition: command.partition, name: command.name },
+          op: command.op,
+          value: command.value,
+        },
         'an entry of the log',
       )
     }

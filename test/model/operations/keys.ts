@@ -3,7 +3,6 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { type Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
-import { type Scene } from '../scene.ts'
 import { eventually } from '../world/sleep.ts'
 import { codeOf, oneOf, operation } from './operation.ts'
 import { writes } from './writes.ts'
@@ -63,9 +62,19 @@ export const keys = {
     if (model.stored.guest !== undefined) return
     const name = `guest-${scene.next()}`
     const asGuest = ['--dir', join(scene.folder, name), 'join']
-    const { request } = await cluster.command<{ request: string }>(...asGuest, (await scene.handle('admin')).replicas.preferred)
+    const { request } = await cluster.command<{ request: string }>(
+      ...asGuest,
+      (await scene.handle('admin')).replicas.preferred,
+    )
     const grant = ['--grant', '*:read,envelope,put,delete,append,add']
-    const { invitation } = await cluster.command<{ invitation: string }>('clients', 'add', name, '--read', ...grant, request)
+    const { invitation } = await cluster.command<{ invitation: string }>(
+      'clients',
+      'add',
+      name,
+      '--read',
+      ...grant,
+      request,
+    )
     await cluster.command(...asGuest, invitation)
     model.stored.guest = name
   }),
@@ -81,9 +90,11 @@ export const keys = {
       /^ERR_.*(REVOKED|CLIENT)$/.test(codeOf(error) ?? ''),
     )
     const secret = { by: 'admin', namespace: 'people', name: 'bob' } as const
-    const plain = { partition: undefined, subject: undefined, hours: undefined, condition: undefined, key: undefined }
-    await writes.put.run(scene, { ...secret, ...plain })
-    const read = await guest.kv('people').get('bob').catch((error: unknown) => assert.match(codeOf(error) ?? '', /^ERR_/))
+    await writes.put.run(scene, secret)
+    const read = await guest
+      .kv('people')
+      .get('bob')
+      .catch((error: unknown) => assert.match(codeOf(error) ?? '', /^ERR_/))
     assert.notDeepEqual(read?.value, scene.model.get(secret)!.value, 'a revoked client opens a new value')
     await scene.close([name])
   }),

@@ -19,13 +19,21 @@ export interface Operation<Args = never> {
   readonly run: (scene: Scene, args: Args) => Promise<void>
 }
 
+/** Arguments that may be undefined can be left out. */
+type Given<Args> = Partial<Args> & { [Name in keyof Args as undefined extends Args[Name] ? never : Name]: Args[Name] }
+
 export function operation<Args extends object>(
   kind: Kind,
   weight: number,
   args: { readonly [Name in keyof Args]: fc.Arbitrary<Args[Name]> },
   run: (scene: Scene, args: Args) => Promise<void>,
-): Operation<Args> {
-  return { kind, weight, args: fc.record(args).map(withoutPartitionIfOrdered), run }
+): Operation<Given<Args>> {
+  return {
+    kind,
+    weight,
+    args: fc.record(args).map(withoutPartitionIfOrdered),
+    run: (scene, given) => run(scene, given as Args),
+  }
 }
 
 /** An ordered namespace has no partitions. */

@@ -17,7 +17,10 @@ export const reads = {
 
   at: operation('read', 5, { by, version: pick, moment: pick }, async (scene, { by, version, moment }) => {
     const { commands } = scene.model.stored
-    const target = picked(commands.filter(({ op }) => op !== 'append'), version)
+    const target = picked(
+      commands.filter(({ op }) => op !== 'append'),
+      version,
+    )
     if (target !== undefined) await checkAt(scene, await scene.handle(by), target, picked(commands, moment)!)
   }),
 
@@ -74,7 +77,9 @@ export const reads = {
 }
 
 /** What a reader is told of a value. The model counts whole hours, so only the existence of an expiry is compared. */
-function factsOf(read: Pick<Read<unknown>, 'position' | 'expiresAt'> & { readonly value?: unknown } | Command | undefined) {
+function factsOf(
+  read: (Pick<Read<unknown>, 'position' | 'expiresAt'> & { readonly value?: unknown }) | Command | undefined,
+) {
   return read && { value: read.value, position: read.position, expires: read.expiresAt !== undefined }
 }
 
@@ -128,14 +133,14 @@ export async function checkList(
   assert.deepEqual(found, wanted, `the list of ${namespace}`)
 }
 
-
 /** A sum is proven as of a batch record, so it may be a moment behind another handle's contribution. */
 export async function checkSums({ model, history }: Scene, log: Cipherlog): Promise<void> {
   const counter = log.counter('revenue')
-  const expected = (namespace: string) => cells.flatMap((name) => {
-    const sum = model.sum(namespace, name)
-    return sum === undefined ? [] : [{ name, ...sum }]
-  })
+  const expected = (namespace: string) =>
+    cells.flatMap((name) => {
+      const sum = model.sum(namespace, name)
+      return sum === undefined ? [] : [{ name, ...sum }]
+    })
   const byName = (a: { name: string }, b: { name: string }): number => a.name.localeCompare(b.name)
   await eventually(async () => {
     const { entries } = await counter.page({ values: true })

@@ -16,7 +16,9 @@ export const writes = {
   put: operation('write', 30, { by, ...target, subject, hours, condition, key }, (scene, step) => {
     const write = putOf(scene, step)
     const options = { ...optionsOf(write, step), idempotencyKey: step.key }
-    return send(scene, step, [write], async (log) => [await kvOf(log, step).put(step.name, write.value as Value, options)])
+    return send(scene, step, [write], async (log) => [
+      await kvOf(log, step).put(step.name, write.value as Value, options),
+    ])
   }),
 
   delete: operation('write', 4, { by, ...target, condition, key }, (scene, step) => {
@@ -33,16 +35,21 @@ export const writes = {
     ])
   }),
 
-  atomic: operation('write', 4, { by, namespace: oneOf('people', 'prices'), name, subject, hours, condition, key }, (scene, step) => {
-    const first = putOf(scene, { ...step, partition: 'bank' })
-    const other = names.find((each) => each !== step.name)!
-    const second: Write = { ...targetOf(first), name: other, op: 'delete' }
-    return send(scene, step, [first, second], (log) => {
-      const kv = kvOf(log, first)
-      const both = [kv.toPut(first.name, first.value as Value, optionsOf(first, step)), kv.toDelete(other)]
-      return log.atomic(both, { idempotencyKey: step.key })
-    })
-  }),
+  atomic: operation(
+    'write',
+    4,
+    { by, namespace: oneOf('people', 'prices'), name, subject, hours, condition, key },
+    (scene, step) => {
+      const first = putOf(scene, { ...step, partition: 'bank' })
+      const other = names.find((each) => each !== step.name)!
+      const second: Write = { ...targetOf(first), name: other, op: 'delete' }
+      return send(scene, step, [first, second], (log) => {
+        const kv = kvOf(log, first)
+        const both = [kv.toPut(first.name, first.value as Value, optionsOf(first, step)), kv.toDelete(other)]
+        return log.atomic(both, { idempotencyKey: step.key })
+      })
+    },
+  ),
 
   update: operation('write', 6, { by, ...target }, (scene, step) => {
     const before = scene.model.get(step)?.value
@@ -178,7 +185,8 @@ async function decide(
   if (keyed !== undefined) {
     scene.kept.repeat = async () => {
       const isStale = scene.history.restores > restores && all.some(({ ifPosition }) => typeof ifPosition === 'string')
-      const hasPassed = all.some(({ expiresAt }) => expiresAt !== undefined) && scene.model.verdict([], keyed).is === 'applied'
+      const hasPassed =
+        all.some(({ expiresAt }) => expiresAt !== undefined) && scene.model.verdict([], keyed).is === 'applied'
       if (!isStale && !hasPassed) await decide(scene, step, command, call, onApplied)
     }
   }
@@ -194,7 +202,11 @@ async function decide(
   }
   const [{ position, duplicate }] = done as [Done]
   if (expected.is === 'duplicate') {
-    return assert.deepEqual({ position, duplicate }, { position: expected.position, duplicate: true }, 'a repeated write')
+    return assert.deepEqual(
+      { position, duplicate },
+      { position: expected.position, duplicate: true },
+      'a repeated write',
+    )
   }
   assert.equal(expected.is, 'applied', `the write is applied, not ${expected.is}`)
   onApplied(done)

@@ -72,7 +72,8 @@ export class Cluster {
   /** Runs a command with `--json`. @returns its last line. @throws if it does not end with 0. */
   async command<T = unknown>(...words: string[]): Promise<T> {
     const said = { stdout: '', stderr: '' }
-    const into = (name: keyof typeof said) => new Writable({ write: (chunk, _, done) => ((said[name] += chunk), done()) })
+    const into = (name: keyof typeof said) =>
+      new Writable({ write: (chunk, _, done) => ((said[name] += chunk), done()) })
     const code = await run([...(words.includes('--dir') ? [] : ['--dir', this.directory]), '--json', ...words], {
       ...{ stdin: Readable.from([]), stdout: into('stdout'), stderr: into('stderr') },
       env: { CIPHERLOG_PASSPHRASE: passphrase, CIPHERLOG_NEW_PASSPHRASE: passphrase },

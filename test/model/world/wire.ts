@@ -63,7 +63,10 @@ export class Wire {
       await sleep(stallMs)
     } else await call()
     if (name === 'propose') throw new ProposalOutcomeUnknownError()
-    throw new CipherlogError(failure === 'lost' ? 'ERR_UNAVAILABLE' : 'ERR_CANCELED', 'The model test loses this answer.')
+    throw new CipherlogError(
+      failure === 'lost' ? 'ERR_UNAVAILABLE' : 'ERR_CANCELED',
+      'The model test loses this answer.',
+    )
   }
 
   #record({ kind, signed, body }: Parameters<Connection['propose']>[0]): void {
