@@ -34,7 +34,10 @@ async function work(): Promise<void> {
     const job = { runs: waiting.splice(0, batchSize), real, shrink, verbose, without: values.without.split(',') }
     for await (const result of runJob(job)) {
       if (result.failures.length === 0) passed++
-      else (failed++, console.log(`${report(result, real)}\n`))
+      else {
+        failed++
+        console.log(`${report(result, real)}\n`)
+      }
       if ((passed + failed) % (real ? 1 : 50) === 0) console.error(`${passed + failed} of ${runs.length} …`)
     }
   }

@@ -99,8 +99,14 @@ export const writes = {
     async (scene, { by, device, add, remove }) => {
       const { model, kept } = scene
       let copy = kept.copies.get(device) ?? set.empty
-      if (remove !== undefined) (model.removeItem(device, remove), (copy = set.remove(copy, remove)))
-      if (add !== undefined) (model.addItem(device, add), (copy = set.add(copy, device, add)))
+      if (remove !== undefined) {
+        model.removeItem(device, remove)
+        copy = set.remove(copy, remove)
+      }
+      if (add !== undefined) {
+        model.addItem(device, add)
+        copy = set.add(copy, device, add)
+      }
       const notes = (await scene.handle(by)).kv<MergingSet>('notes')
       if (model.stored.sharedSet === undefined) {
         await notes.put('list', set.empty, { subject: subjectOfSet, ifAbsent: true })
