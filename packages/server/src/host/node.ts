@@ -2,9 +2,10 @@
  * A node: one replica with its files, sockets and threads. It opens the data directory, replays the entries that its
  * state store lacks, joins its peers, and serves clients until it is stopped or an invariant breaks.
  */
+import { uptime } from 'node:os'
 import { join } from 'node:path'
 import { findTracing } from '@cipherlog/api/tracing'
-import { systemClock, timed, toHex, type Clock } from '@cipherlog/core'
+import { systemClock, timed, toHex, type Clock, type TimedClock } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { type StateMachine } from '@cipherlog/machine'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
@@ -54,6 +55,7 @@ import { trailOfGroup, trailOfLog } from './trail-of-log.ts'
 import { openUsedMark } from './used-mark.ts'
 import { createThreadedEvaluator } from './vector-evaluator.ts'
 import { witnessMember } from './witness-member.ts'
+import { steadyTimeOf, type SteadyClock } from '../pipeline/steady-clock.ts'
 
 export const nodeVersion = '0.1.0'
 
@@ -104,7 +106,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
   await findTracing()
   const logger = options.logger ?? createLogger({ ...config.log })
   const metrics = createMetrics({ process: options.processMetrics ?? false })
-  const clock = timed(options.clock ?? systemClock)
+  const clock = options.clock === undefined ? hostClock() : timed(options.clock)
   const keys = await readNodeKeys(config.keysFile, config.token)
   const signedGenesis = await readGenesis(config.genesisFile)
   const { cluster, genesis } = openGenesis(signedGenesis)
@@ -327,4 +329,8 @@ async function reload(
   network.membersChanged()
   for (const missing of missingAddresses(context.config)) context.logger.warn({}, missing)
   return change
+}
+
+function hostClock(): TimedClock & SteadyClock {
+  return { ...timed(systemClock), steadyNow: steadyTimeOf(systemClock, () => uptime() * 1000) }
 }

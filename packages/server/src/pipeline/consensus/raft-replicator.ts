@@ -55,6 +55,7 @@ import { checkPayload, PayloadCache } from './payload-cache.ts'
 import { type EntryName } from '../repair/payload-repair.ts'
 import { type RaftState } from './raft-state.ts'
 import { ReadBarriers } from './read-barriers.ts'
+import { steadyNow } from '../steady-clock.ts'
 
 const payloadCacheBytesMaxDefault = 64 * 1024 * 1024
 /** Payload bytes in one answer to a peer with damaged payloads. A single larger payload is still sent. */
@@ -119,7 +120,7 @@ export class RaftReplicator implements Replicator {
     this.#muted = muted
     this.#payloads = new PayloadCache(payloadCacheBytesMax)
     this.#proposals = new OwnProposals((proposals) => {
-      this.#step({ type: 'propose', proposals, clockMs: clock.now() })
+      this.#step({ type: 'propose', proposals, clockMs: steadyNow(clock) })
     }, clock)
     this.#reads = new ReadBarriers(
       (context, lease) => {
@@ -167,7 +168,7 @@ export class RaftReplicator implements Replicator {
   /** Advances Raft's timers by one tick. */
   tick(): void {
     const { clock } = this.#options
-    this.#step({ type: 'tick', clockMs: clock.now(), monotonicMs: Math.floor(clock.monotonic()) })
+    this.#step({ type: 'tick', clockMs: steadyNow(clock), monotonicMs: Math.floor(clock.monotonic()) })
     this.#reads.tick()
   }
 
@@ -191,7 +192,7 @@ export class RaftReplicator implements Replicator {
       return
     }
     if (message.type !== 'append') {
-      this.#step({ type: 'message', message, clockMs: this.#options.clock.now() })
+      this.#step({ type: 'message', message, clockMs: steadyNow(this.#options.clock) })
       return
     }
     if (payloads.length !== message.entries.length) {
@@ -201,7 +202,7 @@ export class RaftReplicator implements Replicator {
       checkPayload(ref, payloads[i]!)
       return ref.kind === membershipKind ? { ...ref, change: decodeMembershipChange(payloads[i]!).change } : ref
     })
-    this.#step({ type: 'message', message: { ...message, entries }, clockMs: this.#options.clock.now() }, payloads)
+    this.#step({ type: 'message', message: { ...message, entries }, clockMs: steadyNow(this.#options.clock) }, payloads)
   }
 
   propose(kind: number, payload: Uint8Array, carried?: object): Promise<ProposeOutcome> {
@@ -225,7 +226,7 @@ export class RaftReplicator implements Replicator {
     return new Promise((settle) => {
       const proposalId = this.#proposals.add(payload, settle)
       const ref = { bytes: payload.length, digest: sha256(payload) }
-      this.#step({ type: 'proposeConf', proposalId, change, ...ref, clockMs: this.#options.clock.now() })
+      this.#step({ type: 'proposeConf', proposalId, change, ...ref, clockMs: steadyNow(this.#options.clock) })
     })
   }
 
@@ -469,7 +470,7 @@ export class RaftReplicator implements Replicator {
     const { meta, from } = message
     const offer = { ...offerOf(meta), configuration: meta.confState }
     const step = (): void => {
-      this.#step({ type: 'message', message, clockMs: this.#options.clock.now() })
+      this.#step({ type: 'message', message, clockMs: steadyNow(this.#options.clock) })
     }
     if (this.#muted) return
     const { commit } = this.#raft.status

@@ -55,6 +55,7 @@ import { droppedIn, proveLeaf, readLeaf, unlessErased } from './trail-leaves.ts'
 import { readsAtOnceMax, Turns } from './turns.ts'
 import { ValueLeaves } from './value-leaves.ts'
 import { ValueReads } from './value-reads.ts'
+import { steadyNow } from '../steady-clock.ts'
 
 /** Longest wait of a cell read for its batch record, and then again for its checkpoint. */
 const cellMsMax = 10_000
@@ -266,7 +267,7 @@ export class Reads {
     if (linearizable && asker.client === undefined) await caughtUp()
     this.#permission.require(asker, namespace)
     const appliedLeafCount = ledger.treeSize
-    const bytes = ledger.value(namespace, key, clock.now())
+    const bytes = ledger.value(namespace, key, steadyNow(clock))
     if (bytes === undefined) return { value: undefined, appliedLeafCount }
     const { leaf, command, generation = 0, removed } = decode(storedValue, bytes)
     const place = { leaf, command, removed }

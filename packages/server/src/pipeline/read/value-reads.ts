@@ -19,6 +19,7 @@ import {
 } from '../../node-api.ts'
 import { type ReadPermission } from './read-permission.ts'
 import { type ProvingTree, type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
+import { steadyNow } from '../steady-clock.ts'
 
 export interface ValueReadsOptions {
   readonly ledger: Ledger
@@ -53,7 +54,7 @@ export class ValueReads {
     const asked = { call: readCalls.values, namespace, keys: [...keys], linearizable }
     await permission.admit(reader, asked)
     const appliedLeafCount = ledger.treeSize
-    const now = clock.now()
+    const now = steadyNow(clock)
     const places = keys.map((key) => {
       const stored = ledger.value(namespace, key, now)
       return stored && decode(storedValue, stored)
@@ -68,7 +69,7 @@ export class ValueReads {
     await permission.admit(reader, asked)
     const appliedLeafCount = ledger.treeSize
     const found: { readonly key: Uint8Array; readonly place: Place }[] = []
-    for await (const [key, stored] of ledger.values(namespace, { prefix, after }, clock.now())) {
+    for await (const [key, stored] of ledger.values(namespace, { prefix, after }, steadyNow(clock))) {
       found.push({ key, place: decode(storedValue, stored) })
       if (found.length > max) break
     }

@@ -1,0 +1,37 @@
+import { expect, test } from 'vitest'
+import { jumpLastsMs, jumpMsMin, steadyTimeOf } from './steady-clock.ts'
+
+const day = 86_400_000
+
+function host() {
+  const time = { real: 0, error: 0, suspended: 0 }
+  const clock = { now: () => 20_000 * day + time.real + time.error, monotonic: () => time.real - time.suspended }
+  const steady = steadyTimeOf(clock, () => time.real)
+  /** How far the steady time is from the real one after a change. */
+  const errorAfter = (change: Partial<typeof time>): number => {
+    Object.assign(time, change)
+    return steady() - 20_000 * day - time.real
+  }
+  return errorAfter
+}
+
+test('a clock that is ahead and is set right again leaves no trace, however often', () => {
+  const errorAfter = host()
+  const changes = [
+    ...[{ error: day }, { real: jumpLastsMs - 1 }, { error: 0 }],
+    ...[{ error: jumpMsMin + 1 }, { real: 2 * jumpLastsMs - 2 }, { error: 0 }],
+  ]
+  expect(changes.map(errorAfter)).toEqual(changes.map(() => 0))
+})
+
+test('a jump counts once it has lasted', () => {
+  const errorAfter = host()
+  expect([{ error: day }, { real: jumpLastsMs - 1 }, { real: jumpLastsMs }].map(errorAfter)).toEqual([0, 0, day])
+})
+
+test('a small step, a step back and the time of a suspended host count at once', () => {
+  expect(host()({ error: jumpMsMin })).toBe(jumpMsMin)
+  expect(host()({ error: -day })).toBe(-day)
+  const errorAfter = host()
+  expect([{ real: day, suspended: day }, { error: day }].map(errorAfter)).toEqual([0, 0])
+})

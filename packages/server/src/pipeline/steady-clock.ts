@@ -1,0 +1,47 @@
+/**
+ * The time for log stamps and expiry (docs/PROTOCOL.md "Log time"). Log time never goes back, so a clock that is ahead for a
+ * moment would end values early, and stop log time until the real time has caught up. A jump forward therefore counts only
+ * once it has lasted. Until then the time runs on from before the jump.
+ */
+import { type Clock } from '@cipherlog/core'
+
+/** Smaller steps count at once. A clock that is further off is a finding too. */
+export const jumpMsMin = 10_000
+/** Time for which a jump must last. After a right one, log time is behind for this long. */
+export const jumpLastsMs = 300_000
+
+/** A clock that may have a steady time besides the one that it shows. */
+export interface SteadyClock extends Clock {
+  readonly steadyNow?: () => number
+}
+
+/** Milliseconds since the Unix epoch. */
+export function steadyNow(clock: SteadyClock): number {
+  return clock.steadyNow === undefined ? clock.now() : clock.steadyNow()
+}
+
+/**
+ * The steady time of a clock.
+ * @param uptimeMs - also counts the time in which the host was suspended, which the monotonic time leaves out. It is read only
+ *   after a jump.
+ */
+export function steadyTimeOf(clock: Clock, uptimeMs: () => number): () => number {
+  /** The accepted time, and the uptime, each less the monotonic time. */
+  let offset = clock.now() - clock.monotonic()
+  let suspended = uptimeMs() - clock.monotonic()
+  let jumpedAt: number | undefined
+  return () => {
+    const [now, monotonic] = [clock.now(), clock.monotonic()]
+    if (now - monotonic - offset > jumpMsMin && jumpedAt === undefined) {
+      const before = suspended
+      suspended = uptimeMs() - monotonic
+      offset += suspended - before
+      jumpedAt = monotonic
+    }
+    const isAhead = now - monotonic - offset > jumpMsMin
+    if (isAhead && monotonic - jumpedAt! < jumpLastsMs) return Math.floor(monotonic + offset)
+    offset = now - monotonic
+    jumpedAt = undefined
+    return now
+  }
+}
