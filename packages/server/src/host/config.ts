@@ -8,22 +8,17 @@
  */
 import { readFile } from 'node:fs/promises'
 import { dirname, isAbsolute, resolve } from 'node:path'
-import { CipherlogError, decodeFileText, tomlProblem } from '@cipherlog/core'
+import { decodeFileText, tomlProblem } from '@cipherlog/core'
 import { type Command } from 'commander'
 import { parse, TomlError } from 'smol-toml'
 import { z } from 'zod'
+import { ConfigError } from './config-error.ts'
 import { logFileBytesMax } from './log-file.ts'
 import { logLevels, type LoggerOptions } from './logging.ts'
 import { nearest } from './nearest.ts'
 import { enoughWitnesses, witnessList } from './witness-settings.ts'
 
-/** A configuration that cannot be used (`ERR_CONFIG`); `details.path` is the key, `details.source` where it was set. */
-export class ConfigError extends CipherlogError {
-  override readonly name = 'ConfigError'
-  constructor(source: string, path: string, problem: string, cause?: unknown) {
-    super('ERR_CONFIG', `${source}: ${path === '' ? '' : `${path}: `}${problem}`, { cause, details: { path, source } })
-  }
-}
+export { ConfigError }
 
 /** A TCP address. */
 export interface Address {

@@ -65,6 +65,10 @@ test('what the disk does not take goes to standard error, and the node goes on',
 test('a place that cannot be written is an error of the configuration', () => {
   const open = () => new LogFile(join(folder, 'missing', 'node.log'), 10)
   expect(open).toThrow(
-    expect.objectContaining({ code: 'ERR_CONFIG', message: expect.stringMatching(/^log\.file: .*ENOENT/) }),
+    expect.objectContaining({
+      name: 'ConfigError',
+      code: 'ERR_CONFIG',
+      message: expect.stringMatching(/^log\.file: .*ENOENT/),
+    }),
   )
 })

@@ -3,7 +3,7 @@
  * deleted. A program such as logrotate may move it away instead, and then calls {@link LogFile.reopen}.
  */
 import { closeSync, existsSync, fstatSync, openSync, renameSync, writeSync } from 'node:fs'
-import { CipherlogError } from '@cipherlog/core'
+import { ConfigError } from './config-error.ts'
 
 /** Default size at which a log file is set aside. */
 export const logFileBytesMax = 67_108_864
@@ -16,15 +16,15 @@ export class LogFile {
   #file: number
   #bytes = 0
 
-  /** @throws CipherlogError `ERR_CONFIG` if the file cannot be written. */
+  /** @throws ConfigError if the file cannot be written. */
   constructor(path: string, bytesMax: number = logFileBytesMax) {
     this.#path = path
     this.#bytesMax = bytesMax
     try {
       this.#file = this.#open()
     } catch (cause) {
-      const message = `log.file: ${path} cannot be written (${(cause as NodeJS.ErrnoException).code})`
-      throw new CipherlogError('ERR_CONFIG', message, { cause, details: { path: 'log.file' } })
+      const problem = `${path} cannot be written (${(cause as NodeJS.ErrnoException).code})`
+      throw new ConfigError('', 'log.file', problem, cause)
     }
   }
 

@@ -1,0 +1,13 @@
+/** The error of a wrong setting. It has a file of its own, because parts that the settings import throw it too. */
+import { CipherlogError } from '@cipherlog/core'
+
+/** A configuration that cannot be used (`ERR_CONFIG`); `details.path` is the key, `details.source` where it was set. */
+export class ConfigError extends CipherlogError {
+  override readonly name = 'ConfigError'
+  constructor(source: string, path: string, problem: string, cause?: unknown) {
+    super('ERR_CONFIG', [source, path, problem].filter((part) => part !== '').join(': '), {
+      cause,
+      details: { path, source },
+    })
+  }
+}
