@@ -146,8 +146,23 @@ export class ClusterAdmin {
    * Orders a group to split. @param at - first place of the upper half; default: near the middle.
    * @returns the number of the order. @throws CipherlogError `ERR_GROUP_ORDER`, `ERR_UNAVAILABLE`
    */
-  splitGroup(group: Uint8Array, at?: Uint8Array): Promise<number> {
-    return this.#onLeader((client) => client.splitGroup(group, at))
+  async splitGroup(group: Uint8Array, at?: Uint8Array): Promise<number> {
+    const place = at ?? (await this.#middleOf(group))
+    return this.#onLeader((client) => client.splitGroup(group, place))
+  }
+
+  /** Only members of a group have its keys. Undefined leaves the search to the leader of the root log. */
+  async #middleOf(group: Uint8Array): Promise<Uint8Array | undefined> {
+    for (const client of await this.replicas()) {
+      try {
+        const at = await client.findMiddle(group)
+        if (at !== undefined) return at
+      } catch (error) {
+        // This node has an older version, has just gone down, or its replica has ended. Another one may know.
+        if (errorCode(error) === undefined) throw error
+      }
+    }
+    return undefined
   }
 
   /**

@@ -1,6 +1,6 @@
 /** `cipherlog erase`: a name or a subject is forgotten, and every replica signs when its disk has forgotten it too. */
 import { resolve } from 'node:path'
-import type { Cipherlog, ErasureStatus } from '@cipherlog/client'
+import type { Cipherlog, ErasureStatus, LogStatus } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { confirm } from '../confirm.ts'
@@ -144,7 +144,19 @@ async function waitFor(
     if (errorCode(error) !== 'ERR_TIMEOUT') throw error
   }
   output.progress(undefined)
+  if (status.replicas.some(({ step }) => step === 'earlier logs')) output.note(aboutEarlierLogs(await log.status()))
   showErased(output, { positions, ...found, ...status }, timeoutMs > 0)
+}
+
+/** Nodes outside a group can have the logs before it, so an erasure may wait for a node that its table does not show. */
+export function aboutEarlierLogs({ replicas }: Pick<LogStatus, 'replicas'>): string {
+  const peers = replicas.flatMap(({ status }) => status?.peers ?? [])
+  const names = peers
+    .filter(({ connected }) => !connected)
+    .map(({ peerId, apiAddress }) => `${peerId.slice(0, 8)} (${apiAddress})`)
+  return names.length === 0
+    ? 'The records are also in logs from before a split or merge. Those are cleared about a minute after their end.'
+    : `The records are also in logs from before this group, which every node has to clear. Start node ${[...new Set(names)].join(', ')}.`
 }
 
 /** @throws CommandEnded with the exit code of what is not done yet, if somebody has waited for it. */

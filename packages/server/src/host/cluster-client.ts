@@ -59,6 +59,8 @@ export interface ClusterClient {
   stepDown(): Promise<void>
   /** @param at - first place of the upper half; default: near the middle. @returns the number of the order. */
   splitGroup(group: Uint8Array, at?: Uint8Array): Promise<number>
+  /** Where to split a group. Undefined if this node has no replica of it, or its keys cannot be divided. */
+  findMiddle(group: Uint8Array): Promise<Uint8Array | undefined>
   /** Makes one group of two neighbours. @param right - begins where `left` ends. @returns the number of the order. */
   mergeGroups(left: Uint8Array, right: Uint8Array): Promise<number>
   /** Exchanges a node of a group. @param change - peer ids, at least one. @returns the number of the order. */
@@ -132,6 +134,11 @@ export async function connectCluster({ address, keys, accept }: ClusterClientOpt
       }),
     transferLeadership: (to = '') => call(async () => (await client.transferLeadership({ to })).leaderId),
     stepDown: () => call(async () => void (await client.stepDown({}))),
+    findMiddle: (group) =>
+      call(async () => {
+        const { at } = await client.findMiddle({ group })
+        return at.length === 0 ? undefined : at
+      }),
     splitGroup: (group, at = new Uint8Array(0)) =>
       call(async () => Number((await client.splitGroup({ group, at })).order)),
     mergeGroups: (left, right) => call(async () => Number((await client.mergeGroups({ left, right })).order)),

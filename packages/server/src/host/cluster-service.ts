@@ -17,6 +17,7 @@ import {
   MergeGroupsResponseSchema,
   MoveGroupResponseSchema,
   SplitGroupResponseSchema,
+  FindMiddleResponseSchema,
   StepDownResponseSchema,
   toConnectError,
   TransferLeadershipResponseSchema,
@@ -24,6 +25,7 @@ import {
   type MergeGroupsRequest,
   type MoveGroupRequest,
   type SplitGroupRequest,
+  type FindMiddleRequest,
 } from '@cipherlog/api'
 import { CipherlogError, equalBytes, NotLeaderError, toHex, type Logger } from '@cipherlog/core'
 import { type ClusterApi, type RequestedChange } from '../node-api.ts'
@@ -49,7 +51,7 @@ const placeBytesMax = 641
 export interface ClusterServerOptions {
   readonly cluster: ClusterApi
   /** Takes orders to groups. */
-  readonly groups: Pick<NodeGroups, 'split' | 'merge' | 'move'>
+  readonly groups: Pick<NodeGroups, 'split' | 'middleOf' | 'merge' | 'move'>
   /** What the placement driver sees and plans. Undefined if this node does not run it. */
   readonly placement: () => Placement | undefined
   /** Answers requests below `/backup`. */
@@ -186,6 +188,10 @@ function serviceOf({
       return create(SplitGroupResponseSchema, {
         order: BigInt(await groups.split(group, at.length === 0 ? undefined : at)),
       })
+    }),
+    findMiddle: unary('FindMiddle', async ({ group }: FindMiddleRequest) => {
+      if (group.length !== 16) throw badRequest('group', 'has 16 bytes')
+      return create(FindMiddleResponseSchema, { at: (await groups.middleOf(group)) ?? new Uint8Array(0) })
     }),
     getPlacement: unary('GetPlacement', () => {
       const found = placement()

@@ -57,6 +57,8 @@ it('keeps a group in a folder of its own, with tables that it shares with the lo
   const { group } = groupOf(node)!.ledger
   const middle = utf8('orders')
   await expect(admin.splitGroup(group)).rejects.toMatchObject({ code: 'ERR_GROUP_ORDER' })
+  expect(await admin.findMiddle(group)).toBeUndefined()
+  await expect(admin.findMiddle(group.slice(1))).rejects.toMatchObject({ code: 'ERR_REQUEST_INVALID' })
   expect(await admin.splitGroup(group, middle)).toBe(1)
   await until(() => nodes.every(({ groups }) => groups.members.length === 4), 'both halves run on both nodes')
   await expect(admin.splitGroup(group, middle)).rejects.toMatchObject({ code: 'ERR_GROUP_ORDER' })

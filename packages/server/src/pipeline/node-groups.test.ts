@@ -1,7 +1,7 @@
 import { compareBytes, decode, errorCode, toHex } from '@cipherlog/core'
 import { group0, groupEntry, verdicts, type GroupEntry, type TrustPolicy } from '@cipherlog/format'
 import { placeOf, verifyReceipt } from '@cipherlog/registry'
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, onTestFinished } from 'vitest'
 import { appliedOf, idOf } from './cluster.fixture.ts'
 import { type GroupMember } from './group-member.ts'
 import { endOf } from './log-end.ts'
@@ -268,4 +268,28 @@ describe('a node in a cluster with many logs', () => {
     expect([first, second, third].map(({ begun }) => begun.length)).toEqual([1, 1, 2])
     expect(many.faults).toEqual([])
   })
+})
+
+it('a node that leaves a group warns of nothing, and later names the group when that has no majority', async () => {
+  const many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
+  onTestFinished(() => many.stop())
+  const [first, second, , fourth] = many.nodes as [MemoryNode, MemoryNode, MemoryNode, MemoryNode]
+  await many.write(await many.writer(), 'a')
+  const { group } = (await many.group()).ledger
+  const root = await leaderOf(many.up, (node) => node.groups.root)
+  await many.up.find(({ groups }) => groups.root === root)!.groups.move(group, { goes: idOf('r4') })
+  const codes = new Set<string>()
+  await until(() => {
+    for (const { code } of fourth.groups.problems()) codes.add(code)
+    return fourth.groups.members.length === 1
+  }, 'the fourth has left the group')
+  expect(['removed', 'stopped'].filter((code) => codes.has(code))).toEqual([])
+  expect(await fourth.groups.middleOf(group)).toBeUndefined()
+  expect(await first.groups.middleOf(group)).toBeDefined()
+
+  const ofGroup = () => fourth.groups.problems().filter(({ subject }) => subject === `group ${toHex(group)}`)
+  await first.stop()
+  expect(ofGroup()).toEqual([])
+  await second.stop()
+  expect(ofGroup()).toMatchObject([{ code: 'no-leader', action: expect.stringContaining(toHex(idOf('r2'))) as string }])
 })

@@ -70,14 +70,35 @@ export class NodeGroups {
 
   /** The problems of all its members. */
   problems(): readonly Problem[] {
-    return this.members.flatMap((member, i) => {
+    const own = this.members.flatMap((member, i) => {
       if (i === 0) return member.problems()
+      // An order has moved the group elsewhere, and the node leaves it by itself.
+      if (member.membership === 'removed') return []
       const group = `group ${toHex(member.ledger.group)}`
       return member.problems().map((problem) => ({
         ...problem,
         subject: problem.subject === 'cluster' ? group : `${problem.subject} ${group}`,
         says: `${group}: ${problem.says}`,
       }))
+    })
+    const isNew = ({ code, subject }: Problem): boolean =>
+      !own.some((each) => each.code === code && each.subject === subject)
+    return [...own, ...this.#withoutMajority().filter(isNew)]
+  }
+
+  /** A group that sleeps does not notice that it has lost its majority, and all of its members may be down. */
+  #withoutMajority(): Problem[] {
+    const { root, selfId, connected } = this.#options
+    const isDown = (peer: string): boolean => peer !== selfId && !connected(peer)
+    const { voters, learners } = root.replicator.status().configuration
+    if (root.ledger.directory === undefined || ![...voters, ...learners].some(isDown)) return []
+    return root.ledger.directory.entries.flatMap(({ group, successors, members }): Problem[] => {
+      if (successors !== undefined) return []
+      const down = members.members.map(({ peerId }) => toHex(peerId)).filter(isDown)
+      if (members.members.length - down.length >= members.quorum) return []
+      const subject = `group ${toHex(group)}`
+      const action = `start node ${down.join(', ')}, or mend the network`
+      return [{ code: 'no-leader', severity: 'critical', subject, says: `${subject} has no majority`, action }]
     })
   }
 
@@ -113,6 +134,11 @@ export class NodeGroups {
     return this.#running.openAll()
   }
 
+  /** A place near the middle of a group's keys. Undefined if it has no replica here, or its keys cannot be divided. */
+  async middleOf(group: Uint8Array): Promise<Uint8Array | undefined> {
+    return (await this.find(toHex(group))?.ledger.middle())?.at
+  }
+
   /**
    * Orders a group to split. Resolves once the root log has the order.
    * @param at - first place of the upper half; default: near the middle of its keys.
@@ -120,7 +146,7 @@ export class NodeGroups {
    * @throws NotLeaderError; RefusedError `ERR_GROUP_ORDER`, `ERR_OTHER_GROUP`.
    */
   async split(group: Uint8Array, at?: Uint8Array): Promise<number> {
-    const place = at ?? (await this.find(toHex(group))?.ledger.middle())?.at
+    const place = at ?? (await this.middleOf(group))
     if (place === undefined) {
       throw new RefusedError('ERR_GROUP_ORDER', 'This replica knows no place at which to split the group; name one.')
     }
