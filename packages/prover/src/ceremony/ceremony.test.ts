@@ -68,6 +68,14 @@ describe('a ceremony', () => {
     expect(new Set(keys).size, 'keys of equal circuits, with other secrets').toBe(2)
   })
 
+  it('needs no hashes from a program that makes both of its contributions in one process', async () => {
+    let file = begun!
+    for (const name of ['Dan', 'Eve', 'Dan']) {
+      await contribute(file, { circuits, name, save: async (next) => void (file = next) })
+    }
+    expect(ceremonyState(file, circuits).isComplete).toBe(true)
+  })
+
   it('goes on where it was aborted', async () => {
     expect(ceremonyState(prepared!, circuits).missing).toEqual(['Ana', 'Ben'])
     const [after, ...more] = await add(prepared!, 'Ben')
@@ -92,7 +100,7 @@ describe('a file of a ceremony is refused', () => {
       ...refused,
       message: expect.stringMatching(/replaced/) as string,
     })
-    const unchecked = contribute(prepared!, { circuits, name: 'Ana', save: () => Promise.resolve() })
+    const unchecked = contribute(prepared!, { circuits, name: 'Ben', save: () => Promise.resolve() })
     await expect(unchecked).rejects.toThrow('no record to check it against')
   })
 

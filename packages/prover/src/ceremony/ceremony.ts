@@ -43,6 +43,7 @@ export interface ContributeOptions extends CeremonyOptions {
   /**
    * The hashes of this person's earlier contributions, from their own records. A file that has any other contribution
    * under their name is refused, because somebody who had the file can replace a contribution by one of their own.
+   * Default: the contribution that this process has made under the name.
    */
   readonly ownHashes?: readonly Uint8Array[] | undefined
   /** Keeps the file after each part, so that nothing is lost if the next one is aborted. */
@@ -101,7 +102,7 @@ export async function contribute(file: Uint8Array, options: ContributeOptions): 
   }
   let ceremony = decodeCeremony(file, circuits)
   checkTurn(stateOf(ceremony), name)
-  checkOwn(stateOf(ceremony), name, options.ownHashes ?? [])
+  checkOwn(stateOf(ceremony), name, options.ownHashes ?? madeHere.get(name) ?? [])
   const own = options.entropy === undefined ? '' : toHex(sha256(options.entropy))
   const entropy = () => `${randomBytes(64).toString('hex')}${own}`
   return withSnarkjs(async (snarkjs, curve) => {
@@ -119,6 +120,7 @@ export async function contribute(file: Uint8Array, options: ContributeOptions): 
       })
       await save(next)
       ceremony = decodeCeremony(next, circuits)
+      if (options.ownHashes === undefined) remember(stateOf(ceremony), name)
     }
     await checkCeremony(snarkjs, curve, ceremony, onProgress)
 
@@ -201,6 +203,15 @@ function checkTurn(state: CeremonyState, name: string): void {
       ? `${name} has not contributed to the powers of tau, and ${waitingFor(state)}; a name is always written the same way.`
       : `${name} has contributed, and ${waitingFor(state)}; pass the file on.`,
   )
+}
+
+/** The first contribution of each person who has begun a ceremony in this process and has not finished it. */
+const madeHere = new Map<string, readonly Uint8Array[]>()
+
+function remember({ powersOfTau, provingKeys }: CeremonyState, name: string): void {
+  const own = powersOfTau.filter((done) => done.name === name).map(({ sha256 }) => sha256)
+  if (provingKeys.some((done) => done.name === name)) madeHere.delete(name)
+  else if (!madeHere.has(name)) madeHere.set(name, own)
 }
 
 function checkOwn({ powersOfTau, provingKeys }: CeremonyState, name: string, ownHashes: readonly Uint8Array[]): void {
