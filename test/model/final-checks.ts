@@ -72,7 +72,7 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
     const { keyset } = log.view.current.registry.namespace(namespace!)!
     await cluster.command('export', namespace!, '--out', file)
     await cluster.command('namespaces', 'create', 'copy', '--machine', 'kv', '--keyset', toHex(keyset))
-    await cluster.command('import', 'copy', file)
+    await cluster.command('import', 'copy', file, '--name-field', 'cipherlog.name')
     const copyOf = async ({ partition, name }: Target) => log.kv('copy', { partition }).get(name)
     for (const command of values) {
       const copy = await copyOf(command)

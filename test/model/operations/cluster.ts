@@ -76,7 +76,7 @@ export const cluster = {
     const { view } = await scene.handle('admin')
     await view.refresh()
     if (view.current.registry.rulesVersion === rulesVersionMax) return
-    await eventually(() => scene.cluster.command('cluster', 'rules', String(rulesVersionMax)))
+    await eventually(() => scene.cluster.command('cluster', 'rules', String(rulesVersionMax), '--yes'))
   }),
 
   backup: operation('alone', 2, {}, backUp),

@@ -151,7 +151,8 @@ function send(scene: Scene, step: Sender, all: readonly Write[], call: (log: Cip
     const { ciphertexts, wraps } = scene.cluster.wire.take()
     for (const [i, write] of all.entries()) {
       scene.model.apply(write, done[i]!.position)
-      scene.kept.writes.set(done[i]!.position, done[i]!)
+      // A receipt needs the handle, and only these stay open.
+      if (step.by === 'veteran' || step.by === 'admin') scene.kept.writes.set(done[i]!.position, done[i]!)
       // With several writes at once, or one that was sealed again, it is not known which bytes belong to which.
       const isKnown = ciphertexts.length === 1
       const ownKeys = write.subject !== undefined && all.every((each) => each.subject === write.subject) ? wraps : []

@@ -1,0 +1,89 @@
+/** The model test in `npm test`: a tour of all operations, the scenarios of known faults, and some seeds. */
+import { byForm } from '@cipherlog/testkit/long-form'
+import { expect, test } from 'vitest'
+import { knownFaults } from './known-faults.ts'
+import { operations } from './operations/index.ts'
+import { excused, publicMethods } from './public-methods.ts'
+import { report, runJob } from './runner.ts'
+import { scenarioOf, shrink, type Scenario, type Step } from './scenario.ts'
+
+const runMsMax = 900_000
+const by = 'veteran'
+const ada = { by, namespace: 'people', name: 'ada' }
+const tour: readonly Step[] = [
+  ...[{ op: 'raiseRules' }, { op: 'watch' }, { op: 'fill', by, namespace: 'people', subject: 'bob' }],
+  ...[{ op: 'put', ...ada, subject: 'ada', hours: 72, key: 'job-1' }, { op: 'repeat' }, { op: 'update', ...ada }],
+  ...[
+    { op: 'atomic', ...ada },
+    { op: 'append', by, namespace: 'events' },
+    { op: 'receipt', write: 0 },
+  ],
+  ...[
+    { op: 'count', by, cell: 'acme', amount: 250 },
+    { op: 'measure', by, cell: 'acme', sample: 2 },
+  ],
+  ...[{ op: 'merge', by, device: 'phone', add: 'milk' }, { op: 'groupsOn' }, { op: 'split', group: 0 }],
+  ...[{ op: 'move', group: 0, node: 0 }, { op: 'invite' }, { op: 'rotate', namespace: 'people', by: 'command' }],
+  ...[{ op: 'rewrap', namespace: 'people', retires: true }, { op: 'revoke' }, { op: 'rekey' }, { op: 'rotateNames' }],
+  ...[{ op: 'changeKey' }, { op: 'keep', namespace: 'events', hours: 1 }, { op: 'backup' }, { op: 'delete', ...ada }],
+  ...[{ op: 'eraseSubject', by, subject: 'bob' }, { op: 'restore' }, { op: 'mergeGroups', group: 0 }],
+  ...[
+    { op: 'restart', node: 0 },
+    { op: 'wait', hours: 2 },
+    { op: 'failOnce', call: 'values', failure: 'lost' },
+  ],
+  ...[
+    { op: 'get', ...ada, replicas: 'quorum' },
+    { op: 'at', by, version: 0, moment: 0 },
+    { op: 'history', ...ada },
+  ],
+  ...[
+    { op: 'list', ...ada },
+    { op: 'page', ...ada },
+    { op: 'sums', by },
+    { op: 'ready', by },
+    { op: 'read', by },
+  ],
+  ...[
+    { op: 'resume', by },
+    { op: 'catchUp', by },
+    { op: 'consume', by, namespace: 'people', count: 3 },
+  ],
+  ...[{ op: 'erase', ...ada }, { op: 'untilErased' }, { op: 'idle' }],
+]
+
+test(
+  'each public method of the SDK and the operator has an operation in the model, or a stated reason',
+  async () => {
+    expect(new Set(tour.map(({ op }) => op))).toEqual(new Set(Object.keys(operations)))
+    for await (const result of runJob({ runs: [{ nodes: 3, rules: 3, steps: tour }] })) {
+      expect(result.failures, report(result)).toEqual([])
+      const uncalled = publicMethods.filter((method) => !result.called.includes(method))
+      expect(uncalled.toSorted()).toEqual(excused.toSorted())
+    }
+  },
+  runMsMax,
+)
+
+async function expectAllHold(runs: readonly (number | Scenario)[]): Promise<void> {
+  const reports: string[] = []
+  for await (const result of runJob({ runs })) if (result.failures.length > 0) reports.push(report(result))
+  expect(reports.join('\n\n')).toBe('')
+}
+
+test('no scenario of a known fault fails', () => expectAllHold(Object.values(knownFaults)), runMsMax)
+
+const seeds = byForm(10, 50)
+test(`the first ${seeds} seeds hold`, () => expectAllHold(Array.from({ length: seeds }, (_, i) => i + 1)), runMsMax)
+
+test('a seed always gives the same steps, and seeds differ', () => {
+  expect(scenarioOf(7)).toEqual(scenarioOf(7))
+  expect(scenarioOf(7)).not.toEqual(scenarioOf(8))
+})
+
+test('shrinking keeps only the steps that a failure needs', async () => {
+  const needed = ['put', 'split', 'erase']
+  const fails = ({ steps }: Scenario) => Promise.resolve(needed.every((op) => steps.some((step) => step.op === op)))
+  const { nodes, steps } = await shrink({ nodes: 3, steps: tour }, fails)
+  expect({ nodes, ops: steps.map(({ op }) => op) }).toEqual({ nodes: 1, ops: needed })
+})
