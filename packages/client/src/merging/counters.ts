@@ -1,6 +1,6 @@
 /** Counters that are counted in many places at a time. Each writer counts alone, and a merge takes the newest of each. */
 import { type Mergeable } from './mergeable.ts'
-import { advanced, joinClocks, type VectorClock } from './vector-clock.ts'
+import { advanced, joinClocks, renamed, type VectorClock } from './vector-clock.ts'
 
 /** Counts by writer. */
 export type Tally = VectorClock
@@ -15,6 +15,7 @@ export interface TallyType extends Mergeable<Tally> {
 export const tally: TallyType = {
   empty: {},
   merge: joinClocks,
+  renameWriters: renamed,
   value: (state) => Object.values(state).reduce((sum, count) => sum + count, 0),
   increment(state, writer, by = 1) {
     checkAmount(by)
@@ -41,6 +42,7 @@ export interface BalanceType extends Mergeable<Balance> {
 export const balance: BalanceType = {
   empty: { up: {}, down: {} },
   merge: (a, b) => ({ up: joinClocks(a.up, b.up), down: joinClocks(a.down, b.down) }),
+  renameWriters: ({ up, down }, rename) => ({ up: renamed(up, rename), down: renamed(down, rename) }),
   value: ({ up, down }) => tally.value(up) - tally.value(down),
   add({ up, down }, writer, by) {
     checkAmount(Math.abs(by))

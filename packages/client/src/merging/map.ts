@@ -4,11 +4,12 @@
  *
  * An entry holds one version for each writer whose change no later one has seen. A version has a dot, the number of the
  * change that wrote it. A copy whose clock contains the dot but which lacks the version has replaced or removed it, so
- * removed names take no space. Versions are merged only when they are read: merged earlier, a version would bring back
- * parts of another one that was removed meanwhile.
+ * removed entries take no space, except for one number where their type counts for each writer (lives.ts). Versions are
+ * merged only when they are read: merged earlier, a version would bring back parts of another one that was removed meanwhile.
  */
+import { changeInLife, removalsOf } from './lives.ts'
 import { type Mergeable } from './mergeable.ts'
-import { advanced, countOf, joinClocks, type VectorClock } from './vector-clock.ts'
+import { advanced, countOf, joinClocks, renamed, type VectorClock } from './vector-clock.ts'
 
 /** By writer. */
 export type Versions<State> = Readonly<Record<string, { readonly dot: number; readonly state: State }>>
@@ -19,6 +20,7 @@ export interface MergingMap<State> {
 }
 
 export interface MapType<State> extends Mergeable<MergingMap<State>> {
+  renameWriters(map: MergingMap<State>, rename: (writer: string) => string): MergingMap<State>
   /** Undefined if there is no such entry. */
   get(map: MergingMap<State>, name: string): State | undefined
   has(map: MergingMap<State>, name: string): boolean
@@ -44,14 +46,23 @@ export function mapOf<State>(type: Mergeable<State>): MapType<State> {
     names: ({ entries }) => Object.keys(entries),
     change(map, writer, name, change) {
       const clock = advanced(map.clock, writer)
-      const state = change(get(map, name) ?? type.empty)
+      const state = changeInLife(type, get(map, name) ?? type.empty, countOf(clock, removalsOf(name)), change)
       const versions = { [writer]: { dot: countOf(clock, writer), state } }
       return { entries: { ...map.entries, [name]: versions }, clock }
     },
     remove: ({ entries, clock }, name) => ({
       entries: Object.fromEntries(Object.entries(entries).filter(([other]) => other !== name)),
-      clock,
+      clock:
+        type.renameWriters !== undefined && Object.hasOwn(entries, name) ? advanced(clock, removalsOf(name)) : clock,
     }),
+    renameWriters({ entries, clock }, rename) {
+      const renameVersions = (versions: Versions<State>): Versions<State> =>
+        mapValues(renamed(versions, rename), ({ dot, state }) => ({
+          dot,
+          state: type.renameWriters?.(state, rename) ?? state,
+        }))
+      return { entries: mapValues(entries, renameVersions), clock: renamed(clock, rename) }
+    },
     merge(a, b) {
       const names = new Set([...Object.keys(a.entries), ...Object.keys(b.entries)])
       const entries = [...names].map((name): [string, Versions<State>] => {
@@ -78,6 +89,9 @@ function surviving<State>(
     ),
   )
 }
+
+const mapValues = <T>(record: Readonly<Record<string, T>>, change: (value: T) => T): Record<string, T> =>
+  Object.fromEntries(Object.entries(record).map(([name, value]) => [name, change(value)]))
 
 /** Names may be those of what every object has. */
 const own = <T>(record: Readonly<Record<string, T>>, name: string): T | undefined =>

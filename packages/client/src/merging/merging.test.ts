@@ -106,3 +106,81 @@ test('a removal counts for what it knew of, and no more', () => {
   const addedAgain = set.add(bought, 'ben', 'milk')
   expect(set.has(set.merge(removed, addedAgain), 'milk')).toBe(true)
 })
+
+describe('a map keeps every change that no removal knew of', () => {
+  const tallies = mapOf(tally)
+  const balances = mapOf(balance)
+  const deep = mapOf(tallies)
+  /** Each change has a number of its own. Counters count it as a bit. */
+  const hasBit = (sum: number, n: number): boolean => Math.floor(sum / 2 ** n) % 2 === 1
+
+  function check<State>(
+    type: Mergeable<State>,
+    add: (state: State, writer: string, n: number) => State,
+    remove: (state: State, n: number) => State,
+    has: (state: State, n: number) => boolean,
+  ): void {
+    fc.assert(
+      fc.property(history, (steps) => {
+        const copies = [0, 1, 2].map(() => ({ state: type.empty, seen: new Set<number>() }))
+        const removed = new Set<number>()
+        for (const [i, { copy, from, merges, n }] of steps.entries()) {
+          const own = copies[copy]!
+          if (merges) {
+            own.state = type.merge(own.state, copies[from]!.state)
+            for (const each of copies[from]!.seen) own.seen.add(each)
+          } else if (n < 6) {
+            own.state = add(own.state, `writer ${copy}`, i)
+            own.seen.add(i)
+          } else {
+            own.state = remove(own.state, n)
+            for (const each of own.seen) removed.add(each)
+          }
+        }
+        const all = copies.reduce((merged, { state }) => type.merge(merged, state), type.empty)
+        const kept = copies.flatMap(({ seen }) => [...seen]).filter((each) => !removed.has(each))
+        expect(kept.filter((each) => !has(all, each))).toEqual([])
+      }),
+      { numRuns: 3_000 },
+    )
+  }
+
+  test('of sets', () =>
+    check(
+      nested,
+      (map, writer, n) => nested.change(map, writer, 'a', (of) => set.add(of, writer, `item ${n}`)),
+      (map) => nested.remove(map, 'a'),
+      (map, n) => set.has(nested.get(map, 'a')!, `item ${n}`),
+    ))
+
+  test('of balances', () =>
+    check(
+      balances,
+      (map, writer, n) => balances.change(map, writer, 'a', (of) => balance.add(of, writer, -(2 ** n))),
+      (map) => balances.remove(map, 'a'),
+      (map, n) => hasBit(-balance.value(balances.get(map, 'a')!), n),
+    ))
+
+  test('of maps of tallies, whichever of the two maps removes', () =>
+    check(
+      deep,
+      (map, writer, n) =>
+        deep.change(map, writer, 'a', (inner) =>
+          tallies.change(inner, writer, 'b', (of) => tally.increment(of, writer, 2 ** n)),
+        ),
+      (map, n) =>
+        n < 8
+          ? deep.remove(map, 'a')
+          : deep.change(map, `remover ${Math.random()}`, 'a', (inner) => tallies.remove(inner, 'b')),
+      (map, n) => hasBit(tally.value(tallies.get(deep.get(map, 'a')!, 'b')!), n),
+    ))
+
+  test('and a tally that is counted anew adds to what another copy brings back', () => {
+    const count = (map: typeof tallies.empty, writer: string, by: number) =>
+      tallies.change(map, writer, 'a', (of) => tally.increment(of, writer, by))
+    const common = count(tallies.empty, 'till', 50)
+    expect(tallies.get(common, 'a')).toEqual({ till: 50 })
+    const merged = tallies.merge(count(tallies.remove(common, 'a'), 'till', 3), count(common, 'shop', 400))
+    expect(tally.value(tallies.get(merged, 'a')!)).toBe(453)
+  })
+})

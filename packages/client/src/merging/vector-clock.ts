@@ -34,3 +34,11 @@ export function joinClocks(a: VectorClock, b: VectorClock): VectorClock {
   const writers = new Set([...Object.keys(a), ...Object.keys(b)])
   return Object.fromEntries([...writers].map((writer) => [writer, Math.max(countOf(a, writer), countOf(b, writer))]))
 }
+
+/** The same record under other names of its writers. */
+export function renamed<T>(
+  byWriter: Readonly<Record<string, T>>,
+  rename: (writer: string) => string,
+): Record<string, T> {
+  return Object.fromEntries(Object.entries(byWriter).map(([writer, value]) => [rename(writer), value]))
+}
