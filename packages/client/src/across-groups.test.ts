@@ -1,8 +1,8 @@
 /** Positions and reads that cross groups, also from handles that have not heard of the newest ones. */
-import { CipherlogError, NotLeaderError, RefusedError } from '@cipherlog/core'
+import { CipherlogError, compareBytes, NotLeaderError, RefusedError, utf8 } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { placeOf } from '@cipherlog/registry'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from './cipherlog.ts'
 import { allOf, dialManyValues } from './many-values.fixture.ts'
 import { type TestLog } from './test-log.fixture.ts'
@@ -123,4 +123,70 @@ test('a reader waits for the log before a split, and does not skip it, while no 
     return { ...(answer as object), olderGenerations: [] }
   }
   expect((await log.read({ namespace: 'audit' })).entries.map(({ value }) => value)).toEqual(['before', 'after'])
+})
+
+describe('an idempotency key in a namespace with two groups', () => {
+  const repeated = { code: 'ERR_REJECTED_REPEATED' }
+  const once = { idempotencyKey: 'invoice 7' }
+
+  async function splitSeats(): Promise<void> {
+    await testLog.groups[0]!.split(placeOf('seats', utf8('m')))
+    await testLog.groups[0]!.record()
+  }
+
+  beforeEach(async () => {
+    const { keyset } = world
+    await world.operator.createNamespace({
+      name: 'seats',
+      machine: 'kv',
+      suite: suites.hpkeXwing,
+      keyset,
+      ordered: true,
+    })
+    await testLog.groups[0]!.follow()
+  })
+
+  test('holds in both, also for a handle from before the split, and after a merge', async () => {
+    const stale = await connect()
+    await stale.kv('seats').put('b', 0)
+    await splitSeats()
+    const { position } = await log.kv('seats').put('x', 1, once)
+    await expect(stale.kv('seats').put('c', 1, once)).rejects.toMatchObject({
+      ...repeated,
+      details: { first: position },
+    })
+    expect(await log.kv('seats').get('c')).toBeUndefined()
+    await merge()
+    expect(await log.kv('seats').put('x', 1, once)).toMatchObject({ duplicate: true, position })
+  })
+
+  test('holds for concurrent writes of one handle', async () => {
+    await splitSeats()
+    const outcomes = await Promise.allSettled(['c', 'x'].map((name) => log.kv('seats').put(name, 1, once)))
+    expect(outcomes).toMatchObject([{ status: 'fulfilled' }, { reason: repeated }])
+  })
+
+  test('holds for atomic writes in partitions of two groups', async () => {
+    const writes = ['a', 'b'].map((partition) => log.kv('rates', { partition }).toPut('chf', 1))
+    const [lower, upper] = writes.toSorted((a, b) => compareBytes(a.place.key!, b.place.key!))
+    await testLog.groups[0]!.split(placeOf('rates', upper!.place.key!.subarray(0, 16)))
+    await testLog.groups[0]!.record()
+    const [first] = await log.atomic([lower!], once)
+    await expect(log.atomic([upper!], once)).rejects.toMatchObject(repeated)
+    expect(await log.atomic([lower!], once)).toMatchObject([{ duplicate: true, position: first!.position }])
+  })
+
+  test('gives the first command although the group ends just after it has rejected the repetition', async () => {
+    const { position } = await log.kv('seats').put('x', 1, once)
+    let asked = 0
+    testLog.intercept = async ({ method }, next) => {
+      if (method !== 'findCommand') return next()
+      // The first answer is that of a replica that lags.
+      if (++asked === 1) return undefined
+      if (asked === 2) await splitSeats()
+      return next()
+    }
+    expect(await log.kv('seats').put('x', 1, once)).toMatchObject({ duplicate: true, position })
+    expect(asked).toBeGreaterThan(2)
+  })
 })

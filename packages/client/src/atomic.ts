@@ -11,6 +11,7 @@ import { idempotencyKeysSince } from '@cipherlog/registry'
 import { type CallLimits } from './call-limits.ts'
 import { doneOf, earlier, type Done } from './done.ts'
 import { RejectedError } from './errors.ts'
+import { knownCommand } from './first-command.ts'
 import { argumentsWith, type WriteOptions } from './idempotency-key.ts'
 import { requireRules } from './require-rules.ts'
 import { type CommandPlace, type Writer } from './writer.ts'
@@ -46,7 +47,9 @@ export async function writeAtomically(
       const ready = now.some((write) => write instanceof Promise)
         ? await Promise.all(now.map((write) => Promise.resolve(write)))
         : (now as AtomicWrite[])
-      return writeAll(writer, ready, limits, options)
+      return writer.withIdempotencyKey(first.place, options.idempotencyKey, () =>
+        writeAll(writer, ready, limits, options),
+      )
     }),
   )
 }
@@ -70,6 +73,11 @@ async function writeAll(
     const keyed = await argumentsWith(idempotencyKey, command, writer, first.args)
     encoded[0] = keyed.args
     contents = keyed.contents
+    if (writer.view.logs.areMany) {
+      const place = { ...first.place, limits }
+      const known = await knownCommand(writer.done, { client: writer.client, place, keyed, askFirst: true })
+      if (known !== undefined) return writes.map((_, i) => known.next(i))
+    }
   }
   const outcomes = await writer.writeTogether(
     writes.map(({ place, content }, i) => ({ place: { ...place, limits }, content, args: encoded[i] })),

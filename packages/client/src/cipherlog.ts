@@ -22,7 +22,8 @@ import { type CommandOutcome } from './bundles.ts'
 import { withinLimits, type CallOptions } from './call-limits.ts'
 import { CellNames } from './cell-names.ts'
 import { checkConnectOptions } from './connect-options.ts'
-import { consume, type ConsumeOptions, type ConsumerPlace } from './consume.ts'
+import { Consumers, type ConsumeOptions } from './consume.ts'
+import { type ConsumerPlace } from './consumer-offset.ts'
 import { Counter, type CellsContext } from './counter.ts'
 import { type ConnectionEvent } from './connection-events.ts'
 import { type Dial, type ReplicaStatus } from './connection.ts'
@@ -156,9 +157,9 @@ export class Cipherlog {
   readonly #bundles: RoutedBundles | undefined
   readonly #reader: Reader
   readonly #writer: Writer
-  readonly #prover: LazyProver
   readonly #cells: CellsContext
   readonly #log: LogContext
+  readonly #consumers: Consumers
   readonly #sent: SentCommands
   readonly #options: ConnectOptions &
     Required<Pick<ConnectOptions, 'random' | 'proposeMsMax'>> & { readonly clock: TimedClock }
@@ -186,6 +187,7 @@ export class Cipherlog {
     const done = {
       view,
       replicas,
+      proposeMsMax,
       receiptOf: (outcome: CommandOutcome, generation?: number) =>
         this.#whileOpen((log) =>
           fetchReceipt({ replicas: log.replicas, view: log.view, trustPolicy }, outcome, generation),
@@ -207,13 +209,14 @@ export class Cipherlog {
       bundles: this.#bundles,
       trustPolicy,
       random,
+      proposeMsMax,
     })
     const [reader, writer] = [this.#reader, this.#writer]
-    this.#prover = new LazyProver(options.prover)
     const names = new CellNames({ keyring, reader, writer, view })
-    const [prover, openedSums] = [this.#prover, new Map<string, bigint>()]
+    const [prover, openedSums] = [new LazyProver(options.prover), new Map<string, bigint>()]
     this.#cells = { keyring, view, replicas, reader, writer, names, prover, random, openedSums }
     this.#log = { view, replicas, reader, trustPolicy, clock }
+    this.#consumers = new Consumers(this.#log)
     this.lowLevel = new LowLevel({ session, reader: this.#reader, writer: this.#writer })
     if (options.onKeyDue !== undefined) {
       const due = new DueKeys({ view, replicas, clock, identity }, options.onKeyDue)
@@ -409,7 +412,7 @@ export class Cipherlog {
    * @param options.places - a `kv` namespace for the places of consumers. The log must follow rules 3.
    */
   consume(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
-    return consume(this.#log, this.kv<ConsumerPlace>(options.places), name, options)
+    return this.#consumers.consume(this.kv<ConsumerPlace>(options.places), name, options)
   }
 
   /**
@@ -537,12 +540,17 @@ export class Cipherlog {
     }
   }
 
-  /** Closes connections, rejects commands that were not sent, and saves the client's memory. */
+  /**
+   * Stores the offsets of running consumers, closes connections, rejects commands that were not sent, and saves the client's
+   * memory.
+   */
   async close(): Promise<void> {
+    const storing = this.#consumers.close()
+    if (storing !== undefined) await storing
     this.#closed = true
     this.#bundles?.close()
     this.replicas.close()
-    await this.#prover.close()
+    await this.#cells.prover.close()
     await this.view.logs.close()
     await this.view.history.flush()
   }

@@ -1,4 +1,6 @@
+import { ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
+import { eventually } from '@cipherlog/testkit/eventually'
 import { beforeEach, expect, test } from 'vitest'
 import { type Cipherlog } from './cipherlog.ts'
 import { type ConsumeOptions } from './consume.ts'
@@ -26,10 +28,10 @@ async function consumeTo(last: unknown, how: 'break' | 'crash' = 'break', more: 
   for await (const { value } of own.consume('billing', { ...options, ...more })) {
     seen.push(value)
     if (value !== last) continue
-    if (how === 'crash') await own.close()
+    if (how === 'crash') own.replicas.close()
     break
   }
-  if (how === 'break') await own.close()
+  await own.close()
   return seen
 }
 
@@ -116,4 +118,70 @@ test('a consumer of all namespaces does not see where consumers are', async () =
     if (seen.length === 2) break
   }
   expect(seen).toEqual(['audit', 'orders'])
+})
+
+const storedAfter = async () => (await log.kv<{ after?: string }>('places').get('billing'))?.value.after
+
+test('the first start counts although the process crashes before it reads anything', async () => {
+  await append('too early')
+  const since = (world.testLog.clock.time += 1_000)
+  const own = await world.connect()
+  world.testLog.intercept = (call, next) => {
+    if (call.method === 'readLeaves') own.replicas.close()
+    return next()
+  }
+  expect(await own.consume('billing', { ...options, since }).next()).toMatchObject({ done: true })
+  await append('while it was down')
+  world.testLog.clock.time += 1_000
+  await append('last')
+  expect(await consumeTo('last', 'break', { since: since + 1_000 })).toEqual(['while it was down', 'last'])
+})
+
+test('a start that is refused is not stored', async () => {
+  await append(1)
+  await expect(consumeTo(1, 'break', { after: 'elsewhere/0#4.0' })).rejects.toMatchObject({ code: 'ERR_POLICY_ORIGIN' })
+  expect(await consumeTo(1)).toEqual([1])
+})
+
+test('a waiting consumer stores its place, with the subject that the place had', async () => {
+  await log.kv('places').put('billing', {}, { subject: 'tenant' })
+  const { subjectId } = (await log.kv('places').get('billing'))!
+  await append(1)
+  const own = await world.connect()
+  const entries = own.consume('billing', options)
+  await entries.next()
+  const { position } = await log.log('audit').append(2)
+  await entries.next()
+  const waiting = entries.next()
+  await eventually(async () => expect([position, position.replace(/\.0$/, '')]).toContain(await storedAfter()))
+  expect(await log.kv('places').get('billing')).toMatchObject({ subjectId })
+  await own.close()
+  expect(await waiting).toMatchObject({ done: true })
+})
+
+test('closing the log stores what is done, and not the entry that is being worked on', async () => {
+  await append(1, 2, 3)
+  const own = await world.connect()
+  for await (const { value } of own.consume('billing', options)) if (value === 3) await own.close()
+  expect(await consumeTo(3)).toEqual([3])
+})
+
+test('a consumer does not take its own save for another process if the answer was lost', async () => {
+  await append(1)
+  const own = await world.connect({ proposeMsMax: 1 })
+  const entries = own.consume('billing', options)
+  await entries.next()
+  const { testLog } = world
+  const first = await storedAfter()
+  testLog.intercept = async ({ method }, next) => {
+    const answer = await next()
+    if (method === 'propose') throw new ProposalOutcomeUnknownError()
+    return answer
+  }
+  const waiting = entries.next()
+  await eventually(async () => expect(await storedAfter()).not.toBe(first))
+  testLog.intercept = (_call, next) => next()
+  await append(2)
+  expect((await waiting).value).toMatchObject({ value: 2 })
+  await own.close()
 })

@@ -85,7 +85,7 @@ export class Counter {
         readonly onProgress?: (stage: ProveStage) => void
       } = {},
   ): Promise<Done> {
-    const { reader, writer, view, names } = this.#context
+    const { writer, view, names } = this.#context
     const op = amount < 0n || options.hideSign === true ? 'adjust' : 'add'
     checkAmount(amount, op, 32)
     const name = checkedCellName(options.cell ?? '')
@@ -93,7 +93,7 @@ export class Counter {
     return writer.within(options, place, async (limited) => {
       if (op === 'adjust') await requireRules(view, adjustmentsSince, 'negative amounts')
       return underNameKey(writer, () => {
-        const key = reader.names.keyOf(this.namespace, name)
+        const key = writer.names.keyOf(this.namespace, name)
         const keyed = { ...limited, key }
         return names.give(keyed, name, (others) =>
           writer.write(

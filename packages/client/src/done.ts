@@ -5,9 +5,10 @@
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { commandArguments, verdicts, type CommandHead } from '@cipherlog/format'
 import { type CommandOutcome } from './bundles.ts'
-import { withinLimits, type CallOptions } from './call-limits.ts'
+import { type CallOptions } from './call-limits.ts'
 import { RejectedError } from './errors.ts'
 import { ownBundleAt } from './own-bundles.ts'
+import { despitePassingFaults, readWithinLimits } from './read-retries.ts'
 import { type Receipt } from './receipt.ts'
 import { originOf, type LogView } from './log-view.ts'
 import { BehindError, type Replicas } from './replicas.ts'
@@ -35,11 +36,13 @@ export interface Done {
 export interface DoneContext {
   readonly view: LogView
   readonly replicas: Replicas
+  /** Time for which a write tries again, in milliseconds. */
+  readonly proposeMsMax: number
   /** As `fetchReceipt`. */
   readonly receiptOf: (outcome: CommandOutcome, generation?: number) => Promise<Receipt>
 }
 
-interface FirstCommand {
+export interface FirstCommand {
   readonly done: Done
   readonly same: boolean
   /** The commands after it in its bundle, if that was an atomic one. */
@@ -71,7 +74,7 @@ export function doneOf(
     command,
     verdict: 'applied',
     duplicate,
-    receipt: (options = {}) => withinLimits(replicas.clock, options, () => receiptOf(outcome)),
+    receipt: (options = {}) => readWithinLimits(replicas, options, () => receiptOf(outcome)),
   }
 }
 
@@ -102,10 +105,12 @@ export async function earlier(
   const position = `${log.history.origin}#${leaf}.${command}`
   const idempotencyKey = head.args && decode(commandArguments, head.args).idempotencyKey
   if (verdict !== verdicts.repeated || idempotencyKey === undefined) throw new RejectedError(verdict, position)
-  const there = await context.view.logs.of(log)
   const { key, content } = idempotencyKey
   const same = { key, contents: head.contents ?? [content] }
-  const first = await firstUnder({ ...context, ...there }, client, head.namespace, same)
+  // The log may have ended since it rejected the command.
+  const first = await despitePassingFaults(context.replicas, { timeoutMs: context.proposeMsMax }, () =>
+    context.view.logs.readingHeirOf(log, (there) => firstUnder({ ...context, ...there }, client, head.namespace, same)),
+  )
   if (!first.same) throw new RejectedError(verdict, position, first.done.position)
   return first
 }
@@ -114,7 +119,7 @@ interface FirstOptions {
   /** Only the first replica that answers is asked. */
   readonly once: true
   /** That replica must follow this key event. */
-  readonly since?: number
+  readonly since?: number | undefined
 }
 
 /**
@@ -187,7 +192,7 @@ export function firstUnder(
         command: outcome.command,
         verdict: 'applied',
         duplicate: true,
-        receipt: (options = {}) => withinLimits(replicas.clock, options, () => receiptOf(outcome, generation)),
+        receipt: (options = {}) => readWithinLimits(replicas, options, () => receiptOf(outcome, generation)),
       }
     }
     return { done: next(0), same: [...contents].some((content) => equalBytes(own.content, content)), next }

@@ -118,7 +118,6 @@ export async function checkMayWrite(identity: Identity, view: LogView): Promise<
   const { client, secretKey } = identity
   const id = toHex(client)
   const entry = await view.find(({ registry }) => registry.client(client))
-  const { laterEvents } = view.current
   if (entry === undefined) {
     throw new PolicyError('ERR_POLICY_CLIENT', `The log knows no client ${id}; ask an operator to add it.`)
   }
@@ -134,9 +133,17 @@ export async function checkMayWrite(identity: Identity, view: LogView): Promise<
       { details: { reason: hadIt ? 'changed' : 'other' } },
     )
   }
-  if (entry.revoked !== undefined || laterEvents.revokedClients.some((revoked) => equalBytes(revoked, client))) {
-    throw new PolicyError('ERR_POLICY_REVOKED', `The client ${id} is revoked for ever; have an operator add a new one.`)
-  }
+  checkNotRevoked(client, view.current)
+}
+
+/** @throws PolicyError `ERR_POLICY_REVOKED` */
+export function checkNotRevoked(client: Uint8Array, { registry, laterEvents }: LogView['current']): void {
+  const isRevoked =
+    registry.client(client)?.revoked !== undefined ||
+    laterEvents.revokedClients.some((revoked) => equalBytes(revoked, client))
+  if (!isRevoked) return
+  const message = `The client ${toHex(client)} is revoked for ever; have an operator add a new one.`
+  throw new PolicyError('ERR_POLICY_REVOKED', message)
 }
 
 /**

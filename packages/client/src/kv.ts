@@ -22,15 +22,14 @@ import { eraseKey } from './hidden-erasures.ts'
 import { readableForms, storedForms } from './spellings.ts'
 import { subjectOfWrite, type SubjectOptions } from './subject.ts'
 import { subjectAndExpiryAfter, type UpdateOptions } from './update-options.ts'
-import { UpdateQueue } from './update-queue.ts'
 import { parsePosition } from './watch-start.ts'
 import { type CommandPlace, type Done, type Writer } from './writer.ts'
 
 /** How often an update begins. Each time that it has to, another write was applied. */
 const updateAttemptsMax = 100
 
-/** One queue for each open log, because every `log.kv()` makes a new handle. */
-const updateQueues = new WeakMap<Writer, UpdateQueue>()
+/** After this time in a caller's `change`, the next update of the name begins. That `change` may be waiting for it. */
+const changeMsMax = 1_000
 
 export interface GetOptions extends CallOptions {
   /** Default true: a quorum confirms that no newer value was acknowledged before. */
@@ -165,12 +164,15 @@ export class Kv<T = Value> {
     change: (value: T | undefined) => Sealable<T> | undefined | Promise<Sealable<T> | undefined>,
     options: UpdateOptions = {},
   ): Promise<Done | undefined> {
-    const queued = JSON.stringify([this.namespace, this.partition, checkedName(name)])
+    // Without a queue, n concurrent updates reject each other and put about n² / 2 commands on the log. It only saves work:
+    // the condition of each write keeps updates correct.
+    const queued = JSON.stringify(['update', this.namespace, this.partition, checkedName(name)])
     return withinLimits(this.#writer.clock, options, (limits) =>
-      this.#updates.run(queued, async (awaitChange) => {
+      this.#writer.queue.run(queued, async (release) => {
         for (let attempt = 1; ; attempt++) {
           const read = await this.get(name, { timeoutMs: options.timeoutMs, signal: limits?.signal })
-          const value = await awaitChange(change(read?.value))
+          const changed = change(read?.value)
+          const value = await Promise.resolve(changed).finally(this.#writer.clock.after(changeMsMax, release))
           if (value === undefined) return undefined
           const ofWrite = { ...subjectAndExpiryAfter(read, options), ifPosition: read?.position }
           try {
@@ -181,12 +183,6 @@ export class Kv<T = Value> {
         }
       }),
     )
-  }
-
-  get #updates(): UpdateQueue {
-    let queue = updateQueues.get(this.#writer)
-    if (queue === undefined) updateQueues.set(this.#writer, (queue = new UpdateQueue(this.#writer.clock)))
-    return queue
   }
 
   /**
@@ -239,7 +235,7 @@ export class Kv<T = Value> {
       const erase = ({ key }: StoredName) => eraseKey(this.#writer, { namespace, key }, limits)
       const [inForce, earlier] = [new Array<StoredName>(), new Array<StoredName>()]
       for (const form of new Set([stored, ...forms])) {
-        const [newest, ...others] = this.#reader.names.keysOf(this, form)
+        const [newest, ...others] = this.#writer.names.keysOf(this, form)
         inForce.push(newest!)
         earlier.push(...others)
       }
@@ -352,13 +348,13 @@ export class Kv<T = Value> {
 
   #conditionOf(name: string, stored: string, options: ValueOptions): Condition {
     const other = this.#reader.hasOlderForms(this) ? readableForms(name).find((form) => form !== stored) : undefined
-    const otherKey = other === undefined ? undefined : this.#reader.names.keyOf(this.namespace, other)
+    const otherKey = other === undefined ? undefined : this.#writer.names.keyOf(this.namespace, other)
     return conditionOf(options, this.#writer.view.logs, otherKey)
   }
 
   #placeOf(op: 'put' | 'delete', stored: string, options: SubjectOptions): CommandPlace {
     const { namespace, partition } = this
-    const { names } = this.#reader
+    const { names } = this.#writer
     const subject = subjectOfWrite(this.#writer, options)
     const key = names.keyOf(namespace, stored, partition)
     return { namespace, machine: 'kv', op, key, hides: { name: stored, partition }, subject }

@@ -10,6 +10,7 @@ import { keyBytesMax } from '@cipherlog/format'
 import { nameKeyVersionOf, type ReplaceNameKey } from '@cipherlog/format/name-key'
 import { type NameKeyVersions } from '@cipherlog/registry'
 import { keyMissing } from './errors.ts'
+import { checkNotRevoked } from './identity.ts'
 import { type Entry, type Keyring } from './keyring.ts'
 import { type LogView } from './log-view.ts'
 import { checkOfNameKey } from './name-keys.ts'
@@ -18,6 +19,8 @@ export interface NamesOptions {
   readonly cluster: Uint8Array
   readonly keyring: Keyring
   readonly view: Pick<LogView, 'current'>
+  /** The client that writes under these names. If it is revoked, that explains why it lacks the newest name key. */
+  readonly writer?: Uint8Array | undefined
 }
 
 /** A namespace, or one of its partitions. */
@@ -117,9 +120,10 @@ export class Names {
 
   /** @throws CipherlogError `ERR_KEY_MISSING` */
   nameKey(version: number): Entry<'nameKey'> {
-    const { keyring, cluster } = this.#options
+    const { keyring, cluster, view, writer } = this.#options
     const found = keyring.nameKeys(cluster).find((entry) => entry.version === version)
     if (found !== undefined && this.#isRight(found)) return found
+    if (writer !== undefined) checkNotRevoked(writer, view.current)
     if (keyring.nameKey(cluster) === undefined) throw keyMissing('a name key of this cluster')
     throw new CipherlogError(
       'ERR_KEY_MISSING',

@@ -49,14 +49,14 @@ export class Vector {
    * @throws RangeError outside these bounds, before anything is encrypted; else as `Kv.put`.
    */
   async add(values: readonly number[], options: WriteOptions & { readonly cell?: string } = {}): Promise<Done> {
-    const { reader, writer, names } = this.#context
+    const { writer, names } = this.#context
     // `every` passes over holes; the copy has undefined in their places.
     if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector holds integers')
     const name = checkedCellName(options.cell ?? '')
     const place = { namespace: this.namespace, machine: 'vector', op: 'add', hides: { name } } as const
     return writer.within(options, place, (limited) =>
       underNameKey(writer, () => {
-        const key = reader.names.keyOf(this.namespace, name)
+        const key = writer.names.keyOf(this.namespace, name)
         const keyed = { ...limited, key }
         return names.give(keyed, name, (others) =>
           writer.write(

@@ -5,7 +5,7 @@
  * its key version no longer accepts writes, or because its envelope is not on the log. It is then sealed once more
  * under the present registry, or a few times more if erasures take its envelopes. Every other rejection goes to the caller.
  */
-import { CipherlogError, decode, encode, equalBytes, toHex, type Random, type TimedClock } from '@cipherlog/core'
+import { CipherlogError, encode, equalBytes, toHex, type Random, type TimedClock } from '@cipherlog/core'
 import {
   commandArguments,
   verdicts,
@@ -13,21 +13,22 @@ import {
   type NamespaceDefinition,
   type TrustPolicy,
 } from '@cipherlog/format'
-import { idempotencyKeyMs, placeOf } from '@cipherlog/registry'
+import { placeOf } from '@cipherlog/registry'
 import { BundleOutcomeUnknownError, type CommandOutcome } from './bundles.ts'
 import { withinLimits, type CallLimits, type CallOptions } from './call-limits.ts'
 import { checkFits, encodeContent, type Value } from './content.ts'
-import { doneOf, firstUnder, settled, type Done, type DoneContext } from './done.ts'
+import { doneOf, settled, type Done, type DoneContext } from './done.ts'
 import { type ContentKey, type Envelopes } from './envelopes.ts'
-import { RejectedError } from './errors.ts'
+import { knownCommand } from './first-command.ts'
 import { groupsFollowing } from './following.ts'
 import { HeadPattern } from './head-pattern.ts'
 import { contentSecrets, type ContentSecrets } from './content-secrets.ts'
-import { argumentsWith, type KeyedArguments } from './idempotency-key.ts'
+import { argumentsWith } from './idempotency-key.ts'
 import { checkMayWrite, type Identity } from './identity.ts'
 import { type Keyring } from './keyring.ts'
 import { type OpenLog } from './logs.ts'
 import { NameKeyTurns } from './name-key-turns.ts'
+import { NamedQueue } from './named-queue.ts'
 import { Names } from './names.ts'
 import { activeVersion, checkGrant, findNamespace, type ActiveVersion, type MachineName } from './namespaces.ts'
 import { fetchReceipt } from './receipt.ts'
@@ -81,6 +82,7 @@ export interface WriterOptions {
   /** Its name keys hide names and idempotency keys. */
   readonly keyring: Keyring
   readonly sent: SentCommands
+  readonly proposeMsMax: number
 }
 
 export interface CommandPlace {
@@ -94,7 +96,7 @@ export interface CommandPlace {
   readonly key?: Uint8Array | undefined
   /** What the stored key hides. */
   readonly hides?: { readonly name: string; readonly partition?: string | undefined } | undefined
-  /** As in {@link KeyedArguments}, of a command with an idempotency key. */
+  /** As in `KeyedArguments`, of a command with an idempotency key. */
   readonly contents?: Iterable<Uint8Array>
   /** Of a sealed content: its subject, hidden. */
   readonly subject?: Uint8Array | undefined
@@ -135,6 +137,8 @@ export class Writer {
   readonly names: Names
   readonly done: DoneContext
   readonly turns: NameKeyTurns
+  /** For writes of this client that must not overlap. */
+  readonly queue = new NamedQueue()
   /** Settles once all earlier contents are handed in; undefined if they are. A later content must not overtake them. */
   #handingIn: Promise<void> | undefined
   /** Results for a view, which stay valid as long as the view. A new lookup takes 2 µs for each command. */
@@ -148,12 +152,13 @@ export class Writer {
 
   constructor(options: WriterOptions) {
     this.#options = options
-    const { view, replicas, trustPolicy, keyring } = options
-    this.names = new Names({ cluster: trustPolicy.cluster, keyring, view })
+    const { view, replicas, trustPolicy, keyring, identity, proposeMsMax } = options
+    this.names = new Names({ cluster: trustPolicy.cluster, keyring, view, writer: identity?.client })
     this.turns = new NameKeyTurns(view)
     this.done = {
       view,
       replicas,
+      proposeMsMax,
       receiptOf: (outcome, generation) => fetchReceipt(options, outcome, generation),
     }
   }
@@ -219,7 +224,9 @@ export class Writer {
       if (done.duplicate) this.#newKeys = 0
       return done
     }
-    return this.#writeOnce(place, idempotencyKey, content, write, { askFirst: this.#newKeys < newKeysAskedMax, others })
+    return this.withIdempotencyKey(place, idempotencyKey, () =>
+      this.#writeOnce(place, idempotencyKey, content, write, { askFirst: this.#newKeys < newKeysAskedMax, others }),
+    )
   }
 
   /**
@@ -277,7 +284,20 @@ export class Writer {
     const write = (args: Uint8Array | undefined, at = place) =>
       this.#write(at, async (sealing) => ({ command: await seal(sealing, args) }))
     if (idempotencyKey === undefined) return write(others && encode(commandArguments, others))
-    return this.#writeOnce(place, idempotencyKey, content(), write, { others })
+    const bytes = content()
+    return this.withIdempotencyKey(place, idempotencyKey, () =>
+      this.#writeOnce(place, idempotencyKey, bytes, write, { others }),
+    )
+  }
+
+  /** Two writes under one key may go to two groups, and each would take its own. So the second one waits for the first. */
+  withIdempotencyKey<T>(
+    { namespace }: CommandPlace,
+    idempotencyKey: string | undefined,
+    write: () => Promise<T>,
+  ): Promise<T> {
+    if (idempotencyKey === undefined || !this.view.logs.areMany) return write()
+    return this.queue.run(`idempotency key ${namespace} ${idempotencyKey}`, write)
   }
 
   /** Erases a hidden subject of a namespace's keyset in one log. */
@@ -312,8 +332,7 @@ export class Writer {
     const asked = (async () => {
       await this.sealing(place)
       const keyed = await argumentsWith(idempotencyKey, { ...place, content }, this, others)
-      const known = await this.#usedElsewhere(place, keyed)
-      return { keyed, known: known === undefined && askFirst ? await this.#knownUnder(place, keyed) : known }
+      return { keyed, known: (await knownCommand(this.done, { client: this.client, place, keyed, askFirst }))?.done }
     })()
     // Commands with keys keep their order, however long each answer takes.
     const before = this.#asked
@@ -323,52 +342,6 @@ export class Writer {
     const { args, contents } = keyed
     this.#newKeys = known === undefined ? this.#newKeys + 1 : 0
     return known ?? write(args, { ...place, contents })
-  }
-
-  /**
-   * In a cluster with many logs, an earlier name key may have put the name into another one. The command under the idempotency key
-   * then stands there, and the log that gets the new command does not know it.
-   */
-  async #usedElsewhere({ namespace, key, hides }: CommandPlace, keyed: KeyedArguments): Promise<Done | undefined> {
-    const { logs, current } = this.view
-    if (!logs.areMany || hides === undefined || !this.names.areSeveral(namespace)) return undefined
-    const since = current.registry.nameKeys.at(-1)!.eventNumber
-    const { client } = this.#identity()
-    const asked = new Set([await logs.find(() => placeOf(namespace, key))])
-    for (const earlier of this.names.keysOf({ namespace, partition: hides.partition }, hides.name)) {
-      const log = await logs.find(() => placeOf(namespace, earlier.key))
-      if (asked.has(log)) continue
-      asked.add(log)
-      const same = { key: keyOf(keyed), contents: keyed.contents }
-      const first = await firstUnder({ ...this.done, ...log }, client, namespace, same, { once: true, since })
-      if (first === undefined) continue
-      const { position } = first.done
-      if (!first.same) throw new RejectedError(verdicts.repeated, position, position)
-      return first.done
-    }
-    return undefined
-  }
-
-  /**
-   * The proven command that the log has under this key, if it is the same. Undefined if the command must be sealed and
-   * sent.
-   */
-  async #knownUnder({ namespace, key }: CommandPlace, keyed: KeyedArguments): Promise<Done | undefined> {
-    const { client } = this.#identity()
-    const idempotencyKey = { key: keyOf(keyed), contents: keyed.contents }
-    try {
-      const log = await this.view.logs.find(() => placeOf(namespace, key))
-      const first = await firstUnder({ ...this.done, ...log }, client, namespace, idempotencyKey, { once: true })
-      if (first?.same !== true) return undefined
-      const { leafRecord, lostInRestore } = await first.done.receipt()
-      // A replica may name a command whose key no longer holds. Accepting it would drop the new command.
-      const age = this.#options.view.current.batchRecord.logTime - leafRecord.logTime
-      return lostInRestore === true || age >= idempotencyKeyMs ? undefined : first.done
-    } catch (error) {
-      // If the replica does not answer or answers wrongly, the command is sent, and the log decides.
-      if (error instanceof CipherlogError && error.code !== 'ERR_CLOSED') return undefined
-      throw error
-    }
   }
 
   /** The content key for a write. */
@@ -622,9 +595,6 @@ export class Writer {
     return error instanceof BundleOutcomeUnknownError ? this.#options.sent.errorOf(error, command) : error
   }
 }
-
-/** The idempotency key as servers see it. */
-const keyOf = ({ args }: KeyedArguments): Uint8Array => decode(commandArguments, args).idempotencyKey!.key
 
 /** @throws RangeError if the content fits no bundle. */
 function openCommand(

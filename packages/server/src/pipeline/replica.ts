@@ -551,11 +551,8 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     })
   }
 
-  findCommand({ client, namespace, idempotencyKey }: KeyQuery): Promise<CommandPlace | undefined> {
-    return this.#guarded(() => {
-      const use = this.#options.ledger.firstUse(client, namespace, idempotencyKey)
-      return use && { generation: use.generation ?? 0, leaf: use.leaf, command: use.command }
-    })
+  findCommand(query: KeyQuery): Promise<CommandPlace | undefined> {
+    return this.#guarded(() => this.#reads.findCommand(query))
   }
 
   async *watch(query: WatchQuery, signal: AbortSignal): AsyncGenerator<WatchedLeaf> {

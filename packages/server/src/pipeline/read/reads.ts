@@ -32,6 +32,8 @@ import {
   type EnvelopesRequest,
   type ListedEnvelopes,
   type CellQuery,
+  type CommandPlace,
+  type KeyQuery,
   type ProvenCell,
   type PublishedCheckpoint,
   type PublishedGroups,
@@ -329,6 +331,15 @@ export class Reads {
     const { ledger, lastClosed } = this.#options
     const closed = lastClosed()
     return closed?.size === ledger.treeSize - ledger.openLeaves ? closed : undefined
+  }
+
+  /** The first command under an idempotency key. */
+  async findCommand({ client, namespace, idempotencyKey }: KeyQuery): Promise<CommandPlace | undefined> {
+    const { ledger, root, caughtUp } = this.#options
+    // A writer relies on this answer when its command goes to another group, which cannot know the key.
+    if (root !== undefined && !ledger.hasEnded) await caughtUp()
+    const use = ledger.firstUse(client, namespace, idempotencyKey)
+    return use && { generation: use.generation ?? 0, leaf: use.leaf, command: use.command }
   }
 
   envelopes(query: EnvelopesRequest): Promise<ListedEnvelopes> {
