@@ -1,3 +1,4 @@
+import { runInNewContext } from 'node:vm'
 import fc from 'fast-check'
 import { sealValue } from '@cipherlog/crypto/seal'
 import { describe, expect, test } from 'vitest'
@@ -179,4 +180,12 @@ test('checkFits() takes what fits once it is padded, and names the size and the 
   expect([sealed(most) <= bodiesBytesMax, sealed(most + 1) <= bodiesBytesMax]).toEqual([true, false])
   checkFits(new Uint8Array(most), bodiesBytesMax)
   expect(() => checkFits(new Uint8Array(most + 1), bodiesBytesMax)).toThrow(/ 8257533 bytes .* at most 8257532;/)
+})
+
+test('values of another realm are sealed like those of this one, and its classes are refused', () => {
+  const source = '({ at: new Date(5), bytes: Uint8Array.of(1), list: [{ deep: Object.create(null) }] })'
+  const value = { at: new Date(5), bytes: Uint8Array.of(1), list: [{ deep: {} }] }
+  expect(encodeContent('x', runInNewContext(source) as Value)).toEqual(encodeContent('x', value))
+  expect(() => encodeContent('x', runInNewContext('new Map()') as Value)).toThrow(/a Map/)
+  expect(() => encodeContent('x', runInNewContext('new (class A {})()') as Value)).toThrow(/instance of a class/)
 })

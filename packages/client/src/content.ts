@@ -20,6 +20,7 @@ import {
   utf8,
 } from '@cipherlog/core'
 import { padme } from '@cipherlog/crypto/seal'
+import { isBytes, isDate, isPlain, kindOf } from './realm.ts'
 import { composed, nameBytesMax } from './spellings.ts'
 
 /**
@@ -172,7 +173,7 @@ type Convert = (value: bigint | object, place: string) => unknown
 
 const tagged: Convert = (value, place) => {
   if (typeof value === 'bigint') return becomesNumber(value) ? tagOfBigint(value) : value
-  return value instanceof Date ? tagOfDate(value, place) : undefined
+  return isDate(value) ? tagOfDate(value, place) : undefined
 }
 const untagged: Convert = (value) => (typeof value === 'bigint' ? value : undefined)
 const untag: Convert = (value) => {
@@ -195,7 +196,7 @@ function checkedValue(value: Value, place: string, depth: number, convert: Conve
       return value
     case 'object':
       if (value === null) return null
-      if (value instanceof Uint8Array) return plainBytes(value)
+      if (isBytes(value)) return plainBytes(value)
       if (Array.isArray(value)) {
         // Not map(), which skips holes.
         return Array.from(value as readonly Value[], (item, i) =>
@@ -217,8 +218,7 @@ function checkedObject(
   depth: number,
   convert: Convert,
 ): unknown {
-  const prototype: unknown = Object.getPrototypeOf(value)
-  if (prototype !== Object.prototype && prototype !== null) {
+  if (!isPlain(value)) {
     const converted = convert(value, place)
     if (converted === undefined) throw new TypeError(`${place} is ${insteadOf(value, place)}`)
     return converted
@@ -266,11 +266,11 @@ function dateOf({ tag, contents }: Tag): Date | undefined {
 
 /** Names the class of an object, and a value to seal instead. */
 function insteadOf(value: object, place: string): string {
-  if (value instanceof Date) {
+  if (isDate(value)) {
     return `a Date, which the log's rules do not know; write ${place}.toISOString(), or have an operator raise the rules`
   }
-  if (value instanceof Map) return `a Map; write Object.fromEntries(${place})`
-  if (value instanceof Set) return `a Set; write [...${place}]`
+  if (kindOf(value) === 'Map') return `a Map; write Object.fromEntries(${place})`
+  if (kindOf(value) === 'Set') return `a Set; write [...${place}]`
   if (ArrayBuffer.isView(value)) return `a ${value.constructor.name}; write a Uint8Array, or an array of numbers`
   return `an instance of a class; write a plain object, such as { ...${place} }`
 }

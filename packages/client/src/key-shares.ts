@@ -82,6 +82,10 @@ export async function secretOfVersion(
     return found
   }
   if (known !== undefined) return known
+  // Another process may have rotated the key. Its only reader gets no share: the secret is in the keyring's file alone.
+  await keyring.reload()
+  const reloaded = keyring.keyVersion(cluster, keyset, keyEpoch)
+  if (reloaded !== undefined) return reloaded
   throw keyMissing(`the secret of version ${keyEpoch} of keyset ${toHex(keyset)}`, { keyset, keyEpoch })
 }
 

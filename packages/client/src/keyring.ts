@@ -51,6 +51,8 @@ export class Keyring {
   /** Number of changes to the entries, and number of saved ones. */
   #changes = 0
   #saved = 0
+  /** Settles when the last reload has. */
+  #reloading: Promise<unknown> = Promise.resolve()
 
   constructor(entries: readonly KeyringEntry[] = [], options: KeyringOptions = {}) {
     this.label = options.label ?? ''
@@ -89,7 +91,15 @@ export class Keyring {
    * Takes over what another process has added to the stored keyring, and the keys of writers that it has replaced.
    * Content keys are left out, because one that was removed here may be on no log.
    */
-  async reload(): Promise<void> {
+  reload(): Promise<void> {
+    // A load that finds no change must not return before an earlier one has added what it found.
+    const reloaded = this.#reloading.then(() => this.#reload())
+    // The caller gets the error. The next reload starts anew.
+    this.#reloading = reloaded.catch(() => undefined)
+    return reloaded
+  }
+
+  async #reload(): Promise<void> {
     const content = await this.#load?.()
     if (content === undefined) return
     for (const entry of decode(keyringContent, content, keyringBytesMax).entries) {

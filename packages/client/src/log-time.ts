@@ -5,6 +5,7 @@
 import { decode } from '@cipherlog/core'
 import { batchRecord, leafKinds, leafRecord, leafRecordBytesMax } from '@cipherlog/format'
 import { type LogView } from './log-view.ts'
+import { isDate } from './realm.ts'
 import { type Replicas } from './replicas.ts'
 import { proofIn, proveLeaf } from './stored-command.ts'
 
@@ -13,7 +14,7 @@ export type Moment = Date | number
 
 /** @throws RangeError unless it is a time. */
 export function millisecondsOf(name: string, moment: Moment): number {
-  const ms = moment instanceof Date ? moment.getTime() : moment
+  const ms = isDate(moment) ? moment.getTime() : moment
   if (typeof ms === 'number' && Number.isFinite(ms)) return ms
   throw new RangeError(`${name} is a Date, or a number of milliseconds since 1970`)
 }

@@ -40,6 +40,9 @@ export async function learnNameKeys(
 ): Promise<void> {
   const isRight = (key: Uint8Array, { version, check }: ReplaceNameKey): boolean =>
     equalBytes(checkOfNameKey({ cluster, version, key }), check)
+  // Another process may have stored a key that the log does not give to this keyring, such as one from an invitation.
+  const isKnown = ({ version }: ReplaceNameKey) => keyring.nameKeys(cluster).some((key) => key.version === version)
+  if (!nameKeys.every(isKnown)) await keyring.reload()
   for (const event of nameKeys) {
     const known = keyring.nameKeys(cluster).find(({ version }) => version === event.version)
     if (known !== undefined && isRight(known.key, event)) {

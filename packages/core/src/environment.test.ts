@@ -1,6 +1,6 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { concatBytes } from './bytes.ts'
-import { inPieces, type Random } from './environment.ts'
+import { inPieces, systemClock, type Random } from './environment.ts'
 
 test('inPieces() gives out every byte of a piece once, in turn, and draws large requests by themselves', () => {
   const draws: Uint8Array[] = []
@@ -20,4 +20,21 @@ test('inPieces() gives out every byte of a piece once, in turn, and draws large 
   // The caller owns the returned bytes, and may change them.
   next.fill(0)
   expect(random.bytes(16)).toEqual(draws.at(-2)!.subarray(16, 32))
+})
+
+test('a wait that is longer than one timer allows ends at its time, and can be cancelled in any part', () => {
+  vi.useFakeTimers()
+  try {
+    const days = 86_400_000
+    const [ended, cancelled] = [vi.fn(), vi.fn()]
+    systemClock.after(60 * days, ended)
+    const cancel = systemClock.after(60 * days, cancelled)
+    vi.advanceTimersByTime(60 * days - 1)
+    expect(ended).not.toHaveBeenCalled()
+    cancel()
+    vi.advanceTimersByTime(1)
+    expect([ended.mock.calls.length, cancelled.mock.calls.length]).toEqual([1, 0])
+  } finally {
+    vi.useRealTimers()
+  }
 })

@@ -30,12 +30,19 @@ export interface Logger {
   error(fields: LogFields, message: string): void
 }
 
+/** A timer with a longer delay fires at once, so longer waits take several timers. */
+const timerMsMax = 2 ** 31 - 1
+
 export const systemClock: TimedClock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
   after(ms, run) {
     if (ms > 0) {
-      const timer = setTimeout(run, ms)
+      let timer: ReturnType<typeof setTimeout>
+      const wait = (left: number): void => {
+        timer = left > timerMsMax ? setTimeout(wait, timerMsMax, left - timerMsMax) : setTimeout(run, left)
+      }
+      wait(ms)
       return () => clearTimeout(timer)
     }
     const soon = setImmediate(run)

@@ -27,8 +27,9 @@ export async function connectAs(
 ): Promise<Cipherlog> {
   const { endpoints = profile.endpoints, readOnly = false, registryMaxAgeMs } = options
   const { keyring: opened, identity, trustPolicy } = await openProfile(profile, passphrase)
-  const keyring = readOnly ? new Keyring(opened.entries) : opened
-  const kept = options.memory ?? fileMemory(profile.memoryFile)
+  const keyring = readOnly ? neverSaved(opened) : opened
+  // One command at a time writes it, so one temporary name is enough, and a killed command leaves nothing that stays.
+  const kept = options.memory ?? fileMemory(profile.memoryFile, `${profile.memoryFile}.new`)
   const memory = readOnly ? { load: (origin: string) => kept.load(origin), save: () => Promise.resolve() } : kept
   return Cipherlog.connect({ endpoints, trustPolicy, identity, keyring, memory, registryMaxAgeMs })
 }
@@ -45,4 +46,14 @@ export async function connectAsGuest(profile: Profile, options: GuestOptions = {
   const read = await readTrustPolicy(profile.trustPolicyFile)
   const trustPolicy = withoutWitnesses ? { ...read, witnessesRequired: 0 } : read
   return Cipherlog.connect({ ...others, endpoints: profile.endpoints, trustPolicy, memory: inMemory() })
+}
+
+/** A copy that still learns what other processes add to the file, so that a long `watch` reads on after a rotation. */
+function neverSaved(keyring: Keyring): Keyring {
+  const load = async (): Promise<Uint8Array | undefined> => {
+    const { length } = keyring.entries
+    await keyring.reload()
+    return keyring.entries.length === length ? undefined : keyring.toBytes()
+  }
+  return new Keyring(keyring.entries, { load })
 }

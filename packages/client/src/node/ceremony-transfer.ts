@@ -64,7 +64,7 @@ const isFile = (bytes: Uint8Array, sha256: Uint8Array): boolean =>
 
 async function keep(folder: string, path: string, file: Uint8Array): Promise<void> {
   await mkdir(folder, { recursive: true, mode: 0o700 })
-  await replaceFile(path, file, `${path}.${process.pid}`)
+  await replaceFile(path, file)
 }
 
 /** The file is public and known by its hash, so any replica will do, whatever its key. */

@@ -67,7 +67,7 @@ export async function openFolder(
 /** A memory that begins with that of the commands. */
 function memoryOf({ directory, memoryFile }: Profile): ClientMemory {
   const path = join(directory, applicationMemory)
-  const own = fileMemory(path, `${path}.${process.pid}.new`)
+  const own = fileMemory(path)
   return {
     load: async (origin) => (await own.load(origin)) ?? (await fileMemory(memoryFile).load(origin)),
     save: (origin, bytes) => own.save(origin, bytes),

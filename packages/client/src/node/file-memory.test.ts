@@ -1,8 +1,8 @@
-import { mkdtemp, readdir, rm } from 'node:fs/promises'
+import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { fileMemory } from './file-memory.ts'
+import { fileMemory, replaceFile } from './file-memory.ts'
 
 test('several memories of one process save to the same file at once', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'memory-'))
@@ -12,5 +12,25 @@ test('several memories of one process save to the same file at once', async () =
   }
   expect(await readdir(folder)).toEqual(['memory'])
   expect(await fileMemory(join(folder, 'memory')).load('log')).toEqual(Uint8Array.of(19))
+  await rm(folder, { recursive: true })
+})
+
+test('concurrent replacements of one file, as by several threads, leave one whole content and nothing else', async () => {
+  const folder = await mkdtemp(join(tmpdir(), 'memory-'))
+  const contents = Array.from({ length: 8 }, (_, i) => new Uint8Array(1000 * (i + 1)).fill(i))
+  await Promise.all(contents.map((content) => replaceFile(join(folder, 'file'), content)))
+  expect(await readdir(folder)).toEqual(['file'])
+  expect(contents).toContainEqual(new Uint8Array(await readFile(join(folder, 'file'))))
+  await rm(folder, { recursive: true })
+})
+
+test('a memory that meets more logs than its file holds keeps the root log and the newest groups', async () => {
+  const folder = await mkdtemp(join(tmpdir(), 'memory-'))
+  const originOf = (n: number) => `example.test/a/0123/${n.toString(16).padStart(32, '0')}/${n}`
+  const memory = fileMemory(join(folder, 'memory'))
+  for (let n = 0; n <= 65; n++) await memory.save(originOf(n), Uint8Array.of(n))
+  const again = fileMemory(join(folder, 'memory'))
+  const loaded = await Promise.all([0, 2, 3, 65].map(async (n) => (await again.load(originOf(n)))?.[0]))
+  expect(loaded).toEqual([0, undefined, 3, 65])
   await rm(folder, { recursive: true })
 })

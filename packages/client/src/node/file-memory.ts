@@ -1,9 +1,10 @@
 /**
  * A client's memory in one file, which is replaced as a whole. After a crash it is the old or the new one. Node only.
  */
-import { open, readFile, rename } from 'node:fs/promises'
+import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { array, bytes, decode, encode, text, tuple } from '@cipherlog/core'
+import { array, bytes, decode, encode, systemRandom, text, toHex, tuple } from '@cipherlog/core'
+import { group0 } from '@cipherlog/format'
 import { historyBytesMax, type ClientMemory } from '../history.ts'
 
 const originsMax = 64
@@ -14,10 +15,10 @@ const memoryFile = array(tuple(text(256), bytes(1, historyBytesMax)), originsMax
 /**
  * A memory for a client.
  * @param path - created by the first save, with mode 0600, because it shows which keys were written and read.
- * @param temporary - written first and then renamed. Each process that saves to the same path needs its own. The last
- *   save wins as a whole.
+ *   Several processes and threads may save to it. The last save wins as a whole.
+ * @param temporary - written first and then renamed; default: a new name for each save.
  */
-export function fileMemory(path: string, temporary = `${path}.new`): ClientMemory {
+export function fileMemory(path: string, temporary?: string): ClientMemory {
   let contents: Promise<Map<string, Uint8Array>> | undefined
   const load = () => (contents ??= readContents(path))
   return {
@@ -25,7 +26,9 @@ export function fileMemory(path: string, temporary = `${path}.new`): ClientMemor
     save: (origin, saved) => {
       const next = writing.then(async () => {
         const all = await load()
+        all.delete(origin)
         all.set(origin, saved)
+        if (all.size > originsMax) all.delete(originToForget([...all.keys()]))
         await replaceFile(path, encode(memoryFile, [...all]), temporary)
       })
       // The caller of a failed save gets its error. The next save starts anew.
@@ -33,6 +36,14 @@ export function fileMemory(path: string, temporary = `${path}.new`): ClientMemor
       return next
     },
   }
+}
+
+/**
+ * Every split and merge adds logs, so a long-lived client meets more than a file holds. The group that was saved longest ago
+ * is forgotten first: it has most likely ended, and the root log records where.
+ */
+function originToForget(oldestFirst: readonly string[]): string {
+  return oldestFirst.find((origin) => !origin.includes(`/${toHex(group0)}/`)) ?? oldestFirst[0]!
 }
 
 async function readContents(path: string): Promise<Map<string, Uint8Array>> {
@@ -46,24 +57,32 @@ async function readContents(path: string): Promise<Map<string, Uint8Array>> {
   return new Map(decode(memoryFile, file, originsMax * historyBytesMax))
 }
 
-/** Writes a temporary file, syncs it, renames it, and syncs the folder. */
+/**
+ * Writes a temporary file, syncs it, renames it, and syncs the folder.
+ * @param temporary - by default a random name. A process id would not do: threads share it, and so may containers.
+ */
 export async function replaceFile(
   path: string,
   content: Uint8Array,
-  temporary = `${path}.new`,
+  temporary = `${path}.${toHex(systemRandom.bytes(8))}.new`,
   mode = 0o600,
 ): Promise<void> {
   const file = await open(temporary, 'w', mode)
   try {
-    await file.writeFile(content)
-    await file.sync()
+    try {
+      await file.writeFile(content)
+      await file.sync()
+    } finally {
+      await file.close()
+    }
+    await rename(temporary, path)
   } catch (error) {
+    await rm(temporary, { force: true })
     // The error of a full disk does not name the file.
     throw Object.assign(error as NodeJS.ErrnoException, { path: temporary })
-  } finally {
-    await file.close()
   }
-  await rename(temporary, path)
+  // Windows refuses to sync a folder (EPERM).
+  if (process.platform === 'win32') return
   const folder = await open(dirname(path), 'r')
   try {
     await folder.sync()

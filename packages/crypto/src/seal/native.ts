@@ -24,9 +24,10 @@ export interface Native {
 
 function load(): Native | undefined {
   if (process.env['CIPHERLOG_NATIVE'] === 'off') return undefined
-  const file = new URL(`../../native/${process.platform}-${process.arch}.node`, import.meta.url)
   const module = { exports: {} }
   try {
+    // A CommonJS bundle has no `import.meta.url`, so this can throw too.
+    const file = new URL(`../../native/${process.platform}-${process.arch}.node`, import.meta.url)
     // Looks up all functions now: a Node without one of them refuses the binary here, not at the first value.
     process.dlopen(module, fileURLToPath(file), constants.dlopen.RTLD_NOW)
   } catch {

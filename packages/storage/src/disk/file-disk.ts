@@ -142,6 +142,8 @@ export function createFileDisk(root: string): Disk {
         call((done) => fs.rmdir(at(directory), done)),
       ),
     async syncDirectory(directory) {
+      // Windows refuses to sync a directory (EPERM).
+      if (process.platform === 'win32') return
       const fd = await call<number>((done) => fs.open(at(directory), 'r', done))
       try {
         await call<undefined>((done) => fs.fsync(fd, done))
