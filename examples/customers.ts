@@ -21,7 +21,7 @@ export function shop(log: Cipherlog): FastifyInstance {
   const app = fastify()
 
   app.get<{ Querystring: { prefix?: string; after?: string } }>('/customers', async ({ query }) => {
-    const { entries, next } = await customers.page({ ...query, limit: 50 })
+    const { entries, next } = await customers.page({ prefix: query.prefix, after: query.after, limit: 50 })
     return { customers: entries.map(({ name, value }) => ({ id: name, ...value })), after: next }
   })
 

@@ -1,6 +1,8 @@
 /** `log`: sealed records in order. They are read with `watch`. */
+import { checkOptions } from './arguments.ts'
 import { type Value } from './content.ts'
 import { type WriteOptions } from './idempotency-key.ts'
+import { optionKinds } from './option-kinds.ts'
 import type { Sealable } from './sealable.ts'
 import { withSubject, type SubjectOptions } from './subject.ts'
 import { type Done, type Writer } from './writer.ts'
@@ -21,6 +23,7 @@ export class AppendLog<T = Value> {
    * @param options.subject - whom or what it is about, so that it can be erased: see {@link SubjectOptions}.
    */
   async append(value: Sealable<T>, options: WriteOptions & SubjectOptions = {}): Promise<Done> {
+    checkOptions('append', options, optionKinds.append)
     const content = this.#writer.encode('', value as Value)
     return withSubject(this.#writer, options, (subject) => {
       const place = { namespace: this.namespace, machine: 'log', op: 'append', subject } as const

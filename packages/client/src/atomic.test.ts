@@ -41,7 +41,7 @@ describe('a partition', () => {
 
   test('needs a name, and rules that know it', async () => {
     expect(() => bank(log, '')).toThrow(RangeError)
-    expect(() => bank(log, 7 as unknown as string)).toThrow('a partition is well-formed text')
+    expect(() => bank(log, 7 as unknown as string)).toThrow('partition of kv() must be a string')
     const older = await testWorld(await testGenesis({ rulesVersion: 2 }))
     const handle = await older.connect()
     const writes = [bank(handle).put('a', 1), handle.atomic([bank(handle).toPut('a', 1)])]

@@ -96,6 +96,11 @@ async function writeAll(
 }
 
 function checkTogether(first: AtomicWrite | undefined, writes: readonly AtomicWrite[]): asserts first is AtomicWrite {
+  if (!writes.every((write: AtomicWrite | undefined) => typeof write?.now === 'function')) {
+    throw new TypeError(
+      'the writes of atomic() must come from toPut() and toDelete(); put() and delete() write at once',
+    )
+  }
   if (first === undefined) throw new RangeError('there is nothing to write')
   if (writes.length > commandsPerBundleMax) {
     throw new RangeError(

@@ -17,6 +17,7 @@ import {
 } from '@cipherlog/core'
 import { type TrustPolicy } from '@cipherlog/format'
 import { AppendLog } from './append-log.ts'
+import { checkArgument, checkOptions } from './arguments.ts'
 import { writeAtomically, type AtomicWrite } from './atomic.ts'
 import { type CommandOutcome } from './bundles.ts'
 import { withinLimits, type CallOptions } from './call-limits.ts'
@@ -42,6 +43,7 @@ import {
   type ErasureOptions,
   type ErasureStatus,
 } from './erasures.ts'
+import { optionKinds } from './option-kinds.ts'
 import { eraseSubject } from './subject.ts'
 import { type KeyAge } from './key-ages.ts'
 import { Keyring } from './keyring.ts'
@@ -71,6 +73,9 @@ import { Writer } from './writer.ts'
 const readMsMaxDefault = 15_000
 /** Time to wait for the answer to a question about health. */
 const answerMsMax = 5_000
+
+/** Only a `kv` handle has options. A cell is an option of each call. */
+type NoOptions = Readonly<Record<string, never>>
 
 export interface ConnectOptions {
   /** Replicas, `https://host:port`; one is enough to find the others. */
@@ -255,6 +260,8 @@ export class Cipherlog {
    *   wrong; `ERR_FILE`, `ERR_KEYRING_FILE`, `ERR_KEY_MISSING`; as {@link Cipherlog.connect}
    */
   static async open(folder?: string, options: OpenOptions = {}): Promise<Cipherlog> {
+    if (folder !== undefined) checkArgument('the folder', folder, 'string')
+    checkOptions('open', options, optionKinds.open)
     const { passphrase, ...others } = options
     // Loaded here, so that applications with their own keyring do not load a parser for profiles.
     const { openFolder } = await import('./node/cluster-folder.ts')
@@ -272,6 +279,7 @@ export class Cipherlog {
    */
   static async connect(options: ConnectOptions): Promise<Cipherlog> {
     checkConnectOptions(options)
+    checkOptions('connect', options, optionKinds.connect)
     await findTracing()
     const { timeoutMs, signal, ...others } = options
     const { trustPolicy, endpoints, random = systemRandom } = options
@@ -301,6 +309,8 @@ export class Cipherlog {
 
   /** A namespace whose machine is `kv`. `kv<Customer>('customers')` takes and gives values of that type. */
   kv<T = Value>(namespace: string, options: KvOptions = {}): Kv<T> {
+    checkArgument('the namespace', namespace, 'string')
+    checkOptions('kv', options, optionKinds.kv)
     return new Kv<T>(namespace, this.#reader, this.#writer, options)
   }
 
@@ -313,7 +323,9 @@ export class Cipherlog {
    * @throws TypeError, RangeError if one log could not decide about them, before anything is sent.
    * @throws RejectedError whose `details.write` names the write that failed; else as `put`.
    */
-  atomic(writes: readonly AtomicWrite[], options: WriteOptions = {}): Promise<Done[]> {
+  async atomic(writes: readonly AtomicWrite[], options: WriteOptions = {}): Promise<Done[]> {
+    checkArgument('the writes of atomic()', writes, 'Array')
+    checkOptions('atomic', options, optionKinds.write)
     return writeAtomically(this.#writer, writes, options)
   }
 
@@ -323,7 +335,9 @@ export class Cipherlog {
    * @returns once it is applied: one result for each log and keyset.
    * @throws PolicyError `ERR_POLICY_GRANT`, `ERR_POLICY_RULES`; RejectedError; CommandOutcomeUnknownError.
    */
-  eraseSubject(subject: string, options: CallOptions = {}): Promise<Done[]> {
+  async eraseSubject(subject: string, options: CallOptions = {}): Promise<Done[]> {
+    checkArgument('the subject', subject, 'string')
+    checkOptions('eraseSubject', options, optionKinds.call)
     return eraseSubject(this.#writer, subject, options)
   }
 
@@ -331,7 +345,9 @@ export class Cipherlog {
    * How far the replicas are with removing erased records from their disks.
    * @param erased - what `erase` or `eraseSubject` returned, or its positions.
    */
-  erasureStatus(erased: Erased, options: CallOptions = {}): Promise<ErasureStatus> {
+  async erasureStatus(erased: Erased, options: CallOptions = {}): Promise<ErasureStatus> {
+    checkArgument('the erasure', erased, 'string', 'object')
+    checkOptions('erasureStatus', options, optionKinds.call)
     return withinLimits(this.clock, options, () => erasureStatus(this.#log, positionsOf(erased)))
   }
 
@@ -340,22 +356,30 @@ export class Cipherlog {
    * it runs again. So give a `timeoutMs`, and ask again later.
    * @throws CipherlogError `ERR_TIMEOUT`, `ERR_ABORTED`.
    */
-  untilErased(erased: Erased, options: ErasureOptions = {}): Promise<ErasureStatus> {
+  async untilErased(erased: Erased, options: ErasureOptions = {}): Promise<ErasureStatus> {
+    checkArgument('the erasure', erased, 'string', 'object')
+    checkOptions('untilErased', options, optionKinds.untilErased)
     return untilErased(this.#log, positionsOf(erased), options)
   }
 
   /** A namespace whose machine is `log`. */
-  log<T = Value>(namespace: string): AppendLog<T> {
+  log<T = Value>(namespace: string, options: NoOptions = {}): AppendLog<T> {
+    checkArgument('the namespace', namespace, 'string')
+    checkOptions('log', options, optionKinds.none)
     return new AppendLog<T>(namespace, this.#writer)
   }
 
   /** A namespace whose machine is `counter`. */
-  counter(namespace: string): Counter {
+  counter(namespace: string, options: NoOptions = {}): Counter {
+    checkArgument('the namespace', namespace, 'string')
+    checkOptions('counter', options, optionKinds.none)
     return new Counter(namespace, this.#cells)
   }
 
   /** A namespace whose machine is `vector`. */
-  vector(namespace: string): Vector {
+  vector(namespace: string, options: NoOptions = {}): Vector {
+    checkArgument('the namespace', namespace, 'string')
+    checkOptions('vector', options, optionKinds.none)
     return new Vector(namespace, this.#cells)
   }
 
@@ -371,7 +395,9 @@ export class Cipherlog {
    *   CipherlogError `ERR_KEY_MISSING` if the keyring lacks one of the keys, `ERR_REKEY_DIFFERS`; else as
    *   {@link Counter.read}.
    */
-  rekey(keyset: Uint8Array, options: RekeyOptions = {}): Promise<Rekeyed> {
+  async rekey(keyset: Uint8Array, options: RekeyOptions = {}): Promise<Rekeyed> {
+    checkArgument('the keyset', keyset, 'Uint8Array')
+    checkOptions('rekey', options, optionKinds.rekey)
     return rekey(this.#cells, keyset, options)
   }
 
@@ -380,7 +406,9 @@ export class Cipherlog {
    * {@link Cipherlog.rekey}. They are no secret: they will stand on the log. But readers of the key in use can compute the
    * older ones from them.
    */
-  makeKeySwitches(keyset: Uint8Array, options: CallOptions = {}): Promise<Uint8Array> {
+  async makeKeySwitches(keyset: Uint8Array, options: CallOptions = {}): Promise<Uint8Array> {
+    checkArgument('the keyset', keyset, 'Uint8Array')
+    checkOptions('makeKeySwitches', options, optionKinds.call)
     return withinLimits(this.clock, options, () => makeSwitches(this.#cells, keyset))
   }
 
@@ -388,7 +416,10 @@ export class Cipherlog {
    * The sums that need a key version to be read: it must not be destroyed before there is none. Each is proven, and that
    * none is missing is what the replicas say.
    */
-  sumsUnder(keyset: Uint8Array, keyEpoch: number, options: CallOptions = {}): Promise<LeftSlice[]> {
+  async sumsUnder(keyset: Uint8Array, keyEpoch: number, options: CallOptions = {}): Promise<LeftSlice[]> {
+    checkArgument('the keyset', keyset, 'Uint8Array')
+    checkArgument('the key version', keyEpoch, 'number')
+    checkOptions('sumsUnder', options, optionKinds.call)
     return withinLimits(this.clock, options, () => sumsUnder(this.#cells, keyset, keyEpoch))
   }
 
@@ -401,6 +432,7 @@ export class Cipherlog {
   watch(options: WatchOptions & { readonly caughtUp: true }): AsyncGenerator<WatchEntry | CaughtUp>
   watch(options?: WatchOptions): AsyncGenerator<WatchEntry>
   watch(options: WatchOptions & { readonly caughtUp?: boolean } = {}): AsyncGenerator<WatchEntry | CaughtUp> {
+    checkOptions('watch', options, optionKinds.watch)
     return watch(this.#log, options)
   }
 
@@ -412,6 +444,9 @@ export class Cipherlog {
    * @param options.places - a `kv` namespace for the places of consumers. The log must follow rules 3.
    */
   consume(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
+    checkArgument('the name of the consumer', name, 'string')
+    checkOptions('consume', options, optionKinds.consume)
+    checkArgument('the option places of consume()', options.places, 'string')
     return this.#consumers.consume(this.kv<ConsumerPlace>(options.places), name, options)
   }
 
@@ -421,7 +456,8 @@ export class Cipherlog {
    * @throws RangeError, TypeError on invalid options; PolicyError `ERR_POLICY_NAMESPACE`; CipherlogError
    *   `ERR_UNAVAILABLE` if no replica answers in time.
    */
-  read(options: ReadOptions = {}): Promise<LogPage> {
+  async read(options: ReadOptions = {}): Promise<LogPage> {
+    checkOptions('read', options, optionKinds.read)
     const { readMsMax = readMsMaxDefault } = this.#options
     return readWithinLimits(this.replicas, options, (signal) => readLog(this.#log, options, readMsMax, signal))
   }
@@ -432,7 +468,9 @@ export class Cipherlog {
    * @throws RejectedError; RefusedError if the command was not applied and never will be: write it again.
    * @throws CommandOutcomeUnknownError if no replica answers this time either; DecodeError on other bytes.
    */
-  resume(bytes: Uint8Array, options: CallOptions = {}): Promise<Done> {
+  async resume(bytes: Uint8Array, options: CallOptions = {}): Promise<Done> {
+    checkArgument('the bytes of the command', bytes, 'Uint8Array')
+    checkOptions('resume', options, optionKinds.call)
     return this.#sent.resume(bytes, options)
   }
 
@@ -440,7 +478,9 @@ export class Cipherlog {
    * As {@link Cipherlog.resume}, but changes nothing. Undefined if no replica that answers has applied the command so
    * far.
    */
-  lookUp(bytes: Uint8Array, options: CallOptions = {}): Promise<Done | undefined> {
+  async lookUp(bytes: Uint8Array, options: CallOptions = {}): Promise<Done | undefined> {
+    checkArgument('the bytes of the command', bytes, 'Uint8Array')
+    checkOptions('lookUp', options, optionKinds.call)
     return this.#sent.lookUp(bytes, options)
   }
 
@@ -455,6 +495,7 @@ export class Cipherlog {
    *   `ERR_REGISTRY_SIGNATURES` if several operators have to sign, `ERR_REGISTRY_KEY_STATE` within an hour of the last change.
    */
   async changeKey(options: CallOptions = {}): Promise<AppliedEvent | undefined> {
+    checkOptions('changeKey', options, optionKinds.call)
     const { changeClientKey } = await import('./operator/client-key.ts')
     return changeClientKey(this, options)
   }
@@ -467,7 +508,9 @@ export class Cipherlog {
    * @throws CipherlogError `ERR_KEY_MISSING` if this keyring is no reader of the keyset; PolicyError `ERR_POLICY_GRANT` if no
    *   grant allows the operation `envelope`; RangeError on another keyset, or if each of its readers has a key of their own.
    */
-  rewrap(keyset: Uint8Array, options: RewrapOptions = {}): Promise<Rewrapped> {
+  async rewrap(keyset: Uint8Array, options: RewrapOptions = {}): Promise<Rewrapped> {
+    checkArgument('the keyset', keyset, 'Uint8Array')
+    checkOptions('rewrap', options, optionKinds.rewrap)
     return rewrapKeyset(this, keyset, options)
   }
 
@@ -475,7 +518,9 @@ export class Cipherlog {
    * The number of content keys that replicas hand out for each key version of a keyset: the oldest for which a key is encrypted.
    * A version without any is not needed to read values.
    */
-  envelopesUnder(keyset: Uint8Array, options: CallOptions = {}): Promise<Map<number, number>> {
+  async envelopesUnder(keyset: Uint8Array, options: CallOptions = {}): Promise<Map<number, number>> {
+    checkArgument('the keyset', keyset, 'Uint8Array')
+    checkOptions('envelopesUnder', options, optionKinds.call)
     return withinLimits(this.clock, options, () => envelopesUnder(this, keyset))
   }
 
@@ -497,7 +542,9 @@ export class Cipherlog {
    * @throws the reason, if it cannot: CipherlogError `ERR_UNAVAILABLE`, `ERR_TIMEOUT`; PolicyError `ERR_KEY_UNPROVEN`,
    *   `ERR_POLICY_CLIENT`, `ERR_POLICY_REVOKED`, …
    */
-  ready({ timeoutMs = answerMsMax, signal }: CallOptions = {}): Promise<void> {
+  async ready(options: CallOptions = {}): Promise<void> {
+    checkOptions('ready', options, optionKinds.call)
+    const { timeoutMs = answerMsMax, signal } = options
     return withinLimits(this.clock, { timeoutMs, signal }, async () => {
       await this.view.fresh()
       await this.replicas.read(async (connection) => {
@@ -512,7 +559,9 @@ export class Cipherlog {
    * @param options.timeoutMs - time for each replica to answer; default 5,000.
    * @throws CipherlogError `ERR_ABORTED`
    */
-  async status({ timeoutMs = answerMsMax, signal }: CallOptions = {}): Promise<LogStatus> {
+  async status(options: CallOptions = {}): Promise<LogStatus> {
+    checkOptions('status', options, optionKinds.call)
+    const { timeoutMs = answerMsMax, signal } = options
     const { checkpoint, batchRecord, registry } = this.view.current
     const { treeSize, rootHash } = this.view.history.head!
     const statusOf = async (endpoint: string): Promise<ReplicaStatus | undefined> => {

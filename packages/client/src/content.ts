@@ -20,6 +20,7 @@ import {
   utf8,
 } from '@cipherlog/core'
 import { padme } from '@cipherlog/crypto/seal'
+import { checkArgument } from './arguments.ts'
 import { isBytes, isDate, isPlain, kindOf } from './realm.ts'
 import { composed, nameBytesMax } from './spellings.ts'
 
@@ -130,7 +131,8 @@ export function decodeContent(content: Uint8Array): Content {
 
 /** The name as it is stored ({@link composed}). @throws TypeError or RangeError unless it is 1 to 1,024 bytes of well-formed text. */
 export function checkedName(name: string, what = 'a name'): string {
-  if (typeof name !== 'string' || !name.isWellFormed()) throw new TypeError(`${what} is well-formed text`)
+  if (typeof name !== 'string') checkArgument(what, name, 'string')
+  if (!name.isWellFormed()) throw new TypeError(`${what} is well-formed text`)
   // A UTF-16 unit has at most three bytes, so most names need no counting.
   if (name !== '' && name.length * 3 <= nameBytesMax) return composed(name)
   const { length } = utf8(name)

@@ -5,6 +5,7 @@
 import { CipherlogError, toHex, utf8, type Random } from '@cipherlog/core'
 import { encryptElgamal } from '@cipherlog/crypto/seal'
 import { adjustmentsSince } from '@cipherlog/registry'
+import { checkArgument, checkOptions } from './arguments.ts'
 import { readCell } from './cell-proof.ts'
 import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
 import { type CellNames } from './cell-names.ts'
@@ -17,6 +18,7 @@ import { type Keyring } from './keyring.ts'
 import { pageOf } from './listing.ts'
 import { findNamespace } from './namespaces.ts'
 import { openSlice } from './open-slice.ts'
+import { optionKinds } from './option-kinds.ts'
 import { type LazyProver, type ProveStage } from './prover.ts'
 import { readEachWithinLimits, readWithinLimits } from './read-retries.ts'
 import { type Reader } from './reader.ts'
@@ -85,6 +87,7 @@ export class Counter {
         readonly onProgress?: (stage: ProveStage) => void
       } = {},
   ): Promise<Done> {
+    checkOptions('add', options, optionKinds.addAmount)
     const { writer, view, names } = this.#context
     const op = amount < 0n || options.hideSign === true ? 'adjust' : 'add'
     checkAmount(amount, op, 32)
@@ -109,6 +112,7 @@ export class Counter {
 
   /** Encrypts and proves without sending. */
   async sealAdd(amount: bigint, options: { readonly cell?: string } = {}): Promise<SealedCommand> {
+    checkOptions('sealAdd', options, optionKinds.sealAmount)
     const { reader, writer } = this.#context
     const key = reader.names.keyOf(this.namespace, checkedCellName(options.cell ?? ''))
     const sealing = await writer.sealing({ namespace: this.namespace, machine: 'counter', op: 'add', key })
@@ -127,6 +131,7 @@ export class Counter {
   async read(
     options: CallOptions & { readonly cell?: string; readonly onProgress?: (fraction: number) => void } = {},
   ): Promise<CounterReading | undefined> {
+    checkOptions('read', options, optionKinds.readAmount)
     const { cell = '', onProgress } = options
     checkedCellName(cell)
     return readWithinLimits(this.#context.replicas, options, (signal) => {
@@ -145,6 +150,8 @@ export class Counter {
    * as 0. Position and time are those of the oldest reading. Undefined if there is none of the cells.
    */
   async total(cells: readonly string[], options: CallOptions = {}): Promise<CounterReading | undefined> {
+    checkArgument('the cells of total()', cells, 'Array')
+    checkOptions('total', options, optionKinds.call)
     const readings = await Promise.all([...new Set(cells)].map((cell) => this.read({ ...options, cell })))
     return readings.reduce(
       (all, next) => (all === undefined || next === undefined ? (all ?? next) : joined(all, next, sumOfValues)),
@@ -163,6 +170,7 @@ export class Counter {
   list(options: CellListOptions & { readonly values: true }): AsyncGenerator<ListedCell & CounterReading>
   list(options?: CellListOptions): AsyncGenerator<ListedCell>
   list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
+    checkOptions('list', options, optionKinds.listCells)
     return readEachWithinLimits<ListedCell>(this.#context.replicas, options, ({ last, limit }, left) =>
       this.#list({ ...options, after: last?.cursor ?? options.after, limit }, left),
     )
@@ -171,7 +179,8 @@ export class Counter {
   /** One page of {@link Counter.list}, of 256 entries if `limit` does not say otherwise. */
   page(options: CellListOptions & { readonly values: true }): Promise<CellPage<ListedCell & CounterReading>>
   page(options?: CellListOptions): Promise<CellPage>
-  page(options: CellListOptions = {}): Promise<CellPage> {
+  async page(options: CellListOptions = {}): Promise<CellPage> {
+    checkOptions('page', options, optionKinds.listCells)
     return readWithinLimits(this.#context.replicas, options, (signal) =>
       pageOf(options.limit, (limit) => this.#list({ ...options, limit }, signal)),
     )

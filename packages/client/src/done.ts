@@ -8,8 +8,8 @@ import { type CommandOutcome } from './bundles.ts'
 import { type CallOptions } from './call-limits.ts'
 import { RejectedError } from './errors.ts'
 import { ownBundleAt } from './own-bundles.ts'
-import { despitePassingFaults, readWithinLimits } from './read-retries.ts'
-import { type Receipt } from './receipt.ts'
+import { despitePassingFaults } from './read-retries.ts'
+import { receiptWithin, type Receipt } from './receipt.ts'
 import { originOf, type LogView } from './log-view.ts'
 import { BehindError, type Replicas } from './replicas.ts'
 
@@ -74,7 +74,7 @@ export function doneOf(
     command,
     verdict: 'applied',
     duplicate,
-    receipt: (options = {}) => readWithinLimits(replicas, options, () => receiptOf(outcome)),
+    receipt: (options = {}) => receiptWithin(replicas, options, () => receiptOf(outcome)),
   }
 }
 
@@ -192,7 +192,7 @@ export function firstUnder(
         command: outcome.command,
         verdict: 'applied',
         duplicate: true,
-        receipt: (options = {}) => readWithinLimits(replicas, options, () => receiptOf(outcome, generation)),
+        receipt: (options = {}) => receiptWithin(replicas, options, () => receiptOf(outcome, generation)),
       }
     }
     return { done: next(0), same: [...contents].some((content) => equalBytes(own.content, content)), next }

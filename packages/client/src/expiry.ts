@@ -9,9 +9,12 @@ export interface ExpiryOptions {
    * the log takes the write, so clocks of clients don't matter. Servers can read it.
    */
   readonly expiresIn?: number | string | undefined
-  /** The value is absent from this time on: a date, or milliseconds since 1970. */
+  /** The value is absent from this time on: a date, or milliseconds since 1970. A time before 1973 is refused. */
   readonly expiresAt?: Date | number | undefined
 }
+
+/** March 1973 in milliseconds. Every Unix time in seconds is smaller, and so is any likely duration. */
+const expiresAtMsMin = 1e11
 
 /** @throws TypeError, RangeError on invalid options. */
 export function expiryOf({ expiresIn, expiresAt }: ExpiryOptions): Expiry | undefined {
@@ -27,6 +30,11 @@ export function expiryOf({ expiresIn, expiresAt }: ExpiryOptions): Expiry | unde
   const time = Number(expiresAt)
   if (!Number.isInteger(time) || time < 0 || Number.isNaN(new Date(time).getTime())) {
     throw new RangeError('expiresAt is a Date, or whole milliseconds since 1970')
+  }
+  if (time < expiresAtMsMin) {
+    throw new RangeError(
+      `expiresAt is ${new Date(time).toISOString()}; multiply Unix seconds by 1000, or give a duration as expiresIn`,
+    )
   }
   return { type: 'at', time }
 }

@@ -2,6 +2,7 @@
 import { errorCode } from '@cipherlog/core'
 import { type Condition, type Expiry } from '@cipherlog/format'
 import { idempotencyKeysSince } from '@cipherlog/registry'
+import { checkArgument, checkOptions } from './arguments.ts'
 import { type AtomicWrite } from './atomic.ts'
 import { withinLimits, type CallLimits, type CallOptions } from './call-limits.ts'
 import { conditionOf, hasCondition, type NameWriteOptions, type ValueOptions } from './condition.ts'
@@ -13,6 +14,7 @@ import { listNames, pageOf, type Listed, type ListOptions, type ListPage } from 
 import { underNameKey } from './name-key-turns.ts'
 import { type StoredName } from './names.ts'
 import { findNamespace } from './namespaces.ts'
+import { optionKinds } from './option-kinds.ts'
 import { readEachWithinLimits, readWithinLimits } from './read-retries.ts'
 import { type Read, type Reader } from './reader.ts'
 import { requireRules } from './require-rules.ts'
@@ -89,6 +91,7 @@ export class Kv<T = Value> {
    *   CommandOutcomeUnknownError after the deadline, which can send the same bytes again.
    */
   async put(name: string, value: Sealable<T>, options: PutOptions = {}): Promise<Done> {
+    checkOptions('put', options, optionKinds.put)
     return withinLimits(this.#writer.clock, options, (limits) =>
       this.#write(() => this.#putOf(name, value, options), limits, options.idempotencyKey),
     )
@@ -104,6 +107,7 @@ export class Kv<T = Value> {
    *   state than this client wrote or read; VerificationError, PolicyError if an answer is not valid.
    */
   async get(name: string, options: GetOptions = {}): Promise<Read<T> | undefined> {
+    checkOptions('get', options, optionKinds.get)
     checkedName(name)
     const { at, linearizable = true, replicas = 'one' } = options
     if (!['one', 'quorum', 'all'].includes(replicas)) throw new RangeError("replicas is 'one', 'quorum' or 'all'")
@@ -125,6 +129,7 @@ export class Kv<T = Value> {
    *   as {@link Kv.get}.
    */
   list(options: ListOptions = {}): AsyncGenerator<Listed<T>> {
+    checkOptions('list', options, optionKinds.list)
     const { context } = this.#reader
     return readEachWithinLimits<Listed>(context.replicas, options, ({ last, limit }) =>
       listNames(context, this, { ...options, after: last?.cursor ?? options.after, limit }),
@@ -132,7 +137,8 @@ export class Kv<T = Value> {
   }
 
   /** One page of {@link Kv.list}, of 256 entries if `limit` does not say otherwise. */
-  page(options: ListOptions = {}): Promise<ListPage<T>> {
+  async page(options: ListOptions = {}): Promise<ListPage<T>> {
+    checkOptions('page', options, optionKinds.list)
     return readWithinLimits(this.#reader.context.replicas, options, () =>
       pageOf(options.limit, (limit) => listNames(this.#reader.context, this, { ...options, limit })),
     ) as Promise<ListPage<T>>
@@ -143,6 +149,7 @@ export class Kv<T = Value> {
    * 100,000 commands that takes it 10 to 30 ms.
    */
   history(name: string, options: HistoryOptions = {}): AsyncGenerator<Version<T>> {
+    checkOptions('history', options, optionKinds.history)
     checkedName(name)
     const { context } = this.#reader
     return readEachWithinLimits<Version>(context.replicas, options, ({ last, limit }) =>
@@ -164,6 +171,8 @@ export class Kv<T = Value> {
     change: (value: T | undefined) => Sealable<T> | undefined | Promise<Sealable<T> | undefined>,
     options: UpdateOptions = {},
   ): Promise<Done | undefined> {
+    checkArgument('the change of update()', change, 'function')
+    checkOptions('update', options, optionKinds.update)
     // Without a queue, n concurrent updates reject each other and put about n² / 2 commands on the log. It only saves work:
     // the condition of each write keeps updates correct.
     const queued = JSON.stringify(['update', this.namespace, this.partition, checkedName(name)])
@@ -190,6 +199,7 @@ export class Kv<T = Value> {
    * errors are those of {@link Kv.put}.
    */
   async delete(name: string, options: NameWriteOptions = {}): Promise<Done> {
+    checkOptions('delete', options, optionKinds.delete)
     return withinLimits(this.#writer.clock, options, (limits) => this.#delete(name, options, limits))
   }
 
@@ -224,6 +234,7 @@ export class Kv<T = Value> {
    * @throws as {@link Kv.delete}.
    */
   async erase(name: string, options: CallOptions = {}): Promise<Done> {
+    checkOptions('erase', options, optionKinds.call)
     const stored = checkedName(name)
     return withinLimits(this.#writer.clock, options, async (limits) => {
       if (!this.#isKnown) await this.#find()
@@ -247,6 +258,7 @@ export class Kv<T = Value> {
 
   /** As {@link Kv.put}, but nothing is sent before `log.atomic` gets the write, together with others. */
   toPut(name: string, value: Sealable<T>, options: ValueOptions & ExpiryOptions = {}): AtomicWrite {
+    checkOptions('toPut', options, optionKinds.toPut)
     return this.#putOf(name, value, options)
   }
 
@@ -264,6 +276,7 @@ export class Kv<T = Value> {
 
   /** As {@link Kv.delete}, but nothing is sent before `log.atomic` gets the write, together with others. */
   toDelete(name: string, options: ValueOptions = {}): AtomicWrite {
+    checkOptions('toDelete', options, optionKinds.toDelete)
     return this.#deleteOf(name, options)
   }
 

@@ -16,13 +16,15 @@ import {
 import { type CallOptions } from './call-limits.ts'
 import { type WatchedLeaf } from './connection.ts'
 import { type Value } from './content.ts'
-import { readWithinLimits } from './read-retries.ts'
 import { type Reader } from './reader.ts'
-import { fetchReceipt, type Receipt } from './receipt.ts'
+import { fetchReceipt, receiptWithin, type Receipt } from './receipt.ts'
 import { type LogView } from './log-view.ts'
 import { type Replicas } from './replicas.ts'
 import { bodyOf, openBundle, type StoredBundle } from './stored-command.ts'
 import { isProblemOfValue } from './value-problems.ts'
+
+const erased = 'ERR_ERASED'
+const notGranted = 'ERR_POLICY_READ'
 
 /** One command. Commands that put key envelopes on the log are left out. */
 export interface WatchEntry {
@@ -156,7 +158,7 @@ async function entryOf(
     ...(content?.subjectId === undefined ? {} : { subjectId: content.subjectId }),
     problem,
     receipt: (options = {}) =>
-      readWithinLimits(context.replicas, options, () =>
+      receiptWithin(context.replicas, options, () =>
         fetchReceipt(
           context,
           { log: view, leaf, command, verdict, signed, duplicate: false, signedAnswer: new Uint8Array(0) },
@@ -182,8 +184,9 @@ async function opened(
   }
   if (ciphertext === 'withheld') {
     const namespace = await view.find(({ registry }) => registry.namespace(head.namespace))
-    const isPublic = namespace?.readPolicy === readPolicies.public
-    return { content: undefined, problem: isPublic ? 'ERR_ERASED' : 'ERR_POLICY_READ' }
+    // Nobody lacks the right to read a public namespace.
+    const problem = namespace?.readPolicy === readPolicies.public ? erased : notGranted
+    return { content: undefined, problem }
   }
   try {
     const content = await reader.open(client, head, bodyOf(ciphertext, head.ciphertext.sha256))
@@ -197,5 +200,5 @@ async function opened(
 /** The subject was erased, or the grant ended, between the leaf and the request for its envelope. */
 function isEnvelopeWithheld(error: unknown): boolean {
   if (!(error instanceof CipherlogError)) return false
-  return error.code === 'ERR_ERASED' || (error.code === 'ERR_POLICY_READ' && error.details['reason'] === 'grant')
+  return error.code === erased || (error.code === notGranted && error.details['reason'] === 'grant')
 }

@@ -3,8 +3,12 @@ import { decode, equalBytes, VerificationError } from '@cipherlog/core'
 import { group0, groupReceipt, receipt as receiptCodec, type TrustPolicy, type Verdict } from '@cipherlog/format'
 import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { openReceipt, receiptBytesMax, type VerifiedReceipt } from '@cipherlog/registry'
+import { checkOptions } from './arguments.ts'
 import { type CommandOutcome } from './bundles.ts'
+import { type CallOptions } from './call-limits.ts'
 import { type LogView } from './log-view.ts'
+import { optionKinds } from './option-kinds.ts'
+import { readWithinLimits } from './read-retries.ts'
 import { publishingMs, type Replicas } from './replicas.ts'
 
 /**
@@ -36,6 +40,16 @@ interface LeafReceipt {
 
 /** By the signed bundle, because its callers got their answers together and mostly ask together. */
 const underWay = new WeakMap<Uint8Array, Promise<LeafReceipt>>()
+
+/** The `receipt` method of a result or an entry. */
+export async function receiptWithin(
+  replicas: Replicas,
+  options: CallOptions,
+  fetch: () => Promise<Receipt>,
+): Promise<Receipt> {
+  checkOptions('receipt', options, optionKinds.call)
+  return readWithinLimits(replicas, options, fetch)
+}
 
 /**
  * Waits for the checkpoint that covers a command and verifies its receipt. It checks inclusion, quorum and bundle, the

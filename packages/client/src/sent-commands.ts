@@ -4,11 +4,13 @@
  */
 import { CipherlogError, decode, encode, errorCode, ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'
 import { entryKinds, sentCommand, sentCommandBytesMax, type CommandBundle } from '@cipherlog/format'
+import { checkOptions } from './arguments.ts'
 import { type BundleOutcomeUnknownError } from './bundles.ts'
 import { withinLimits, type CallOptions } from './call-limits.ts'
 import { deliver, logEnded, outcomeUnknown, type Delivered } from './delivery.ts'
 import { settled, type Done, type DoneContext } from './done.ts'
 import { type LogView } from './log-view.ts'
+import { optionKinds } from './option-kinds.ts'
 import { type SessionOptions } from './session.ts'
 import { lookUpSent, openSent, settleEnded, settleSequence } from './session-over.ts'
 
@@ -70,8 +72,14 @@ export class SentCommands {
     const { clock } = this.#options.replicas
     return new CommandOutcomeUnknownError({
       bytes,
-      resend: (options = {}) => this.#sending(bytes, options, () => resume(bytes)),
-      lookUp: (options = {}) => withinLimits(clock, options, () => lookUp(bytes)),
+      resend: async (options = {}) => {
+        checkOptions('resend', options, optionKinds.call)
+        return this.#sending(bytes, options, () => resume(bytes))
+      },
+      lookUp: async (options = {}) => {
+        checkOptions('lookUp', options, optionKinds.call)
+        return withinLimits(clock, options, () => lookUp(bytes))
+      },
     })
   }
 

@@ -6,6 +6,7 @@ import { CipherlogError, utf8, type Random } from '@cipherlog/core'
 import { bfvSuites, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import { loadBfvClient } from '@cipherlog/crypto/seal'
 import { type NamespaceDefinition, type StoredSlice } from '@cipherlog/format'
+import { checkArgument, checkOptions } from './arguments.ts'
 import { type CallOptions } from './call-limits.ts'
 import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
 import { readCell } from './cell-proof.ts'
@@ -16,6 +17,7 @@ import { underNameKey } from './name-key-turns.ts'
 import { type WriteOptions } from './idempotency-key.ts'
 import { pageOf } from './listing.ts'
 import { findNamespace } from './namespaces.ts'
+import { optionKinds } from './option-kinds.ts'
 import { readEachWithinLimits, readWithinLimits } from './read-retries.ts'
 import { startHead, withBodies } from './seal-command.ts'
 import { type SealedCommand } from './session.ts'
@@ -49,6 +51,8 @@ export class Vector {
    * @throws RangeError outside these bounds, before anything is encrypted; else as `Kv.put`.
    */
   async add(values: readonly number[], options: WriteOptions & { readonly cell?: string } = {}): Promise<Done> {
+    if (!ArrayBuffer.isView(values)) checkArgument('the values of add()', values, 'Array')
+    checkOptions('add', options, optionKinds.addVector)
     const { writer, names } = this.#context
     // `every` passes over holes; the copy has undefined in their places.
     if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector holds integers')
@@ -77,6 +81,7 @@ export class Vector {
    * @throws as `Counter.read`.
    */
   async read(options: CallOptions & { readonly cell?: string } = {}): Promise<VectorReading | undefined> {
+    checkOptions('read', options, optionKinds.readVector)
     const { cell = '' } = options
     checkedCellName(cell)
     return readWithinLimits(this.#context.replicas, options, () =>
@@ -92,26 +97,42 @@ export class Vector {
     measurements: readonly number[],
     options: WriteOptions & { readonly cell?: string } = {},
   ): Promise<Done> {
+    checkArgument('the measurements of addSample()', measurements, 'Array')
+    checkOptions('addSample', options, optionKinds.addVector)
     return this.add(
       measurements.flatMap((value) => [value, value * value]),
       options,
     )
   }
 
-  /** Average and variance of a cell to which only {@link Vector.addSample} has added. Throws as {@link Vector.read}. */
+  /**
+   * Average and variance of a cell to which only {@link Vector.addSample} has added.
+   * @throws CipherlogError `ERR_CELL_NO_SAMPLES` if the sums cannot be those of measurements and their squares. Not every
+   *   plain `add` shows that way. Else as {@link Vector.read}.
+   */
   async statistics(options: CallOptions & { readonly cell?: string } = {}): Promise<VectorStatistics | undefined> {
+    checkOptions('statistics', options, optionKinds.readVector)
     const reading = await this.read(options)
     if (reading === undefined) return undefined
     const { values, ...rest } = reading
     const mean = (at: number): number => values[at]! / rest.count
     const places = Array.from({ length: Math.floor(values.length / 2) }, (_, i) => 2 * i)
-    return { ...rest, means: places.map(mean), variances: places.map((at) => mean(at + 1) - mean(at) ** 2) }
+    if (!places.every((at) => areSumsOfSamples(rest.count, BigInt(values[at]!), BigInt(values[at + 1]!)))) {
+      throw new CipherlogError(
+        'ERR_CELL_NO_SAMPLES',
+        'The cell has no statistics, because add() has written to it; use addSample() for every contribution, or read().',
+      )
+    }
+    // Rounding must not make a variance of 0 negative.
+    const variances = places.map((at) => Math.max(0, mean(at + 1) - mean(at) ** 2))
+    return { ...rest, means: places.map(mean), variances }
   }
 
   /** As {@link Counter.list}. */
   list(options: CellListOptions & { readonly values: true }): AsyncGenerator<ListedCell & VectorReading>
   list(options?: CellListOptions): AsyncGenerator<ListedCell>
   list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
+    checkOptions('list', options, optionKinds.listCells)
     return readEachWithinLimits<ListedCell>(this.#context.replicas, options, ({ last, limit }) =>
       this.#list({ ...options, after: last?.cursor ?? options.after, limit }),
     )
@@ -120,7 +141,8 @@ export class Vector {
   /** One page of {@link Vector.list}, of 256 entries if `limit` does not say otherwise. */
   page(options: CellListOptions & { readonly values: true }): Promise<CellPage<ListedCell & VectorReading>>
   page(options?: CellListOptions): Promise<CellPage>
-  page(options: CellListOptions = {}): Promise<CellPage> {
+  async page(options: CellListOptions = {}): Promise<CellPage> {
+    checkOptions('page', options, optionKinds.listCells)
     return readWithinLimits(this.#context.replicas, options, () =>
       pageOf(options.limit, (limit) => this.#list({ ...options, limit })),
     )
@@ -151,6 +173,12 @@ export class Vector {
     const position = `${log.history.origin}#${batchLeaf}`
     return { values, count, position, treeSize, logTime: batchRecord.logTime }
   }
+}
+
+/** What holds for any `count` integers: a square has the parity of its root, and equal numbers have the smallest squares. */
+function areSumsOfSamples(count: number, sum: bigint, squares: bigint): boolean {
+  if (count === 1) return squares === sum * sum
+  return (squares - sum) % 2n === 0n && squares >= sum && squares >= -sum && BigInt(count) * squares >= sum * sum
 }
 
 const sumOfVectors = (a: VectorReading, b: VectorReading) => ({

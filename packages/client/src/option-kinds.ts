@@ -1,0 +1,109 @@
+/** The options of the SDK's public methods, for `checkOptions`. */
+import type { OptionKinds } from './arguments.ts'
+import type { CallOptions } from './call-limits.ts'
+import type { CellListOptions } from './cell-listing.ts'
+import type { ConnectOptions, OpenOptions } from './cipherlog.ts'
+import type { NameWriteOptions, ValueOptions } from './condition.ts'
+import type { ConsumeOptions } from './consume.ts'
+import type { Counter } from './counter.ts'
+import type { ErasureOptions } from './erasures.ts'
+import type { ExpiryOptions } from './expiry.ts'
+import type { WriteOptions } from './idempotency-key.ts'
+import type { HistoryOptions } from './key-history.ts'
+import type { GetOptions, KvOptions, PutOptions } from './kv.ts'
+import type { ListOptions } from './listing.ts'
+import type { LogRange } from './log-range.ts'
+import type { ReadOptions } from './read-log.ts'
+import type { RekeyOptions } from './rekey.ts'
+import type { RewrapOptions } from './rewrap.ts'
+import type { SubjectOptions } from './subject.ts'
+import type { UpdateOptions } from './update-options.ts'
+import type { Vector } from './vector.ts'
+import type { WatchOptions } from './watch.ts'
+
+const string = ['string'] as const
+const number = ['number'] as const
+const boolean = ['boolean'] as const
+const object = ['object'] as const
+const callback = ['function'] as const
+/** Null means the same as undefined here, as in the results of `URLSearchParams.get`. */
+const stringOrNull = ['string', 'null'] as const
+
+const kindsOf = <T>(kinds: OptionKinds<NonNullable<T>>) => kinds
+
+const call = kindsOf<CallOptions>({ timeoutMs: number, signal: ['object', 'null'] })
+const write = kindsOf<WriteOptions>({ ...call, idempotencyKey: string })
+const subject = kindsOf<SubjectOptions>({ subject: string, subjectId: string })
+const expiry = kindsOf<ExpiryOptions>({ expiresIn: ['number', 'string'], expiresAt: ['Date', 'number'] })
+const condition = kindsOf<ValueOptions>({ ...subject, ifPosition: string, ifAbsent: boolean })
+const paging = { ...call, prefix: stringOrNull, after: string, limit: number, onProblem: callback }
+const range = kindsOf<LogRange>({
+  from: number,
+  after: string,
+  since: ['Date', 'number'],
+  until: ['string', 'Date', 'number'],
+})
+const watching = kindsOf<WatchOptions>({ ...call, ...range, namespace: string, waitForNamespace: boolean })
+const connecting = kindsOf<Omit<OpenOptions, 'passphrase'>>({
+  ...call,
+  endpoints: ['Array'],
+  memory: object,
+  registryMaxAgeMs: number,
+  proposeMsMax: number,
+  readMsMax: number,
+  tls: object,
+  onConnection: callback,
+  onKeyDue: callback,
+  prover: object,
+  dial: callback,
+  clock: object,
+  random: object,
+})
+
+export const optionKinds = {
+  none: {},
+  call,
+  write,
+  open: kindsOf<OpenOptions>({ ...connecting, passphrase: string }),
+  connect: kindsOf<ConnectOptions>({ ...connecting, trustPolicy: object, identity: object, keyring: object }),
+  kv: kindsOf<KvOptions>({ partition: string }),
+  put: kindsOf<PutOptions>({ ...write, ...condition, ...expiry }),
+  toPut: kindsOf<ValueOptions & ExpiryOptions>({ ...condition, ...expiry }),
+  delete: kindsOf<NameWriteOptions>({ ...write, ...condition }),
+  toDelete: condition,
+  update: kindsOf<UpdateOptions>({
+    ...call,
+    ...subject,
+    ...expiry,
+    subject: stringOrNull,
+    expiresAt: [...expiry.expiresAt, 'null'],
+  }),
+  get: kindsOf<GetOptions>({ ...call, linearizable: boolean, replicas: string, at: string }),
+  list: kindsOf<ListOptions>({ ...paging, from: string, to: string, linearizable: boolean, allPartitions: boolean }),
+  history: kindsOf<HistoryOptions>({ ...call, until: string, limit: number }),
+  append: kindsOf<WriteOptions & SubjectOptions>({ ...write, ...subject }),
+  addAmount: kindsOf<Parameters<Counter['add']>[1]>({
+    ...write,
+    cell: stringOrNull,
+    hideSign: boolean,
+    onProgress: callback,
+  }),
+  readAmount: kindsOf<Parameters<Counter['read']>[0]>({ ...call, cell: string, onProgress: callback }),
+  sealAmount: kindsOf<Parameters<Counter['sealAdd']>[1]>({ cell: string }),
+  addVector: kindsOf<Parameters<Vector['add']>[1]>({ ...write, cell: stringOrNull }),
+  readVector: kindsOf<Parameters<Vector['read']>[0]>({ ...call, cell: string }),
+  listCells: kindsOf<CellListOptions>({ ...paging, after: stringOrNull, values: boolean }),
+  read: kindsOf<ReadOptions>({
+    ...call,
+    ...range,
+    namespace: string,
+    limit: number,
+    backwards: boolean,
+    cursor: string,
+  }),
+  watch: { ...watching, caughtUp: boolean },
+  consume: kindsOf<ConsumeOptions>({ ...watching, places: string }),
+  untilErased: kindsOf<ErasureOptions>({ ...call, onProgress: callback }),
+  rekey: kindsOf<RekeyOptions>({ ...call, keySwitches: ['Uint8Array'], onProgress: callback }),
+  rewrap: kindsOf<RewrapOptions>({ ...call, onProgress: callback }),
+}
