@@ -89,6 +89,14 @@ describe('a witness (c2sp.org/tlog-witness)', () => {
     expect(parseCheckpoint(parseNote((await witness.signed(origin))!).text).size).toBe(300)
   })
 
+  test('signs size 0 only with the root of the empty tree', async () => {
+    const store = await folderStore()
+    const witness = witnessOn(store)
+    expect((await witness.add(utf8(`old 0\n\n${note(0, tree.roots[3])}`))).status).toBe(422)
+    expect(await store.read(origin)).toBeUndefined()
+    expect((await witness.add(utf8(`old 0\n\n${note(0, sha256(new Uint8Array()))}`))).status).toBe(200)
+  })
+
   test.each([
     ['no request', () => utf8('hello'), 400],
     ['an old size above the new one', async () => utf8(`old 9\n\n${note(8)}`), 400],

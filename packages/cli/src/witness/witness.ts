@@ -11,6 +11,7 @@ import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { assembleNote, cosignCheckpoint } from '@cipherlog/merkle/tree'
 import {
   cosignatureKeyType,
+  emptyRoot,
   formatSignatureLine,
   keyId,
   openNote,
@@ -114,6 +115,7 @@ export class Witness {
     const before = await store.read(origin)
     const last = before === undefined ? undefined : parseCheckpoint(parseNote(before).text)
     if (oldSize !== (last?.size ?? 0)) return reply(409, `${last?.size ?? 0}\n`, 'text/x.tlog.size')
+    if (size === 0 && !equalBytes(rootHash, emptyRoot)) return reply(422, 'a tree of size 0 has the empty root\n')
     if (last?.size === size && !equalBytes(last.rootHash, rootHash)) {
       onSplitView(origin, [before!, assembleNote(offered.text, offered.lines)])
       return reply(422, 'this witness has signed another root for this size\n')

@@ -59,6 +59,11 @@ describe('vkeys', () => {
     expect(() => formatVkey({ name: 'a', type: ed25519KeyType, publicKey: publicKey.subarray(1) })).toThrow(RangeError)
   })
 
+  test('says that an ML-DSA key is not supported', () => {
+    const key = toBase64(new Uint8Array(1313).fill(6))
+    expect(() => parseVkey(`witness.example+00000000+${key}`)).toThrow('is an ML-DSA key')
+  })
+
   test('the id is that of the worked example in bytes', () => {
     expect(toHex(utf8('example.com/foo\n'))).toBe('6578616d706c652e636f6d2f666f6f0a')
   })

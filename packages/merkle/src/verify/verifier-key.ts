@@ -29,6 +29,9 @@ export function keyId(key: VerifierKey): string {
   return toHex(sha256Of(utf8(key.name + '\n'), Uint8Array.of(key.type), key.publicKey).subarray(0, 4))
 }
 
+/** ML-DSA-44 cosignatures, which some witnesses offer beside Ed25519. */
+const mlDsaKeyType = 0x06
+
 /** `name+id+base64(type ‖ public key)`. @throws RangeError on a name or key that cannot be written so. */
 export function formatVkey(key: VerifierKey): string {
   return `${key.name}+${keyId(key)}+${toBase64(concatBytes(Uint8Array.of(key.type), key.publicKey))}`
@@ -51,6 +54,12 @@ export function parseVkey(text: string): VerifierKey {
     throw malformed('has a key that is not canonical base64', cause)
   }
   const type = bytes[0]
+  if (type === mlDsaKeyType) {
+    throw new DecodeError(
+      'ERR_DECODE_VKEY',
+      'The verifier key is an ML-DSA key (type 06), which Cipherlog does not support; ask its operator for an Ed25519 key.',
+    )
+  }
   if (type !== ed25519KeyType && type !== cosignatureKeyType) throw malformed('has a type other than 01 and 04')
   if (bytes.length !== 1 + publicKeyBytes) throw malformed('does not hold a 32-byte Ed25519 key')
   const key: VerifierKey = { name: name!, type, publicKey: bytes.slice(1) }

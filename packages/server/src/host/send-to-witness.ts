@@ -21,15 +21,17 @@ export function witnessRequests(): { readonly send: SendToWitness; readonly clos
   const closing = new AbortController()
   return {
     async send(url, body) {
-      const target = new URL(`${url.replace(/\/+$/, '')}/add-checkpoint`)
       const signal = AbortSignal.any([closing.signal, AbortSignal.timeout(answerMsMax)])
       const headers = { 'content-type': 'text/plain; charset=utf-8', 'content-length': Buffer.byteLength(body) }
       const options = { method: 'POST', headers, signal }
       try {
+        const target = new URL(`${url.replace(/\/+$/, '')}/add-checkpoint`)
         const request =
           target.protocol === 'https:'
             ? httpsRequest(target, { ...options, agent: agents.https })
             : httpRequest(target, { ...options, agent: agents.http })
+        // After the headers, reading the body reports a failure. An error event without a listener would end the process.
+        request.on('error', () => undefined)
         request.end(body)
         const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
         return { status: response.statusCode ?? 0, body: await textOf(response) }

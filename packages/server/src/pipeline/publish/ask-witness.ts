@@ -58,13 +58,11 @@ export async function askWitness(
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const proof = await extensionProof(oldSize, checkpoint, readTile)
     const { status, body } = await send(url, formatAddCheckpoint({ oldSize, proof, checkpoint: note }))
-    if (status === 200) {
-      const signed = lineOf(text, linesOf(body), key)
-      if (signed === undefined) throw failed(key, 'signs with another key than the settings name; copy its vkey again')
-      return signed
-    }
+    if (status === 200) return signatureIn(body, text, key)
     const signedSize = status === 409 && /^(0|[1-9]\d{0,14})\n?$/.test(body) ? Number(body) : undefined
-    if (status === 422 || signedSize === oldSize) {
+    // A conflict about the old size names a size. The protocol's only other conflict is another root for the same size.
+    const isOtherRoot = status === 409 && signedSize === undefined && (body.trim() === '' || oldSize === size)
+    if (status === 422 || signedSize === oldSize || isOtherRoot) {
       throw failed(key, `has signed another history of ${origin}; keep this note, and ask for the one that it has`, {
         evidence: note,
       })
@@ -102,6 +100,19 @@ async function extensionProof(
     throw new TrailDamagedError('tile', `holds other hashes than the published tree of ${size2} leaves`)
   }
   return proof
+}
+
+/** @throws CipherlogError `ERR_WITNESS` unless the answer has a valid signature of the witness. */
+function signatureIn(body: string, text: string, key: VerifierKey): WitnessLine {
+  let signed: WitnessLine | undefined
+  try {
+    signed = lineOf(text, linesOf(body), key)
+  } catch (error) {
+    if (!(error instanceof CipherlogError)) throw error
+    throw failed(key, 'answers with a signature that does not verify; check its URL, and tell its operator')
+  }
+  if (signed === undefined) throw failed(key, 'signs with another key than the settings name; copy its vkey again')
+  return signed
 }
 
 /** Lines that this version cannot read may be of newer algorithms. */

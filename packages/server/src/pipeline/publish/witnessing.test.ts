@@ -1,7 +1,14 @@
 import { Witness, type WitnessStore } from '@cipherlog/cli/witness'
 import { silentLogger, toHex, utf8 } from '@cipherlog/core'
 import { assembleNote } from '@cipherlog/merkle/tree'
-import { openCheckpoint, parseCheckpoint, parseNote, type VerifierKey } from '@cipherlog/merkle/verify'
+import {
+  formatSignatureLine,
+  keyId,
+  openCheckpoint,
+  parseCheckpoint,
+  parseNote,
+  type VerifierKey,
+} from '@cipherlog/merkle/verify'
 import { noteKeysOf } from '@cipherlog/registry'
 import { paperTree } from '@cipherlog/testkit/paper-tree'
 import { afterEach, expect, test } from 'vitest'
@@ -233,6 +240,37 @@ test.each([
   await bench.pass(60_000)
   expect([bench.size, bench.witnessing.problems()]).toEqual([300, []])
 })
+
+test.each([
+  ['a wrong signature', new Uint8Array(72).fill(1, 7)],
+  ['a time beyond all numbers', new Uint8Array(72).fill(255)],
+  ['a short signature', new Uint8Array(9)],
+])('a line of the witness with %s is a finding, and does not stop the node', async (_, signature) => {
+  const [ada] = some('ada') as [Outside]
+  const body = formatSignatureLine({ name: ada.key.name, keyId: keyId(ada.key), signature })
+  ada.answer = () => Promise.resolve({ status: 200, body })
+  const bench = new Bench([ada], 1)
+  bench.published = noteAt(300)
+  await bench.pass(20_000)
+  expect(bench.witnessing.problems()).toMatchObject([
+    { code: 'witness-silent', says: expect.stringContaining('does not verify') },
+  ])
+  ada.answer = undefined
+  await bench.pass(20_000)
+  expect([bench.size, bench.witnessing.problems()]).toEqual([300, []])
+})
+
+test.each(['', 'root mismatch\n'])(
+  '409 with the body %j for the size that was signed is another history',
+  async (body) => {
+    const [ada] = some('ada') as [Outside]
+    ada.answer = (request) => Promise.resolve({ status: 409, body: request.startsWith('old 300\n') ? body : '300\n' })
+    const bench = new Bench([ada], 1)
+    bench.published = noteAt(300)
+    await bench.pass(20_000)
+    expect(bench.witnessing.problems()).toMatchObject([{ code: 'witness-differs', evidence: [bench.published] }])
+  },
+)
 
 test('an unchanged checkpoint keeps new signatures of replicas at once, and of witnesses every two minutes', async () => {
   const [ada] = some('ada') as [Outside]
