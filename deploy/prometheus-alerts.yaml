@@ -106,7 +106,7 @@ groups:
           action: 'Ask who runs it. Until it works, let another one sign: `witnesses` in node.toml.'
 
       - alert: CipherlogNodeInTrouble
-        expr: cipherlog_finding{code=~"applying-behind|applying-paused|in-doubt|isolated|removed|stopped"}
+        expr: cipherlog_finding{code=~"applying-behind|applying-paused|archive-fails|in-doubt|isolated|removed|stopped|token-fails"}
         for: 5m
         labels: { severity: warning }
         annotations:

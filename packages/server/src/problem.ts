@@ -15,6 +15,8 @@ export const problemCodes = [
   ...['files-few', 'swapped', 'clock-free', 'keys-readable'],
   // Outside witnesses.
   ...['witness-silent', 'witness-differs'],
+  // Other services that a replica uses.
+  ...['archive-fails', 'token-fails'],
   // What ends.
   ...['key-due', 'certificate-ends', 'grant-ends'],
   'backup-late',

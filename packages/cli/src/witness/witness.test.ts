@@ -92,7 +92,8 @@ describe('a witness (c2sp.org/tlog-witness)', () => {
   test('signs size 0 only with the root of the empty tree', async () => {
     const store = await folderStore()
     const witness = witnessOn(store)
-    expect((await witness.add(utf8(`old 0\n\n${note(0, tree.roots[3])}`))).status).toBe(422)
+    const wrong = note(3).replace('\n3\n', '\n0\n')
+    expect((await witness.add(utf8(`old 0\n\n${wrong}`))).status).toBe(422)
     expect(await store.read(origin)).toBeUndefined()
     expect((await witness.add(utf8(`old 0\n\n${note(0, sha256(new Uint8Array()))}`))).status).toBe(200)
   })

@@ -6,7 +6,7 @@
  * - It never signs two histories of a log. What it signs is durable before the signature leaves.
  * - It decides about one checkpoint of a log at a time.
  */
-import { CipherlogError, equalBytes, Turns, type Clock } from '@cipherlog/core'
+import { CipherlogError, equalBytes, toBase64, Turns, type Clock } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { assembleNote, cosignCheckpoint } from '@cipherlog/merkle/tree'
 import {
@@ -83,6 +83,9 @@ export class Witness {
     try {
       request = parseAddCheckpoint(body)
       note = parseNote(request.checkpoint)
+      // The parser refuses this too, but the protocol has a status of its own for it.
+      const [, size, root] = note.text.split('\n')
+      if (size === '0' && root !== toBase64(emptyRoot)) return reply(422, 'a tree of size 0 has the empty root\n')
       checkpoint = parseCheckpoint(note.text)
     } catch (error) {
       if (!(error instanceof CipherlogError)) throw error
@@ -115,7 +118,6 @@ export class Witness {
     const before = await store.read(origin)
     const last = before === undefined ? undefined : parseCheckpoint(parseNote(before).text)
     if (oldSize !== (last?.size ?? 0)) return reply(409, `${last?.size ?? 0}\n`, 'text/x.tlog.size')
-    if (size === 0 && !equalBytes(rootHash, emptyRoot)) return reply(422, 'a tree of size 0 has the empty root\n')
     if (last?.size === size && !equalBytes(last.rootHash, rootHash)) {
       onSplitView(origin, [before!, assembleNote(offered.text, offered.lines)])
       return reply(422, 'this witness has signed another root for this size\n')

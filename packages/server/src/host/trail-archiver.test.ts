@@ -38,32 +38,42 @@ it('moves old files to a folder of its own, once the disk with the archive is mo
   const mount = join(folder, 'mounted')
   const faults: unknown[] = []
   let now = 0
+  let failures = 0
   const archiver = new TrailArchiver({
     place: join(mount, 'archive'),
     keepLeaves: 0,
     selfId: 'aa',
     trails: () => [{ group, trail }],
-    clock: { monotonic: () => (now += 60_001) },
+    clock: { monotonic: () => now },
     logger: { debug: log, info: log, warn: log, error: log },
+    onFailures: (count) => void (failures += count),
     onFatal: (error) => faults.push(error),
   })
   const look = async (): Promise<void> => {
+    now += 60_001
     archiver.tick()
     await archiver.idle()
   }
   await look()
   await look()
   expect(lines).toEqual(['the archive takes no old files of the trail: they stay here'])
+  expect([failures, archiver.problems()]).toMatchObject([2, [{ code: 'archive-fails', subject: 'replica aa' }]])
   await mkdir(join(mount, 'archive'), { recursive: true })
   await look()
   expect(lines.slice(1)).toEqual(['the archive takes old files of the trail again'])
+  expect(archiver.problems()).toEqual([])
   expect(await readdir(join(mount, 'archive', 'aa', toHex(group), 'tile', 'body'))).toEqual(['000', '001', '002'])
   expect((await readdir(join(folder, 'trail', 'tile', 'body')))[0]).toBe('003')
 
   await rename(mount, join(folder, 'elsewhere'))
   expect(await trail.readBody(800)).toEqual(utf8('body 800'))
-  await expect(trail.readBody(700)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+  await expect(trail.readEntry(700)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
   await rename(join(folder, 'elsewhere'), mount)
-  expect(await trail.readBody(700)).toEqual(utf8('body 700'))
+  expect(await trail.readEntry(700)).toEqual(utf8('record 700'))
+  await look()
+  expect(failures).toBe(3)
+  expect(archiver.problems()).toMatchObject([{ says: expect.stringContaining('lacks tile/entries/002') }])
+  now += 120_000
+  expect(archiver.problems()).toEqual([])
   expect(faults).toEqual([])
 })

@@ -7,10 +7,15 @@ import { isAbsolute, join } from 'node:path'
 import { CipherlogError, errorCode, toHex, type Clock, type Logger } from '@cipherlog/core'
 import { type TrailStore } from '@cipherlog/storage'
 import { type NodeGroups } from '../pipeline/node-groups.ts'
+import { type Problem } from '../problem.ts'
 import { type NodeContext } from './node-context.ts'
 
 /** Time until this node looks for further files after it has found none, or after an error. */
 const pauseMs = 60_000
+/** Time for which a failed read or removal is a finding. Nothing may ask the archive again soon, to show that it works. */
+const failureShownMs = 120_000
+
+type ArchivedTrail = Pick<TrailStore, 'moveOldest' | 'takeArchiveFailures'>
 
 export interface TrailArchiverOptions {
   /** The absolute path of a folder, or the URL of a bucket. */
@@ -18,20 +23,26 @@ export interface TrailArchiverOptions {
   readonly keepLeaves: number
   /** Peer id of this node, in hex. */
   readonly selfId: string
-  readonly trails: () => readonly { readonly group: Uint8Array; readonly trail: Pick<TrailStore, 'moveOldest'> }[]
+  readonly trails: () => readonly { readonly group: Uint8Array; readonly trail: ArchivedTrail }[]
   readonly clock: Pick<Clock, 'monotonic'>
   readonly logger: Logger
+  /** Counts operations on the archive that have failed. */
+  readonly onFailures: (count: number) => void
   readonly onFatal: (error: unknown) => void
 }
 
 /** Undefined if the settings name no archive. */
 export function trailArchiver(
-  { config, selfId, clock, logger }: NodeContext,
+  { config, selfId, clock, logger, metrics, findings }: NodeContext,
   groups: Pick<NodeGroups, 'members'>,
   onFatal: (error: unknown) => void,
 ): TrailArchiver | undefined {
+  if (config.archive === undefined) return undefined
   const trails = () => groups.members.map(({ ledger, trail }) => ({ group: ledger.group, trail }))
-  return config.archive && new TrailArchiver({ ...config.archive, selfId, trails, clock, logger, onFatal })
+  const onFailures = (count: number): void => metrics.archiveFailures.inc(count)
+  const archiver = new TrailArchiver({ ...config.archive, selfId, trails, clock, logger, onFailures, onFatal })
+  findings.add(() => archiver.problems())
+  return archiver
 }
 
 export class TrailArchiver {
@@ -39,8 +50,10 @@ export class TrailArchiver {
   readonly #made = new Set<string>()
   #lookAt = 0
   #working: Promise<void> | undefined
-  /** The archive did not answer last time. */
-  #isAway = false
+  /** Why the last move has failed. */
+  #moveError: Error | undefined
+  /** The last read or removal that has failed. */
+  #failure: { readonly error: Error; readonly at: number } | undefined
   #stopped = false
 
   constructor(options: TrailArchiverOptions) {
@@ -49,22 +62,47 @@ export class TrailArchiver {
 
   /** Moves files if that is due. To be called often; the work goes on in the background. */
   tick(): void {
-    const { clock, logger, onFatal } = this.#options
+    const { clock, logger, trails, onFailures, onFatal } = this.#options
+    for (const { trail } of trails()) {
+      const failures = trail.takeArchiveFailures?.()
+      if (failures === undefined) continue
+      onFailures(failures.count)
+      this.#failure = { error: failures.last, at: clock.monotonic() }
+    }
     if (this.#working !== undefined || this.#stopped || clock.monotonic() < this.#lookAt) return
     this.#working = this.#move()
       .then(() => {
-        if (this.#isAway) logger.info({}, 'the archive takes old files of the trail again')
-        this.#isAway = false
+        if (this.#moveError !== undefined) logger.info({}, 'the archive takes old files of the trail again')
+        this.#moveError = undefined
       })
       .catch((error: unknown) => {
         if (errorCode(error) !== 'ERR_UNAVAILABLE') return onFatal(error)
-        if (!this.#isAway) logger.warn({ err: error }, 'the archive takes no old files of the trail: they stay here')
-        this.#isAway = true
+        if (this.#moveError === undefined)
+          logger.warn({ err: error }, 'the archive takes no old files of the trail: they stay here')
+        this.#moveError = error as Error
+        onFailures(1)
       })
       .finally(() => {
         this.#working = undefined
         this.#lookAt = clock.monotonic() + pauseMs
       })
+  }
+
+  problems(): readonly Problem[] {
+    const { clock, selfId } = this.#options
+    const isRecent = this.#failure !== undefined && clock.monotonic() - this.#failure.at < failureShownMs
+    const error = this.#moveError ?? (isRecent ? this.#failure?.error : undefined)
+    if (error === undefined) return []
+    const reason = (error.cause instanceof Error ? error.cause : error).message.replace(/\.$/, '')
+    return [
+      {
+        code: 'archive-fails',
+        severity: 'warning',
+        subject: `replica ${selfId}`,
+        says: `the archive of this replica fails (${reason}), so old files stay on its disk, and erasures wait`,
+        action: 'check archive.place, and the credentials and their rights',
+      },
+    ]
   }
 
   async #move(): Promise<void> {
@@ -90,10 +128,10 @@ export class TrailArchiver {
     await this.#working
   }
 
-  /** Moves no further files. */
-  async stop(): Promise<void> {
+  /** Moves no further files. A move that is under way ends when its trail is closed, which does not wait for a silent bucket. */
+  stop(): Promise<void> {
     this.#stopped = true
-    await this.idle()
+    return Promise.resolve()
   }
 }
 

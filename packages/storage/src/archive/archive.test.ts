@@ -5,10 +5,11 @@ import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { createFileDisk } from '../disk/file-disk.ts'
 import { type Archive, archivePieceBytes, folderArchive } from './archive.ts'
-import { s3Archive } from './s3-archive.ts'
+import { signedHeaders } from './s3/signature.ts'
+import { s3Archive } from './s3/s3-archive.ts'
 import { withoutZeros } from './without-zeros.ts'
 
 /** A real object store, if its program is there: `micromamba create -c conda-forge minio-server`. */
@@ -21,6 +22,7 @@ const hasServer = ((): boolean => {
   }
 })()
 const secrets = { region: 'us-east-1', accessKeyId: 'somebody', secretAccessKey: 'a secret for tests' }
+const credentials = () => Promise.resolve(secrets)
 
 let folder = ''
 beforeAll(async () => {
@@ -42,9 +44,10 @@ async function startStore(): Promise<{ url: string; stop(): Promise<void> }> {
     },
     stdio: 'ignore',
   })
+  onTestFinished(() => void store.kill())
   const url = `http://127.0.0.1:${port}`
   while (
-    !(await fetch(`${url}/minio/health/live`).then(
+    !(await fetch(`${url}/minio/health/cluster`).then(
       ({ ok }) => ok,
       () => false,
     ))
@@ -79,9 +82,37 @@ async function expectArchive(archive: Archive): Promise<void> {
   await expect(archive.read('tile/body/x001/000', 0, 1)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
 }
 
+async function expectNoVersionsLeft(archive: Archive, origin: string): Promise<void> {
+  const ask = async (method: string, path: string, body: string | null = null): Promise<string> => {
+    const url = new URL(path, origin)
+    const response = await fetch(url, {
+      method,
+      body,
+      headers: signedHeaders({ method, url, headers: {} }, secrets, new Date()),
+    })
+    expect(response.ok).toBe(true)
+    return response.text()
+  }
+  const write = () => archive.write('versioned', 1, () => Promise.resolve(Uint8Array.of(1)))
+  const versions = async () => (await ask('GET', '/bucket?versions=')).split('/versioned</Key>').length - 1
+  await write()
+  for (const status of ['Enabled', 'Suspended']) {
+    const setTo = (value: string) =>
+      ask('PUT', '/bucket?versioning=', `<VersioningConfiguration><Status>${value}</Status></VersioningConfiguration>`)
+    await setTo('Enabled')
+    await write()
+    await ask('DELETE', '/bucket/some/prefix/versioned')
+    await setTo(status)
+    await write()
+    expect(await versions()).toBeGreaterThanOrEqual(3)
+    await archive.remove('versioned')
+    expect(await versions(), status).toBe(0)
+  }
+}
+
 async function expectStore(): Promise<void> {
   const store = await startStore()
-  const plain = s3Archive({ url: store.url, ...secrets })
+  const plain = s3Archive({ url: store.url, credentials })
   await expectArchive(withoutZeros(plain, store.url))
   const pack = new Uint8Array(1_000_000).fill(7, 500_000, 505_000)
   await withoutZeros(plain, store.url).write('tile/body/001', pack.length, (start, length) =>
@@ -89,12 +120,16 @@ async function expectStore(): Promise<void> {
   )
   expect(await plain.size('tile/body/001.sparse')).toBeLessThan(20_000)
   expect(Buffer.compare(await withoutZeros(plain, store.url).read('tile/body/001', 0, pack.length), pack)).toBe(0)
-  const wrong = s3Archive({ url: store.url, ...secrets, secretAccessKey: 'another secret' })
+  const wrong = s3Archive({
+    url: store.url,
+    credentials: () => Promise.resolve({ ...secrets, secretAccessKey: 'another secret' }),
+  })
   const refused = await wrong.write('x', 1, () => Promise.resolve(new Uint8Array(1))).catch(String)
   expect(refused).toMatch(/S3 returned 403/)
   expect(refused).not.toContain('another secret')
+  await expectNoVersionsLeft(plain, new URL(store.url).origin)
   await store.stop()
-  await expect(s3Archive({ url: store.url, ...secrets }).size('x')).rejects.toThrow('ECONNREFUSED')
+  await expect(s3Archive({ url: store.url, credentials, pausesMs: [] }).size('x')).rejects.toThrow('ECONNREFUSED')
 }
 
 test.each([

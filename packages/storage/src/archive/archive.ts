@@ -1,4 +1,4 @@
-/** A cheaper place for files that never change again: a folder on another disk (here), or an object store (s3-archive.ts). */
+/** A cheaper place for files that never change again: a folder on another disk (here), or an object store (s3/). */
 import { CipherlogError, equalBytes } from '@cipherlog/core'
 import { type Disk, parentOf, withFile } from '../disk/disk.ts'
 import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
@@ -14,6 +14,7 @@ export interface Archive {
   read(path: string, start: number, length: number): Promise<Uint8Array>
   /** Writes a whole file, or replaces it. @param piece - reads the new content. */
   write(path: string, size: number, piece: Pieces): Promise<void>
+  /** Leaves no version of the file. */
   remove(path: string): Promise<void>
 }
 

@@ -1,6 +1,9 @@
+import { once } from 'node:events'
 import { setTimeout } from 'node:timers/promises'
 import { beforeAll, describe, expect, it } from 'vitest'
+import { CipherlogError } from '@cipherlog/core'
 import { bodyPath, bundlePath, entriesPath, leafHash, tilePath } from '@cipherlog/merkle/verify'
+import { replaceFile } from '../disk/disk.ts'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
 import { openTrail } from '../trail/file-trail.ts'
@@ -122,6 +125,80 @@ describe('old files of a trail in an archive', () => {
     ])
     expect(await trail.readBody(300)).toEqual(new Uint8Array(leaves[300]!.body.length))
     expect(await trail.readBody(5)).toEqual(leaves[5]!.body)
+  })
+
+  it('hold up neither checkpoints nor closing while the archive is silent', async () => {
+    const { promise: asked, resolve } = Promise.withResolvers<void>()
+    const good = folderArchive(createMemoryDisk(), 'the folder')
+    const disk = await filled()
+    const moving = await ArchivedDisk.open(disk, (_, signal) => ({
+      ...good,
+      async write() {
+        resolve()
+        await once(signal, 'abort')
+        throw new Error('given up')
+      },
+    }))
+    const trail = await openTrail(moving, count)
+    const moved = moving.moveOldest(place, 0).catch(String)
+    await asked
+    const [root, line] = [32, 68].map((bytes) => Buffer.alloc(bytes).toString('base64'))
+    await trail.publish({ checkpoint: `log\n${count}\n${root}\n\n\u2014 log ${line}\n`, size: count })
+    await trail.close()
+    expect(await moved).toContain('given up')
+  })
+
+  it.each<[string, (bytes: Uint8Array) => Uint8Array]>([
+    ['other bytes', (bytes) => bytes.map((byte, at) => (at < 2048 ? byte : byte ^ 1))],
+    ['a page of text', () => new Uint8Array(300).fill(0x3c)],
+    ['nothing', () => new Uint8Array(0)],
+  ])('are unavailable, and not damaged, if the archive gives %s back', async (_, damage) => {
+    const [disk, folder] = [await filled(), createMemoryDisk()]
+    const { moving, trail } = await opened(disk, folderArchive(folder, 'the folder'))
+    while (await moving.moveOldest(place, 0)) continue
+    const reads: [string, () => Promise<unknown>][] = [
+      [entriesPath(1), () => trail.readEntry(300)],
+      [tilePath(0, 1), () => trail.readTile(0, 1, 256)],
+      [bundlePath(1), () => trail.readSigned(300)],
+      [bundlePath(1), () => trail.searchSigned(1, leaves[300]!.signed)],
+      [bodyPath(1), () => trail.readBody(300)],
+      [bodyPath(1), () => trail.erase([{ leaf: 300, commands: [0] }])],
+    ]
+    for (const [path, read] of reads) {
+      const bytes = (await folder.readFile(path))!
+      await replaceFile(folder, path, damage(bytes))
+      await expect(read(), path).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+      expect(trail.takeArchiveFailures!()?.count).toBe(1)
+      await replaceFile(folder, path, bytes)
+      await read()
+    }
+  })
+
+  it('lose the copy that an interrupted move has left before a body is erased', async () => {
+    const [disk, folder] = [await filled(), createMemoryDisk()]
+    const good = folderArchive(folder, 'the folder')
+    const size: Archive['size'] = (path) => (path === bodyPath(0) ? Promise.reject(new Error('away')) : good.size(path))
+    await expect((await opened(disk, { ...good, size })).moving.moveOldest(place, 0)).rejects.toThrow('away')
+    expect(folder.paths()).toContain(bodyPath(0))
+    await (await opened(disk, good)).trail.erase([{ leaf: 10, commands: [0] }])
+    expect(folder.paths()).not.toContain(bodyPath(0))
+  })
+
+  it('are not lost if the archive removes a copy and reports an error', async () => {
+    const good = folderArchive(createMemoryDisk(), 'the folder')
+    let isAway = true
+    const { moving, trail } = await opened(await filled(), {
+      ...good,
+      async remove(path) {
+        await good.remove(path)
+        if (isAway) throw new CipherlogError('ERR_UNAVAILABLE', 'away')
+      },
+    })
+    await moving.moveOldest(place, 0)
+    await expect(trail.erase([{ leaf: 10, commands: [0] }])).rejects.toThrow('away')
+    isAway = false
+    await trail.erase([{ leaf: 10, commands: [0] }])
+    expect(await trail.readBody(15)).toEqual(leaves[15]!.body)
   })
 
   it('move once nobody writes to them', async () => {

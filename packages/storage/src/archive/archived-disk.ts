@@ -5,15 +5,20 @@
  * The file `archived.json` says where the archive is, and how many tiles have moved. Files of these tiles are here or in the
  * archive, and count if they are here. The hashes of inner nodes stay.
  *
- * Invariant: a file is removed here only after its copy was read back and had the same bytes.
+ * Invariants:
+ * - A file is removed here only after its copy was read back and had the same bytes.
+ * - An old file is changed only after its copy is gone. The note names a tile before its bodies are uploaded, so that this
+ *   also holds after a move that was interrupted.
+ * - Only old files wait for the archive.
  */
-import { CipherlogError, utf8, utf8ToString } from '@cipherlog/core'
+import { CipherlogError, errorCode, utf8, utf8ToString } from '@cipherlog/core'
 import { bodyPath, bundlePath, entriesPath, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { type Disk, type DiskFile, type DirectoryEntry, parentOf, replaceFile, withFile } from '../disk/disk.ts'
 import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
 import { TrailDamagedError } from '../errors.ts'
 import { tileOf } from '../trail/recover-trail.ts'
 import { trailFromPath } from '../trail/trail-from.ts'
+import { type ArchiveFailures } from '../trail/trail-store.ts'
 import { type Archive, archivePieceBytes, ifThere, isSame } from './archive.ts'
 
 /** Beside the files of a trail. */
@@ -28,13 +33,21 @@ interface ArchiveNote {
   readonly tiles: number
 }
 
+type OpenArchive = (place: string, signal: AbortSignal) => Archive
+
 export class ArchivedDisk implements Disk {
   readonly #disk: Disk
-  readonly #openArchive: (place: string) => Archive
+  readonly #openArchive: OpenArchive
+  readonly #closing = new AbortController()
   #place: string | undefined
   #archive: Archive | undefined
   /** Files of tiles below this may be in the archive only. */
   #to: number
+  /** The number of tiles in the note. The archive has no bodies of later ones. */
+  #noted: number
+  /** Old files that are here, and whose copy was removed. */
+  readonly #withoutCopy = new Set<string>()
+  #failures: ArchiveFailures | undefined
   /** Other files of tiles that are open, by path. They cannot move before they are closed. */
   readonly #open = new Map<string, number>()
   /** Called when one of them is closed. */
@@ -42,16 +55,16 @@ export class ArchivedDisk implements Disk {
   /** Changes of old files run one after the other. */
   #working: Promise<unknown> = Promise.resolve()
 
-  private constructor(disk: Disk, openArchive: (place: string) => Archive, note: ArchiveNote | undefined) {
+  private constructor(disk: Disk, openArchive: OpenArchive, note: ArchiveNote | undefined) {
     this.#disk = disk
     this.#openArchive = openArchive
     this.#place = note?.place
-    this.#archive = note && openArchive(note.place)
-    this.#to = note?.tiles ?? 0
+    this.#archive = note && openArchive(note.place, this.#closing.signal)
+    this.#to = this.#noted = note?.tiles ?? 0
   }
 
   /** @param openArchive - the archive of that name. It may not answer: then only its files cannot be read. */
-  static async open(disk: Disk, openArchive: (place: string) => Archive): Promise<ArchivedDisk> {
+  static async open(disk: Disk, openArchive: OpenArchive): Promise<ArchivedDisk> {
     const bytes = await disk.readFile(archiveNotePath)
     return new ArchivedDisk(disk, openArchive, bytes && noteIn(bytes))
   }
@@ -59,6 +72,42 @@ export class ArchivedDisk implements Disk {
   /** Number of tiles, from the first on, whose files can be in the archive. */
   get tilesMoved(): number {
     return this.#to
+  }
+
+  /** Whether a file is in the archive only. */
+  async isArchived(path: string): Promise<boolean> {
+    return this.#isOld(path) && !(await this.#isHere(path))
+  }
+
+  /** Reads and removals in the archive that have failed since the last call. */
+  takeFailures(): ArchiveFailures | undefined {
+    const failures = this.#failures
+    this.#failures = undefined
+    return failures
+  }
+
+  /** Counts a file whose bytes are not those that were moved. @returns the error for its reader. */
+  damaged(cause: CipherlogError): CipherlogError {
+    const message = `${this.#place} gave other bytes back than it got (${cause.message}); ask another replica.`
+    return this.#counted(new CipherlogError('ERR_UNAVAILABLE', message, { cause }))
+  }
+
+  /** Ends the requests to the archive, so that nobody waits for a silent one. */
+  close(): void {
+    this.#closing.abort()
+  }
+
+  #counted(last: CipherlogError): CipherlogError {
+    this.#failures = { count: (this.#failures?.count ?? 0) + 1, last }
+    return last
+  }
+
+  async #ask<T>(ask: (archive: Archive) => Promise<T>): Promise<T> {
+    try {
+      return await ask(this.#archive!)
+    } catch (error) {
+      throw errorCode(error) === 'ERR_UNAVAILABLE' ? this.#counted(error as CipherlogError) : error
+    }
   }
 
   #isOld(path: string): boolean {
@@ -82,8 +131,8 @@ export class ArchivedDisk implements Disk {
   }
 
   async #size(path: string): Promise<number> {
-    const size = (await this.#here(path, (file) => file.size())) ?? (await this.#archive!.size(path))
-    if (size === undefined) throw unavailable(`${this.#place} lacks ${path}; is it the right archive, and mounted?`)
+    const size = (await this.#here(path, (file) => file.size())) ?? (await this.#ask((archive) => archive.size(path)))
+    if (size === undefined) throw this.#counted(this.#lacks(path))
     return size
   }
 
@@ -91,7 +140,7 @@ export class ArchivedDisk implements Disk {
     const here = await this.#here(path, (file) => file.read(start, length))
     if (here !== undefined) return here
     const size = await this.#size(path)
-    return this.#archive!.read(path, start, Math.max(0, Math.min(length, size - start)))
+    return this.#ask((archive) => archive.read(path, start, Math.max(0, Math.min(length, size - start))))
   }
 
   async #isHere(path: string): Promise<boolean> {
@@ -104,7 +153,7 @@ export class ArchivedDisk implements Disk {
     const temporary = `${path}.tmp`
     for (const directory of ancestorsOf(path)) await this.#disk.makeDirectory(directory)
     await withFile(this.#disk, temporary, async (file) => {
-      const piece: Pieces = (start, length) => this.#archive!.read(path, start, length)
+      const piece: Pieces = (start, length) => this.#ask((archive) => archive.read(path, start, length))
       await writeWithHoles(file, inPieces(size, piece, archivePieceBytes))
       await file.datasync()
     })
@@ -114,15 +163,21 @@ export class ArchivedDisk implements Disk {
 
   /** Brings a file back. Its copy may hold what is erased next. */
   async #bringBack(path: string): Promise<void> {
-    if (await this.#isHere(path)) return
-    await this.#fetch(path)
-    try {
-      await this.#archive!.remove(path)
-    } catch (error) {
-      // A later attempt begins anew.
-      await this.#disk.remove(path)
-      throw error
-    }
+    if (await this.#isHere(path)) {
+      // A removal in a folder whose disk is not mounted would seem to succeed.
+      if (this.#mayHaveCopy(path)) await this.#ask(() => this.#checkArchive())
+    } else await this.#fetch(path)
+    await this.#removeCopy(path)
+  }
+
+  #mayHaveCopy(path: string): boolean {
+    return tileOf(path)!.index < this.#noted && !this.#withoutCopy.has(path)
+  }
+
+  async #removeCopy(path: string): Promise<void> {
+    if (!this.#mayHaveCopy(path)) return
+    await this.#ask((archive) => archive.remove(path))
+    this.#withoutCopy.add(path)
   }
 
   async open(path: string, options?: { readonly durable?: boolean; readonly readOnly?: boolean }): Promise<DiskFile> {
@@ -200,18 +255,19 @@ export class ArchivedDisk implements Disk {
   }
 
   rename(from: string, to: string): Promise<void> {
+    // Each checkpoint is published by a rename, and must not wait for an upload.
+    if (!this.#isOld(to)) return this.#disk.rename(from, to)
     return this.#inTurn(async () => {
       await this.#disk.rename(from, to)
-      if (!this.#isOld(to)) return
       // The copy may hold what the new file has no more.
       await this.#disk.syncDirectory(parentOf(to))
-      await this.#archive!.remove(to)
+      await this.#removeCopy(to)
     })
   }
 
   async remove(path: string): Promise<void> {
     await this.#disk.remove(path)
-    if (this.#isOld(path)) await this.#archive!.remove(path)
+    if (this.#isOld(path)) await this.#ask((archive) => archive.remove(path))
   }
 
   removeDirectory(path: string): Promise<void> {
@@ -242,7 +298,7 @@ export class ArchivedDisk implements Disk {
         )
       }
       this.#place = place
-      this.#archive ??= this.#openArchive(place)
+      this.#archive ??= this.#openArchive(place, this.#closing.signal)
       await this.#move(tile)
       return true
     })
@@ -253,7 +309,7 @@ export class ArchivedDisk implements Disk {
     for (let tile = 0; tile < this.#to; tile++) {
       for (const path of pathsOf(tile)) if ((await this.#isHere(path)) === false) await this.#fetch(path)
     }
-    this.#to = 0
+    this.#to = this.#noted = 0
     await this.#disk.remove(archiveNotePath)
     await this.#disk.syncDirectory('')
   }
@@ -282,10 +338,18 @@ export class ArchivedDisk implements Disk {
         this.#onClosed = resolve
       })
     }
-    for (const path of paths) await this.#here(path, (file) => this.#copy(path, file))
+    for (const path of paths) {
+      // The other files come first, so that the note never names a place that has not worked yet.
+      if (path === bodyPath(tile)) await this.#writeNote()
+      await this.#here(path, (file) => this.#copy(path, file))
+    }
+    for (const path of paths) await this.#disk.remove(path)
+  }
+
+  async #writeNote(): Promise<void> {
     const note: ArchiveNote = { place: this.#place!, tiles: this.#to }
     await replaceFile(this.#disk, archiveNotePath, utf8(`${JSON.stringify(note)}\n`))
-    for (const path of paths) await this.#disk.remove(path)
+    this.#noted = note.tiles
   }
 
   /** A folder can be there although its disk is not mounted. It then lacks what was moved last. */
@@ -293,10 +357,15 @@ export class ArchivedDisk implements Disk {
     if (this.#to === 0) return
     const last = entriesPath(this.#to - 1)
     if ((await this.#isHere(last)) || (await this.#archive!.size(last)) !== undefined) return
-    throw unavailable(`${this.#place} lacks ${last}; is it the right archive, and mounted?`)
+    throw this.#lacks(last)
+  }
+
+  #lacks(path: string): CipherlogError {
+    return unavailable(`${this.#place} lacks ${path}; is it the right archive, and mounted?`)
   }
 
   async #copy(path: string, file: DiskFile): Promise<void> {
+    this.#withoutCopy.delete(path)
     const size = await file.size()
     const piece = (start: number, length: number): Promise<Uint8Array> => file.read(start, length)
     await this.#archive!.write(path, size, piece)

@@ -51,8 +51,10 @@ export function withoutZeros(store: Archive, name: string): Archive {
       if (!hasBodies(path)) return store.write(path, size, piece)
       const layout = { size, filled: await filledBlocks(size, piece) }
       const isSparse = storedBytes(layout) < size * (1 - emptyShareMin)
-      // The older form goes first: it may hold a body that was erased since. The caller has the file meanwhile.
-      await store.remove(isSparse ? path : sparseName(path))
+      // Both forms go first: they may hold a body that was erased since, and a bucket may keep what is replaced as a
+      // version. The caller has the file meanwhile.
+      await store.remove(path)
+      await store.remove(sparseName(path))
       await (isSparse
         ? store.write(sparseName(path), storedBytes(layout), compacted(layout, piece))
         : store.write(path, size, piece))

@@ -19,6 +19,7 @@ import {
   TrailNotHereError,
   TrailShortError,
 } from '../errors.ts'
+import { ArchivedLeaves } from './archived-leaves.ts'
 import { diskSource, fillTile, keepTile, type Filling } from './backfill.ts'
 import { bundleOfLeaf } from './check-leaf.ts'
 import { eraseInPack, giveRoomBack, rangesOf, type BodyRange } from './erase-bodies.ts'
@@ -31,6 +32,7 @@ import { Tiles } from './tiles.ts'
 import { TrailFiles } from './trail-files.ts'
 import { readTrailFrom, trailFromPath, writeTrailFrom } from './trail-from.ts'
 import {
+  type ArchiveFailures,
   type ErasedBodies,
   type TrailFile,
   type TrailLeaf,
@@ -110,8 +112,8 @@ class FileTrail implements TrailStore {
   readonly #disk: Disk
   readonly #files: TrailFiles
   readonly #tiles: Tiles
-  readonly #bundle: Packs
-  readonly #body: Packs
+  readonly #packs: { readonly bundle: Packs; readonly body: Packs }
+  readonly #archived: ArchivedLeaves | undefined
   /** Leaves from `#writtenSize` on, which are not in the packs yet. */
   #buffer: TrailLeaf[] = []
   #writtenSize: number
@@ -139,8 +141,12 @@ class FileTrail implements TrailStore {
     this.#writtenSize = treeSize
     this.#trailFrom = trailFrom
     this.#tiles = new Tiles(disk, entries, hashes)
-    this.#bundle = new Packs(disk, { pathOf: bundlePath, partOf: (leaf) => leaf.signed }, bundle)
-    this.#body = new Packs(disk, { pathOf: bodyPath, partOf: (leaf) => leaf.body }, body)
+    this.#packs = {
+      bundle: new Packs(disk, { pathOf: bundlePath, partOf: (leaf) => leaf.signed }, bundle),
+      body: new Packs(disk, { pathOf: bodyPath, partOf: (leaf) => leaf.body }, body),
+    }
+    const leafFiles = { tiles: this.#tiles, ...this.#packs }
+    this.#archived = disk instanceof ArchivedDisk ? new ArchivedLeaves(disk, leafFiles) : undefined
     this.#partials = partials
     this.#notes = notes
   }
@@ -255,8 +261,8 @@ class FileTrail implements TrailStore {
         await this.#files.write(row.format.path(index), row.tile(index, tileWidthMax))
       }
     }
-    await this.#bundle.write(this.#files, leaves)
-    await this.#body.write(this.#files, leaves)
+    await this.#packs.bundle.write(this.#files, leaves)
+    await this.#packs.body.write(this.#files, leaves)
     for (const row of this.#tiles.rows()) row.release(row.countAt(size))
     this.#buffer.splice(0, leaves.length)
     this.#writtenSize = size
@@ -373,6 +379,8 @@ class FileTrail implements TrailStore {
     const rangesIn = async ({ leaf, commands }: ErasedBodies) => {
       const bundle = bundleOfLeaf({ entry: await this.readEntry(leaf), signed: await this.readSigned(leaf) })
       if (bundle === undefined) throw new RangeError(`leaf ${leaf} is no bundle`)
+      // A wrong pack must not come back and replace the copy in the archive.
+      await this.#archivedWith(leaf)?.body(leaf)
       return { leaf, ranges: rangesOf(bundle.heads, commands) }
     }
     for (const { leaf, ranges } of await Promise.all(bodies.map((each) => turns.take(() => rangesIn(each))))) {
@@ -410,9 +418,22 @@ class FileTrail implements TrailStore {
       // In turn, so that no file moves while it is written anew, or after another trail was opened in this folder.
       await this.#inTurn(async () => void (hasMoved = await disk.moveOldest(place, keepTiles)))
     } catch (error) {
-      if (errorCode(error) !== 'ERR_STORAGE_CLOSED') throw error
+      const isGivenUp = this.#closed && errorCode(error) === 'ERR_UNAVAILABLE'
+      if (!isGivenUp && errorCode(error) !== 'ERR_STORAGE_CLOSED') throw error
     }
     return hasMoved
+  }
+
+  takeArchiveFailures(): ArchiveFailures | undefined {
+    return this.#disk instanceof ArchivedDisk ? this.#disk.takeFailures() : undefined
+  }
+
+  /** Undefined unless the files of this leaf can be in the archive. */
+  #archivedWith(leaf: number): ArchivedLeaves | undefined {
+    const tilesMoved = this.#disk instanceof ArchivedDisk ? this.#disk.tilesMoved : 0
+    return leaf < Math.min(tilesMoved, Math.floor(this.#writtenSize / tileWidthMax)) * tileWidthMax
+      ? this.#archived
+      : undefined
   }
 
   // Reading
@@ -425,25 +446,29 @@ class FileTrail implements TrailStore {
       throw new RangeError(`the tree has no ${width} hashes in tile ${index} of level ${level}`)
     }
     this.#checkHere(row.format.path(index), this.#isHere(row.format, index))
+    const archived = level === 0 ? this.#archivedWith(index * tileWidthMax) : undefined
+    if (archived !== undefined) return (await archived.hashes(index)).subarray(0, width * hashBytes)
     return this.#tiles.read(row, index, width)
   }
 
   async readEntry(index: number): Promise<Uint8Array> {
     this.#checkLeaf(index)
-    return this.#tiles.entry(index)
+    return this.#archivedWith(index)?.entry(index) ?? this.#tiles.entry(index)
   }
 
   readSigned(index: number): Promise<Uint8Array> {
-    return this.#readPart(index, this.#bundle)
+    return this.#readPart(index, this.#packs.bundle)
   }
 
   readBody(index: number): Promise<Uint8Array> {
-    return this.#readPart(index, this.#body)
+    return this.#readPart(index, this.#packs.body)
   }
 
   async searchSigned(pack: number, wanted: Uint8Array): Promise<number[]> {
     const first = pack * packSlots
     this.#checkLeaf(first)
+    const archived = this.#archivedWith(first)
+    if (archived !== undefined) return archived.search(pack, wanted)
     // Taken first: a leaf that is written meanwhile is then found in both places, and not in none.
     const buffered = this.#buffer.filter(({ index }) => index >= first && index < first + packSlots)
     const file = await this.#packFile('bundle', pack)
@@ -457,6 +482,8 @@ class FileTrail implements TrailStore {
 
   async #readPart(index: number, pack: Packs): Promise<Uint8Array> {
     this.#checkLeaf(index)
+    const archived = this.#archivedWith(index)
+    if (archived !== undefined) return pack === this.#packs.body ? archived.body(index) : archived.signed(index)
     const buffered = this.#buffer[index - this.#writtenSize]
     return buffered === undefined ? pack.read(index) : pack.partOf(buffered)
   }
@@ -490,14 +517,16 @@ class FileTrail implements TrailStore {
   ): Promise<TrailFile | undefined> {
     if (row === undefined || index * tileWidthMax + width > row.countAt(this.#writtenSize)) return undefined
     if (!this.#isHere(row.format, index)) return undefined
-    return bytesFile(await this.#tiles.read(row, index, width), true)
+    const read = () => this.#tiles.read(row, index, width)
+    const archived = row.format.span === 1 ? this.#archivedWith(index * tileWidthMax) : undefined
+    return bytesFile(await (archived?.guarded(read) ?? read()), true)
   }
 
   async #packFile(kind: 'bundle' | 'body', index: number): Promise<TrailFile | undefined> {
     const end = (index + 1) * packSlots
     if (end - packSlots >= this.#writtenSize || !this.#isHere(hashRow(0), index)) return undefined
     const isGrowing = end > this.#writtenSize
-    const file = await (kind === 'bundle' ? this.#bundle : this.#body).file(index, isGrowing)
+    const file = await this.#packs[kind].file(index, isGrowing)
     // Erasure overwrites a body with zeros.
     return { ...file, immutable: kind === 'bundle' && !isGrowing }
   }
@@ -530,6 +559,7 @@ class FileTrail implements TrailStore {
   async close(): Promise<void> {
     await this.#working
     this.#closed = true
+    if (this.#disk instanceof ArchivedDisk) this.#disk.close()
     await this.#filling
   }
 }

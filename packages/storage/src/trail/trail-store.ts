@@ -128,6 +128,8 @@ export interface TrailStore {
    * @throws `ERR_UNAVAILABLE` if the archive does not take them. They stay here.
    */
   moveOldest(place: string, keepLeaves: number): Promise<boolean>
+  /** Reads and removals in the archive that have failed since the last call; undefined if none has. */
+  takeArchiveFailures?(): ArchiveFailures | undefined
   /** The published note, if there is one. */
   checkpoint(): string | undefined
   /** The note in `checkpoint.witnessed`, if there is one. */
@@ -153,4 +155,9 @@ export interface TrailStore {
   file(path: string): Promise<TrailFile | undefined>
   /** Waits for writes and for a backfill under way, whose source must answer. Leaves that were not flushed are lost. */
   close(): Promise<void>
+}
+
+export interface ArchiveFailures {
+  readonly count: number
+  readonly last: Error
 }

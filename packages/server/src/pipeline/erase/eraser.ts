@@ -26,7 +26,8 @@ import {
 } from '@cipherlog/storage'
 import { type TrailsByGeneration } from '../read/ended-logs.ts'
 import { type EarlierErasures, type ErasedPack } from './earlier-logs.ts'
-import { erasedInPack, packLeaves, patternsAtStart, patternsOf } from './erased-leaves.ts'
+import { patternsAtStart } from './erased-leaves.ts'
+import { Overwriting } from './overwriting.ts'
 
 /** Ticks until a step that has to wait is tried again. */
 const waitTicks = 10
@@ -89,6 +90,8 @@ export class Eraser {
   #working: Promise<void> | undefined
   #step: ErasingStep | undefined
   #leaves: readonly [number, number] = [0, 0]
+  /** A pass that an error has interrupted is finished first, so that new erasures cannot restart it for ever. */
+  #pass: Overwriting | undefined
   /** Bodies in the trails are overwritten up to this erasure. */
   #overwritten: { readonly upTo: StoredErasure; readonly earlier: EarlierErasures } | undefined
   /** This log's own files are done up to this erasure. */
@@ -116,7 +119,7 @@ export class Eraser {
     const newest = newestFor(this.#options.applied().ledger)
     if (newest === undefined || !isBehind(newest, this.#options.notes.read())) return
     this.#pause = waitTicks
-    this.#working = this.#erase(newest)
+    this.#working = this.#erase(this.#pass?.upTo ?? newest)
       .catch((error: unknown) => {
         // The trail was closed for a snapshot, or has no leaf that other replicas have.
         const isPassing = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER']
@@ -140,9 +143,13 @@ export class Eraser {
     this.#step = 'checkpoint'
     if (publishedSize() <= newest.leaf) return
     this.#step = 'trail'
-    if (applied().trail.trailFrom > 0 || olderTrails().areWhole?.() === false) return
+    if (applied().trail.trailFrom > 0 || olderTrails().areWhole?.() === false) {
+      // Packs that are fetched again may have bodies that an interrupted pass had overwritten.
+      this.#pass = undefined
+      return
+    }
     if (this.#overwritten === undefined || isBehind(newest, this.#overwritten.upTo)) {
-      const packs = await this.#overwrite(newest.leaf)
+      const packs = await this.#overwrite(newest)
       if (this.#stopped) return
       const earlier = { by: applied().ledger.group, erasure: newest.leaf, packs }
       this.#overwritten = { upTo: newest, earlier }
@@ -219,38 +226,26 @@ export class Eraser {
   }
 
   /** @returns what is erased in earlier logs. */
-  async #overwrite(end: number): Promise<ErasedPack[]> {
+  async #overwrite(upTo: StoredErasure): Promise<ErasedPack[]> {
     const { applied, olderTrails, notes } = this.#options
     const { ledger, trail, state } = applied()
     const done = notes.read()
     const isFirst = done === undefined || (done.generation ?? 0) !== ledger.generation
     const older = [...olderTrails().keys()].flatMap((generation) => {
       const found = olderTrails().get(generation)
-      return found === undefined ? [] : [{ generation, trail: found, end: found.size }]
+      if (found === undefined) return []
+      return [{ generation, trail: found, end: found.size, erasuresFrom: isFirst ? 0 : found.size }]
     })
-    const patterns = await patternsOf(ledger, trail, { from: isFirst ? 0 : done.leaf, to: end + 1 })
-    if (isFirst) {
-      patterns.push(...(await patternsAtStart(state, ledger)))
-      for (const log of older) patterns.push(...(await patternsOf(ledger, log.trail, { from: 0, to: log.end })))
+    const own = { generation: ledger.generation, trail, end: upTo.leaf + 1, erasuresFrom: isFirst ? 0 : done.leaf }
+    const trails = [own, ...older]
+    if (this.#pass?.isFor(trails) !== true) {
+      this.#pass = new Overwriting(upTo, trails, isFirst ? await patternsAtStart(state, ledger) : [])
     }
-    const trails = [{ generation: ledger.generation, trail, end: end + 1 }, ...older]
-    const total = trails.reduce((sum, each) => sum + each.end, 0)
-    const earlier: ErasedPack[] = []
-    let looked = 0
-    for (const { generation, ...each } of trails) {
-      for (let pack = 0; pack * packLeaves < each.end; pack++) {
-        if (this.#stopped) return []
-        this.#leaves = [looked, total]
-        const bodies = await erasedInPack(ledger, each.trail, pack, { patterns, end: each.end })
-        if (bodies.length > 0) {
-          await each.trail.erase(bodies)
-          if (generation !== ledger.generation) earlier.push({ generation, bodies })
-        }
-        looked += Math.min(packLeaves, each.end - pack * packLeaves)
-      }
-    }
-    this.#leaves = [total, total]
-    return earlier
+    const pass = this.#pass
+    do this.#leaves = pass.leaves
+    while (!this.#stopped && (await pass.step(ledger, trails)))
+    this.#pass = undefined
+    return pass.earlier
   }
 }
 
