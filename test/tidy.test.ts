@@ -99,9 +99,12 @@ const simulated = [
   ].map((folder) => `packages/${folder}/`),
 ]
 /** The real clock, the real network, and the one wait for the real event loop. */
-const real = ['core/src/environment.ts', 'client/src/node/', 'testkit/src/simulation/scheduler.ts'].map(
-  (path) => `packages/${path}`,
-)
+const real = [
+  'core/src/environment.ts',
+  'client/src/node/',
+  'storage/src/archive/s3/',
+  'testkit/src/simulation/scheduler.ts',
+].map((path) => `packages/${path}`)
 /** Parameters of simulated code, so that a seed decides what they give. WebCrypto answers from threads, in any order. */
 const ambient: ReadonlySet<string> = new Set([
   ...['setTimeout', 'setInterval', 'setImmediate', 'Date.now', 'performance.now', 'AbortSignal.timeout'],
