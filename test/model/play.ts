@@ -22,7 +22,7 @@ export interface Failure {
 }
 
 export interface PlayOptions {
-  /** Names of operations and final checks to leave out, in order to look behind a known fault. */
+  /** Names of final checks to leave out, in order to look behind a known fault. */
   readonly without: readonly string[]
   /** Prints each step, and keeps the files of the run. */
   readonly verbose: boolean

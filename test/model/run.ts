@@ -13,6 +13,7 @@ const { values } = parseArgs({
     seed: { type: 'string', multiple: true },
     scenario: { type: 'string' },
     jobs: { type: 'string', default: '2' },
+    only: { type: 'string' },
     without: { type: 'string', default: '' },
     real: { type: 'boolean', default: false },
     shrink: { type: 'string' },
@@ -31,7 +32,14 @@ let [passed, failed] = [0, 0]
 
 async function work(): Promise<void> {
   while (waiting.length > 0) {
-    const job = { runs: waiting.splice(0, batchSize), real, shrink, verbose, without: values.without.split(',') }
+    const job = {
+      runs: waiting.splice(0, batchSize),
+      real,
+      shrink,
+      verbose,
+      without: values.without.split(','),
+      only: values.only?.split(','),
+    }
     for await (const result of runJob(job)) {
       if (result.failures.length === 0) passed++
       else {

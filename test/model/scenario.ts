@@ -23,8 +23,9 @@ const costly = ['measure', 'idle', 'invite']
 /**
  * Each run leaves out a random part of the operations. The others then meet more often than they would among all (Groce et al.,
  * "Swarm Testing", ISSTA 2012).
+ * @param only - the operations to use instead, in order to search where certain features meet.
  */
-export function scenarioOf(seed: number, without: readonly string[] = []): Scenario {
+export function scenarioOf(seed: number, only?: readonly string[]): Scenario {
   const chance = (name: string) =>
     name === 'put'
       ? oneOf(true)
@@ -42,7 +43,7 @@ export function scenarioOf(seed: number, without: readonly string[] = []): Scena
     })
     .chain(({ nodes, rules, length, isUsed }) => {
       const steps = Object.entries(operations)
-        .filter(([name]) => isUsed[name] && !without.includes(name))
+        .filter(([name]) => only?.includes(name) ?? isUsed[name])
         .map(([op, { kind, weight, args }]) => ({
           weight,
           arbitrary: fc

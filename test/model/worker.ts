@@ -9,6 +9,7 @@ import { useVirtualTime } from './world/virtual-time.ts'
 
 export interface Job extends PlayOptions {
   readonly real: boolean
+  readonly only?: readonly string[] | undefined
   /** Shrinks each run towards its first failure that contains this text. */
   readonly shrink?: string | undefined
   /** Seeds, or scenarios written out. */
@@ -37,7 +38,7 @@ const scratch = mkdtempSync(join(!job.real && existsSync('/dev/shm') ? '/dev/shm
 process.on('exit', () => job.verbose || rmSync(scratch, { recursive: true, force: true, maxRetries: 5 }))
 
 for (const run of job.runs) {
-  let scenario = typeof run === 'number' ? scenarioOf(run, job.without) : run
+  let scenario = typeof run === 'number' ? scenarioOf(run, job.only) : run
   let failures = await play(host, scratch, scenario, job)
   const aim = failures.find(
     ({ kind, message }) => job.shrink !== undefined && `${kind} ${message}`.includes(job.shrink),
