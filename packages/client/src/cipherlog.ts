@@ -32,6 +32,7 @@ import { type Value } from './content.ts'
 import { type Done } from './done.ts'
 import { Envelopes } from './envelopes.ts'
 import { DueKeys } from './due-keys.ts'
+import { requireMajorities } from './groups-ready.ts'
 import { inMemory, type ClientMemory } from './history.ts'
 import { type WriteOptions } from './idempotency-key.ts'
 import { checkedIdentity, checkMayWrite, LiveIdentity, type Identity } from './identity.ts'
@@ -332,7 +333,8 @@ export class Cipherlog {
   /**
    * Erases a subject: everything that was written with `{ subject }`, in every namespace with sealed values, and the keys that
    * open it. As {@link Kv.erase}, it does not reach copies elsewhere. Needs the right `erase` in all of these namespaces.
-   * @returns once it is applied: one result for each log and keyset.
+   * @returns once it holds in every log, so that later writes under the subject stay: one result for each log and keyset. Under
+   *   rules 3 that takes a published checkpoint.
    * @throws PolicyError `ERR_POLICY_GRANT`, `ERR_POLICY_RULES`; RejectedError; CommandOutcomeUnknownError.
    */
   async eraseSubject(subject: string, options: CallOptions = {}): Promise<Done[]> {
@@ -537,7 +539,7 @@ export class Cipherlog {
 
   /**
    * Whether this client can work now, for health checks: the registry is proven lately, a replica answers and knows who
-   * leads, and the identity, if there is one, may write.
+   * leads, each group has a majority, and the identity, if there is one, may write.
    * @param options.timeoutMs - default 5,000.
    * @throws the reason, if it cannot: CipherlogError `ERR_UNAVAILABLE`, `ERR_TIMEOUT`; PolicyError `ERR_KEY_UNPROVEN`,
    *   `ERR_POLICY_CLIENT`, `ERR_POLICY_REVOKED`, …
@@ -547,9 +549,16 @@ export class Cipherlog {
     const { timeoutMs = answerMsMax, signal } = options
     return withinLimits(this.clock, { timeoutMs, signal }, async () => {
       await this.view.fresh()
-      await this.replicas.read(async (connection) => {
-        if ((await connection.status()).leaderId === undefined) throw new NotLeaderError(undefined)
+      const status = await this.replicas.read(async (connection) => {
+        const answer = await connection.status()
+        if (answer.leaderId === undefined) throw new NotLeaderError(undefined)
+        return answer
       })
+      const { logs } = this.view
+      // The directory is fetched only if a node is down.
+      if (logs.areMany && status.peers.some(({ connected }) => !connected)) {
+        requireMajorities((await logs.renew()).entries, status)
+      }
       if (this.identity !== undefined) await checkMayWrite(this.identity, this.view)
     })
   }

@@ -12,6 +12,7 @@ import {
 import { placeOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from './cipherlog.ts'
+import { type ReplicaStatus } from './connection.ts'
 import { type WatchEntry } from './log-entry.ts'
 import { type Kv } from './kv.ts'
 import { type ListOptions } from './listing.ts'
@@ -30,6 +31,25 @@ beforeEach(async () => {
   log = await world.connect()
 })
 afterEach(() => log.close())
+
+test('ready() fails while a group has no majority, although the root log has a leader', async () => {
+  await world.operator.enableGroups()
+  await log.view.refresh()
+  const readyWithout = (down: number): Promise<void> => {
+    testLog.intercept = async ({ method }, next) => {
+      const answer = await next()
+      if (method !== 'status') return answer
+      const { peers } = answer as ReplicaStatus
+      return { ...(answer as ReplicaStatus), peers: peers.map((peer, i) => ({ ...peer, connected: i >= down })) }
+    }
+    return log.ready()
+  }
+  await readyWithout(1)
+  await expect(readyWithout(2)).rejects.toMatchObject({
+    code: 'ERR_UNAVAILABLE',
+    message: expect.stringContaining('no majority') as string,
+  })
+})
 
 describe('a handle from before the switch', () => {
   test('goes on reading and writing, and proves both', async () => {

@@ -362,7 +362,7 @@ export class Ledger {
   /** Whether the batch is full, or its last leaf ends it. {@link close} must then come next. */
   get batchDue(): boolean {
     const { log, erasures } = this.#context
-    return this.#tree.batch.length >= batchLeavesMax || log.closesBatch || erasures.endsBatch || this.#isCut
+    return this.openLeaves >= batchLeavesMax || log.closesBatch || erasures.endsBatch || this.#isCut
   }
 
   /** Whether the last leaf brought a `backup` event. */
@@ -789,7 +789,6 @@ export class Ledger {
   get usedVersions(): readonly UsedVersion[] {
     return this.range === undefined ? [] : this.#context.versionUses.list()
   }
-
   get retention(): Retention {
     return new Retention({ ...this.#context, generation: this.generation, logTime: this.#logTime })
   }

@@ -15,7 +15,7 @@
  */
 import path from 'node:path'
 import { ClassicLevel } from 'classic-level'
-import { compareBytes, concatBytes, plainBytes, utf8, utf8ToString } from '@cipherlog/core'
+import { compareBytes, concatBytes, plainBytes, systemClock, utf8, utf8ToString } from '@cipherlog/core'
 import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
 import { type Disk, removeFolder, replaceFile } from '../disk/disk.ts'
 import { copyLevel } from './copy-level.ts'
@@ -132,7 +132,7 @@ interface LevelPlace {
 }
 
 function levelBackend({ directory, disk, generation, level }: LevelPlace): StateBackend {
-  const iterators = new OpenIterators()
+  const iterators = new OpenIterators(systemClock)
   return {
     get(key) {
       const value = level.getSync(key)

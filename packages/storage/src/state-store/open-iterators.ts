@@ -1,6 +1,5 @@
 /** The open iterators of a LevelDB database. Each keeps the values and the tables of its time on the disk. */
-import { setTimeout as sleep } from 'node:timers/promises'
-import { plainBytes } from '@cipherlog/core'
+import { plainBytes, sleep, type TimedClock } from '@cipherlog/core'
 
 /** Most iterations read one page. Longer ones, such as that of a snapshot, are not waited for. */
 const waitMsMax = 1_000
@@ -11,11 +10,16 @@ interface LevelIterator extends AsyncIterable<[Uint8Array, Uint8Array]> {
 }
 
 export class OpenIterators {
+  readonly #clock: Pick<TimedClock, 'after'>
   readonly #open = new Set<LevelIterator>()
   /** A generator that is dropped before its first step runs no `finally`. */
   readonly #dropped = new FinalizationRegistry<LevelIterator>((iterator) => {
     if (this.#open.has(iterator)) void this.#close(iterator)
   })
+
+  constructor(clock: Pick<TimedClock, 'after'>) {
+    this.#clock = clock
+  }
 
   /** The pairs of an iterator, which counts as open until they end. */
   read(iterator: LevelIterator): AsyncGenerator<readonly [Uint8Array, Uint8Array]> {
@@ -44,7 +48,7 @@ export class OpenIterators {
     const awaited = [...this.#open]
     for (let waitedMs = 0; awaited.some((iterator) => this.#open.has(iterator)); waitedMs += pollMs) {
       if (waitedMs >= waitMsMax) return false
-      await sleep(pollMs)
+      await sleep(this.#clock, pollMs)
     }
     return true
   }
