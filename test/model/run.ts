@@ -46,7 +46,7 @@ async function work(): Promise<void> {
         failed++
         console.log(`${report(result, real)}\n`)
       }
-      if ((passed + failed) % (real ? 1 : 50) === 0) console.error(`${passed + failed} of ${runs.length} …`)
+      if ((passed + failed) % (real ? 1 : 10) === 0) console.error(`${passed + failed} of ${runs.length} …`)
     }
   }
 }
