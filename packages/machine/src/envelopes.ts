@@ -83,7 +83,8 @@ const knownMax = 4096
 
 /**
  * Decides which commands may name which envelope. Nearly every command names one, mostly the same again, so the owners
- * of committed envelopes are kept in memory. Invariant: the fixed part of a committed envelope never changes and is never removed.
+ * of committed envelopes are kept in memory. Invariant: the fixed part of a committed envelope never changes, and only a log
+ * that has ended removes it.
  */
 export class EnvelopeOwners {
   readonly #state: Pick<State, 'get'>
@@ -112,10 +113,10 @@ export class EnvelopeOwners {
     return this.#ownerOf(transaction, id)?.subject !== undefined
   }
 
-  /** Where the subject of a committed envelope was erased; undefined if it was not. */
+  /** Where the subject of a committed envelope was erased; undefined if it was not, or if the root log has handed it over. */
   erasedAt(id: Uint8Array): StoredErasure | undefined {
     const owner = this.#ownerOf(this.#state, id)
-    return owner?.subject === undefined ? undefined : envelope(this.#state, id)!.erased
+    return owner?.subject === undefined ? undefined : envelope(this.#state, id)?.erased
   }
 
   /** Whether a value counts as absent because its subject was erased. */
