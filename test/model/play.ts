@@ -24,7 +24,7 @@ export interface Failure {
 export interface PlayOptions {
   /** Names of final checks to leave out, in order to look behind a known fault. */
   readonly without: readonly string[]
-  /** Prints each step, and keeps the files of the run. */
+  /** Prints each step and the logs of nodes on virtual time, and keeps the files of the run. */
   readonly verbose: boolean
 }
 

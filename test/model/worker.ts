@@ -32,7 +32,7 @@ const { play } = await import('./play.ts')
 const { scenarioOf, shrink } = await import('./scenario.ts')
 
 const called = (await import('./public-methods.ts')).recordCalls()
-const host = time === undefined ? await realHost() : virtualHost(time)
+const host = time === undefined ? await realHost() : virtualHost(time, job.verbose)
 // Virtual time stands still during a sync, so a disk in memory only makes the runs shorter.
 const scratch = mkdtempSync(join(!job.real && existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'cipherlog-model-'))
 process.on('exit', () => job.verbose || rmSync(scratch, { recursive: true, force: true, maxRetries: 5 }))

@@ -22,13 +22,18 @@ export interface Host {
 /** Short files of the write-ahead log and few heartbeats make runs cheaper. */
 const settings = { CIPHERLOG_STORAGE_LOG_BYTES_MAX: String(4 * 1024 * 1024), CIPHERLOG_TUNING_TICK_MS: '200' }
 
-export function virtualHost(time: VirtualTime): Host {
+export function virtualHost(time: VirtualTime, isVerbose: boolean): Host {
   return {
     isVirtual: true,
     async start({ configFile }, onFailure) {
       const { config } = await loadConfig({ file: configFile, env: settings, flags: {} })
-      const level = process.env['MODEL_NODE_LOG'] === undefined ? 'silent' : 'info'
-      const node = await startNode(config, { logger: createLogger({ level, pretty: true }), onFatal: onFailure })
+      const write = (line: string): void => {
+        if (isVerbose) console.log(line.trimEnd())
+        // A client may hide such a fault by asking again.
+        if (line.includes('"level":"error"')) onFailure(new Error(`A node reports a fault: ${line.slice(0, 700)}`))
+      }
+      const logger = createLogger({ level: isVerbose ? 'info' : 'error', pretty: false, destination: { write } })
+      const node = await startNode(config, { logger, onFatal: onFailure })
       return { stop: node.stop, crash: node.stop }
     },
     jump: time.jump,
