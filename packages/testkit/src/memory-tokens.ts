@@ -49,7 +49,12 @@ class MemoryDriver implements pkcs11.Pkcs11 {
   }
   C_GetTokenInfo(slot: Handle) {
     const i = slot.readUInt32LE()
-    return { label: this.#tokens[i]!.label.padEnd(32), serialNumber: String(i).padEnd(16) }
+    return {
+      label: this.#tokens[i]!.label.padEnd(32),
+      serialNumber: String(i).padEnd(16),
+      model: 'In memory'.padEnd(16),
+      manufacturerID: 'Cipherlog'.padEnd(32),
+    }
   }
   C_GetMechanismList(slot: Handle): number[] {
     const { ed25519 = true } = this.#tokens[slot.readUInt32LE()]!

@@ -13,6 +13,8 @@ test.each([
   ['a read-only disk', new StorageFailedError('x', refused('EROFS')), 78],
   ['a full disk, which may have space at the next start', new StorageFailedError('x', refused('ENOSPC')), 70],
   ['a failing disk', new StorageFailedError('x', refused('EIO')), 70],
+  ['a wrong PIN', new CipherlogError('ERR_TOKEN', 'x'), 78],
+  ['a token that is away', new CipherlogError('ERR_TOKEN', 'x', { details: { isOutage: true } }), 70],
   ['a broken invariant', new CipherlogError('ERR_INVARIANT', 'x'), 70],
   ['anything else', new TypeError('x'), 70],
 ])('after %s a node ends with the code that tells whether another start helps', (_what, error, code) => {

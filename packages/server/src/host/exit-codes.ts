@@ -3,11 +3,12 @@
  * again, so they are part of the interface. docs/ERRORS.md lists them.
  */
 import { CipherlogError, errorCode } from '@cipherlog/core'
+import { isTokenOutage } from '@cipherlog/crypto/signature/token'
 import { StorageFailedError } from '@cipherlog/storage'
 import { ConfigError } from './config.ts'
 
 export const exitCodes = {
-  /** A broken invariant, damage, or a full or failing disk. Another start may succeed. */
+  /** A broken invariant, damage, a full or failing disk, or a token that is away. Another start may succeed. */
   software: 70,
   /** A setting or a file of this machine is wrong. Every start fails until somebody has corrected it. */
   config: 78,
@@ -21,6 +22,7 @@ const config: ReadonlySet<string | undefined> = new Set([
 ])
 
 export function exitCodeOf(error: unknown): (typeof exitCodes)[keyof typeof exitCodes] {
+  if (isTokenOutage(error)) return exitCodes.software
   const isForbidden = error instanceof StorageFailedError && (error.problem ?? 'full') !== 'full'
   return isForbidden || config.has(errorCode(error)) ? exitCodes.config : exitCodes.software
 }

@@ -15,13 +15,22 @@ interface Mechanism {
   readonly parameter?: object
 }
 
+/** Each text is padded with spaces. */
+export interface TokenInfo {
+  readonly label: string
+  readonly serialNumber: string
+  readonly model?: string
+  readonly manufacturerID?: string
+}
+
 export interface Pkcs11 {
   load(path: string): void
   C_Initialize(): void
   C_GetSlotList(withToken: boolean): Handle[]
-  C_GetTokenInfo(slot: Handle): { readonly label: string; readonly serialNumber: string }
+  C_GetTokenInfo(slot: Handle): TokenInfo
   C_GetMechanismList(slot: Handle): number[]
   C_OpenSession(slot: Handle, flags: number): Handle
+  C_CloseSession?(session: Handle): void
   C_Login(session: Handle, user: number, pin: string): void
   C_FindObjectsInit(session: Handle, template: readonly Attribute[]): void
   C_FindObjects(session: Handle, count: number): Handle[]
@@ -44,6 +53,7 @@ export const answers = {
   pinIncorrect: 0xa0,
   pinInvalid: 0xa1,
   pinLength: 0xa2,
+  pinExpired: 0xa3,
   pinLocked: 0xa4,
   alreadyLoggedIn: 0x100,
   alreadyInitialized: 0x191,

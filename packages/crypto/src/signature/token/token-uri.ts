@@ -10,6 +10,9 @@ export interface TokenUri {
   readonly token?: string
   readonly serial?: string
   readonly 'slot-id'?: string
+  /** `p11tool --list-tokens` prints these two as well. They narrow the choice, and name no token by themselves. */
+  readonly model?: string
+  readonly manufacturer?: string
   /** Library of the token's maker, an absolute path. */
   readonly 'module-path': string
   /** File that holds the PIN; default: `CIPHERLOG_PIN` of the environment. */
@@ -25,7 +28,7 @@ export function parseTokenUri(uri: string): TokenUri {
   if (path === undefined) {
     throw problem('is not a PKCS #11 URI, such as pkcs11:token=NAME?module-path=/usr/lib/softhsm/libsofthsm2.so')
   }
-  const found = { ...parts(path, ';', places), ...parts(query, '&', settings) }
+  const found = { ...parts(path, ';', [...places, 'model', 'manufacturer']), ...parts(query, '&', settings) }
   const { 'module-path': modulePath } = found
   if (modulePath === undefined) throw problem('lacks module-path: the library of the token’s maker')
   if (!places.some((place) => place in found)) throw problem('names no token; add token=NAME')

@@ -7,6 +7,8 @@ import { agreeWithReaders, generateElgamalKey } from '../../seal/index.ts'
 import { labels } from '../../hash/index.ts'
 import { publicKeyOf, seedOf, sign, signLabelled, verify, verifyLabelled } from '../index.ts'
 import { memoryTokens } from '@cipherlog/testkit/memory-tokens'
+import { type Pkcs11 } from './pkcs11.ts'
+import { isTokenOutage } from './token-errors.ts'
 import { parseTokenUri } from './token-uri.ts'
 import { isSealedToToken, Token } from './token.ts'
 
@@ -52,6 +54,85 @@ describe('a key in a token', () => {
   })
 })
 
+describe('a token that fails', () => {
+  /** `answers` replaces calls of the driver until they are deleted from it. */
+  function failing() {
+    const driver = memoryTokens([{ label: 'vault', pin: '1234' }])()
+    const [answers, calls]: [Partial<Pkcs11>, string[]] = [{}, []]
+    const env = { CIPHERLOG_PIN: '1234' }
+    const clock = { ms: 0, monotonic: () => clock.ms }
+    const changed = new Proxy(driver, {
+      get(_, name: keyof Pkcs11) {
+        calls.push(name)
+        return answers[name] ?? driver[name]?.bind(driver)
+      },
+    })
+    const key = new Token(parseTokenUri(vault), { createDriver: () => changed, env, clock }).newSigningKey()
+    const signs = (): boolean => verify(publicKeyOf(key), message, sign(key, message))
+    return { driver, answers, calls, env, clock, signs }
+  }
+  const refuse = (code: number) => (): never => {
+    throw Object.assign(new Error(`code ${code}`), { code })
+  }
+  const thrownBy = (call: () => unknown): unknown => {
+    try {
+      return call()
+    } catch (error) {
+      return error
+    }
+  }
+
+  it('signs without an error after it has closed the session', () => {
+    const { driver, answers, signs } = failing()
+    answers.C_SignInit = refuse(0xb3)
+    answers.C_OpenSession = (slot, flags) => {
+      delete answers.C_SignInit
+      return driver.C_OpenSession(slot, flags)
+    }
+    expect(signs()).toBe(true)
+  })
+
+  it.each<[string, Partial<Pkcs11>]>([
+    ['is removed', { C_SignInit: refuse(0x32), C_GetSlotList: () => [] }],
+    ['does not describe itself', { C_SignInit: refuse(0x32), C_GetTokenInfo: refuse(0x30) }],
+    ['signs wrongly', { C_Sign: () => Buffer.alloc(64, 1) }],
+    ['gives half a signature', { C_Sign: () => Buffer.alloc(32) }],
+    ['shows no keys', { C_SignInit: refuse(0x60), C_FindObjects: () => [] }],
+  ])('has an outage while it %s, and signs again afterwards', (_, faults) => {
+    const { answers, signs } = failing()
+    Object.assign(answers, faults)
+    expect(isTokenOutage(thrownBy(signs))).toBe(true)
+    for (const name of Object.keys(faults)) Reflect.deleteProperty(answers, name)
+    expect(signs()).toBe(true)
+  })
+
+  it('is given a wrong PIN only once', () => {
+    const { answers, calls, env, signs } = failing()
+    answers.C_SignInit = refuse(0xb3)
+    env.CIPHERLOG_PIN = 'outdated'
+    calls.length = 0
+    for (let i = 0; i < 3; i++) expect(signs).toThrow('refuses the PIN')
+    expect([isTokenOutage(thrownBy(signs)), calls.filter((name) => name === 'C_Login').length]).toEqual([false, 1])
+    delete answers.C_SignInit
+    env.CIPHERLOG_PIN = '1234'
+    expect(signs()).toBe(true)
+  })
+
+  it('is left alone for a while after a failure that blocked the process', () => {
+    const { answers, clock, signs } = failing()
+    answers.C_SignInit = () => {
+      clock.ms += 1000
+      refuse(0x30)()
+    }
+    expect(signs).toThrow('does not sign')
+    delete answers.C_SignInit
+    clock.ms += 19_999
+    expect(signs).toThrow('does not sign')
+    clock.ms++
+    expect(signs()).toBe(true)
+  })
+})
+
 describe('a file that is sealed to a token', () => {
   it('opens with that token alone, also if it has no Ed25519', () => {
     const tpm = 'pkcs11:token=tpm?module-path=/memory.so'
@@ -83,6 +164,12 @@ describe('the line for a token', () => {
     expect(() => open(uri)).toThrow(
       expect.objectContaining({ code: 'ERR_TOKEN', message: expect.stringContaining(problem) }),
     )
+  })
+
+  it('may be as p11tool prints it', () => {
+    const printed = 'pkcs11:model=In%20memory;manufacturer=Cipherlog;serial=0;token=vault?module-path=/memory.so'
+    expect(open(printed).hasEd25519).toBe(true)
+    expect(() => open(printed.replace('In%20memory', 'Other'))).toThrow('is not there')
   })
 
   it('takes the PIN from a file or the environment, and says if it is wrong or missing', async () => {

@@ -5,9 +5,7 @@
  * Calls are synchronous, as all signing here is: the process waits for the hardware.
  */
 import { createCipheriv, createDecipheriv, createPublicKey, publicEncrypt, randomBytes } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
-import { fileURLToPath } from 'node:url'
 import {
   bytes,
   CipherlogError,
@@ -20,22 +18,25 @@ import {
   toHex,
   utf8,
   concatBytes,
+  systemClock,
+  type Clock,
 } from '@cipherlog/core'
 import { sha256 } from '../../hash/digest.ts'
 import { useExternalKey } from '../external-keys.ts'
+import { verify } from '../signature.ts'
 import {
-  answers,
   attributes,
   ed25519Curve,
   keyTypes,
   mechanisms,
   oaep,
   objects,
-  session as sessionKind,
   type Attribute,
   type Handle,
   type Pkcs11,
 } from './pkcs11.ts'
+import { callToken, tokenOutage } from './token-errors.ts'
+import { TokenSession } from './token-session.ts'
 import { parseTokenUri, type TokenUri } from './token-uri.ts'
 
 /** Named in the token, so that people know whose keys these are. */
@@ -58,6 +59,7 @@ export interface TokenOptions {
   readonly env?: Readonly<Record<string, string | undefined>>
   /** Default: the package `pkcs11js`. */
   readonly createDriver?: () => Pkcs11
+  readonly clock?: Pick<Clock, 'monotonic'>
 }
 
 /** Tokens that are open in this process, by their lines: a login counts against the PIN's attempts. */
@@ -81,21 +83,14 @@ export class Token {
   /** Without it, keys stay in files that the token seals. */
   readonly hasEd25519: boolean
   readonly #driver: Pkcs11
-  readonly #session: Handle
-  readonly #name: string
+  readonly #session: TokenSession
+  /** Handles of the private signing keys by their public keys in hex, and the session in which they were found. */
+  #signing = { session: 0, keys: new Map<string, Handle>() }
 
-  constructor(uri: TokenUri, { env = process.env, createDriver = loadDriver }: TokenOptions) {
-    const modulePath = uri['module-path']
-    this.#name = uri.token ?? uri.serial ?? `in slot ${uri['slot-id']}`
+  constructor(uri: TokenUri, { env = process.env, createDriver = loadDriver, clock = systemClock }: TokenOptions) {
     this.#driver = createDriver()
-    const driver = this.#driver
-    attempt(`The library ${modulePath} cannot be loaded`, () => driver.load(modulePath))
-    attempt(`The library ${modulePath} does not start`, () => driver.C_Initialize(), answers.alreadyInitialized)
-    const slot = this.#slotOf(uri)
-    this.#session = this.#try('cannot be opened', () => driver.C_OpenSession(slot, sessionKind.flags))
-    const pin = pinOf(uri, env)
-    this.#try('refuses the PIN', () => driver.C_Login(this.#session, sessionKind.user, pin), answers.alreadyLoggedIn)
-    const known = driver.C_GetMechanismList(slot)
+    this.#session = new TokenSession(this.#driver, uri, env, clock)
+    const known = this.#session.mechanisms
     this.hasEd25519 = [mechanisms.edwardsKeys, mechanisms.eddsa].every((mechanism) => known.includes(mechanism))
     if (this.hasEd25519) this.#useSigningKeys()
   }
@@ -103,23 +98,25 @@ export class Token {
   /** Makes an Ed25519 key that never leaves the token. @returns its reference, which takes the place of a seed. */
   newSigningKey(): Uint8Array {
     if (!this.hasEd25519) throw this.#error('has no Ed25519 keys; leave the keys in a file that the token seals')
-    const id = randomBytes(16)
-    this.#generate(
-      { mechanism: mechanisms.edwardsKeys, id, label: labels.signing },
-      [
-        { type: attributes.verify, value: true },
-        { type: attributes.curve, value: ed25519Curve },
-      ],
-      [{ type: attributes.sign, value: true }],
-    )
-    const reference = this.#useSigningKeys(id)
+    const reference = this.#session.use(() => {
+      const id = randomBytes(16)
+      this.#generate(
+        { mechanism: mechanisms.edwardsKeys, id, label: labels.signing },
+        [
+          { type: attributes.verify, value: true },
+          { type: attributes.curve, value: ed25519Curve },
+        ],
+        [{ type: attributes.sign, value: true }],
+      )
+      return this.#useSigningKeys(id)
+    })
     invariant(reference !== undefined, 'The token does not show the key that it has made.')
     return reference
   }
 
   /** Seals bytes so that this token alone opens them. Its key for that is made when it is first needed. */
   seal(plaintext: Uint8Array): Uint8Array {
-    const [key = this.#newFileKey()] = this.#fileKeys()
+    const key = this.#session.use(() => this.#fileKeys()[0] ?? this.#newFileKey())
     const contentKey = randomBytes(32)
     const cipher = createCipheriv('aes-256-gcm', contentKey, Buffer.alloc(12))
     const ciphertext = concatBytes(cipher.update(plaintext), cipher.final(), cipher.getAuthTag())
@@ -134,12 +131,14 @@ export class Token {
   /** @throws CipherlogError `ERR_TOKEN` if the token lacks the key; DecodeError if the bytes are damaged. */
   open(sealed: Uint8Array): Uint8Array {
     const { wrappedKey, keyId, ciphertext } = decode(sealedFile, sealed.subarray(sealedMark.length), 67_200_000)
-    const key = this.#fileKeys().find(({ id }) => equalBytes(id, keyId))
-    if (key === undefined) throw this.#error('does not have the key that this file is sealed to')
-    const driver = this.#driver
-    const contentKey = this.#try('cannot open the file', () => {
-      driver.C_DecryptInit(this.#session, { mechanism: mechanisms.rsaOaep, parameter: oaep }, key.privateKey)
-      return driver.C_Decrypt(this.#session, Buffer.from(wrappedKey), Buffer.alloc(key.modulus.length))
+    const contentKey = this.#session.use(() => {
+      const key = this.#fileKeys().find(({ id }) => equalBytes(id, keyId))
+      if (key === undefined) throw this.#error('does not have the key that this file is sealed to')
+      const driver = this.#driver
+      return this.#try('cannot open the file', () => {
+        driver.C_DecryptInit(this.#session.handle, { mechanism: mechanisms.rsaOaep, parameter: oaep }, key.privateKey)
+        return driver.C_Decrypt(this.#session.handle, Buffer.from(wrappedKey), Buffer.alloc(key.modulus.length))
+      })
     })
     const end = ciphertext.length - 16
     try {
@@ -151,26 +150,38 @@ export class Token {
     }
   }
 
-  /** @param only - the id of one key. @returns the reference of the last one. */
-  #useSigningKeys(only?: Buffer): Uint8Array | undefined {
-    const driver = this.#driver
-    let reference: Uint8Array | undefined
+  /** Finds the signing keys, and makes them usable. @returns the reference of the one with the id `wanted`. */
+  #useSigningKeys(wanted?: Buffer): Uint8Array | undefined {
+    const keys = new Map<string, Handle>()
+    let found: Uint8Array | undefined
     for (const { id, privateKey, publicKey } of this.#pairs(keyTypes.edwards)) {
-      if (only !== undefined && !id.equals(only)) continue
       const [point, curve] = this.#read(publicKey, attributes.point, attributes.curve)
       // Some tokens wrap the 32 bytes. Ed448 has more.
       if (point!.length > 34 || curve!.toString('hex') === '06032b6571') continue
       const key = plainBytes(point!.subarray(-32))
-      reference = useExternalKey({
+      keys.set(toHex(key), privateKey)
+      const reference = useExternalKey({
         publicKey: key,
-        sign: (message) =>
-          this.#try('does not sign', () => {
-            driver.C_SignInit(this.#session, { mechanism: mechanisms.eddsa }, privateKey)
-            return plainBytes(driver.C_Sign(this.#session, Buffer.from(message), Buffer.alloc(64)))
-          }),
+        sign: (message) => this.#session.use(() => this.#sign(key, message)),
       })
+      if (wanted?.equals(id) === true) found = reference
     }
-    return reference
+    this.#signing = { session: this.#session.number, keys }
+    return found
+  }
+
+  #sign(publicKey: Uint8Array, message: Uint8Array): Uint8Array {
+    const { name, number, handle } = this.#session
+    if (this.#signing.session !== number) this.#useSigningKeys()
+    const privateKey = this.#signing.keys.get(toHex(publicKey))
+    if (privateKey === undefined) throw tokenOutage(`${name} does not show the signing key any more.`)
+    const signature = this.#try('does not sign', () => {
+      this.#driver.C_SignInit(handle, { mechanism: mechanisms.eddsa }, privateKey)
+      return plainBytes(this.#driver.C_Sign(handle, Buffer.from(message), Buffer.alloc(64)))
+    })
+    // After a restart of the token, an old handle may name another key.
+    if (signature.length === 64 && verify(publicKey, message, signature)) return signature
+    throw tokenOutage(`${name} makes a signature that does not verify.`)
   }
 
   #fileKeys() {
@@ -210,7 +221,7 @@ export class Token {
     ]
     this.#try('makes no key', () =>
       this.#driver.C_GenerateKeyPair(
-        this.#session,
+        this.#session.handle,
         { mechanism },
         [...both, ...publicKey],
         [...both, ...secret, ...privateKey],
@@ -235,11 +246,11 @@ export class Token {
 
   #find(template: readonly Attribute[]): Handle[] {
     return this.#try('does not list its keys', () => {
-      this.#driver.C_FindObjectsInit(this.#session, template)
+      this.#driver.C_FindObjectsInit(this.#session.handle, template)
       try {
-        return this.#driver.C_FindObjects(this.#session, objectsMax)
+        return this.#driver.C_FindObjects(this.#session.handle, objectsMax)
       } finally {
-        this.#driver.C_FindObjectsFinal(this.#session)
+        this.#driver.C_FindObjectsFinal(this.#session.handle)
       }
     })
   }
@@ -250,57 +261,24 @@ export class Token {
 
   #read(key: Handle, ...types: readonly number[]): Buffer[] {
     const wanted = types.map((type) => ({ type }))
-    const found = this.#try('does not show a key', () => this.#driver.C_GetAttributeValue(this.#session, key, wanted))
+    const found = this.#try('does not show a key', () =>
+      this.#driver.C_GetAttributeValue(this.#session.handle, key, wanted),
+    )
     return found.map(({ value }) => value)
   }
 
-  #slotOf(uri: TokenUri): Handle {
-    const driver = this.#driver
-    const slots = this.#try('cannot be looked for', () => driver.C_GetSlotList(true))
-    const tokens = slots.map((slot) => ({ slot, ...driver.C_GetTokenInfo(slot) }))
-    const found = tokens.filter(
-      ({ slot, label, serialNumber }) =>
-        (uri.token === undefined || label.trim() === uri.token) &&
-        (uri.serial === undefined || serialNumber.trim() === uri.serial) &&
-        (uri['slot-id'] === undefined || slotNumber(slot) === uri['slot-id']),
-    )
-    if (found.length === 1) return found[0]!.slot
-    const names = tokens.map(({ label }) => label.trim()).filter((label) => label !== '')
-    const problem = found.length === 0 ? 'is not there' : 'is there more than once; add serial=NUMBER'
-    throw this.#error(`${problem} (there is ${names.join(', ') || 'none'})`)
-  }
-
-  #try<T>(problem: string, call: () => T, expected?: number): T {
-    return attempt(`The token ${this.#name} ${problem}`, call, expected)
+  #try<T>(problem: string, call: () => T): T {
+    return callToken(`${this.#session.name} ${problem}`, call)
   }
 
   #error(problem: string, cause?: unknown): CipherlogError {
-    return new CipherlogError('ERR_TOKEN', `The token ${this.#name} ${problem}.`, { cause })
+    return new CipherlogError('ERR_TOKEN', `${this.#session.name} ${problem}.`, { cause })
   }
 }
 
 /** Whether bytes of a file were sealed by {@link Token.seal}. */
 export function isSealedToToken(file: Uint8Array): boolean {
   return equalBytes(file.subarray(0, sealedMark.length), sealedMark)
-}
-
-/** Slots are numbers in the order of this machine. */
-function slotNumber(slot: Handle): string {
-  return String(slot.length === 8 ? slot.readBigUInt64LE() : slot.readUInt32LE())
-}
-
-function pinOf({ 'pin-source': source }: TokenUri, env: NonNullable<TokenOptions['env']>): string {
-  if (source !== undefined) {
-    const path = source.startsWith('file:///') ? fileURLToPath(source) : source.replace(/^file:/, '')
-    return attempt(`The file ${path} with the PIN cannot be read`, () => readFileSync(path, 'utf8')).split(
-      /\r?\n/,
-      1,
-    )[0]!
-  }
-  const pin = env['CIPHERLOG_PIN']
-  if (pin !== undefined && pin !== '') return pin
-  const message = 'The token needs a PIN: set CIPHERLOG_PIN, or add pin-source=file:PATH to the line for the token.'
-  throw new CipherlogError('ERR_TOKEN', message)
 }
 
 function loadDriver(): Pkcs11 {
@@ -310,24 +288,5 @@ function loadDriver(): Pkcs11 {
   } catch (cause) {
     const message = 'Tokens need the package pkcs11js: run `npm install pkcs11js` where Cipherlog is installed.'
     throw new CipherlogError('ERR_TOKEN', message, { cause })
-  }
-}
-
-const pinAdvice: Readonly<Record<number, string>> = {
-  [answers.pinIncorrect]: ': it is wrong. After a few attempts the token locks itself',
-  [answers.pinInvalid]: ': it is wrong',
-  [answers.pinLength]: ': it is wrong',
-  [answers.pinLocked]: ': it is locked after too many wrong ones. The token’s administrator can set a new one',
-}
-
-/** @param expected - an answer that is no error. */
-function attempt<T>(problem: string, call: () => T, expected?: number): T {
-  try {
-    return call()
-  } catch (cause) {
-    const { code, message } = cause as { readonly code?: number; readonly message: string }
-    if (expected !== undefined && code === expected) return undefined as T
-    const why = pinAdvice[Number(code)] ?? ` (${message})`
-    throw new CipherlogError('ERR_TOKEN', `${problem}${why}.`, { cause })
   }
 }

@@ -1,10 +1,10 @@
 /** What a replica says about its erasures (docs/formats/erasure-statement.md). */
 import { encode } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
-import { signLabelled } from '@cipherlog/crypto/signature'
 import { erasureStatement, formatVersion, signedErasureStatement, type NodeKeys } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { type ErasuresAnswer } from '../../node-api.ts'
+import { signAnswer } from '../sign-answer.ts'
 import { type ErasingProgress } from './eraser.ts'
 
 /** @param by.now - the replica's time, in milliseconds. */
@@ -23,6 +23,6 @@ export function erasuresAnswer(
     ...{ version: formatVersion, cluster: registry.cluster, group, generation, replica: keys.peerId },
     ...{ leaf: done, time: now },
   })
-  const signature = signLabelled(keys.answer, labels.statement, bytes)
+  const signature = signAnswer(keys.answer, labels.statement, bytes)
   return { statement: encode(signedErasureStatement, [bytes, signature]), step, leaves }
 }

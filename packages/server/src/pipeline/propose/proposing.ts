@@ -15,12 +15,12 @@ import {
   type TimedClock,
 } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
-import { signLabelled } from '@cipherlog/crypto/signature'
 import { applied, entryKinds, mark, markReasons, signedApplied } from '@cipherlog/format'
 import { type Ledger, type StoredAnswer } from '@cipherlog/machine'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { type Proposal, type ProposalAnswer } from '../../node-api.ts'
 import { type ProposeOutcome, type Replicator } from '../../replicator.ts'
+import { signAnswer } from '../sign-answer.ts'
 import { admit, type Admitted, type Reserve } from './admission.ts'
 import { type ApplyLoop } from '../apply/apply-loop.ts'
 import { busy, CostBudget } from './cost-budget.ts'
@@ -92,7 +92,15 @@ export class Proposing {
     if (outcome.outcome === 'refused') throw outcome.error
     if (this.#options.ledger.erasures.arePending) await this.#endBatch()
     if (proposal.receipt) wantMark()
-    return this.answer(outcome.answer, outcome.outcome === 'duplicate')
+    try {
+      return this.answer(outcome.answer, outcome.outcome === 'duplicate')
+    } catch (error) {
+      if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
+      // The command is applied, but the token does not sign that. Another leader can answer when the client resends it.
+      const { replicator } = this.#options
+      if (replicator.status().configuration.voters.length > 1) replicator.stepDown()
+      throw new ProposalOutcomeUnknownError()
+    }
   }
 
   /**
@@ -216,7 +224,7 @@ export class Proposing {
     const { answerKey } = this.#options
     const statement = encode(applied, { version: 1, origin, leaf, digest, verdicts: [...verdicts] })
     return {
-      applied: encode(signedApplied, [statement, signLabelled(answerKey, labels.applied, statement)]),
+      applied: encode(signedApplied, [statement, signAnswer(answerKey, labels.applied, statement)]),
       duplicate,
     }
   }

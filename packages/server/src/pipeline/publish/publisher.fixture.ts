@@ -46,6 +46,7 @@ export class Bench {
       start?: Partial<PublisherStart>
       transitions?: Map<number, string>
       isRenewed?: boolean
+      logKey?: Uint8Array
     } = {},
   ) {
     this.name = name
@@ -62,7 +63,7 @@ export class Bench {
     const keys = nodeKeysOf(name)
     this.publisher = new Publisher({
       ...names,
-      self: { peerId: keys.peerId, logKey: keys.log, cosignerKey: keys.cosigner },
+      self: { peerId: keys.peerId, logKey: options.logKey ?? keys.log, cosignerKey: keys.cosigner },
       setsFor: (size) => this.setsFor(size),
       transitionNote: (size) => this.transitions.get(size),
       signedHead: this.signedHead,

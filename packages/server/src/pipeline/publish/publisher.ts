@@ -14,6 +14,7 @@
 import {
   CipherlogError,
   equalBytes,
+  errorCode,
   invariant,
   InvariantViolation,
   toHex,
@@ -116,6 +117,15 @@ interface Published {
   mayComplete: boolean
 }
 
+/** How this replica's own signing goes. */
+interface Signing {
+  signedAt: number
+  /** Why the token with its keys has not signed at the last attempt. */
+  tokenError: Error | undefined
+  /** The token is not asked again before the next tick. */
+  isPaused: boolean
+}
+
 /** Number of own sizes that may wait for publication. Above it the oldest are dropped, but never a transition size. */
 const ownSizesMax = 1024
 /** With more unsigned batches than this, only the newest size and transition sizes are signed. */
@@ -141,7 +151,7 @@ export class Publisher {
   #closedSize = 0
   #persistedSize = 0
   #newest: SignatureLines | undefined
-  #newestSignedAt = 0
+  readonly #signing: Signing = { signedAt: 0, tokenError: undefined, isPaused: false }
   /** The checkpoint of the next transition size, from a peer that published it. */
   #takenOver: PublishedNote | undefined
   #published: Published = { size: 0, timeSeconds: 0, logLines: 0, mayComplete: false }
@@ -159,7 +169,16 @@ export class Publisher {
   }
 
   problems(): readonly Problem[] {
-    return this.#signatures.problems()
+    const { tokenError } = this.#signing
+    if (tokenError === undefined) return this.#signatures.problems()
+    const problem: Problem = {
+      code: 'token-fails',
+      severity: 'critical',
+      subject: `replica ${toHex(this.#options.self.peerId)}`,
+      says: `this replica signs nothing: ${tokenError.message.replace(/^The/, 'the').replace(/\.$/, '')}`,
+      action: 'connect the token again, or correct the file with its PIN',
+    }
+    return [...this.#signatures.problems(), problem]
   }
 
   get publishedSize(): number {
@@ -307,12 +326,16 @@ export class Publisher {
   tick(): void {
     if (this.#halted) return
     const { clock } = this.#options
+    if (this.#signing.isPaused) {
+      this.#signing.isPaused = false
+      this.#work()
+    }
     const wanted = this.#transitionDue()?.size ?? this.#closedSize
     if (wanted > this.#published.size) {
       this.repeat()
       this.#ask(wanted)
     }
-    if (this.#hasNews && clock.monotonic() - this.#newestSignedAt >= completeMs) {
+    if (this.#hasNews && clock.monotonic() - this.#signing.signedAt >= completeMs) {
       this.#hasNews = false
       // They are worth another write only if no larger size comes, because that has them too.
       this.#published.mayComplete = true
@@ -322,7 +345,7 @@ export class Publisher {
     // This size is not signed again while a larger one is being recorded.
     const newest = this.#own.get(this.#newest?.size ?? 0)
     if (newest === undefined || newest.supersededAt !== undefined) return
-    if (clock.monotonic() - this.#newestSignedAt < refreshMs) return
+    if (clock.monotonic() - this.#signing.signedAt < refreshMs) return
     if (this.#options.signedHead.read()?.size !== newest.size) return
     this.#sign(newest)
     this.#work()
@@ -380,7 +403,7 @@ export class Publisher {
   }
 
   #nextToSign(): Own | undefined {
-    const next = this.#unsigned[0]
+    const next = this.#signing.isPaused ? undefined : this.#unsigned[0]
     const transition = this.#transitionDue()
     return next !== undefined && transition !== undefined && next.size > transition.size ? undefined : next
   }
@@ -396,13 +419,13 @@ export class Publisher {
     if (head !== undefined && next.size < head.size) return true
     if (this.#signatures.members(self.peerId, next.size).length === 0) return true
     if (head === undefined || head.size < next.size) await signedHead.write(next.size, next.rootHash)
-    this.#sign(next)
+    if (!this.#sign(next)) this.#unsigned.unshift(next)
     return true
   }
 
-  /** Signs the size and root in the signed head. */
-  #sign({ size, rootHash, supersededAt }: Own): void {
-    if (this.#halted) return
+  /** Signs the size and root in the signed head. False if it has not: the signatures of the others still make checkpoints. */
+  #sign({ size, rootHash, supersededAt }: Own): boolean {
+    if (this.#halted || this.#signing.isPaused) return false
     const { self, clock, signedHead } = this.#options
     const head = signedHead.read()
     invariant(head?.size === size && equalBytes(head.rootHash, rootHash), 'A size is recorded before it is signed.', {
@@ -411,14 +434,24 @@ export class Publisher {
     })
     // The signature states that no larger size was known at this time (C2SP tlog-cosignature).
     const timeSeconds = Math.floor(Math.min(clock.now(), supersededAt ?? Infinity) / 1000)
-    const lines = signLines(this.#options, self, { size, rootHash }, timeSeconds)
+    let lines: SignatureLines
+    try {
+      lines = signLines(this.#options, self, { size, rootHash }, timeSeconds)
+    } catch (error) {
+      if (errorCode(error) !== 'ERR_TOKEN') throw error
+      this.#signing.tokenError = error as Error
+      this.#signing.isPaused = true
+      return false
+    }
+    this.#signing.tokenError = undefined
     this.#newest = lines
-    this.#newestSignedAt = clock.monotonic()
+    this.#signing.signedAt = clock.monotonic()
     for (const member of this.#signatures.members(self.peerId, size).slice(0, 1)) {
       const cosignature = { peerId: toHex(self.peerId), lines, member, timeSeconds }
       this.#signatures.add(cosignature, (each) => this.#isPinned(each), timeSeconds)
     }
     this.repeat()
+    return true
   }
 
   // Forks
