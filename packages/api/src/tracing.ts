@@ -37,7 +37,7 @@ export interface TracedWork {
 
 /** Work that ends elsewhere. */
 export interface OpenSpan {
-  /** Undefined if it is not recorded. */
+  /** Also of a span that is not recorded; see {@link isSampled}. */
   readonly traceparent: string | undefined
   end(): void
 }
@@ -53,6 +53,12 @@ export class Tracing {
 
   /** Of the span in which the caller runs. Undefined if nobody records that. */
   get traceparent(): string | undefined {
+    const { header } = this
+    return header !== undefined && isSampled(header) ? header : undefined
+  }
+
+  /** The `traceparent` for a request. Unsampled work has one too: without it the receiver would begin a trace of its own. */
+  get header(): string | undefined {
     return traceparentOf(this.#api.trace.getActiveSpan())
   }
 
@@ -115,11 +121,14 @@ export class Tracing {
 
 const sampledFlag = 1
 
-/** Others need not hear of a span that nobody records. */
+/** Whether the work that a `traceparent` of this process names is recorded. */
+export const isSampled = (traceparent: string): boolean => traceparent.endsWith('-01')
+
+/** Undefined without a tracer provider, whose absence gives spans the id 0. */
 function traceparentOf(span: OpenTelemetry.Span | undefined): string | undefined {
   if (span === undefined) return undefined
   const { traceId, spanId, traceFlags } = span.spanContext()
-  return (traceFlags & sampledFlag) === 0 ? undefined : `00-${traceId}-${spanId}-01`
+  return /^0+$/.test(traceId) ? undefined : `00-${traceId}-${spanId}-0${traceFlags & sampledFlag}`
 }
 
 /** Undefined if the text, which may be anybody's, is no `traceparent`. */

@@ -2,12 +2,12 @@
  * Spans of commands, if this process has traces: one for each caller, until it has its answer, and one for each bundle on its
  * way. Callers share bundles. So a bundle is part of the trace of the first one, and linked to the others.
  */
-import { tracing } from '@cipherlog/api/tracing'
+import { isSampled, tracing } from '@cipherlog/api/tracing'
 
 interface Caller {
   readonly resolve: (value: never) => void
   readonly reject: (error: unknown) => void
-  /** Of the span that lasts until the caller has its answer, if that is recorded. */
+  /** Of the span that lasts until the caller has its answer. */
   readonly traceparent?: string | undefined
 }
 
@@ -36,7 +36,8 @@ export function sendTraced<T>(
 ): Promise<T> {
   const trace = tracing()
   if (trace === undefined) return send()
-  const [parent, ...links] = callers.flatMap(({ traceparent }) => traceparent ?? [])
-  if (parent === undefined) return send()
-  return trace.run({ name: 'cipherlog.bundle', kind: 'client', parent, links }, () => send(trace.traceparent))
+  const all = callers.flatMap(({ traceparent }) => traceparent ?? [])
+  const [parent, ...links] = all.filter(isSampled)
+  if (parent === undefined) return send(all[0])
+  return trace.run({ name: 'cipherlog.bundle', kind: 'client', parent, links }, () => send(trace.header))
 }

@@ -1,0 +1,26 @@
+import { findTracing, tracing } from '@cipherlog/api/tracing'
+import { AlwaysOffSampler, NodeTracerProvider, ParentBasedSampler } from '@opentelemetry/sdk-trace-node'
+import { beforeAll, expect, test } from 'vitest'
+import { sendTraced, traced } from './traced-commands.ts'
+
+beforeAll(async () => {
+  new NodeTracerProvider({ sampler: new ParentBasedSampler({ root: new AlwaysOffSampler() }) }).register()
+  await findTracing()
+})
+const unsampled = () => traced<Parameters<typeof traced>[0]>({ resolve() {}, reject() {} })
+const sent = (traceparent?: string) => Promise.resolve(traceparent)
+
+test('a bundle of unsampled commands says so, so that the node begins no trace for it', async () => {
+  expect(await sendTraced([unsampled(), unsampled()], sent)).toMatch(/^00-[0-9a-f]{32}-[0-9a-f]{16}-00$/)
+})
+
+test('a bundle belongs to the trace of its first sampled command', async () => {
+  const traceparent = `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01`
+  expect(await sendTraced([unsampled(), { traceparent }], sent)).toMatch(/^00-a{32}-[0-9a-f]{16}-01$/)
+})
+
+test('unsampled work has a header for its requests, and nothing to tell other replicas', async () => {
+  const trace = tracing()!
+  const seen = await trace.run({ name: 'work' }, () => Promise.resolve([trace.header, trace.traceparent]))
+  expect(seen).toEqual([expect.stringMatching(/-00$/), undefined])
+})
