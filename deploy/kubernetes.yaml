@@ -52,7 +52,8 @@ spec:
       initContainers:
         # Waits until the folder with the keys of this replica was copied here, which is needed once.
         - name: folder
-          image: &image cipherlog
+          image: &image cipherlog:0.1.0
+          imagePullPolicy: IfNotPresent
           command: [sh, -c]
           args: ['until [ -e genesis.cbor -a -e node.keys -a -e node.toml ]; do sleep 1; done; sleep 1']
           workingDir: /data
@@ -64,6 +65,7 @@ spec:
       containers:
         - name: node
           image: *image
+          imagePullPolicy: IfNotPresent
           args: [run, --config, /data/node.toml]
           ports:
             - { name: api, containerPort: 7443 }
@@ -113,7 +115,8 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: admin
-          image: cipherlog
+          image: cipherlog:0.1.0
+          imagePullPolicy: IfNotPresent
           command: [sleep, infinity]
           workingDir: /work
           env:
@@ -124,7 +127,9 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-          volumeMounts: [{ name: work, mountPath: /work }]
+          volumeMounts: [{ name: work, mountPath: /work }, { name: tmp, mountPath: /tmp }]
+      # `cipherlog backup test` restores into a temporary folder.
+      volumes: [{ name: tmp, emptyDir: {} }]
   volumeClaimTemplates:
     - metadata: { name: work }
       spec:

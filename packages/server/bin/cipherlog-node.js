@@ -5,7 +5,9 @@ import { setFlagsFromString } from 'node:v8'
 
 const [major, minor] = process.versions.node.split('.').map(Number)
 if (major < 22 || (major === 22 && minor < 19)) {
-  console.error(`cipherlog-node needs Node 22.19 or newer, this is ${process.version}; run it with a newer Node.`)
+  console.error(
+    `cipherlog-node needs Node 22.19 or newer, this is ${process.version}; run it with a newer Node. \`npm install node@24\` in your project gives npx one.`,
+  )
   process.exit(70)
 }
 

@@ -22,6 +22,20 @@ const run = program.command('run', { isDefault: true }).description('run a repli
 run.option('--config <file>', 'configuration (TOML); every key can also be set by a flag or a CIPHERLOG_* variable')
 const flags = addConfigFlags(run)
 run.action(async () => {
+  const started: { node?: RunningNode } = {}
+  let stopping = false
+  // Set before the start, which can take minutes: as the first process of a container, Node ignores a signal without a handler.
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
+    process.on(signal, () => {
+      // A start can be cut off at any point, as by a crash.
+      const { node } = started
+      if (node === undefined) process.exit(0)
+      if (stopping) return
+      stopping = true
+      void tellServiceManager('STOPPING=1', logger)
+      void node.stop().then(() => process.exit(0))
+    })
+  }
   const { config: file } = run.opts<{ config?: string }>()
   const read = () => loadConfig({ file, env: process.env, flags: flags() })
   const { config, warnings } = await read()
@@ -46,18 +60,10 @@ run.action(async () => {
     reloading = reloading.then(async () => reload(await starting, read, logger))
   })
   const node = await starting
+  started.node = node
   // A supervisor reads this line to learn the ports.
   console.log(JSON.stringify({ event: 'up', api: node.apiUrl, peerId: node.peerId }))
   void tellServiceManager('READY=1', logger)
-  let stopping = false
-  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-    process.on(signal, () => {
-      if (stopping) return
-      stopping = true
-      void tellServiceManager('STOPPING=1', logger)
-      void node.stop().then(() => process.exit(0))
-    })
-  }
 })
 
 /** Reads the configuration again. An invalid one changes nothing. */
