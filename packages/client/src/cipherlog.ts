@@ -267,8 +267,8 @@ export class Cipherlog {
     // Loaded here, so that applications with their own keyring do not load a parser for profiles.
     const { openFolder } = await import('./node/cluster-folder.ts')
     const found = await openFolder(folder ?? process.env['CIPHERLOG_DIR'] ?? '.cipherlog', passphrase)
-    const { endpoints = found.endpoints, memory = found.memory } = others
-    return Cipherlog.connect({ ...others, ...found, endpoints, memory })
+    const { endpoints = found.endpoints, memory = found.memory, tls = found.tls } = others
+    return Cipherlog.connect({ ...others, ...found, endpoints, memory, tls })
   }
 
   /**

@@ -1,7 +1,7 @@
 /** Connects the SDK to the cluster of a directory. */
 import { Cipherlog, fileMemory, inMemory, Keyring, type ClientMemory, type ConnectOptions } from '@cipherlog/client'
 import { openProfile } from '@cipherlog/client/cluster-folder'
-import type { Profile } from './profile.ts'
+import { tlsOf, type Profile } from './profile.ts'
 import { readTrustPolicy } from './trust-policy.ts'
 
 export interface ConnectAsOptions {
@@ -26,12 +26,12 @@ export async function connectAs(
   options: ConnectAsOptions = {},
 ): Promise<Cipherlog> {
   const { endpoints = profile.endpoints, readOnly = false, registryMaxAgeMs } = options
-  const { keyring: opened, identity, trustPolicy } = await openProfile(profile, passphrase)
+  const { keyring: opened, identity, trustPolicy, tls } = await openProfile(profile, passphrase)
   const keyring = readOnly ? neverSaved(opened) : opened
   // One command at a time writes it, so one temporary name is enough, and a killed command leaves nothing that stays.
   const kept = options.memory ?? fileMemory(profile.memoryFile, `${profile.memoryFile}.new`)
   const memory = readOnly ? { load: (origin: string) => kept.load(origin), save: () => Promise.resolve() } : kept
-  return Cipherlog.connect({ endpoints, trustPolicy, identity, keyring, memory, registryMaxAgeMs })
+  return Cipherlog.connect({ endpoints, trustPolicy, identity, keyring, memory, registryMaxAgeMs, tls })
 }
 
 /** Options of the SDK: the largest age of a checkpoint, and the time to look for one. */
@@ -45,7 +45,13 @@ export async function connectAsGuest(profile: Profile, options: GuestOptions = {
   const { withoutWitnesses = false, ...others } = options
   const read = await readTrustPolicy(profile.trustPolicyFile)
   const trustPolicy = withoutWitnesses ? { ...read, witnessesRequired: 0 } : read
-  return Cipherlog.connect({ ...others, endpoints: profile.endpoints, trustPolicy, memory: inMemory() })
+  return Cipherlog.connect({
+    ...others,
+    endpoints: profile.endpoints,
+    trustPolicy,
+    memory: inMemory(),
+    tls: await tlsOf(profile),
+  })
 }
 
 /** A copy that still learns what other processes add to the file, so that a long `watch` reads on after a rotation. */

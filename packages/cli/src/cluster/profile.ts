@@ -1,2 +1,2 @@
 /** `cipherlog.toml` of a cluster's folder, which the SDK reads too. */
-export { formatProfile, readProfile, type Profile } from '@cipherlog/client/profile'
+export { formatProfile, readProfile, tlsOf, type Profile } from '@cipherlog/client/profile'

@@ -74,7 +74,7 @@ async function ask(
   sha256: Uint8Array,
   file?: Uint8Array,
 ): Promise<{ readonly status: number; readonly body: Uint8Array }> {
-  const session = new Http2Session(address, { kind: 'pinned' }, () => undefined)
+  const session = new Http2Session(address, { kind: 'any' }, () => undefined)
   try {
     const stream = await session.request(method, `/ceremony/${toHex(sha256)}`, {}, { endStream: method === 'GET' })
     const signal = AbortSignal.timeout(answerMsMax)

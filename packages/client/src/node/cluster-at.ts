@@ -9,7 +9,7 @@ import { nodeDial } from './node-connection.ts'
  * @throws CipherlogError `ERR_UNAVAILABLE`.
  */
 export async function clusterAt(address: string): Promise<{ readonly cluster: Uint8Array; readonly name: string }> {
-  const connection = nodeDial({ kind: 'pinned' })(address, () => undefined)
+  const connection = nodeDial({ kind: 'any' })(address, () => undefined)
   try {
     const { cluster, origin } = await connection.status()
     if (!/^[0-9a-f]{64}$/.test(cluster)) {

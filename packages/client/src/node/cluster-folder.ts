@@ -11,8 +11,9 @@ import { type ClientMemory } from '../history.ts'
 import { type Identity } from '../identity.ts'
 import { type Keyring } from '../keyring.ts'
 import { fileMemory } from './file-memory.ts'
+import type { TlsTrust } from './http2-session.ts'
 import { openKeyringFile } from './keyring-file.ts'
-import { readProfile, type Profile } from './profile.ts'
+import { readProfile, tlsOf, type Profile } from './profile.ts'
 
 export { clusterAt } from './cluster-at.ts'
 export { replaceFile } from './file-memory.ts'
@@ -29,6 +30,7 @@ export interface Credentials {
   readonly trustPolicy: TrustPolicy
   readonly keyring: Keyring
   readonly identity: Identity
+  readonly tls: TlsTrust
 }
 
 /**
@@ -44,7 +46,7 @@ export async function openProfile(profile: Profile, passphrase: string): Promise
     const message = `${profile.keyringFile} does not hold the key of client ${toHex(profile.client)}, which the profile names.`
     throw new CipherlogError('ERR_KEY_MISSING', message)
   }
-  return { endpoints: profile.endpoints, trustPolicy, keyring, identity }
+  return { endpoints: profile.endpoints, trustPolicy, keyring, identity, tls: await tlsOf(profile) }
 }
 
 /**

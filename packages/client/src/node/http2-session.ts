@@ -18,6 +18,8 @@ import { connect as connectTls, type ConnectionOptions, type TLSSocket } from 'n
 import { CipherlogError } from '@cipherlog/core'
 import { watchForSilence } from './silence.ts'
 
+const noPinnedKey =
+  "it does not offer a replica's TLS key; behind a proxy that ends TLS, set `ca` in cipherlog.toml, or the option `tls`"
 const connectMsMax = 5_000
 /** Flow control: bytes that a replica may send before they are read, on a stream and on the connection. */
 const windowBytes = 4_194_304
@@ -29,17 +31,20 @@ export type TlsTrust =
   /** A certificate chain, verified by the given PEM roots or by Node's. */
   | { readonly kind: 'ca'; readonly ca?: string | string[] | undefined }
 
+/** `any` is for answers that are verified in another way. It accepts every certificate, also that of a proxy. */
+export type SessionTrust = TlsTrust | { readonly kind: 'any' }
+
 export class Http2Session {
   /** `https://host:port`, in the form that the Connect transport compares. */
   readonly authority: string
   readonly #url: URL
-  readonly #trust: TlsTrust
+  readonly #trust: SessionTrust
   readonly #checkPeerKey: (key: Uint8Array) => CipherlogError | undefined
   #session: Promise<ClientHttp2Session> | undefined
   #peerKey: Uint8Array | undefined
   #closed = false
 
-  constructor(address: string, trust: TlsTrust, checkPeerKey: (key: Uint8Array) => CipherlogError | undefined) {
+  constructor(address: string, trust: SessionTrust, checkPeerKey: (key: Uint8Array) => CipherlogError | undefined) {
     this.#url = new URL(address)
     this.authority = this.#url.origin
     this.#trust = trust
@@ -141,19 +146,19 @@ export class Http2Session {
       ALPNProtocols: ['h2'],
       ...(isIP(host) === 0 ? { servername: host } : {}),
     }
-    const options: ConnectionOptions =
-      this.#trust.kind === 'pinned'
-        ? { ...common, minVersion: 'TLSv1.3', sigalgs: 'ed25519', rejectUnauthorized: false }
-        : { ...common, minVersion: 'TLSv1.2', ...(this.#trust.ca === undefined ? {} : { ca: this.#trust.ca }) }
     return new Promise((resolve, reject) => {
-      const socket = connectTls(options)
+      const socket = connectTls({ ...common, ...optionsOf(this.#trust) })
       const fail = (error: CipherlogError): void => {
         clearTimeout(timer)
         socket.destroy()
         reject(error)
       }
       const timer = setTimeout(() => fail(unavailable(this.authority, 'it does not answer')), connectMsMax)
-      const onError = (cause: Error): void => fail(unavailable(this.authority, cause.message, cause))
+      const onError = (cause: NodeJS.ErrnoException): void => {
+        const lacksKey =
+          this.#trust.kind === 'pinned' && /ALERT_(HANDSHAKE_FAILURE|PROTOCOL_VERSION)/.test(cause.code ?? '')
+        fail(unavailable(this.authority, lacksKey ? noPinnedKey : cause.message, cause))
+      }
       socket.once('error', onError)
       socket.once('secureConnect', () => {
         clearTimeout(timer)
@@ -174,6 +179,17 @@ export class Http2Session {
     const problem = this.#checkPeerKey(key)
     if (problem === undefined) this.#peerKey = key
     return problem
+  }
+}
+
+function optionsOf(trust: SessionTrust): ConnectionOptions {
+  switch (trust.kind) {
+    case 'pinned':
+      return { minVersion: 'TLSv1.3', sigalgs: 'ed25519', rejectUnauthorized: false }
+    case 'any':
+      return { minVersion: 'TLSv1.2', rejectUnauthorized: false }
+    case 'ca':
+      return { minVersion: 'TLSv1.2', ...(trust.ca === undefined ? {} : { ca: trust.ca }) }
   }
 }
 

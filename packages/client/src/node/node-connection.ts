@@ -43,7 +43,7 @@ import {
   type WatchedLeaf,
   type WatchQuery,
 } from '../connection.ts'
-import { Http2Session, type TlsTrust } from './http2-session.ts'
+import { Http2Session, type SessionTrust } from './http2-session.ts'
 import { ProposeStream } from './propose-stream.ts'
 
 const unaryMsMax = 20_000
@@ -59,7 +59,7 @@ const tileBytesMax = 8_192
  * Dials over TLS and HTTP/2.
  * @param options.witnessed - proofs are to come with checkpoints that outside witnesses have signed.
  */
-export function nodeDial(trust: TlsTrust, { witnessed = false }: { readonly witnessed?: boolean } = {}): Dial {
+export function nodeDial(trust: SessionTrust, { witnessed = false }: { readonly witnessed?: boolean } = {}): Dial {
   const headers: Readonly<Record<string, string>> = witnessed ? { [witnessedHeader]: '1' } : {}
   return (address, checkPeerKey, onFollowed) =>
     new NodeConnection(new Http2Session(address, trust, checkPeerKey), headers, onFollowed)
@@ -392,7 +392,7 @@ class NodeConnection implements Connection {
   }
 
   async #call<T>(call: (options: CallOptions) => Promise<T>, timeoutMs = unaryMsMax): Promise<T> {
-    const traceparent = tracing()?.traceparent
+    const traceparent = tracing()?.header
     try {
       return await call({
         timeoutMs,

@@ -2,7 +2,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { formatProfile, readProfile } from './profile.ts'
+import { formatProfile, readProfile, tlsOf } from './profile.ts'
 
 let directory: string
 beforeAll(async () => (directory = await mkdtemp(join(tmpdir(), 'cipherlog-profile-'))))
@@ -23,6 +23,22 @@ describe('readProfile()', () => {
     const profile = await readProfile(directory)
     expect(profile.keyringFile).toBe(join(directory, 'me.keyring'))
     expect(formatProfile(profile)).toBe(good)
+  })
+
+  test('authenticates endpoints by the CA that `ca` names, else by the keys of the replicas', async () => {
+    const tlsWith = async (line: string) => {
+      await write(good + line)
+      const profile = await readProfile(directory)
+      expect(formatProfile(profile)).toBe(good + line)
+      return tlsOf(profile)
+    }
+    const ca = '-----BEGIN CERTIFICATE-----\n'
+    await writeFile(join(directory, 'proxy.pem'), ca)
+    expect(await tlsWith('')).toEqual({ kind: 'pinned' })
+    expect(await tlsWith('ca = "system"\n')).toEqual({ kind: 'ca' })
+    expect(await tlsWith('ca = "proxy.pem"\n')).toEqual({ kind: 'ca', ca })
+    await expect(tlsWith('ca = "missing.pem"\n')).rejects.toThrow('missing.pem cannot be read')
+    await expect(tlsWith('ca = "cipherlog.toml"\n')).rejects.toThrow('has no PEM certificate')
   })
 
   test('says how to make a cluster where there is none', async () => {

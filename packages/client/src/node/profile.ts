@@ -4,6 +4,7 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { CipherlogError, decodeFileText, fromHex, tomlProblem, toHex } from '@cipherlog/core'
 import { parse, stringify, TomlError } from 'smol-toml'
 import { z } from 'zod'
+import type { TlsTrust } from './http2-session.ts'
 
 /** Name of the file in a cluster's folder. */
 const profileFile = 'cipherlog.toml'
@@ -20,6 +21,7 @@ const schema = z.strictObject({
   memory: path,
   client: z.string().regex(/^[0-9a-f]{32}$/, 'a client id has 32 lowercase hex digits'),
   token: z.string().min(1).optional(),
+  ca: path.optional(),
 })
 
 export interface Profile {
@@ -36,12 +38,32 @@ export interface Profile {
   readonly client: Uint8Array
   /** Names hardware or a key service that keeps the signing keys, as a PKCS #11 URI. */
   readonly token?: string | undefined
+  /**
+   * For endpoints behind a proxy that ends TLS: a file with the PEM certificates of a CA, or `system` for the CAs that Node
+   * trusts. Undefined: replicas are authenticated by their own TLS keys.
+   */
+  readonly ca?: string | undefined
+}
+
+const systemCas = 'system'
+
+/** How the endpoints of a profile are authenticated. @throws CipherlogError `ERR_FILE` if its `ca` cannot be used. */
+export async function tlsOf({ ca: file }: Pick<Profile, 'ca'>): Promise<TlsTrust> {
+  if (file === undefined) return { kind: 'pinned' }
+  if (file === systemCas) return { kind: 'ca' }
+  const advice = `correct \`ca\` in ${profileFile}`
+  const ca = await readFile(file, 'utf8').catch((cause: unknown) => {
+    throw new CipherlogError('ERR_FILE', `${file} cannot be read; ${advice}.`, { cause })
+  })
+  if (!ca.includes('CERTIFICATE-----'))
+    throw new CipherlogError('ERR_FILE', `${file} has no PEM certificate; ${advice}.`)
+  return { kind: 'ca', ca }
 }
 
 /** @throws CipherlogError `ERR_DIRECTORY` if there is no cluster in `directory`, or if its profile is wrong */
 export async function readProfile(directory: string): Promise<Profile> {
   const file = join(directory, profileFile)
-  const { name, endpoints, client, token, ...paths } = parseProfile(file, await readText(file))
+  const { name, endpoints, client, token, ca, ...paths } = parseProfile(file, await readText(file))
   return {
     directory: resolve(directory),
     name,
@@ -51,6 +73,7 @@ export async function readProfile(directory: string): Promise<Profile> {
     memoryFile: resolve(directory, paths.memory),
     client: fromHex(client),
     token,
+    ca: ca === undefined || ca === systemCas ? ca : resolve(directory, ca),
   }
 }
 
@@ -98,5 +121,6 @@ export function formatProfile(profile: Profile): string {
     memory: inside(profile.memoryFile),
     client: toHex(profile.client),
     ...(profile.token === undefined ? {} : { token: profile.token }),
+    ...(profile.ca === undefined ? {} : { ca: profile.ca === systemCas ? systemCas : inside(profile.ca) }),
   })
 }

@@ -1,4 +1,4 @@
-/** Chooses the certificates of the API: the operator's if there is one, else the replica's own. */
+/** Chooses the certificates of the API. The signature algorithms that a client offers decide which one it gets. */
 import { createPrivateKey, X509Certificate, type KeyObject } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { toHex } from '@cipherlog/core'
@@ -7,17 +7,22 @@ import { ConfigError, type NodeConfig } from './config.ts'
 import { browserTlsIdentity, pinnedTlsIdentity, type TlsIdentity } from './tls.ts'
 
 /**
- * Reads the operator's certificate, or makes two: one for clients that know the replica's key, one for browsers.
+ * The replica's own certificate, for clients that know its key, and one for all others: the operator's, or a self-signed one.
+ * An operator's certificate with an Ed25519 key is served alone, since TLS can offer only one for each type of key.
  * @throws ConfigError `ERR_CONFIG` if a file cannot be read, is no certificate or key, or the two do not belong together.
  */
 export async function apiIdentities(
   { tls, advertise, listen }: Pick<NodeConfig, 'tls' | 'advertise' | 'listen'>,
   keys: NodeKeys,
 ): Promise<TlsIdentity[]> {
-  if (tls !== undefined) return [await readIdentity(tls)]
+  const pinned = pinnedTlsIdentity(keys.tls, `cipherlog-api-${toHex(keys.peerId)}`)
+  if (tls !== undefined) {
+    const given = await readIdentity(tls)
+    return createPrivateKey(given.privateKey).asymmetricKeyType === 'ed25519' ? [given] : [pinned, given]
+  }
   const named = advertise?.api === undefined ? [] : [new URL(advertise.api).hostname.replace(/^\[|\]$/g, '')]
   const hosts = [...new Set([...named, listen.api.host, 'localhost'])]
-  return [pinnedTlsIdentity(keys.tls, `cipherlog-api-${toHex(keys.peerId)}`), browserTlsIdentity(hosts)]
+  return [pinned, browserTlsIdentity(hosts)]
 }
 
 async function readIdentity({ certFile, keyFile }: NonNullable<NodeConfig['tls']>): Promise<TlsIdentity> {

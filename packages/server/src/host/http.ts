@@ -44,7 +44,7 @@ import { isPageFile, pageResponse } from './page.ts'
 import { oneAtATime } from './pipelining.ts'
 import { serveProposals } from './propose-call.ts'
 import { RequestBudget, UndecodedBytes, undecodedBytesKey } from './request-budget.ts'
-import { type TlsIdentity } from './tls.ts'
+import { apiTlsOptions, type TlsIdentity } from './tls.ts'
 import { chunkBytes, trailResponse, type TrailResponse } from './trail-http.ts'
 import { type TrailOfLog } from './trail-of-log.ts'
 
@@ -134,12 +134,6 @@ export interface ApiServer {
   close(): Promise<void>
 }
 
-const tlsOptions = (identities: readonly TlsIdentity[]) => ({
-  cert: identities.map(({ certificate }) => certificate),
-  key: identities.map(({ privateKey }) => privateKey),
-  minVersion: 'TLSv1.2' as const,
-})
-
 export function createApiServer(options: ApiServerOptions): ApiServer {
   const { node, nodeOfGroup, ceremonies, metrics, logger } = options
   const draining = new AbortController()
@@ -152,7 +146,7 @@ export function createApiServer(options: ApiServerOptions): ApiServer {
   const calls = new FairBound<Socket | ServerHttp2Session>(options.callsMax ?? callsMax)
   const server: Http2SecureServer = createSecureServer({
     allowHTTP1: true,
-    ...tlsOptions(options.tls),
+    ...apiTlsOptions(options.tls),
     handshakeTimeout: 10_000,
     settings: { maxConcurrentStreams: callsPerConnectionMax, initialWindowSize: windowBytes },
     maxSessionMemory: connectionMbMax,
@@ -371,7 +365,7 @@ export function createApiServer(options: ApiServerOptions): ApiServer {
 
   return {
     start: () => listen(server, options.listen),
-    setTls: (identities) => void server.setSecureContext(tlsOptions(identities)),
+    setTls: (identities) => void server.setSecureContext(apiTlsOptions(identities)),
     async close() {
       draining.abort()
       const closed = new Promise<void>((resolve) => server.close(() => resolve()))

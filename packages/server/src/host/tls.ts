@@ -63,6 +63,26 @@ export function browserTlsIdentity(hosts: readonly string[]): TlsIdentity {
   return { certificate, privateKey: privateKeyPem(privateKey) }
 }
 
+/** Ed25519 comes last, so that only a client that offers nothing else gets the replica's own certificate. */
+const apiSignatureAlgorithms = [
+  ...['ecdsa_secp256r1_sha256', 'ecdsa_secp384r1_sha384', 'ecdsa_secp521r1_sha512'],
+  ...['rsa_pss_rsae', 'rsa_pss_pss', 'rsa_pkcs1'].flatMap((kind) =>
+    [256, 384, 512].map((bits) => `${kind}_sha${bits}`),
+  ),
+  ...['ed448', 'ed25519'],
+]
+
+/** Options of the API's server. */
+export function apiTlsOptions(identities: readonly TlsIdentity[]) {
+  return {
+    cert: identities.map(({ certificate }) => certificate),
+    key: identities.map(({ privateKey }) => privateKey),
+    sigalgs: apiSignatureAlgorithms.join(':'),
+    honorCipherOrder: true,
+    minVersion: 'TLSv1.2' as const,
+  }
+}
+
 /** Options of both ends of a connection between peers: TLS 1.3, Ed25519 only, own check of the certificate. */
 export function peerTlsOptions(identity: TlsIdentity) {
   return {
