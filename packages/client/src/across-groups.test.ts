@@ -190,3 +190,35 @@ describe('an idempotency key in a namespace with two groups', () => {
     expect(asked).toBeGreaterThan(2)
   })
 })
+
+test('a running handle finds a group whose members all have other addresses now', async () => {
+  const [first] = testLog.endpoints
+  let hasMoved = false
+  testLog.intercept = async ({ method, group, endpoint }, next) => {
+    if (group !== undefined && hasMoved && endpoint === first) throw new CipherlogError('ERR_UNAVAILABLE', 'No member.')
+    const answer = await next()
+    if (method !== 'groups' || hasMoved) return answer
+    const { nodes } = answer as { nodes: unknown[] }
+    return { ...(answer as object), nodes: nodes.slice(0, 1) }
+  }
+  const running = await connect()
+  await running.kv('rates').put('chf', 1)
+  hasMoved = true
+  expect((await running.kv('rates').get('chf'))?.value).toBe(1)
+})
+
+test.each([undefined, 'bank'])(
+  'a write with subject %s waits for a new group longer than a read does',
+  async (subject) => {
+    await split()
+    const writer = await world.connect({ readMsMax: 1, proposeMsMax: 60_000 })
+    handles.push(writer)
+    let failures = 0
+    testLog.intercept = async ({ method, group }, next) => {
+      if (method !== 'checkpoint' || group === undefined || ++failures > 3) return next()
+      throw new CipherlogError('ERR_NOT_PUBLISHED', 'Not yet.')
+    }
+    expect(await writer.kv('rates').put('chf', 1, { subject })).toMatchObject({ verdict: 'applied' })
+    expect(failures).toBeGreaterThan(3)
+  },
+)

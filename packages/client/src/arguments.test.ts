@@ -115,3 +115,12 @@ test('statistics() refuses sums that no samples can have', async () => {
     await expect(times.statistics({ cell })).rejects.toMatchObject({ code: 'ERR_CELL_NO_SAMPLES' })
   }
 })
+
+test('a misspelt field makes neither a public namespace nor a key without rules', async () => {
+  const { operator, keyset } = world
+  const definition = { name: 'pay', machine: 'kv', suite: suites.hpkeXwing, keyset, readpolicy: 2 }
+  await expect(operator.createNamespace(definition)).rejects.toThrow('did you mean readPolicy?')
+  await expect(operator.setKeyRules(keyset, { rotateAfter: 1e9 } as object)).rejects.toThrow(
+    'did you mean rotateAfterMs?',
+  )
+})

@@ -204,7 +204,7 @@ export class Kv<T = Value> {
   }
 
   async #delete(name: string, options: NameWriteOptions, limits: CallLimits | undefined): Promise<Done> {
-    if (!this.#isKnown) await this.#find()
+    if (!this.#isKnown) await this.#find(limits)
     const deletion = this.#write(() => this.#deleteOf(name, options), limits, options.idempotencyKey)
     // Other forms of the name come from earlier versions, and nothing writes them any more. These knew no partitions.
     const others = this.#reader.hasOlderForms(this)
@@ -237,10 +237,10 @@ export class Kv<T = Value> {
     checkOptions('erase', options, optionKinds.call)
     const stored = checkedName(name)
     return withinLimits(this.#writer.clock, options, async (limits) => {
-      if (!this.#isKnown) await this.#find()
+      if (!this.#isKnown) await this.#find(limits)
       await requireRules(this.#writer.view, idempotencyKeysSince, 'erasures')
       // Another client may have replaced the name key.
-      await this.#writer.view.refresh()
+      await this.#writer.beforeSending(limits, () => this.#writer.view.refresh())
       const forms = this.#reader.hasOlderForms(this) ? storedForms(name) : [stored]
       const { namespace } = this
       const erase = ({ key }: StoredName) => eraseKey(this.#writer, { namespace, key }, limits)
@@ -290,12 +290,12 @@ export class Kv<T = Value> {
     return this.#writer.view.current.registry.namespace(this.namespace) !== undefined
   }
 
-  async #find(): Promise<void> {
-    await findNamespace(this.#writer.view, this.namespace, 'kv')
+  async #find(limits: CallLimits | undefined): Promise<void> {
+    await this.#writer.beforeSending(limits, () => findNamespace(this.#writer.view, this.namespace, 'kv'))
   }
 
   async #write(writeOf: () => KvWrite, limits: CallLimits | undefined, idempotencyKey?: string): Promise<Done> {
-    if (!this.#isKnown) await this.#find()
+    if (!this.#isKnown) await this.#find(limits)
     // The caller may change the value from here on.
     const given = writeOf()
     let isAgain = false

@@ -12,6 +12,7 @@ import { placeOf } from '@cipherlog/registry'
 import { Bundles, type CommandOutcome, type HandedIn, type HandInOptions } from './bundles.ts'
 import { type CallLimits } from './call-limits.ts'
 import { type OpenLog } from './logs.ts'
+import { despitePassingFaults } from './read-retries.ts'
 import { type Command } from './seal-bundle.ts'
 import { type SealedCommand, type SessionOptions } from './session.ts'
 
@@ -22,7 +23,7 @@ export class RoutedBundles {
   readonly #options: SessionOptions
   readonly #ofLog = new Map<OpenLog, Bundles>()
   /** Their log is not known yet. Later ones wait behind them. */
-  readonly #waiting: HandedIn[] = []
+  readonly #waiting: { readonly handedIn: HandedIn; readonly isOpen: Promise<unknown> }[] = []
   /** Commands that put an envelope on a log, by hex of its id. Each log needs the envelopes that its commands name. */
   readonly #envelopes = new Map<string, SealedCommand>()
   /** Envelopes of {@link #envelopes} that a log was given. */
@@ -68,19 +69,26 @@ export class RoutedBundles {
 
   #wait(handedIn: readonly HandedIn[]): void {
     const isWaiting = this.#waiting.length > 0
-    this.#waiting.push(...handedIn)
-    // Logs are opened side by side. Whoever waits for one has the error.
-    const { logs } = this.#options.view
-    for (const { commands } of handedIn.slice(isWaiting ? 0 : 1)) logs.find(() => placeFor(commands)).catch(ignore)
+    const { view, replicas, deadlineMs } = this.#options
+    for (const each of handedIn) {
+      // Logs are opened side by side, so each command's time runs from now. Whoever waits for one has the error.
+      const limits = { timeoutMs: deadlineMs, signal: each.options?.limits?.signal }
+      const isOpen = despitePassingFaults(replicas, limits, () => view.logs.find(() => placeFor(each.commands)))
+      isOpen.catch(ignore)
+      this.#waiting.push({ handedIn: each, isOpen })
+    }
     if (!isWaiting && handedIn.length > 0) void this.#findLogs()
   }
 
   /** Never rejects: the callers have the errors. */
   async #findLogs(): Promise<void> {
     for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
-      const { commands, reject } = next
+      const { handedIn, isOpen } = next
+      const { commands, reject } = handedIn
       try {
-        this.#give(await this.#options.view.logs.find(() => placeFor(commands)), next)
+        await isOpen
+        // The directory may have changed while earlier commands waited.
+        this.#give(await this.#options.view.logs.find(() => placeFor(commands)), handedIn)
       } catch (error) {
         reject(error)
       }

@@ -78,3 +78,13 @@ test('an update does not wait for ever behind a change that waits for it', async
   })
   expect((await orders.get('n'))!.value).toBe(11)
 })
+
+test('an update does not bring back a value whose subject is erased while it is being changed', async () => {
+  const orders = log.kv<string>('orders')
+  await orders.put('mail', 'grace@example.test', { subject: 'grace' })
+  await orders.update('mail', async (mail) => {
+    if (mail !== undefined) await other.eraseSubject('grace')
+    return mail?.toUpperCase()
+  })
+  expect(await orders.get('mail')).toBeUndefined()
+})

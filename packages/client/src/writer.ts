@@ -31,6 +31,7 @@ import { NameKeyTurns } from './name-key-turns.ts'
 import { NamedQueue } from './named-queue.ts'
 import { Names } from './names.ts'
 import { activeVersion, checkGrant, findNamespace, type ActiveVersion, type MachineName } from './namespaces.ts'
+import { despitePassingFaults } from './read-retries.ts'
 import { fetchReceipt } from './receipt.ts'
 import { type ProvenView, type RegistryView } from './registry-view.ts'
 import { type Replicas } from './replicas.ts'
@@ -345,12 +346,15 @@ export class Writer {
   }
 
   /** The content key for a write. */
-  #contentKeyFor({ identity, namespace, active }: Sealing, { subject, key }: CommandPlace): Promise<ContentKey> {
+  #contentKeyFor(
+    { identity, namespace, active }: Sealing,
+    { subject, key, limits }: CommandPlace,
+  ): Promise<ContentKey> {
     const { envelopes, view } = this.#options
     if (subject === undefined) return envelopes.forSealing(identity.client, namespace, active)
-    return view.logs
-      .find(() => placeOf(namespace.name, key))
-      .then((log) => envelopes.forSealing(identity.client, namespace, active, { subject, log }))
+    return this.beforeSending(limits, () => view.logs.find(() => placeOf(namespace.name, key))).then((log) =>
+      envelopes.forSealing(identity.client, namespace, active, { subject, log }),
+    )
   }
 
   /** Seals without proposing. If the envelope is not on the log, its command comes first. */
@@ -375,8 +379,16 @@ export class Writer {
 
   /** Checks everything that can be checked before sealing. */
   async sealing(place: CommandPlace): Promise<Sealing> {
-    const known = this.#knownSealing(place)
-    if (known !== undefined) return known
+    return this.#knownSealing(place) ?? this.beforeSending(place.limits, () => this.#findSealing(place))
+  }
+
+  /** Runs a read that a write needs first. Like the write itself, it waits through passing faults for `proposeMsMax`. */
+  beforeSending<T>(limits: CallLimits | undefined, read: () => Promise<T>): Promise<T> {
+    const { replicas, proposeMsMax } = this.#options
+    return despitePassingFaults(replicas, { timeoutMs: proposeMsMax, signal: limits?.signal }, read)
+  }
+
+  async #findSealing(place: CommandPlace): Promise<Sealing> {
     const { namespace: name, machine, op } = place
     const { view } = this.#options
     const identity = this.#identity()

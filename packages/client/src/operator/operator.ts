@@ -39,6 +39,7 @@ import {
   type SigningRole,
 } from '@cipherlog/registry'
 import { keyEnds, type SetKeyRules } from '@cipherlog/format/key-rules'
+import { checkOptions } from '../arguments.ts'
 import { withinLimits, type CallOptions } from '../call-limits.ts'
 import { type Cipherlog } from '../cipherlog.ts'
 import { deliver, type Delivered } from '../delivery.ts'
@@ -46,6 +47,7 @@ import { type Identity } from '../identity.ts'
 import { type Keyring } from '../keyring.ts'
 import { type OpenLog } from '../logs.ts'
 import { keyMissing } from '../errors.ts'
+import { keyRulesFields, namespaceFields } from './definition-fields.ts'
 import { EventOutcomeUnknownError } from './event-outcome.ts'
 import { invite, removeReader, type Invited, type InviteOptions, type RemovedReader } from './readers.ts'
 import { eventMsMax, type KeyAge } from '../key-ages.ts'
@@ -475,11 +477,12 @@ export class Operator {
    * @param rules - a version is due at an age (1 second to a year), or after so many entries or bytes. Commands under a version
    *   that nobody has replaced are rejected that much later. Without anything there are no rules.
    */
-  setKeyRules(
+  async setKeyRules(
     keyset: Uint8Array,
     rules: Omit<SetKeyRules, 'keyset'>,
     options: CallOptions = {},
   ): Promise<AppliedEvent> {
+    checkOptions('setKeyRules', rules, keyRulesFields)
     return this.submit({ type: 'setKeyRules', keyset, ...rules }, options)
   }
 
@@ -533,10 +536,11 @@ export class Operator {
   }
 
   /** Creates a namespace, for ever. By default anyone can read its ciphertext (`readPolicy`). */
-  createNamespace(
+  async createNamespace(
     definition: Omit<NamespaceDefinition, 'readPolicy'> & { readonly readPolicy?: number },
     options: CallOptions = {},
   ): Promise<AppliedEvent> {
+    checkOptions('createNamespace', definition, namespaceFields)
     return this.submit({ type: 'createNamespace', readPolicy: readPolicies.public, ...definition }, options)
   }
 
