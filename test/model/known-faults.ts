@@ -1,4 +1,78 @@
-/** Scenarios that the model test has found and shrunk, by what went wrong in each. */
-import { type Scenario } from './scenario.ts'
+/** Short scenarios of faults that the model test has found, by what went wrong in each. */
+import type { Scenario, Step } from './scenario.ts'
 
-export const knownFaults: Readonly<Record<string, Scenario>> = {}
+const put = (by: string, namespace: string, more: object = {}): Step => ({
+  op: 'put',
+  by,
+  namespace,
+  name: 'ada',
+  ...more,
+})
+const split = (at?: string): Step => ({ op: 'split', at, group: 0 })
+const eraseSubject: Step = { op: 'eraseSubject', by: 'admin', subject: 'ada' }
+const ofAda = { subject: 'ada' }
+const onOneNode = (...steps: Step[]): Scenario => ({ nodes: 1, steps })
+
+export const knownFaults: Readonly<Record<string, Scenario>> = {
+  'a backup lacks the wraps of a subject from before the groups': onOneNode(
+    put('admin', 'people', ofAda),
+    { op: 'groupsOn' },
+    eraseSubject,
+  ),
+  'a write after the erasure of its subject is lost': onOneNode(
+    eraseSubject,
+    put('admin', 'people', ofAda),
+    split('prices'),
+  ),
+  'the same under rules 3': {
+    nodes: 1,
+    rules: 3,
+    steps: [eraseSubject, put('admin', 'people', ofAda), split('prices')],
+  },
+  'a read after a split lacks entries': onOneNode(
+    { op: 'groupsOn' },
+    { op: 'read', by: 'veteran' },
+    split('people'),
+    put('fresh', 'people'),
+    { op: 'read', by: 'veteran' },
+  ),
+  'an entry comes without its value after a passing fault': onOneNode(
+    put('fresh', 'people'),
+    { op: 'failOnce', call: 'envelope', failure: 'stalled' },
+    { op: 'read', by: 'veteran' },
+  ),
+  'a position of a group is refused as a condition': onOneNode(
+    split('notes'),
+    put('fresh', 'sorted'),
+    put('fresh', 'sorted', { condition: 'current' }),
+  ),
+  'a running program cannot read after a rotation': onOneNode(
+    { op: 'rotate', namespace: 'people', by: 'command' },
+    put('fresh', 'people'),
+  ),
+  'a position of another group gives a wrong value after a merge': onOneNode(
+    split('prices'),
+    put('veteran', 'people'),
+    put('veteran', 'sorted'),
+    put('veteran', 'people'),
+    { op: 'mergeGroups', group: 0 },
+    { op: 'at', by: 'fresh', version: 0, moment: 1 },
+  ),
+  'an erasure does not end on a quiet cluster': onOneNode(
+    { op: 'groupsOn' },
+    put('veteran', 'people', ofAda),
+    eraseSubject,
+    split('sorted'),
+  ),
+  'an idempotency key holds in one group only': onOneNode(
+    { op: 'fill', by: 'veteran', namespace: 'sorted' },
+    split(),
+    put('veteran', 'sorted', { key: 'job-1' }),
+    put('veteran', 'sorted', { key: 'job-1', name: 'søren' }),
+  ),
+  'a reader gets entries again after a restore': onOneNode(split('notes'), put('veteran', 'sorted')),
+  'the root log cannot be read once it has deleted its envelopes': onOneNode(
+    put('admin', 'people', ofAda),
+    split('notes'),
+  ),
+}
