@@ -112,11 +112,14 @@ function seedOfText(text: string): number {
 
 const made = new Map<string, Promise<Blueprint>>()
 
-/** The blueprint of a cluster of `size` replicas that begins under these rules. */
-export function blueprintOf(size: number, rulesVersion: number): Promise<Blueprint> {
-  const key = `${size} ${rulesVersion}`
+/**
+ * The blueprint of a cluster of `size` replicas that begins under these rules.
+ * @param keepMsMin - least time for which namespaces keep their records.
+ */
+export function blueprintOf(size: number, rulesVersion: number, keepMsMin = 0): Promise<Blueprint> {
+  const key = `${size} ${rulesVersion} ${keepMsMin}`
   let blueprint = made.get(key)
-  if (blueprint === undefined) made.set(key, (blueprint = makeBlueprint(size, rulesVersion)))
+  if (blueprint === undefined) made.set(key, (blueprint = makeBlueprint(size, rulesVersion, keepMsMin)))
   return blueprint
 }
 
@@ -127,7 +130,7 @@ async function openFirstSum(random: Random): Promise<void> {
   await openElgamal({ secretKey, ciphertext, max: 2n ** 24n })
 }
 
-async function makeBlueprint(size: number, rulesVersion: number): Promise<Blueprint> {
+async function makeBlueprint(size: number, rulesVersion: number, keepMsMin: number): Promise<Blueprint> {
   const random = randomOf(new Prng(size))
   const names = Array.from({ length: size }, (_, i) => `r${i + 1}`)
   const nodeKeys = names.map((name) => nodeKeysOf(name))
@@ -173,7 +176,8 @@ async function makeBlueprint(size: number, rulesVersion: number): Promise<Bluepr
   const amounts = await addKeyset(suites.elgamalBjj)
   const readPolicy = readPolicies.public
   const suite = suites.hpkeXwing
-  const forgets = (keepMs: number) => (rulesVersion >= retentionSince ? { retention: { keepMs } } : {})
+  const forgets = (keepMs: number) =>
+    rulesVersion >= retentionSince ? { retention: { keepMs: Math.max(keepMs, keepMsMin) } } : {}
   const sealed = { suite, keyset: records, readPolicy }
   add({ type: 'createNamespace', name: namespaces.kv, machine: 'kv', ...sealed, ...forgets(0) })
   add({ type: 'createNamespace', name: namespaces.log, machine: 'log', ...sealed, ...forgets(1) })

@@ -82,7 +82,8 @@ export async function runSimulation(
   const size = manyLogs && drawn === 3 && seed % 2 === 0 ? 4 : drawn
   // Some clusters begin with rules 1 and with the software of that time.
   const software = prng.chance(0.25) && !manyLogs ? await olderSoftware() : presentSoftware
-  const blueprint = await blueprintOf(size, software.rulesVersionMax)
+  // The final checks open every record. One log keeps its last leaves anyway, but an ended log drops them too.
+  const blueprint = await blueprintOf(size, software.rulesVersionMax, manyLogs ? 30 * 86_400_000 : 0)
   const scheduler = new Scheduler()
   const world = new SimulationWorld({ seed, prng, manyLogs, long }, scheduler, blueprint, software)
   const onUnhandled = (error: unknown): void => world.fail(error)
