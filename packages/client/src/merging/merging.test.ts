@@ -111,8 +111,9 @@ describe('a map keeps every change that no removal knew of', () => {
   const tallies = mapOf(tally)
   const balances = mapOf(balance)
   const deep = mapOf(tallies)
-  /** Each change has a number of its own. Counters count it as a bit. */
-  const hasBit = (sum: number, n: number): boolean => Math.floor(sum / 2 ** n) % 2 === 1
+  /** Each change has a number of its own. Counters count it as a bit, a later one as a lower bit: a larger count would win anyway. */
+  const bitOf = (n: number): number => 2 ** (20 - n)
+  const hasBit = (sum: number, n: number): boolean => (sum & bitOf(n)) !== 0
 
   function check<State>(
     type: Mergeable<State>,
@@ -156,7 +157,7 @@ describe('a map keeps every change that no removal knew of', () => {
   test('of balances', () =>
     check(
       balances,
-      (map, writer, n) => balances.change(map, writer, 'a', (of) => balance.add(of, writer, -(2 ** n))),
+      (map, writer, n) => balances.change(map, writer, 'a', (of) => balance.add(of, writer, -bitOf(n))),
       (map) => balances.remove(map, 'a'),
       (map, n) => hasBit(-balance.value(balances.get(map, 'a')!), n),
     ))
@@ -166,7 +167,7 @@ describe('a map keeps every change that no removal knew of', () => {
       deep,
       (map, writer, n) =>
         deep.change(map, writer, 'a', (inner) =>
-          tallies.change(inner, writer, 'b', (of) => tally.increment(of, writer, 2 ** n)),
+          tallies.change(inner, writer, 'b', (of) => tally.increment(of, writer, bitOf(n))),
         ),
       (map, n) =>
         n < 8
