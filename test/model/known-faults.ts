@@ -75,4 +75,19 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     put('admin', 'people', ofAda),
     split('notes'),
   ),
+  'a node stops when it reads an ended log in which a group has dropped a record': onOneNode(
+    { op: 'append', by: 'admin', namespace: 'recent' },
+    put('admin', 'prices'),
+    put('admin', 'people'),
+    split('prices'),
+    put('admin', 'prices'),
+    { op: 'erase', by: 'admin', namespace: 'people', name: 'ada' },
+    split('notes'),
+    { op: 'idle' },
+  ),
+  'an audit misses the dropped body of a deletion': onOneNode(
+    { op: 'atomic', by: 'admin', namespace: 'prices', name: 'bob' },
+    split('people'),
+    { op: 'idle' },
+  ),
 }

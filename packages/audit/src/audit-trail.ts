@@ -151,11 +151,13 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
       if (start.erasures !== undefined) erased.seeListed(start.generation, start.erasures)
     }
     const watch = watchLog(options, trusted.checkpoint.size)
+    erased.isBeforeOlderTrails = olderGenerations.length > 0
     const { sound, quarantines } = await checkFiles(reader, trusted, {
       tally,
       chain: new PolicyChainCheck(trusted, remarks),
       onLeaf: watch.files,
     })
+    erased.isBeforeOlderTrails = false
     if (sound && options.replay !== false) {
       const trails = await openGroupTrails(options.groups ?? [], remarks)
       const older = await replayOlder(olderGenerations, trusted, remarks, {

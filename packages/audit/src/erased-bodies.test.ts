@@ -39,6 +39,7 @@ test('a value that was replaced may be missing from a namespace that does not ke
   // Nothing replaces these.
   expect(audited(true, put(2), rejected, put(3))).toEqual(['erased 2'])
   expect(audited(true, put(undefined), applied, put(3))).toEqual(['erased 2'])
+  expect(audited(true, { ...put(2), op: 'delete' }, applied, put(3))).toEqual(['erased 2'])
   expect(audited(false, put(2), applied, put(2))).toEqual(['ERR_AUDIT_BODY command 0', 'ERR_AUDIT_BODY command 1'])
 })
 
@@ -101,4 +102,16 @@ test.each([
   }
   const remarks = new Remarks()
   expect([bodies.finish(remarks, false), remarks.problemCount]).toEqual(isErased ? [1, 0] : [0, 1])
+})
+
+test('a value may be missing that was replaced after a restore, although the newer trail is read first', () => {
+  const bodies = new ErasedBodies()
+  bodies.isBeforeOlderTrails = true
+  bodies.see(2, { ...bundleOf(put(1)), generation: 1 }, [applied], [])
+  bodies.isBeforeOlderTrails = false
+  bodies.seeEvent({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } })
+  bodies.see(8, bundleOf(put(1), put(2)), [applied, applied], [0, 1])
+  const remarks = new Remarks()
+  bodies.finish(remarks, false)
+  expect(remarks.problems.map(({ message }) => /command \d/.exec(message)?.[0])).toEqual(['command 1'])
 })

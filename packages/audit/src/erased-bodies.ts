@@ -31,13 +31,15 @@ interface Place {
 
 interface MissingBody extends Place {
   readonly namespace: string
-  /** A record without a name, a command that was rejected, or a value that expires: nothing needs to replace it. */
+  /** A record without a name, a deletion, a rejected command, or a value that expires: nothing needs to replace it. */
   readonly canFall: boolean
   readonly key: string | undefined
   readonly envelope: string | undefined
 }
 
 export class ErasedBodies {
+  /** True while a trail is read before those of older generations. Any of its commands may have replaced a missing value. */
+  isBeforeOlderTrails = false
   readonly #missing: MissingBody[] = []
   /** The newest erasure of each key and of each subject. */
   readonly #erasures = new Map<string, Place>()
@@ -85,20 +87,24 @@ export class ErasedBodies {
   see(leaf: number, { generation, heads }: CommandBundle, decided: readonly number[], zeroed: readonly number[]): void {
     this.#generation = generation
     for (const command of zeroed) {
-      const { namespace, key, envelope, args } = heads[command]!
+      const { namespace, op, key, envelope, args } = heads[command]!
       const expires = args !== undefined && argumentsIn(args)?.expiry !== undefined
       this.#missing.push({
         ...{ generation, leaf, command, namespace },
-        canFall: key === undefined || expires || decided[command] !== verdicts.applied,
+        canFall: key === undefined || op === 'delete' || expires || decided[command] !== verdicts.applied,
         key: key && keyName(namespace, key),
         envelope: envelope && toHex(envelope),
       })
-      if (key !== undefined) this.#newest.set(keyName(namespace, key), undefined)
+      const onKey = key && keyName(namespace, key)
+      if (onKey !== undefined && !this.#newest.has(onKey)) this.#newest.set(onKey, undefined)
     }
     for (const [command, { op, namespace, key, args, keyset, suite }] of heads.entries()) {
       if (suite !== suites.hpkeXwing || decided[command] !== verdicts.applied) continue
       const onKey = key && keyName(namespace, key)
-      if (onKey !== undefined && this.#newest.has(onKey)) this.#newest.set(onKey, { generation, leaf, command })
+      if (onKey !== undefined && (this.isBeforeOlderTrails || this.#newest.has(onKey))) {
+        const [before, place] = [this.#newest.get(onKey), { generation, leaf, command }]
+        if (before === undefined || isBefore(before, place)) this.#newest.set(onKey, place)
+      }
       if (op === envelopeOperation && args !== undefined) {
         const subject = rewrapIn({ args }) === undefined ? decode(keyEnvelope, args).subject : undefined
         if (subject === undefined) continue

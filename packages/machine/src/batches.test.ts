@@ -245,7 +245,7 @@ describe('a ledger opened again', () => {
     expect(await Ledger.open(createMemoryState(), ledgerOptions)).toBeUndefined()
     const { state } = await LedgerDriver.start(cluster)
     const stored = decode(storedLedger, state.get(stateKeys.ledger)!)
-    state.put(stateKeys.ledger, encode(storedLedger, { ...stored, rulesVersion: 4 }))
+    state.put(stateKeys.ledger, encode(storedLedger, { ...stored, rulesVersion: 99 }))
     await expect(Ledger.open(state, ledgerOptions)).rejects.toMatchObject({ code: 'ERR_RULES_UNKNOWN' })
   })
 

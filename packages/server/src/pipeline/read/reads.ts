@@ -27,7 +27,7 @@ import {
 } from '@cipherlog/format'
 import { type ClosedBatch, type Ledger } from '@cipherlog/machine'
 import { formatTlogProof, parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
-import { bodiesOfLeaf, type TrailFile, type TrailStore } from '@cipherlog/storage'
+import { bodiesOfLeaf, zeroedInLeaf, type TrailFile, type TrailStore } from '@cipherlog/storage'
 import {
   type EnvelopesRequest,
   type ListedEnvelopes,
@@ -530,7 +530,11 @@ async function written(
   const body = await trail.readBody(leaf)
   const ciphertext =
     bundle &&
-    unlessErased(ledger, { leaf, command, bundle }, () => bodiesOfLeaf(bundle, body, command)[command]?.ciphertext)
+    unlessErased(
+      ledger,
+      { leaf, command, bundle, isZeroed: () => zeroedInLeaf(bundle, body).includes(command) },
+      () => bodiesOfLeaf(bundle, body, command)[command]?.ciphertext,
+    )
   if (ciphertext === undefined) {
     throw new DecodeError('ERR_DECODE_BODY', `Leaf ${leaf} holds no value in command ${command}.`)
   }

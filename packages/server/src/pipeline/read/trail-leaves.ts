@@ -25,14 +25,20 @@ export async function readLeaf(trail: TrailStore, index: number): Promise<TrailL
   return { record, signed, bundle: bundleOfLeaf({ entry: record, signed }) }
 }
 
-/** Commands whose bodies this replica has dropped, because they fell out of their namespace. */
-export function droppedIn(
-  { retention }: Pick<Ledger, 'retention'>,
-  leaf: number,
-  bundle: CommandBundle,
-  body: Uint8Array,
-): number[] {
-  return zeroedInLeaf(bundle, body).filter((command) => retention.mayLack(leaf, bundle, command))
+type LedgerOfBodies = Pick<Ledger, 'retention' | 'generation' | 'hasEnded'>
+
+/**
+ * Whether other logs may have erased or dropped bodies of a bundle, which this ledger cannot know. All groups that go on from
+ * an ended log share its trail.
+ */
+function isShared(ledger: LedgerOfBodies, { generation }: CommandBundle): boolean {
+  return generation !== ledger.generation || ledger.hasEnded
+}
+
+/** Commands whose bodies are gone from this disk, because they fell out of their namespace or another log has erased them. */
+export function droppedIn(ledger: LedgerOfBodies, leaf: number, bundle: CommandBundle, body: Uint8Array): number[] {
+  const zeroed = zeroedInLeaf(bundle, body)
+  return isShared(ledger, bundle) ? zeroed : zeroed.filter((command) => ledger.retention.mayLack(leaf, bundle, command))
 }
 
 /**
@@ -41,15 +47,26 @@ export function droppedIn(
  * @throws CipherlogError `ERR_UNAVAILABLE`; the errors of `read`.
  */
 export function unlessErased<T>(
-  ledger: Pick<Ledger, 'erasures' | 'retention'>,
-  { leaf, command, bundle }: { readonly leaf: number; readonly command: number; readonly bundle: CommandBundle },
+  ledger: Pick<Ledger, 'erasures'> & LedgerOfBodies,
+  {
+    leaf,
+    command,
+    bundle,
+    isZeroed,
+  }: {
+    readonly leaf: number
+    readonly command: number
+    readonly bundle: CommandBundle
+    readonly isZeroed: () => boolean
+  },
   read: () => T,
 ): T {
   try {
     return read()
   } catch (error) {
     const isGone = ledger.erasures.of(leaf, bundle).includes(command) || ledger.retention.mayLack(leaf, bundle, command)
-    if (!(error instanceof DecodeError) || !isGone) throw error
+    // Another group may have carried out the erasure of a subject that this one is still to get.
+    if (!(error instanceof DecodeError) || !(isGone || (isShared(ledger, bundle) && isZeroed()))) throw error
     throw new CipherlogError('ERR_UNAVAILABLE', 'The value was erased or replaced while it was read; ask again.')
   }
 }

@@ -103,7 +103,7 @@ export interface ProvingTree {
 }
 
 export interface ValueLeavesOptions {
-  readonly ledger: Pick<Ledger, 'generation' | 'erasures' | 'retention'>
+  readonly ledger: Pick<Ledger, 'generation' | 'erasures' | 'retention' | 'hasEnded'>
   readonly trail: TrailStore
   readonly publisher: Pick<Publisher, 'publishedSize'>
   readonly note: () => string | undefined
@@ -134,7 +134,8 @@ export class ValueLeaves {
     } catch (error) {
       const bundle = bundleOfLeaf({ entry: leaf.record, signed: leaf.signed })
       if (bundle === undefined) throw error
-      return unlessErased(this.#options.ledger, { leaf: leaf.index, command, bundle }, () => {
+      const isZeroed = (): boolean => leaf.isGone(command)
+      return unlessErased(this.#options.ledger, { leaf: leaf.index, command, bundle, isZeroed }, () => {
         throw error
       })
     }
