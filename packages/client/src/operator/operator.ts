@@ -57,6 +57,7 @@ import { enableGroups, setPlacement, type GroupsOptions } from './groups.ts'
 import { replaceNameKey, type ReplacedNameKey } from './name-key.ts'
 import { newOperators, recoverOperators, type NewOperatorsOptions } from './operators.ts'
 import { EventDraft, signedEvents } from './signing-requests.ts'
+import { addNextVersion, isOvertaken } from './next-version.ts'
 import { addNode, retireNode, setZone, type NewNode } from './nodes.ts'
 import { prepareQuarantine, type PausedEntry } from './quarantine.ts'
 import { localReaders, makeKeyVersion, memberOf, readerOf, type LocalReader } from './reader-keys.ts'
@@ -243,9 +244,7 @@ export class Operator {
       try {
         return await this.propose(signed, options)
       } catch (error) {
-        const code = error instanceof CipherlogError ? error.code : undefined
-        const overtaken = code === 'ERR_REGISTRY_NUMBER' || code === 'ERR_REGISTRY_PREVIOUS'
-        if (!overtaken || attempt >= attemptsMax) throw error
+        if (!isOvertaken(error) || attempt >= attemptsMax) throw error
         await this.#log.view.refresh()
       }
     }
@@ -382,14 +381,13 @@ export class Operator {
   ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent }> {
     if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.rotateKey(rest))
     const { keyset, readers, graceMs } = options
-    let keyEpoch = 0
-    // Made again if another operator was faster, who may have added a reader.
-    const addNext = async () => {
-      const operation = await this.#nextVersion(options)
-      ;({ keyEpoch } = operation)
-      return operation
-    }
-    await this.submit(addNext, { inGroups: false })
+    const keyEpoch = await addNextVersion(
+      this.#log,
+      readers,
+      // Made again if another operator was faster, who may have added a reader.
+      () => this.#nextVersion(options),
+      (next) => this.submit(next, { inGroups: false }),
+    )
     return { keyEpoch, event: await this.activateKeyVersion({ keyset, keyEpoch, readers, graceMs }) }
   }
 
