@@ -110,6 +110,11 @@ export function canSignAs(identity: Identity, { publicKey }: Pick<ClientEntry, '
     : equalBytes(publicKey, publicKeyFor(identity.secretKey))
 }
 
+/** As {@link canSignAs}, and looks into the keyring's file too. */
+export async function findsKeyOf(identity: Identity, entry: Pick<ClientEntry, 'publicKey'>): Promise<boolean> {
+  return canSignAs(identity, entry) || (identity instanceof LiveIdentity && (await identity.findKey(entry.publicKey)))
+}
+
 /**
  * Checks in the registry that the client may write, before it sends anything.
  * @throws PolicyError `ERR_POLICY_CLIENT` (not registered, or under another key), `ERR_POLICY_REVOKED`.
@@ -121,8 +126,7 @@ export async function checkMayWrite(identity: Identity, view: LogView): Promise<
   if (entry === undefined) {
     throw new PolicyError('ERR_POLICY_CLIENT', `The log knows no client ${id}; ask an operator to add it.`)
   }
-  const isHere =
-    canSignAs(identity, entry) || (identity instanceof LiveIdentity && (await identity.findKey(entry.publicKey)))
+  const isHere = await findsKeyOf(identity, entry)
   if (!isHere) {
     const hadIt = entry.earlierKeys?.some((earlier) => equalBytes(earlier, publicKeyFor(secretKey))) === true
     throw new PolicyError(

@@ -10,7 +10,7 @@ import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import { readCalls, readPolicies, readRequest, type ReadRequest } from '@cipherlog/format'
 import { type Connection, type RangeQuery, type SignRead, type WatchedLeaf, type WatchQuery } from './connection.ts'
-import { canSignAs, findPresentKey, type Identity } from './identity.ts'
+import { canSignAs, findPresentKey, findsKeyOf, type Identity } from './identity.ts'
 import { type RegistryView } from './registry-view.ts'
 
 /** What the request itself says. */
@@ -49,12 +49,13 @@ export class ReadSigner {
 
   /**
    * A client that the log does not know, or not under this key, reads as a stranger. It may have been added a moment ago:
-   * then the registry is proven anew first.
+   * then the registry is proven anew first. Another process may have changed its key: then the keyring is read again.
    */
   async isRegistered(): Promise<boolean> {
     if (this.#isKnown()) return true
-    await this.#options.view.refresh()
-    return this.#isKnown()
+    const { identity, view } = this.#options
+    const known = (await view.refresh()).registry.client(identity.client)
+    return known !== undefined && (await findsKeyOf(identity, known))
   }
 
   #isKnown(): boolean {
@@ -85,17 +86,32 @@ export class ReadSigner {
   }
 
   async #askSigned<T>(asked: ReadAsked, ask: (sign: SignRead) => Promise<T>): Promise<T> {
-    const { identity, view, clock } = this.#options
     for (let attempt = 1; ; attempt++) {
       try {
         return await ask(this.sign(asked))
       } catch (error) {
-        // The client may have changed its key a moment ago.
-        if (!isRefused(error, 'signature') || attempt === attemptsMax) throw error
-        await sleep(clock, provenMs)
-        await findPresentKey(identity, view)
+        await this.#beforeNextAttempt(error, attempt)
       }
     }
+  }
+
+  /** The same for a stream. A replica checks the signature before it sends anything. */
+  async *follow<T>(asked: ReadAsked, open: (sign: SignRead) => AsyncIterable<T>): AsyncGenerator<T> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return yield* open(this.sign(asked))
+      } catch (error) {
+        await this.#beforeNextAttempt(error, attempt)
+      }
+    }
+  }
+
+  /** @throws `error`, unless the client may have changed its key a moment ago. */
+  async #beforeNextAttempt(error: unknown, attempt: number): Promise<void> {
+    const { identity, view, clock } = this.#options
+    if (!isRefused(error, 'signature') || attempt === attemptsMax) throw error
+    await sleep(clock, provenMs)
+    await findPresentKey(identity, view)
   }
 }
 
@@ -207,5 +223,6 @@ async function* leavesOf<Query extends WatchQuery & Partial<RangeQuery>>(
     ...(namespace === undefined ? {} : { namespace }),
     ...(generation === undefined ? {} : { generation }),
   }
-  yield* open({ ...query, fromLeaf: withheldFrom }, signer.sign(asked))
+  const rest = { ...query, fromLeaf: withheldFrom }
+  yield* signer.follow(asked, (sign) => open(rest, sign))
 }
