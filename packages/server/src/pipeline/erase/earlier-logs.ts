@@ -78,7 +78,7 @@ export class EarlierLogs {
   async forget(erasures: EarlierErasures): Promise<boolean> {
     const last = new Map(erasures.packs.map(({ generation, bodies }) => [generation, bodies.at(-1)!.leaf]))
     let isDone = this.#areGoneElsewhere(erasures)
-    for (const [generation, leaf] of last) if (!(await this.#isForgotten(generation, leaf))) isDone = false
+    for (const [generation, leaf] of last) if (!(await this.#isForgotten(erasures.by, generation, leaf))) isDone = false
     if (isDone) for (const pack of erasures.packs) this.#gone.delete(nameOf(erasures, pack))
     return isDone
   }
@@ -89,15 +89,23 @@ export class EarlierLogs {
   }
 
   /**
-   * Whether the bodies up to a leaf are in no state, snapshot or write-ahead log here. The root log goes on, and clears its
-   * own. The replica of an ended group has them until it leaves, and its entries outlast it in the log that all groups share.
+   * Whether the bodies up to a leaf, and their keys, are in no state, snapshot or write-ahead log here. The root log goes on, and
+   * clears its own. The replica of an ended group has them until it leaves, and its entries outlast it in the log that all groups
+   * share. Each group that began later has inherited the keys, even if it has no erased body of its own.
+   * @param by - the group that has erased them.
    */
-  async #isForgotten(generation: number, leaf: number): Promise<boolean> {
-    const replica = this.#options.replicaOf(generation)
-    if (replica === undefined) return this.#options.purgeLeft()
-    if (equalBytes(replica.ledger.group, group0)) return replica.forget(leaf)
-    this.#awaited.add(generation)
-    return false
+  async #isForgotten(by: Uint8Array, generation: number, leaf: number): Promise<boolean> {
+    const { entries, replicaOf, purgeLeft } = this.#options
+    const eraser = entries().find(({ group }) => equalBytes(group, by))?.generation ?? Infinity
+    const ended = entries()
+      .filter(({ group, successors }) => successors !== undefined && !equalBytes(group, group0))
+      .map((entry) => entry.generation)
+      .filter((each) => each > generation && each < eraser)
+    const holders = [generation, ...ended].filter((each) => replicaOf(each) !== undefined)
+    const root = holders.map(replicaOf).find((replica) => equalBytes(replica!.ledger.group, group0))
+    const leaving = holders.filter((each) => replicaOf(each) !== root)
+    for (const each of leaving) this.#awaited.add(each)
+    return ((await root?.forget(leaf)) ?? true) && leaving.length === 0 && (await purgeLeft())
   }
 
   #areGoneElsewhere(erasures: EarlierErasures): boolean {
@@ -156,12 +164,12 @@ export class EarlierLogs {
         const agreed = left.flatMap((each) => agreedOf(each, [...order.named.values()], members.quorum))
         if (agreed.length > 0) await trail.erase(agreed)
         if (countOf(agreed) < countOf(left)) return
-        if (!(await this.#isForgotten(generation, bodies.at(-1)!.leaf))) return
+        if (!(await this.#isForgotten(by, generation, bodies.at(-1)!.leaf))) return
         this.#orders.delete(name)
       } finally {
         order.isBusy = false
       }
-    } else if (!(await this.#isForgotten(generation, bodies.at(-1)!.leaf))) return
+    } else if (!(await this.#isForgotten(by, generation, bodies.at(-1)!.leaf))) return
     send(from, { type: 'bodiesGone', by, erasure, generation, leaf })
   }
 }
