@@ -98,7 +98,7 @@ export interface CommandPlace {
   /** What the stored key hides. */
   readonly hides?: { readonly name: string; readonly partition?: string | undefined } | undefined
   /** As in `KeyedArguments`, of a command with an idempotency key. */
-  readonly contents?: Iterable<Uint8Array>
+  readonly contents?: readonly Uint8Array[]
   /** Of a sealed content: its subject, hidden. */
   readonly subject?: Uint8Array | undefined
   /** Of the call that writes it. */
@@ -342,7 +342,15 @@ export class Writer {
     const { keyed, known } = await asked
     const { args, contents } = keyed
     this.#newKeys = known === undefined ? this.#newKeys + 1 : 0
-    return known ?? write(args, { ...place, contents })
+    return (
+      known ??
+      write(args, {
+        ...place,
+        get contents() {
+          return [...contents]
+        },
+      })
+    )
   }
 
   /** The content key for a write. */
