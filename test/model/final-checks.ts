@@ -31,7 +31,7 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
 
   async audit(scene) {
     const { cluster } = scene
-    const backup = join(scene.kept.backup!.folder, 'latest')
+    const backup = join(scene.folder, 'backups/latest')
     // A node need not have every group, so the trails of all logs are audited together as the backup has them.
     const data = cluster.shape.nodes === 1 ? join(cluster.directory, 'nodes/1/data') : backup
     await stopAll(scene)

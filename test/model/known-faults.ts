@@ -71,6 +71,22 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     put('veteran', 'sorted', { key: 'job-1', name: 'søren' }),
   ),
   'a reader gets entries again after a restore': onOneNode(split('notes'), put('veteran', 'sorted')),
+  'erased keys stay in the snapshot of an ended group without erased bodies': onOneNode(
+    put('admin', 'people', ofAda),
+    split('sorted'),
+    eraseSubject,
+  ),
+  'a second rotation by a running program destroys the secret of the first': onOneNode(
+    { op: 'rotate', namespace: 'people', by: 'command' },
+    put('fresh', 'people'),
+    { op: 'rotate', namespace: 'people', by: 'admin' },
+  ),
+  'a running program reads as a stranger after its key was changed': onOneNode(
+    put('admin', 'sorted'),
+    { op: 'changeKey' },
+    { op: 'idle' },
+  ),
+  'the same before it knows of the change': onOneNode(put('admin', 'sorted'), { op: 'changeKey' }),
   'the root log cannot be read once it has deleted its envelopes': onOneNode(
     put('admin', 'people', ofAda),
     split('notes'),

@@ -10,6 +10,7 @@ import { type Scenario, type Step } from './scenario.ts'
 import { Scene } from './scene.ts'
 import { Cluster, copyTemplate } from './world/cluster.ts'
 import { type Host } from './world/hosts.ts'
+import { sleep } from './world/sleep.ts'
 
 export interface Failure {
   /** The operation or final check. */
@@ -57,6 +58,8 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
     for (const step of scenario.steps) {
       const { kind } = operations[step.op]!
       if (kind !== 'read' && kind !== 'write') await guarded(at, async () => change)
+      // Only log time relates the commands of two groups, so steps must not share a millisecond.
+      await sleep(2)
       steps++
       if (step.overlaps === true) {
         change = take(scene, step).catch(fail)

@@ -30,6 +30,8 @@ export class Scene {
   readonly kept = {
     /** Pieces of what was sent for each position. */
     bytes: new Map<string, { readonly ciphertext: Buffer | undefined; readonly wraps: readonly Buffer[] }>(),
+    /** Positions of writes that were made at the same time as others. Different groups give them no order. */
+    concurrent: new Set<string>(),
     /** The results of writes, for their receipts. */
     writes: new Map<string, Done>(),
     /** Erasures that the present generation has acknowledged, and the pieces that must leave the disks. */

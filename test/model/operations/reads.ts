@@ -1,7 +1,7 @@
 /** Reads of values and sums. */
 import assert from 'node:assert/strict'
 import { verifyReceipt, type Cipherlog, type Read } from '@cipherlog/client'
-import { isSameName, type Bounds, type Command, type Target } from '../model.ts'
+import { type Bounds, type Command, type Target } from '../model.ts'
 import { type Scene } from '../scene.ts'
 import { eventually } from '../world/sleep.ts'
 import { by, cells, codeOf, kvNamespace, kvOf, names, oneOf, operation } from './operation.ts'
@@ -88,15 +88,18 @@ export async function checkGet({ model }: Scene, log: Cipherlog, target: Target)
   assert.deepEqual(factsOf(read), factsOf(model.get(target)), `the newest value of ${target.namespace} ${target.name}`)
 }
 
-async function checkAt({ model, history }: Scene, log: Cipherlog, target: Target, moment: Command): Promise<void> {
+async function checkAt(
+  { model, history, kept }: Scene,
+  log: Cipherlog,
+  target: Target,
+  moment: Command,
+): Promise<void> {
+  if (history.hasSplit && kept.concurrent.has(moment.position)) return
   const { command, isPresent } = model.at(target, moment)
   let read: Read | undefined
   try {
     read = await kvOf(log, target).get(target.name, { at: moment.position })
   } catch (error) {
-    // Groups that run side by side have no common order.
-    const mayBeApart = history.hasSplit && (!isSameName(target, moment) || history.hasNewNameKey)
-    if (codeOf(error) === 'ERR_POLICY_ORIGIN' && mayBeApart) return
     if (codeOf(error) === 'ERR_ERASED' && (command?.isErased === true || command?.mayBeDropped === true)) return
     throw error
   }

@@ -65,9 +65,11 @@ export const writes = {
   fill: operation('write', 3, { by, namespace: kvNamespace, partition, subject }, async (scene, step) => {
     const kv = kvOf(await scene.handle(step.by), step)
     const all = [...names, 'cy', 'dan'].map((name) => putOf(scene, { ...step, name }))
+    const first = scene.model.stored.commands.length
     await send(scene, step, all, () =>
       Promise.all(all.map(({ name, value }) => kv.put(name, value as Value, { subject: step.subject }))),
     )
+    for (const { position } of scene.model.stored.commands.slice(first)) scene.kept.concurrent.add(position)
   }),
 
   /** A job that runs again. */
