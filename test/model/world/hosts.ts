@@ -1,5 +1,5 @@
 /** The two ways to run nodes: in this process on virtual time, or each in a process of its own. */
-import { startNodeProcess, type NodeFiles } from '@cipherlog/cli/cluster'
+import { lastWords, startNodeProcess, type NodeFiles } from '@cipherlog/cli/cluster'
 import { createLogger, loadConfig, startNode } from '@cipherlog/server'
 import { type VirtualTime } from './virtual-time.ts'
 
@@ -53,9 +53,10 @@ export async function realHost(): Promise<Host> {
       const node = await startNodeProcess(files)
       let isExpected = false
       pids.add(node.pid)
-      void node.exited.then((how) => {
+      void node.exited.then(async (how) => {
         pids.delete(node.pid)
-        if (!isExpected) onFailure(new Error(`Node ${files.number} ended with ${how}; see ${files.logFile}.`))
+        if (!isExpected)
+          onFailure(new Error(`Node ${files.number} ended with ${how}: ${(await lastWords(files, 1)).join()}`))
       })
       return {
         stop: () => ((isExpected = true), node.stop()),

@@ -8,6 +8,7 @@ performance.now = () => monotonic() + shiftMs
 
 /** Moves the clocks of this process, and those of the processes that it starts from now on. */
 export function shiftClocks(ms: number): void {
-  shiftMs += ms
+  // A monotonic clock never shows a negative time.
+  shiftMs = Math.max(0, shiftMs + ms)
   process.env[variable] = String(shiftMs)
 }
