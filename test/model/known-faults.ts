@@ -106,4 +106,10 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     split('people'),
     { op: 'idle' },
   ),
+  'an ended log hands out a value that a later group has just erased': onOneNode(
+    put('admin', 'people'),
+    split('notes'),
+    { op: 'erase', by: 'admin', namespace: 'people', name: 'ada' },
+    { op: 'read', by: 'fresh', namespace: 'people' },
+  ),
 }

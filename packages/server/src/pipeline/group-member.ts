@@ -125,6 +125,8 @@ export class GroupMember implements GroupEndpoint {
     readonly publishing: PublishingWatch
     readonly lag: LagWatch
     readonly eraser: Eraser
+    /** The members of this node, whose erasures can concern this log. */
+    neighbours?: () => readonly GroupMember[]
   }
   readonly cluster: ClusterControl
   #applied: AppliedState
@@ -444,6 +446,11 @@ export class GroupMember implements GroupEndpoint {
     return [...this.#replica.problems(), ...publishing.problems(), ...lag.problems()]
   }
 
+  /** Lets this replica withhold what the other logs of its node have erased in ended logs. */
+  joinNode(members: () => readonly GroupMember[]): void {
+    this.#background.neighbours = members
+  }
+
   /** Addresses that the log names. */
   get addresses(): ReadonlyMap<string, ReplicaAddress> {
     return this.#members.addresses
@@ -529,6 +536,7 @@ export class GroupMember implements GroupEndpoint {
         replicator: this.#replicator,
         signedHead: stores.signedHead,
         olderTrails: stores.olderTrails,
+        ledgersOfNode: () => this.#background.neighbours?.().map((member) => member.ledger) ?? [],
         broadcast: (message) => {
           for (const peer of this.#members.cosigners(ledger.signers)) this.#sendCosigning(peer, message)
         },

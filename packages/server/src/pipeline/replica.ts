@@ -68,7 +68,7 @@ import { Publication, type Resumed } from './publish/publication.ts'
 import { Publisher, type PublisherOptions } from './publish/publisher.ts'
 import { type SignatureLines } from './publish/cosignatures.ts'
 import { type TrailsByGeneration } from './read/ended-logs.ts'
-import { Reads } from './read/reads.ts'
+import { Reads, type ReadsOptions } from './read/reads.ts'
 import { WitnessedReads } from './read/witnessed-reads.ts'
 import { type RootLog } from './root-log.ts'
 import { problemsOf, statusOf, type ReplicaMoment, type ReplicaView } from './replica-status.ts'
@@ -120,6 +120,8 @@ export interface ReplicaOptions extends ReplicaView {
   readonly unappliedCostMsMax: number
   /** The trails of the logs before this one. */
   readonly olderTrails?: TrailsByGeneration | undefined
+  /** The ledgers of all logs on this node. */
+  readonly ledgersOfNode?: ReadsOptions['ledgersOfNode']
   /**
    * The newest rules that every voter claims to support. Default: the rules in force, so that they cannot be raised.
    */
@@ -250,6 +252,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       policyChain: () => this.#publication.policyChain(),
       root: options.root,
       olderTrails: options.olderTrails ?? new Map(),
+      ledgersOfNode: options.ledgersOfNode,
       caughtUp: async () => this.#apply.reached(await replicator.readBarrier()),
       wantMark: () => this.#marks.want(),
     }

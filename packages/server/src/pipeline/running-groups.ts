@@ -117,6 +117,7 @@ export class RunningGroups {
 
   #add(member: GroupMember): void {
     const { group } = member.ledger
+    member.joinNode(() => this.members)
     const [root, ...others] = [...this.#members.entries(), [toHex(group), member] as const]
     others.sort(([, a], [, b]) => a.ledger.generation - b.ledger.generation)
     this.#members = new Map([root!, ...others])

@@ -53,7 +53,7 @@ import { notGranted, ReadPermission, type Asker } from './read-permission.ts'
 import { type RootLog } from '../root-log.ts'
 import { endOf, groupEnded } from '../log-end.ts'
 import { type Signal } from '../signal.ts'
-import { droppedIn, proveLeaf, readLeaf, unlessErased } from './trail-leaves.ts'
+import { droppedIn, erasedIn, proveLeaf, readLeaf, unlessErased } from './trail-leaves.ts'
 import { readsAtOnceMax, Turns } from './turns.ts'
 import { ValueLeaves } from './value-leaves.ts'
 import { ValueReads } from './value-reads.ts'
@@ -86,6 +86,8 @@ export interface ReadsOptions {
   readonly root?: RootLog | undefined
   /** The trails of the logs before this one. */
   readonly olderTrails: TrailsByGeneration
+  /** The ledgers of all logs on this node. */
+  readonly ledgersOfNode?: (() => readonly Ledger[]) | undefined
   /** Resolves once every entry that was acknowledged before the call is applied here. @throws NotLeaderError, … */
   readonly caughtUp: () => Promise<void>
   /** Closes a batch soon, if this replica leads. */
@@ -236,7 +238,7 @@ export class Reads {
     return this.#turns.take(async () => {
       const { record, signed, bundle } = await readLeaf(trail, index)
       if (bundle === undefined) return { record, signed, body: nothing, wraps: nothing }
-      const erased = this.#options.ledger.erasures.of(index, bundle)
+      const erased = erasedIn(this.#options, index, bundle)
       const refused = joined(this.#permission.withheld(asker, bundle.heads), erased)
       const { body, withheld } = await this.#bodies(trail, index, bundle, refused, erased)
       return { record, signed, body, wraps: this.#wraps(bundle, withheld), withheld }
@@ -455,7 +457,7 @@ export class Reads {
     const { record, signed, bundle } = await readLeaf(trail, leaf)
     if (namespace !== undefined && !bundle?.heads.some((head) => head.namespace === namespace)) return undefined
     if (bundle === undefined) return { leaf, record, signed, body: nothing }
-    const erased = this.#options.ledger.erasures.of(leaf, bundle)
+    const erased = erasedIn(this.#options, leaf, bundle)
     const withheld = joined(this.#permission.withheld(asker, bundle.heads, namespace), erased)
     const isWanted = (command: number): boolean =>
       namespace === undefined || bundle.heads[command]!.namespace === namespace

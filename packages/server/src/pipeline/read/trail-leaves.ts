@@ -35,6 +35,26 @@ function isShared(ledger: LedgerOfBodies, { generation }: CommandBundle): boolea
   return generation !== ledger.generation || ledger.hasEnded
 }
 
+/**
+ * Commands of a bundle that are erased. The ledger of an ended log does not learn what later groups erase, and their bodies
+ * stay in its trail for a moment. So the later ledgers on this node are asked too.
+ */
+export function erasedIn(
+  {
+    ledger,
+    ledgersOfNode,
+  }: { readonly ledger: Ledger; readonly ledgersOfNode?: (() => readonly Ledger[]) | undefined },
+  leaf: number,
+  bundle: CommandBundle,
+): number[] {
+  const own = ledger.erasures.of(leaf, bundle)
+  if (ledgersOfNode === undefined || !isShared(ledger, bundle)) return own
+  const later = ledgersOfNode().filter(
+    (each) => each !== ledger && each.generation > bundle.generation && each.erasures.newest !== undefined,
+  )
+  return [...new Set([...own, ...later.flatMap(({ erasures }) => erasures.of(leaf, bundle))])].sort((a, b) => a - b)
+}
+
 /** Commands whose bodies are gone from this disk, because they fell out of their namespace or another log has erased them. */
 export function droppedIn(ledger: LedgerOfBodies, leaf: number, bundle: CommandBundle, body: Uint8Array): number[] {
   const zeroed = zeroedInLeaf(bundle, body)
