@@ -5,7 +5,7 @@
 import { type Cipherlog } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { afterEach, expect, test } from 'vitest'
-import { releases } from '../released/releases.ts'
+import { firstRelease, releases } from '../released/releases.ts'
 import { allows } from '../released/software.ts'
 import { MixedCluster } from './mixed-cluster.ts'
 
@@ -16,7 +16,7 @@ let mixed: MixedCluster | undefined
 afterEach(() => mixed?.close())
 
 /** Replicas that do not know a call say so, or the client does without it. */
-async function useReleased(log: Cipherlog): Promise<void> {
+async function useFirstRelease(log: Cipherlog): Promise<void> {
   const kv = log.kv('upgrade-registers')
   const { position } = await kv.put('old', 1)
   const calls: Record<string, () => Promise<unknown>> = {
@@ -36,12 +36,23 @@ async function useReleased(log: Cipherlog): Promise<void> {
   expect(seen.at(-1)).toBe('old')
 }
 
+/** Under rules 3 the SDK alone makes an erasure hold from its own position, whichever version leads. */
+async function eraseAndWriteAgain(log: Cipherlog): Promise<void> {
+  const kv = log.kv('upgrade-registers')
+  await kv.put('old', 'before', { subject: 'ada' })
+  await log.eraseSubject('ada')
+  expect(await kv.get('old')).toBeUndefined()
+  await (await kv.put('old', 'after', { subject: 'ada' })).receipt()
+  expect((await kv.get('old'))?.value).toBe('after')
+}
+
 test.each(releases)(
   `from $name on node ${node} and back, nothing is lost or stopped (seed ${seed})`,
   async (release) => {
     mixed = await MixedCluster.start(release, seed)
-    await useReleased(mixed.log)
+    await (release === firstRelease ? useFirstRelease(mixed.log) : eraseAndWriteAgain(mixed.log))
     await mixed.change(node)
+    if (release !== firstRelease) await eraseAndWriteAgain(mixed.log)
     // One replica that knows the call is enough.
     const page = () => mixed!.log.kv('upgrade-registers').page()
     const listed = () => page().then(({ entries }) => entries.map(({ name }) => name), errorCode)

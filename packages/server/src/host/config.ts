@@ -18,7 +18,7 @@ import { logLevels, type LoggerOptions } from './logging.ts'
 import { nearest } from './nearest.ts'
 import { enoughWitnesses, witnessList } from './witness-settings.ts'
 
-export { ConfigError }
+export { ConfigError } from './config-error.ts'
 
 /** A TCP address. */
 export interface Address {
