@@ -120,6 +120,9 @@ test('a misspelt field makes neither a public namespace nor a key without rules'
   const { operator, keyset } = world
   const definition = { name: 'pay', machine: 'kv', suite: suites.hpkeXwing, keyset, readpolicy: 2 }
   await expect(operator.createNamespace(definition)).rejects.toThrow('did you mean readPolicy?')
+  await expect(operator.invite('request', { grants: [], read: false } as never)).rejects.toThrow('did you mean reads?')
+  const rotation = { keyset, readers: [], graceMs: 0, member: [] }
+  await expect(operator.rotateKey(rotation)).rejects.toThrow('did you mean members?')
   await expect(operator.setKeyRules(keyset, { rotateAfter: 1e9 } as object)).rejects.toThrow(
     'did you mean rotateAfterMs?',
   )

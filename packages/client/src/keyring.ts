@@ -37,13 +37,18 @@ export interface KeyringOptions {
   readonly load?: LoadKeyring
   /** New signing keys are made there. */
   readonly token?: KeyToken
+  /** {@link Keyring.exclusively} calls it. Without it, no other process shares the stored keyring. */
+  readonly lock?: LockKeyring
 }
+
+type LockKeyring = <T>(purpose: 'save' | 'rotate', work: () => Promise<T>) => Promise<T>
 
 export class Keyring {
   readonly label: string
   readonly #save: SaveKeyring | undefined
   readonly #load: LoadKeyring | undefined
   readonly #token: KeyToken | undefined
+  readonly #lock: LockKeyring | undefined
   /** Entries by their purpose, oldest first. */
   readonly #entries = new Map<string, KeyringEntry>()
   /** The last result of {@link Keyring.nameKeys}, because every command needs it. */
@@ -59,14 +64,27 @@ export class Keyring {
     this.#save = options.save
     this.#load = options.load
     this.#token = options.token
+    this.#lock = options.lock
     for (const entry of entries) this.add(entry)
     this.#saved = this.#changes
   }
 
   /** @throws DecodeError if the bytes are not an encoded keyring. */
-  static fromBytes(content: Uint8Array, save?: SaveKeyring, load?: LoadKeyring, token?: KeyToken): Keyring {
+  static fromBytes(
+    content: Uint8Array,
+    save?: SaveKeyring,
+    load?: LoadKeyring,
+    token?: KeyToken,
+    lock?: LockKeyring,
+  ): Keyring {
     const { entries, label } = decode(keyringContent, content, keyringBytesMax)
-    return new Keyring(entries, { label, ...(save && { save }), ...(load && { load }), ...(token && { token }) })
+    return new Keyring(entries, {
+      label,
+      ...(save && { save }),
+      ...(load && { load }),
+      ...(token && { token }),
+      ...(lock && { lock }),
+    })
   }
 
   /** A new Ed25519 key, for an entry: in the token of this keyring, if there is one, else a seed. */
@@ -80,11 +98,21 @@ export class Keyring {
   }
 
   /** Saves the keyring, with what another process has saved meanwhile. Does nothing for a keyring in memory. */
-  async save(): Promise<void> {
-    if (this.#load !== undefined) await this.reload()
-    const changes = this.#changes
-    await this.#save?.(this.toBytes())
-    this.#saved = Math.max(this.#saved, changes)
+  save(): Promise<void> {
+    return this.exclusively('save', async () => {
+      if (this.#load !== undefined) await this.reload()
+      const changes = this.#changes
+      await this.#save?.(this.toBytes())
+      this.#saved = Math.max(this.#saved, changes)
+    })
+  }
+
+  /**
+   * Runs `work` while no other process that shares the stored keyring works for the same purpose. The SDK calls it.
+   * @throws CipherlogError `ERR_LOCKED` if another one has worked for a minute.
+   */
+  exclusively<T>(purpose: 'save' | 'rotate', work: () => Promise<T>): Promise<T> {
+    return this.#lock === undefined ? work() : this.#lock(purpose, work)
   }
 
   /**

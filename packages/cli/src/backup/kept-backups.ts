@@ -7,7 +7,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { withLock } from '../cluster/lock.ts'
+import { withLock } from '@cipherlog/client/lock'
 import { UsageError } from '../exit-codes.ts'
 import { requireAbsent } from '../files.ts'
 import { manifestName, syncDirectory } from './backup-folder.ts'
@@ -73,7 +73,11 @@ export async function addBackupTo<T>(
     // The last name counts as the newest backup, also after a clock that was ahead was set right.
     const path = join(folder, nameOf(Math.max(Date.now(), ...complete.slice(0, 1).map((each) => timeOf(each) + 1000))))
     const attempt = await mkdtemp(join(folder, unfinished))
-    const made = await make(attempt, earlier)
+    const made = await make(attempt, earlier).catch(async (error: unknown) => {
+      // An attempt can be a whole copy, so runs that keep failing would fill the disk. The newest one is kept for the next run.
+      for (const name of leftovers) await rm(join(folder, name), { recursive: true })
+      throw error
+    })
     await rename(attempt, path)
     await replaceLink(folder, basename(path))
     const old = (await backupsIn(folder)).slice(keep)

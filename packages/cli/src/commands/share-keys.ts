@@ -2,7 +2,7 @@
 import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import { readProfile } from '../cluster/profile.ts'
-import { withLock } from '../cluster/lock.ts'
+import { withLock } from '@cipherlog/client/lock'
 import { contextOf, type Context, type Io } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
 import { readPassphrase } from '../passphrase.ts'

@@ -42,7 +42,7 @@ export function addWitness(program: Command, io: Io): void {
       const [{ parseAddress }, { runWitness }, { withLock }] = await Promise.all([
         import('@cipherlog/server'),
         import('../witness/run-witness.ts'),
-        import('../cluster/lock.ts'),
+        import('@cipherlog/client/lock'),
       ])
       const address = parseAddress(listen)
       if (address === undefined) throw new UsageError(`${listen} is not host:port, such as ${listenDefault}.`)

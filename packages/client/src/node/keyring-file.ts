@@ -1,10 +1,13 @@
 /** Keyrings in files, sealed under a passphrase (scrypt, AES-256-GCM) and replaced as a whole. Node only. */
 import { readFile, stat } from 'node:fs/promises'
+import { resolve } from 'node:path'
+import { threadId } from 'node:worker_threads'
 import { CipherlogError, systemRandom, type Random } from '@cipherlog/core'
 import { openWithPassphrase, passphraseCostOf, sealWithPassphrase } from '@cipherlog/crypto/seal'
 import type { Token } from '@cipherlog/crypto/signature/token'
 import { Keyring, type LoadKeyring, type SaveKeyring } from '../keyring.ts'
 import { replaceFile } from './file-memory.ts'
+import { withLock } from './lock.ts'
 
 /** The largest keyring, and the bytes that sealing adds. */
 const fileBytesMax = 64 * 1024 * 1024
@@ -42,8 +45,8 @@ export async function createKeyringFile(
   )
   if (exists) throw new CipherlogError('ERR_KEYRING_FILE', `${path} exists; open it, or choose another path.`)
   const token = await tokenOf(options)
-  const { save, readChanged: load } = new KeyringFile(path, options, token)
-  const keyring = new Keyring([], { label: options.label ?? '', save, load, ...(token && { token }) })
+  const { save, readChanged: load, lock } = new KeyringFile(path, options, token)
+  const keyring = new Keyring([], { label: options.label ?? '', save, load, lock, ...(token && { token }) })
   await keyring.save()
   return keyring
 }
@@ -55,7 +58,7 @@ export async function createKeyringFile(
 export async function openKeyringFile(path: string, options: KeyringFileOptions): Promise<Keyring> {
   const token = await tokenOf(options)
   const file = new KeyringFile(path, options, token)
-  return Keyring.fromBytes(await file.read(), file.save, file.readChanged, token)
+  return Keyring.fromBytes(await file.read(), file.save, file.readChanged, token, file.lock)
 }
 
 async function tokenOf({ token = process.env['CIPHERLOG_TOKEN'] }: KeyringFileOptions): Promise<Token | undefined> {
@@ -117,12 +120,17 @@ class KeyringFile {
     return isSame ? undefined : this.read()
   }
 
+  readonly lock = <T>(purpose: string, work: () => Promise<T>): Promise<T> =>
+    withLock(`${resolve(this.#path)}.${purpose}.lock`, work)
+
   readonly save: SaveKeyring = (content) => {
     const { passphrase, random = systemRandom, logN = this.#logN } = this.#options
     const cost = logN === undefined ? {} : { logN }
     const next = this.#last.then(async () => {
       const sealed = await sealWithPassphrase({ passphrase, plaintext: content, random, ...cost })
-      await replaceFile(this.#path, this.#token?.hasEd25519 === false ? this.#token.seal(sealed) : sealed)
+      // The next save overwrites what a crash has left under this name, so no forgotten copy keeps old secrets.
+      const temporary = `${this.#path}${threadId === 0 ? '' : `.${threadId}`}.new`
+      await replaceFile(this.#path, this.#token?.hasEd25519 === false ? this.#token.seal(sealed) : sealed, temporary)
       this.#known = await this.#stamp()
     })
     // The caller of a failed save gets its error. The next save starts anew.

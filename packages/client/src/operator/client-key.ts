@@ -4,7 +4,7 @@
  * Invariant: the new key is in the keyring's file before the log hears of it, and the present one stays there until the
  * new one is seen to be in force. So a crash at any point loses no key, and a further call ends what the first began.
  */
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, errorCode } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, type KeyOperation } from '@cipherlog/format'
 import { clientKeySignature, possessionOf, signAsClient } from '@cipherlog/registry'
@@ -12,7 +12,6 @@ import { withinLimits, type CallOptions } from '../call-limits.ts'
 import { type Cipherlog } from '../cipherlog.ts'
 import { keyMissing } from '../errors.ts'
 import { checkMayWrite, LiveIdentity } from '../identity.ts'
-import { isOvertaken } from './next-version.ts'
 import { Operator, type AppliedEvent } from './operator.ts'
 
 /** Largest number of times that the event is built, if operators are faster. */
@@ -59,7 +58,8 @@ export function changeClientKey(log: Cipherlog, options: CallOptions): Promise<A
       try {
         event = await operator.propose(signAsClient(await operator.build(operation), secretKey))
       } catch (error) {
-        if (!isOvertaken(error) || attempt >= attemptsMax) throw error
+        const overtaken = ['ERR_REGISTRY_NUMBER', 'ERR_REGISTRY_PREVIOUS'].includes(errorCode(error) ?? '')
+        if (!overtaken || attempt >= attemptsMax) throw error
       }
     }
     await checkMayWrite(log.identity!, log.view)

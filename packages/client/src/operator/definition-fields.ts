@@ -1,7 +1,8 @@
-/** Fields of definitions, for `checkOptions`. A misspelt one would be left out of the event, and its default would hold. */
+/** Fields of definitions and options, for `checkOptions`. A misspelt one would be left out of the event, and its default would hold. */
 import type { NamespaceDefinition } from '@cipherlog/format'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import type { OptionKinds } from '../arguments.ts'
+import type { CallOptions } from '../call-limits.ts'
 
 export const namespaceFields: OptionKinds<NamespaceDefinition & { readonly event: unknown }> = {
   name: ['string'],
@@ -27,3 +28,32 @@ export const keyRulesFields: OptionKinds<SetKeyRules> = {
   rotateAfterBytes: ['number'],
   endAfterBytes: ['number'],
 }
+
+const limits: OptionKinds<CallOptions> = { timeoutMs: ['number'], signal: ['object'] }
+
+/** Options of the methods that decide who gets which keys and rights. */
+export const optionsOf = {
+  addClient: { ...limits, grants: ['Array'], label: ['string'], keyring: ['object'] },
+  invite: { ...limits, grants: ['Array'], label: ['string'], reads: ['boolean'] },
+  removeReader: { ...limits, graceMs: ['number'] },
+  createKeyset: {
+    ...limits,
+    suite: ['number'],
+    readers: ['Array'],
+    members: ['Array'],
+    readyMin: ['number'],
+    label: ['string'],
+  },
+  // The last two are ignored, so that the result of `createKeyset` or `rotateKey` can be spread into the options.
+  rotateKey: {
+    ...limits,
+    keyset: ['Uint8Array'],
+    readers: ['Array'],
+    members: ['Array'],
+    graceMs: ['number'],
+    event: ['object'],
+    keyEpoch: ['number'],
+  },
+  enableGroups: { ...limits, membersMin: ['number'], zonesMin: ['number'], registryAgeMsMax: ['number'] },
+  setOperators: { threshold: ['number'], add: ['Array'], remove: ['Array'], recovery: ['object'] },
+} as const

@@ -47,7 +47,7 @@ import { type Identity } from '../identity.ts'
 import { type Keyring } from '../keyring.ts'
 import { type OpenLog } from '../logs.ts'
 import { keyMissing } from '../errors.ts'
-import { keyRulesFields, namespaceFields } from './definition-fields.ts'
+import { keyRulesFields, namespaceFields, optionsOf } from './definition-fields.ts'
 import { EventOutcomeUnknownError } from './event-outcome.ts'
 import { invite, removeReader, type Invited, type InviteOptions, type RemovedReader } from './readers.ts'
 import { eventMsMax, type KeyAge } from '../key-ages.ts'
@@ -57,10 +57,9 @@ import { enableGroups, setPlacement, type GroupsOptions } from './groups.ts'
 import { replaceNameKey, type ReplacedNameKey } from './name-key.ts'
 import { newOperators, recoverOperators, type NewOperatorsOptions } from './operators.ts'
 import { EventDraft, signedEvents } from './signing-requests.ts'
-import { addNextVersion, isOvertaken } from './next-version.ts'
 import { addNode, retireNode, setZone, type NewNode } from './nodes.ts'
 import { prepareQuarantine, type PausedEntry } from './quarantine.ts'
-import { localReaders, makeKeyVersion, memberOf, readerOf, type LocalReader } from './reader-keys.ts'
+import { asOnlyRotation, localReaders, makeKeyVersion, memberOf, readerOf, type LocalReader } from './reader-keys.ts'
 
 /** A request travels to several people. The log knows what their signatures have seen for 30 days. */
 const draftMs = 7 * 86_400_000
@@ -244,7 +243,9 @@ export class Operator {
       try {
         return await this.propose(signed, options)
       } catch (error) {
-        if (!isOvertaken(error) || attempt >= attemptsMax) throw error
+        const code = error instanceof CipherlogError ? error.code : undefined
+        const overtaken = code === 'ERR_REGISTRY_NUMBER' || code === 'ERR_REGISTRY_PREVIOUS'
+        if (!overtaken || attempt >= attemptsMax) throw error
         await this.#log.view.refresh()
       }
     }
@@ -261,6 +262,7 @@ export class Operator {
       readonly keyring?: Keyring
     },
   ): Promise<Identity & { readonly event: AppliedEvent }> {
+    checkOptions('addClient', options, optionsOf.addClient)
     if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.addClient(rest))
     const { random, cluster } = this.#log
     const client = random.bytes(16)
@@ -286,7 +288,8 @@ export class Operator {
    * @param request - the line from the client.
    * @throws CipherlogError `ERR_INVITATION` if the request is incomplete, for another cluster, or names keys of others.
    */
-  invite(request: string, options: InviteOptions & CallOptions): Promise<Invited> {
+  async invite(request: string, options: InviteOptions & CallOptions): Promise<Invited> {
+    checkOptions('invite', options, optionsOf.invite)
     return this.#within(options, (operator, rest) => invite(operator, this.#log, request, rest))
   }
 
@@ -295,7 +298,11 @@ export class Operator {
    * What was written before stays readable for it.
    * @param options.graceMs - as for `rotateKey`; default 0, so that it reads nothing new.
    */
-  removeReader(client: Uint8Array, options: CallOptions & { readonly graceMs?: number } = {}): Promise<RemovedReader> {
+  async removeReader(
+    client: Uint8Array,
+    options: CallOptions & { readonly graceMs?: number } = {},
+  ): Promise<RemovedReader> {
+    checkOptions('removeReader', options, optionsOf.removeReader)
     return this.#within(options, async (operator, { graceMs = 0 }) => {
       const reader = (await this.#log.view.find(({ registry }) => registry.client(client)))?.reader
       return reader === undefined ? { rotated: [], lacking: [] } : removeReader(operator, this.#log, reader, graceMs)
@@ -334,6 +341,7 @@ export class Operator {
       readonly label?: string
     },
   ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent }> {
+    checkOptions('createKeyset', options, optionsOf.createKeyset)
     if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.createKeyset(rest))
     const { random, cluster, view } = this.#log
     const { suite, readers: keyrings, members: others = [], readyMin = 1, label } = options
@@ -379,16 +387,20 @@ export class Operator {
       readonly graceMs: number
     },
   ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent }> {
+    checkOptions('rotateKey', options, optionsOf.rotateKey)
     if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.rotateKey(rest))
     const { keyset, readers, graceMs } = options
-    const keyEpoch = await addNextVersion(
-      this.#log,
-      readers,
-      // Made again if another operator was faster, who may have added a reader.
-      () => this.#nextVersion(options),
-      (next) => this.submit(next, { inGroups: false }),
-    )
-    return { keyEpoch, event: await this.activateKeyVersion({ keyset, keyEpoch, readers, graceMs }) }
+    let keyEpoch = 0
+    // Made again if another operator was faster, who may have added a reader.
+    const addNext = async () => {
+      const operation = await this.#nextVersion(options)
+      ;({ keyEpoch } = operation)
+      return operation
+    }
+    return asOnlyRotation(this.#log, readers, async () => {
+      await this.submit(addNext, { inGroups: false })
+      return { keyEpoch, event: await this.activateKeyVersion({ keyset, keyEpoch, readers, graceMs }) }
+    })
   }
 
   async #nextVersion({
@@ -589,7 +601,8 @@ export class Operator {
    * Replaces operators, sets how many of them must sign, or makes a recovery set. Needs rules 3.
    * @throws CipherlogError `ERR_INVITATION` if a line is no request of this cluster; RefusedError `ERR_REGISTRY_*`.
    */
-  setOperators(change: NewOperatorsOptions, options: CallOptions = {}): Promise<AppliedEvent> {
+  async setOperators(change: NewOperatorsOptions, options: CallOptions = {}): Promise<AppliedEvent> {
+    checkOptions('setOperators', change, optionsOf.setOperators)
     const operation = async (): Promise<KeyOperation> => {
       const { registry } = await this.#log.view.refresh()
       return { type: 'setOperators', ...newOperators(registry, change) }
@@ -654,7 +667,8 @@ export class Operator {
    * @throws CipherlogError `ERR_UNIMPLEMENTED` if a replica has not said that it can run groups; RefusedError
    *   `ERR_REGISTRY_*`.
    */
-  enableGroups(options: GroupsOptions & CallOptions = {}): Promise<AppliedEvent> {
+  async enableGroups(options: GroupsOptions & CallOptions = {}): Promise<AppliedEvent> {
+    checkOptions('enableGroups', options, optionsOf.enableGroups)
     return this.#within(options, (operator, rest) => enableGroups(operator, this.#log, rest))
   }
 

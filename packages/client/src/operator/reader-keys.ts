@@ -9,6 +9,7 @@ import { cellNameKeyOf, elgamalPop, generateElgamalKey, generateReaderKey, loadB
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, suites, type KeysetMember, type KeyVersion, type Suite } from '@cipherlog/format'
 import { possessionOf } from '@cipherlog/registry'
+import type { Cipherlog } from '../cipherlog.ts'
 import { type Entry, type Keyring } from '../keyring.ts'
 import { sealShare } from '../key-shares.ts'
 
@@ -16,6 +17,25 @@ import { sealShare } from '../key-shares.ts'
 export interface LocalReader {
   readonly keyring: Keyring
   readonly member: number
+}
+
+/**
+ * Runs a rotation on the newest registry, while no other program rotates with one of these keyrings. A keyring holds one secret for
+ * each epoch, often its only copy. A program that made the same epoch again would replace it.
+ */
+export async function asOnlyRotation<T>(
+  log: Pick<Cipherlog, 'view'>,
+  [keyring, ...others]: readonly Keyring[],
+  rotate: () => Promise<T>,
+): Promise<T> {
+  if (keyring === undefined) return log.view.refresh().then(rotate)
+  return keyring.exclusively('rotate', () =>
+    asOnlyRotation(
+      log,
+      others.filter((other) => other !== keyring),
+      rotate,
+    ),
+  )
 }
 
 /** The reader of a keyring. Adds an entry if there is none. */

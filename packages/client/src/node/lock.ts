@@ -1,7 +1,6 @@
 /**
- * Lets one command at a time write a client's keyring and memory. Two commands at once would each lose the other's
- * changes, and could use the same session number. A lock file names its holder. The lock of a process that has ended is
- * taken over.
+ * Lets one process at a time write a file, such as a client's keyring or memory. Two at once would each lose the other's changes.
+ * A lock file names its holder. The lock of a process that has ended is taken over.
  */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { readFile, rm, stat } from 'node:fs/promises'
