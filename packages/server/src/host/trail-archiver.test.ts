@@ -1,11 +1,12 @@
 import { mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { toHex, utf8 } from '@cipherlog/core'
+import { DecodeError, toHex, utf8 } from '@cipherlog/core'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { openFileTrail, type TrailStore } from '@cipherlog/storage'
 import { afterEach, beforeEach, expect, it } from 'vitest'
+import { unlessArchived } from '../pipeline/read/trail-leaves.ts'
 import { TrailArchiver } from './trail-archiver.ts'
 
 const group = new Uint8Array(16).fill(7)
@@ -64,6 +65,13 @@ it('moves old files to a folder of its own, once the disk with the archive is mo
   expect(archiver.problems()).toEqual([])
   expect(await readdir(join(mount, 'archive', 'aa', toHex(group), 'tile', 'body'))).toEqual(['000', '001', '002'])
   expect((await readdir(join(folder, 'trail', 'tile', 'body')))[0]).toBe('003')
+
+  const withZeros = (leaf: number) => () =>
+    unlessArchived(trail, leaf, () => {
+      throw new DecodeError('ERR_DECODE_BODY', 'zeros')
+    })
+  expect(withZeros(767), 'in the archive').toThrow(expect.objectContaining({ code: 'ERR_UNAVAILABLE' }))
+  expect(withZeros(768), 'on this disk').toThrow(DecodeError)
 
   await rename(mount, join(folder, 'elsewhere'))
   expect(await trail.readBody(800)).toEqual(utf8('body 800'))

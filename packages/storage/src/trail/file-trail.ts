@@ -424,6 +424,10 @@ class FileTrail implements TrailStore {
     return hasMoved
   }
 
+  isArchived(leaf: number): boolean {
+    return this.#archivedWith(leaf) !== undefined
+  }
+
   takeArchiveFailures(): ArchiveFailures | undefined {
     return this.#disk instanceof ArchivedDisk ? this.#disk.takeFailures() : undefined
   }

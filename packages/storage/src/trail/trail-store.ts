@@ -128,6 +128,8 @@ export interface TrailStore {
    * @throws `ERR_UNAVAILABLE` if the archive does not take them. They stay here.
    */
   moveOldest(place: string, keepLeaves: number): Promise<boolean>
+  /** Whether the files of a leaf can be in the archive. */
+  isArchived?(leaf: number): boolean
   /** Reads and removals in the archive that have failed since the last call; undefined if none has. */
   takeArchiveFailures?(): ArchiveFailures | undefined
   /** The published note, if there is one. */

@@ -53,7 +53,7 @@ import { notGranted, ReadPermission, type Asker } from './read-permission.ts'
 import { type RootLog } from '../root-log.ts'
 import { endOf, groupEnded } from '../log-end.ts'
 import { type Signal } from '../signal.ts'
-import { droppedIn, erasedIn, proveLeaf, readLeaf, unlessErased } from './trail-leaves.ts'
+import { droppedIn, erasedIn, proveLeaf, readLeaf, unlessArchived, unlessErased } from './trail-leaves.ts'
 import { readsAtOnceMax, Turns } from './turns.ts'
 import { ValueLeaves } from './value-leaves.ts'
 import { ValueReads } from './value-reads.ts'
@@ -483,7 +483,7 @@ export class Reads {
     if (refused.length === bundle.heads.length) return { body: nothing, withheld: refused }
     const stored = await trail.readBody(leaf)
     const gone = joined(erased, droppedIn(this.#options.ledger, leaf, bundle, stored))
-    bodiesOfLeaf(bundle, stored, undefined, gone)
+    unlessArchived(trail, leaf, () => bodiesOfLeaf(bundle, stored, undefined, gone))
     const withheld = joined(refused, gone)
     if (withheld.length === 0) return { body: stored, withheld }
     if (withheld.length === bundle.heads.length) return { body: nothing, withheld }
@@ -532,10 +532,8 @@ async function written(
   const body = await trail.readBody(leaf)
   const ciphertext =
     bundle &&
-    unlessErased(
-      ledger,
-      { leaf, command, bundle, isZeroed: () => zeroedInLeaf(bundle, body).includes(command) },
-      () => bodiesOfLeaf(bundle, body, command)[command]?.ciphertext,
+    unlessErased(ledger, { leaf, command, bundle, isZeroed: () => zeroedInLeaf(bundle, body).includes(command) }, () =>
+      unlessArchived(trail, leaf, () => bodiesOfLeaf(bundle, body, command)[command]?.ciphertext),
     )
   if (ciphertext === undefined) {
     throw new DecodeError('ERR_DECODE_BODY', `Leaf ${leaf} holds no value in command ${command}.`)

@@ -91,6 +91,21 @@ export function unlessErased<T>(
   }
 }
 
+/**
+ * Runs `check` on the bodies of a leaf. The trail lets zeros from an archive pass, because only the ledger knows what is erased.
+ * Zeros that it does not expect are a fault of the archive, which must not stop this replica.
+ * @throws CipherlogError `ERR_UNAVAILABLE`; the errors of `check`.
+ */
+export function unlessArchived<T>(trail: Pick<TrailStore, 'isArchived'>, leaf: number, check: () => T): T {
+  try {
+    return check()
+  } catch (cause) {
+    if (!(cause instanceof DecodeError) || trail.isArchived?.(leaf) !== true) throw cause
+    const message = `The archive of this replica has lost a body of leaf ${leaf}; ask another replica.`
+    throw new CipherlogError('ERR_UNAVAILABLE', message, { cause })
+  }
+}
+
 /** Tiles of each trail that stay in memory for proofs. They reach over 65,536 leaves, and take 4 MiB. */
 const proofTilesMax = 256
 const proofsOf = new WeakMap<TrailStore, InclusionProofs>()

@@ -13,7 +13,7 @@ import { bundleOfLeaf, type TrailStore } from '@cipherlog/storage'
 import { type ProvenLeaf } from '../../node-api.ts'
 import { type Publisher } from '../publish/publisher.ts'
 import { type EndedLogs } from './ended-logs.ts'
-import { proveLeaf, readLeaf, unlessErased } from './trail-leaves.ts'
+import { proveLeaf, readLeaf, unlessArchived, unlessErased } from './trail-leaves.ts'
 import { type Turns } from './turns.ts'
 
 /** Of all leaves in memory. */
@@ -130,7 +130,7 @@ export class ValueLeaves {
   /** A command's ciphertext. @throws as {@link ValueLeaf.ciphertext}; CipherlogError `ERR_UNAVAILABLE` if it was erased. */
   ciphertext(leaf: ValueLeaf, command: number): Uint8Array {
     try {
-      return leaf.ciphertext(command)
+      return unlessArchived(this.#options.trail, leaf.index, () => leaf.ciphertext(command))
     } catch (error) {
       const bundle = bundleOfLeaf({ entry: leaf.record, signed: leaf.signed })
       if (bundle === undefined) throw error
