@@ -4,7 +4,8 @@
  * The replicas serve while they are copied. An erasure, a rewrap or retention behind the chosen checkpoint can remove what that
  * checkpoint still needs, and a file of an earlier backup can be damaged. So a copy that fails the check is made again.
  */
-import { mkdtemp, rename, rm } from 'node:fs/promises'
+import { hash } from 'node:crypto'
+import { lstat, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
@@ -27,6 +28,8 @@ const retries = ['last attempt', 'nothing', 'last attempt'] as const
 export type Checked = 'restore' | 'files' | 'nothing'
 
 export interface CheckedOptions {
+  /** The folder that the user has named. The caller holds its lock. */
+  readonly target: string
   /** New folder. */
   readonly to: string
   /** Folders of earlier backups, complete or not. */
@@ -46,7 +49,7 @@ export async function checkedBackup(options: CheckedOptions): Promise<FetchedBac
   const { to, earlier, recipients } = options
   if (recipients.length === 0) return fetchUntilUsable(options)
   // This command has no key that opens the backup, and its folder may be on storage that must not see plain files.
-  const scratch = await mkdtemp(join(tmpdir(), 'cipherlog-backup-'))
+  const scratch = await scratchFor(options.target)
   try {
     const plain = join(scratch, 'plain')
     const made = await fetchUntilUsable({ ...options, to: plain, earlier: [] })
@@ -54,6 +57,17 @@ export async function checkedBackup(options: CheckedOptions): Promise<FetchedBac
   } finally {
     await rm(scratch, { recursive: true, force: true })
   }
+}
+
+/** A new folder that only this user can read. It removes the plain copies that killed runs for the same target have left. */
+async function scratchFor(target: string): Promise<string> {
+  const prefix = `cipherlog-backup-${hash('sha256', `${process.getuid?.()} ${target}`).slice(0, 16)}-`
+  for (const name of (await readdir(tmpdir())).filter((each) => each.startsWith(prefix))) {
+    const left = join(tmpdir(), name)
+    // Anybody can make a folder with such a name.
+    if ((await lstat(left)).uid === (process.getuid?.() ?? 0)) await rm(left, { recursive: true, force: true })
+  }
+  return mkdtemp(join(tmpdir(), prefix))
 }
 
 async function fetchUntilUsable({ to, earlier, fetch, onProgress }: CheckedOptions) {

@@ -22,6 +22,16 @@ test('the newest backup stays, and counts as the newest, after a clock that was 
   expect(await readdir(join(folder, 'latest'))).toEqual(['genesis.cbor'])
 })
 
+test('runs that keep failing leave one attempt, and the backup before them', async () => {
+  const backups = join(folder, 'failing')
+  await addBackupTo(backups, 1, () => Promise.resolve())
+  for (let run = 0; run < 3; run++) {
+    await expect(addBackupTo(backups, 1, () => Promise.reject(new Error('unusable')))).rejects.toThrow('unusable')
+  }
+  expect((await readdir(backups)).filter((name) => name.startsWith('.unfinished-'))).toHaveLength(1)
+  expect(await backupsIn(backups)).toHaveLength(1)
+})
+
 test('of a link among the backups only the link is removed', async () => {
   const elsewhere = join(folder, 'elsewhere')
   await mkdir(elsewhere)

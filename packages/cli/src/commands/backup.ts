@@ -120,7 +120,7 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
     })
   }
   const make = (to: string, earlier: readonly string[]) =>
-    checkedBackup({ to, earlier, recipients, fetch, onProgress: showAuditProgress(context.output) })
+    checkedBackup({ target: folder, to, earlier, recipients, fetch, onProgress: showAuditProgress(context.output) })
   try {
     if (keep === undefined) {
       const made = await makeBackup(folder, make)

@@ -1,0 +1,21 @@
+import { existsSync } from 'node:fs'
+import { dirname } from 'node:path'
+import { expect, test } from 'vitest'
+import { checkedBackup } from './checked-backup.ts'
+
+test('an encrypted backup removes the plain copy of a killed run for its own target only', async () => {
+  const end = Promise.withResolvers<never>()
+  const runs: Promise<unknown>[] = []
+  /** @returns the scratch folder of a run that gets no further. */
+  const begin = (target: string) =>
+    new Promise<string>((resolve) => {
+      const fetch = (to: string) => (resolve(dirname(to)), end.promise)
+      runs.push(checkedBackup({ target, to: target, earlier: [], recipients: ['age1'], fetch, onProgress: () => {} }))
+    })
+  const [killed, other] = [await begin(`/a/${process.pid}`), await begin(`/b/${process.pid}`)]
+  const next = await begin(`/a/${process.pid}`)
+  expect([killed, other, next].map((folder) => existsSync(folder))).toEqual([false, true, true])
+  end.reject(new Error('ended'))
+  await Promise.allSettled(runs)
+  expect([other, next].map((folder) => existsSync(folder))).toEqual([false, false])
+})
