@@ -67,7 +67,7 @@ test.each([firstRelease])(
       code: 0,
       out: expect.stringMatching(/^The log follows rules 3 from leaf/) as string,
     })
-    expect(raised.err).toContain('released version, stop')
+    expect(raised.err).toContain('that do not know them stop')
     expect((await log.view.refresh()).registry.rulesVersion).toBe(3)
     expect(JSON.parse((await raise(undefined, '--json')).out)).toEqual({ rulesVersion: 3, raised: false })
     await log.kv('orders').put('after', 2)

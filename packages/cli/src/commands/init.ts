@@ -18,6 +18,8 @@ export interface InitOptions {
   readonly basePort: number
   readonly mode: string
   readonly token?: string
+  /** Default: the newest. */
+  readonly rules?: number
   /** Hosts of the replicas, one for each; absent: this machine. */
   readonly hosts?: readonly Host[]
   /** File with outside witnesses. */
@@ -53,6 +55,11 @@ export function addInit(program: Command, io: Io): void {
       initDefaults.basePort,
     )
     .option('--mode <mode>', modeNames.join(' or '), initDefaults.mode)
+    .option(
+      '--rules <n>',
+      'begin with older rules, for clients of an earlier version; default: the newest',
+      integer(1, 99),
+    )
     .option('--token <uri>', 'hardware or a key service that keeps your signing keys (PKCS #11)')
     .option(...hostOption)
     .option(
@@ -133,7 +140,10 @@ export async function initCluster(context: Context, options: InitOptions): Promi
       `${JSON.stringify(options.name)} is not a name such as example.com/ledger: lower case, digits, dots, dashes, slashes.`,
     )
   }
-  const { name, nodes, basePort } = options
+  const { name, nodes, basePort, rules } = options
+  const { rulesVersionMax } = await import('@cipherlog/registry')
+  if (rules !== undefined && rules > rulesVersionMax)
+    throw new UsageError(`This version knows rules 1 to ${rulesVersionMax}.`)
   const passphrase = await context.passphrase(true)
   const { createCluster } = await import('../cluster/create-cluster.ts')
   const profile = await createCluster(context.directory, {
@@ -143,6 +153,7 @@ export async function initCluster(context: Context, options: InitOptions): Promi
     mode,
     basePort,
     token: options.token,
+    ...(rules === undefined ? {} : { rulesVersion: rules }),
     ...(options.hosts === undefined ? {} : { hosts: options.hosts }),
   })
   const { output } = context
