@@ -3,19 +3,22 @@
  * is installed as a user would, which compiles it.
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { freePorts } from '@cipherlog/server'
+import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { parse, stringify } from 'smol-toml'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect } from 'vitest'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
 const modulePath = '/usr/lib/softhsm/libsofthsm2.so'
 const uriOf = (token: string): string => `pkcs11:token=${token}?module-path=${modulePath}`
 const run = promisify(execFile)
+const test = testUnless(needs('softhsm2', existsSync(modulePath)))
 
 let folder: string
 let env: NodeJS.ProcessEnv

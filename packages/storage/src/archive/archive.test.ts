@@ -5,6 +5,7 @@ import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
+import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { createFileDisk } from '../disk/file-disk.ts'
 import { type Archive, archivePieceBytes, folderArchive } from './archive.ts'
@@ -132,7 +133,10 @@ async function expectStore(): Promise<void> {
   await expect(s3Archive({ url: store.url, credentials, pausesMs: [] }).size('x')).rejects.toThrow('ECONNREFUSED')
 }
 
-test.each([
-  ['a folder', () => expectArchive(folderArchive(createFileDisk(folder), folder))] as const,
-  ...(hasServer ? [['an object store', expectStore] as const] : []),
-])('an archive in %s keeps whole files, and gives parts of them', (_, expectIt) => expectIt())
+test('an archive in a folder keeps whole files, and gives parts of them', () =>
+  expectArchive(folderArchive(createFileDisk(folder), folder)))
+
+testUnless(needs('minio', hasServer))(
+  'an archive in an object store does the same, and leaves no versions',
+  expectStore,
+)
