@@ -87,6 +87,13 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     { op: 'idle' },
   ),
   'the same before it knows of the change': onOneNode(put('admin', 'sorted'), { op: 'changeKey' }),
+  'an erasure does not end if a restored root log has the generation of a group': onOneNode(
+    { op: 'groupsOn' },
+    put('admin', 'people'),
+    { op: 'backup' },
+    { op: 'restore' },
+    { op: 'erase', by: 'admin', namespace: 'people', name: 'ada' },
+  ),
   'the root log cannot be read once it has deleted its envelopes': onOneNode(
     put('admin', 'people', ofAda),
     split('notes'),

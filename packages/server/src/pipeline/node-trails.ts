@@ -61,18 +61,31 @@ export class NodeTrails {
       purgeLeft: async () => options.canPurge() && this.leftEntries.purge(),
       trailOf: (generation) => this.#ofGeneration(generation),
       needsTrail: (generation) => running().some(({ ledger }) => this.#lineageOf(ledger.group).has(generation)),
-      replicaOf: (generation) => running().find(({ ledger }) => ledger.generation === generation),
+      replicaOf: (generation) => this.#replicaOf(generation),
     })
   }
 
-  /** The trail of any log of the cluster: no two have the same generation. */
+  /**
+   * The replica of the log that has held data under a generation. No two such logs have the same one. A restored root log holds no
+   * data and counts its generations by itself, so a group may have its number: the directory decides.
+   */
+  #replicaOf(generation: number): GroupMember | undefined {
+    const { running, entries } = this.#options
+    const entry = entries().find((each) => each.generation === generation)
+    return running().find(
+      ({ ledger }) =>
+        ledger.generation === generation && (entry === undefined || equalBytes(ledger.group, entry.group)),
+    )
+  }
+
+  /** The trail of that log. */
   #ofGeneration(generation: number): TrailStore | undefined {
     const { running, entries } = this.#options
-    const member = running().find(({ ledger }) => ledger.generation === generation)
+    const member = this.#replicaOf(generation)
     if (member !== undefined) return member.wholeTrail
     const entry = entries().find((each) => each.generation === generation)
-    const kept = entry && this.find(toHex(entry.group))?.trail
-    return kept ?? running()[0]!.olderTrails.get(generation)
+    if (entry !== undefined && !equalBytes(entry.group, group0)) return this.find(toHex(entry.group))?.trail
+    return running()[0]!.olderTrails.get(generation)
   }
 
   /** Opens the trail of a log that has no replica here, if there is one. */
