@@ -18,6 +18,7 @@ import {
   type Sighting,
 } from '@cipherlog/testkit/canaries'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { allPublished } from './observe.ts'
 import { createKv, startProcesses, type ProcessCluster } from './processes.ts'
 
 const planted = {
@@ -132,6 +133,8 @@ test('a whole run leaves no plaintext and no key in any server byte', async () =
 
   const secrets = log.keyring.entries.flatMap(secretsOf)
   expect(secrets.length).toBeGreaterThan(10)
+  // The receipt may come from another replica than the one that is asked for the envelopes.
+  await allPublished(cluster)
   const shared = await sharedSecrets(cluster)
   expect(shared.length).toBeGreaterThan(0)
   await cluster.stopNodes()
