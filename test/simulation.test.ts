@@ -42,7 +42,7 @@ describe('the whole system on virtual time', () => {
 
 describe('clusters that get many logs under faults', () => {
   // Few and short, and together they meet every kind.
-  const few = [77, 82, 95, 105, 122]
+  const few = [14, 77, 82, 95, 105, 122]
   const pool = new SimulationPool(0, { manyLogs: true })
   afterAll(() => pool.close())
 
