@@ -47,7 +47,7 @@ async function eraseAndWriteAgain(log: Cipherlog): Promise<void> {
 }
 
 test.each(releases)(
-  `from $name on node ${node} and back, nothing is lost or stopped (seed ${seed})`,
+  `from $name on one node and back, nothing is lost or stopped (seed ${seed})`,
   async (release) => {
     mixed = await MixedCluster.start(release, seed)
     await (release === firstRelease ? useFirstRelease(mixed.log) : eraseAndWriteAgain(mixed.log))
