@@ -8,8 +8,8 @@ import { isSameName, type Target } from './model.ts'
 import { backUp, restore, stopAll } from './operations/cluster.ts'
 import { checkErased, searchErased } from './operations/erasing.ts'
 import { checkRead, endWatches, resume } from './operations/following.ts'
-import { kvNamespaces, logNamespaces, partitions } from './operations/operation.ts'
-import { checkGet, checkHistory, checkList, checkSums } from './operations/reads.ts'
+import { kvNamespaces, logNamespaces } from './operations/operation.ts'
+import { checkAllPartitions, checkGet, checkHistory, checkSums } from './operations/reads.ts'
 import { writes } from './operations/writes.ts'
 import { type Scene } from './scene.ts'
 
@@ -105,12 +105,8 @@ async function checkReads(scene: Scene): Promise<void> {
   for (const target of targets) {
     if (scene.model.versions(target).length > 1) await checkHistory(scene, log, target)
   }
-  for (const namespace of kvNamespaces) {
-    for (const partition of partitions) {
-      const isUsed = targets.some((target) => target.namespace === namespace && target.partition === partition)
-      if (isUsed) await checkList(scene, log, { namespace, partition })
-    }
-  }
+  for (const namespace of new Set(targets.map((target) => target.namespace)))
+    await checkAllPartitions(scene, log, namespace)
   assert.equal(
     (await log.kv('notes').get('list')) !== undefined,
     sharedSet !== undefined,

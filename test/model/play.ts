@@ -36,6 +36,7 @@ const stepMsMax = 12 * 60_000
 export async function play(host: Host, scratch: string, scenario: Scenario, options: PlayOptions): Promise<Failure[]> {
   const folder = mkdtempSync(join(scratch, 'run-'))
   const { promise: failed, reject: fail } = Promise.withResolvers<never>()
+  // The next step reports a failure that comes between two steps.
   failed.catch(() => undefined)
   const cluster = new Cluster(host, join(folder, 'cluster'), scenario, fail)
   const scene = new Scene(cluster, folder, fail)
@@ -53,7 +54,11 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
   process.on('unhandledRejection', fail).on('uncaughtException', fail)
   try {
     await copyTemplate(host, scratch, scenario, cluster.directory)
-    await guarded('start', async () => (await cluster.start(), await scene.handle('veteran'), scene.handle('admin')))
+    await guarded('start', async () => {
+      await cluster.start()
+      await scene.handle('veteran')
+      await scene.handle('admin')
+    })
     let change: Promise<void> | undefined
     for (const step of scenario.steps) {
       const { kind } = operations[step.op]!

@@ -10,12 +10,7 @@ export async function* runJob(job: Pick<Job, 'runs'> & Partial<Job>): AsyncGener
   const whole: Job = { real: false, verbose: false, without: [], ...job }
   const child = spawn(
     process.execPath,
-    [
-      '--max-semi-space-size=64',
-      ...process.execArgv.filter((flag) => flag.startsWith('--cpu-prof')),
-      join(import.meta.dirname, 'worker.ts'),
-      JSON.stringify(whole),
-    ],
+    ['--max-semi-space-size=64', join(import.meta.dirname, 'worker.ts'), JSON.stringify(whole)],
     {
       stdio: ['ignore', 'pipe', 'inherit'],
       // The bundled commands of the integration tests would hide the modules that have stand-ins.

@@ -1,4 +1,4 @@
-/** Positions and reads that cross groups, also from handles that have not heard of the newest ones. */
+/** Positions and reads that cross groups, also from handles that do not know the newest ones yet. */
 import { CipherlogError, compareBytes, NotLeaderError, RefusedError, utf8 } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { placeOf } from '@cipherlog/registry'
@@ -39,7 +39,7 @@ async function merge(): Promise<void> {
   await lower!.record()
 }
 
-test('a position of a group that a handle has not heard of works as a condition and in a read', async () => {
+test('a position of a group that a handle does not know yet works as a condition and in a read', async () => {
   const rates = (handle: Cipherlog) => handle.kv('rates', { partition: 'fx' })
   const stale = [await connect(), await connect(), await connect(), await connect()] as const
   for (const handle of stale) await rates(handle).get('chf')

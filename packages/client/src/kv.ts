@@ -348,7 +348,7 @@ export class Kv<T = Value> {
   #asChecked(write: KvWrite): AtomicWrite | Promise<AtomicWrite> {
     const condition = write.args?.condition
     if (write.ifPosition !== undefined) {
-      // Another program may have read the position in a group that this one has not heard of yet.
+      // Another program may have read the position in a group that this one does not know yet.
       const { logs } = this.#writer.view
       const { origin } = parsePosition(write.ifPosition)
       if (logs.named(origin) === undefined) return logs.require(origin).then(() => this.#asChecked(write))

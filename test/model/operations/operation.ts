@@ -49,14 +49,13 @@ export function oneOf<const T>(...values: readonly T[]): fc.Arbitrary<T> {
 export const kvNamespaces = ['people', 'sorted', 'prices'] as const
 export const logNamespaces = ['events', 'recent'] as const
 export const names = ['ada', 'ada/1', 'bob', 'søren'] as const
-export const partitions = [undefined, 'bank'] as const
 export const cells = ['acme', 'zenith'] as const
 export const hourMs = 3_600_000
 
 export const by = oneOf<Handle>('veteran', 'veteran', 'veteran', 'fresh', 'admin', 'guest')
 export const kvNamespace = oneOf('people', 'people', 'people', 'sorted', 'sorted', 'prices')
 export const name = oneOf('ada', 'ada', ...names)
-export const partition = oneOf(undefined, undefined, ...partitions)
+export const partition = oneOf(undefined, undefined, undefined, 'bank')
 export const target = { namespace: kvNamespace, partition, name }
 export const subject = oneOf(undefined, 'ada', 'ada', 'bob')
 /** Picks from what is there when the step runs, counted from the newest. */

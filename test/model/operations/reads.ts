@@ -122,7 +122,7 @@ export function isOwed({ isErased, mayBeDropped }: Command): boolean {
   return !isErased && !mayBeDropped
 }
 
-export async function checkList(
+async function checkList(
   { model }: Scene,
   log: Cipherlog,
   { namespace, partition }: Omit<Target, 'name'>,
@@ -134,6 +134,14 @@ export async function checkList(
   const [found, wanted] = [listed, expected].map((all) => all.map((each) => ({ name: each.name, ...factsOf(each) })))
   if (!isOrdered) for (const all of [found!, wanted!]) all.sort((a, b) => a.name.localeCompare(b.name))
   assert.deepEqual(found, wanted, `the list of ${namespace}`)
+}
+
+export async function checkAllPartitions({ model }: Scene, log: Cipherlog, namespace: string): Promise<void> {
+  const listed = await collect(log.kv(namespace).list({ allPartitions: true }))
+  const [found, wanted] = [listed, model.values(namespace)].map((all) =>
+    all.map(({ partition, name, value, position }) => JSON.stringify([partition, name, value, position])).sort(),
+  )
+  assert.deepEqual(found, wanted, `the list of all partitions of ${namespace}`)
 }
 
 /** A sum is proven as of a batch record, so it may be a moment behind another handle's contribution. */
