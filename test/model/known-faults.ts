@@ -94,6 +94,16 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     { op: 'restore' },
     { op: 'erase', by: 'admin', namespace: 'people', name: 'ada' },
   ),
+  'erased keys stay in a snapshot from before the groups': onOneNode(
+    put('admin', 'people', ofAda),
+    ...Array.from({ length: 260 }, () => put('admin', 'sorted')),
+    ...[
+      { op: 'erase', by: 'admin', namespace: 'sorted', name: 'bob' },
+      { op: 'untilErased' },
+      { op: 'groupsOn' },
+      eraseSubject,
+    ],
+  ),
   'the root log cannot be read once it has deleted its envelopes': onOneNode(
     put('admin', 'people', ofAda),
     split('notes'),

@@ -264,6 +264,8 @@ async function lacksErased(
   trail: TrailStore,
 ): Promise<boolean> {
   if (manifest.treeSize <= leaf) return false
+  // One from before the hand-over has the envelopes, and so the keys of subjects that were erased since.
+  for await (const [key] of snapshots.pairs(digest)) if (key[0] === envelopePrefix[0]) return false
   if (trailFromOf(manifest.treeSize) > leaf) return true
   let [isClean, index] = [true, trailFromOf(manifest.treeSize)]
   await readTrailEdge(manifest, snapshots.pairs(digest), async ({ body }) => {
