@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
-import { expect, test } from 'vitest'
+import { CipherlogError } from '@cipherlog/core'
+import { expect, test, vi } from 'vitest'
 import { checkedBackup } from './checked-backup.ts'
 
 test('an encrypted backup removes the plain copy of a killed run for its own target only', async () => {
@@ -18,4 +19,17 @@ test('an encrypted backup removes the plain copy of a killed run for its own tar
   end.reject(new Error('ended'))
   await Promise.allSettled(runs)
   expect([other, next].map((folder) => existsSync(folder))).toEqual([false, false])
+})
+
+test('a transfer that breaks off is made again, and a cluster without a quorum is not asked again', async () => {
+  const attempts = async (error: Error): Promise<number> => {
+    const fetch = vi.fn(() => Promise.reject(error))
+    const options = { target: '/c', to: '/c', earlier: [], recipients: ['age1'], fetch, onProgress: () => {} }
+    await expect(checkedBackup(options)).rejects.toBe(error)
+    return fetch.mock.calls.length
+  }
+  expect(await attempts(new CipherlogError('ERR_UNAVAILABLE', 'Broken.', { cause: new Error('stream closed') }))).toBe(
+    4,
+  )
+  expect(await attempts(new CipherlogError('ERR_UNAVAILABLE', 'Too few nodes run.'))).toBe(1)
 })

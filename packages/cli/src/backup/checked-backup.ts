@@ -5,7 +5,7 @@
  * checkpoint still needs, and a file of an earlier backup can be damaged. So a copy that fails the check is made again.
  */
 import { hash } from 'node:crypto'
-import { lstat, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
+import { lstat, mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
@@ -74,14 +74,14 @@ async function fetchUntilUsable({ to, earlier, fetch, onProgress }: CheckedOptio
   const last = `${to}.last`
   try {
     for (let attempt = 0, reused = earlier; ; attempt++) {
-      const made = await fetch(to, reused)
       try {
+        const made = await fetch(to, reused)
         return { ...made, checked: await checkBackup(to, made, onProgress) }
       } catch (error) {
         const next = retries[attempt]
-        if (next === undefined || !['ERR_AUDIT_INVALID', 'ERR_BACKUP_WRAPS'].includes(errorCode(error) ?? ''))
-          throw error
+        if (next === undefined || !mayPass(error)) throw error
         await rm(last, { recursive: true, force: true })
+        await mkdir(to, { recursive: true })
         await rename(to, last)
         reused = next === 'nothing' ? [] : [last]
       }
@@ -89,6 +89,12 @@ async function fetchUntilUsable({ to, earlier, fetch, onProgress }: CheckedOptio
   } finally {
     await rm(last, { recursive: true, force: true })
   }
+}
+
+/** A copy can fail its check, and a transfer can break off, such as when the replica installs a snapshot. */
+function mayPass(error: unknown): boolean {
+  if (errorCode(error) === 'ERR_UNAVAILABLE') return (error as Error).cause !== undefined
+  return errorCode(error) === 'ERR_AUDIT_INVALID' || errorCode(error) === 'ERR_BACKUP_WRAPS'
 }
 
 /**
