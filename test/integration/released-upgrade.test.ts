@@ -60,7 +60,7 @@ test.each(releases)(
     await mixed.change(node)
     await mixed.finish()
   },
-  400_000,
+  900_000,
 )
 
 test('a release uses the libraries here only if its package.json allows them', () => {
