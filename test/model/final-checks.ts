@@ -1,4 +1,4 @@
-/** What must hold after any sequence of steps. The checks run in this order. */
+/** The checks that must pass after any sequence of steps. They run in this order. */
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'

@@ -20,7 +20,7 @@ const descriptions = {
 
 export type Kind = keyof typeof descriptions
 
-/** What each option of `T` may be, besides undefined. The compiler demands every option, so none can be forgotten. */
+/** The allowed types of each option of `T`, besides undefined. The compiler demands an entry for every option. */
 export type OptionKinds<T> = { readonly [Name in keyof T]-?: readonly Kind[] }
 
 /**

@@ -188,7 +188,7 @@ describe('an idempotency key', () => {
 })
 
 describe('the content hash of a command with an idempotency key', () => {
-  /** What every holder of the name key can compute, and what older clients sent. */
+  /** The hash that older clients sent, which every holder of the name key can compute. */
   const underNameKey = (idempotencyKey: string, value: string) => {
     const { cluster } = log
     const [nameKey, content] = [world.keyring.nameKey(cluster)!.key, encodeContent('', value, 3)]

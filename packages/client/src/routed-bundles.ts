@@ -71,7 +71,7 @@ export class RoutedBundles {
     const isWaiting = this.#waiting.length > 0
     const { view, replicas, deadlineMs } = this.#options
     for (const each of handedIn) {
-      // Logs are opened side by side, so each command's time runs from now. Whoever waits for one has the error.
+      // Logs are opened side by side, so each command's time runs from now. A caller that waits for one gets the error.
       const limits = { timeoutMs: deadlineMs, signal: each.options?.limits?.signal }
       const isOpen = despitePassingFaults(replicas, limits, () => view.logs.find(() => placeFor(each.commands)))
       isOpen.catch(ignore)

@@ -7,7 +7,7 @@ import { isSampled, tracing } from '@cipherlog/api/tracing'
 interface Caller {
   readonly resolve: (value: never) => void
   readonly reject: (error: unknown) => void
-  /** Of the span that lasts until the caller has its answer. */
+  /** The trace context of the span that lasts until the caller has its answer. */
   readonly traceparent?: string | undefined
 }
 

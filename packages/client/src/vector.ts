@@ -175,7 +175,7 @@ export class Vector {
   }
 }
 
-/** What holds for any `count` integers: a square has the parity of its root, and equal numbers have the smallest squares. */
+/** Two facts hold for any `count` integers: a square has the parity of its root, and equal numbers have the smallest squares. */
 function areSumsOfSamples(count: number, sum: bigint, squares: bigint): boolean {
   if (count === 1) return squares === sum * sum
   return (squares - sum) % 2n === 0n && squares >= sum && squares >= -sum && BigInt(count) * squares >= sum * sum

@@ -108,7 +108,8 @@ async function* entriesOf(
     yield* sumsOf(log, namespace, machine, { prefix, limit, after, namesOnly, onProblem })
     return
   }
-  if (namesOnly) throw new UsageError('--names-only is for sums. The name of a value stands in the value.')
+  if (namesOnly)
+    throw new UsageError('--names-only is for sums. The name of a value is sealed together with the value.')
   if (allPartitions && partition !== undefined) throw new UsageError('Give --partition or --all-partitions, not both.')
   const kv = log.kv(namespace, partitionOf(options))
   const range = { prefix, from, to, limit, after, onProblem }

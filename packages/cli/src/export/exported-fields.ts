@@ -18,7 +18,7 @@ const expiryField = `${own}expiresAt`
 const subjectField = `${own}subjectId`
 export const valueField = `${own}value`
 
-/** What a record has beside its value, and gets again in an import. */
+/** The attributes of a record besides its value. An import restores them. */
 export interface Attributes {
   readonly partition?: string | undefined
   /** Milliseconds since 1970. */

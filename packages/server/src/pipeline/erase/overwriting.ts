@@ -19,7 +19,7 @@ export interface SearchedTrail {
 
 export class Overwriting {
   readonly upTo: StoredErasure
-  /** What is erased in earlier logs. */
+  /** The packs of earlier logs that have erased bodies. */
   readonly earlier: ErasedPack[] = []
   /** The log's own trail comes first. */
   readonly #trails: readonly SearchedTrail[]
