@@ -6,7 +6,7 @@ import { expect, test } from 'vitest'
 import { membersWithout, readersWithoutClient } from '../../packages/cli/src/opened-namespaces.ts'
 import { requestToJoin } from '../../packages/client/src/operator/invitation.ts'
 import { memberOf } from '../../packages/client/src/operator/reader-keys.ts'
-import { testWorld } from '../../packages/client/src/test-world.fixture.ts'
+import { testWorld } from '../../packages/client/src/fixtures/test-world.fixture.ts'
 
 test('a reader without a client is listed, and leaves a keyset together with revoked clients', async () => {
   const { operator, keyring, connect, testLog } = await testWorld()

@@ -1,11 +1,11 @@
 /** The public methods of the SDK and the operator, and the reasons why some of them have no operation in the model. */
 import { Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
-import { AppendLog } from '../../packages/client/src/append-log.ts'
-import { Counter } from '../../packages/client/src/counter.ts'
-import { Kv } from '../../packages/client/src/kv.ts'
+import { AppendLog } from '../../packages/client/src/values/append-log.ts'
+import { Counter } from '../../packages/client/src/sums/counter.ts'
+import { Kv } from '../../packages/client/src/values/kv.ts'
 import { LowLevel } from '../../packages/client/src/low-level.ts'
-import { Vector } from '../../packages/client/src/vector.ts'
+import { Vector } from '../../packages/client/src/sums/vector.ts'
 
 const classes = { Cipherlog, Kv, AppendLog, Counter, Vector, LowLevel, Operator }
 

@@ -2,9 +2,9 @@ import { beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { CipherlogError, RefusedError, systemClock, systemRandom, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { verifyReceipt } from '@cipherlog/registry'
-import { type Connection, type Dial } from './connection.ts'
-import { Keyring } from './keyring.ts'
-import { testWorld, type TestWorld } from './test-world.fixture.ts'
+import { type Connection, type Dial } from './transport/connection.ts'
+import { Keyring } from './keys/keyring.ts'
+import { testWorld, type TestWorld } from './fixtures/test-world.fixture.ts'
 
 /** One world for the tests of a group. Each test starts without the faults and calls of the one before. */
 function sharedWorld(): () => TestWorld {

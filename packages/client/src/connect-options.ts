@@ -1,6 +1,6 @@
 /** Options of callers without a compiler that names what is missing. */
 import type { ConnectOptions } from './cipherlog.ts'
-import { checkedIdentity } from './identity.ts'
+import { checkedIdentity } from './keys/identity.ts'
 
 /** @throws TypeError, RangeError with what to give. */
 export function checkConnectOptions(options: Partial<ConnectOptions> = {}): void {

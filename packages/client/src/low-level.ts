@@ -6,17 +6,17 @@
  */
 import { CipherlogError } from '@cipherlog/core'
 import { entryKinds, verdictName, type CommandBodies, type CommandHead } from '@cipherlog/format'
-import { type CallOptions } from './call-limits.ts'
-import { checkedName, type Value } from './content.ts'
-import { deliver } from './delivery.ts'
-import { type Done } from './done.ts'
-import { eraseHidden, type HiddenErasures } from './hidden-erasures.ts'
-import { type Reader } from './reader.ts'
-import { ClientSession, type SealedBundle, type SealedCommand, type SessionOptions } from './session.ts'
-import { withBodies } from './seal-command.ts'
-import { type Writer } from './writer.ts'
+import { type CallOptions } from './model/deadline.ts'
+import { checkedName, type Value } from './model/content.ts'
+import { deliver } from './write/delivery.ts'
+import { type Done } from './write/done.ts'
+import { eraseHidden, type HiddenErasures } from './values/hidden-erasures.ts'
+import { type Reader } from './read/reader.ts'
+import { ClientSession, type SealedBundle, type SealedCommand, type SessionOptions } from './write/session.ts'
+import { withBodies } from './keys/seal-command.ts'
+import { type Writer } from './write/writer.ts'
 
-export { type SealedBundle, type SealedCommand } from './session.ts'
+export { type SealedBundle, type SealedCommand } from './write/session.ts'
 
 /** The log's answer to a bundle, with any verdicts. */
 export interface BundleAnswer {

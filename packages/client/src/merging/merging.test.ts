@@ -1,7 +1,7 @@
 import { rulesVersionMax } from '@cipherlog/registry'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { decodeContent, encodeContent, type Value } from '../content.ts'
+import { decodeContent, encodeContent, type Value } from '../model/content.ts'
 import { balance, tally } from './counters.ts'
 import { mapOf } from './map.ts'
 import { type Mergeable } from './mergeable.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { testWorld } from '../test-world.fixture.ts'
+import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { balance, mapOf, register, set, sync } from './index.ts'
 
 test('devices that were offline end with the same state, whoever comes first', async () => {

@@ -1,10 +1,10 @@
 /** Joins a copy that was changed offline with the one on the log. */
 import { equalBytes } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
-import { encodeContent, type Value } from '../content.ts'
-import { type Kv } from '../kv.ts'
-import { type Sealable } from '../sealable.ts'
-import { type UpdateOptions } from '../update-options.ts'
+import { encodeContent, type Value } from '../model/content.ts'
+import { type Kv } from '../values/kv.ts'
+import { type Sealable } from '../model/sealable.ts'
+import { type UpdateOptions } from '../values/update-options.ts'
 import { type Mergeable } from './mergeable.ts'
 
 /**

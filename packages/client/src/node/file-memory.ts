@@ -5,7 +5,7 @@ import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { array, bytes, decode, encode, systemRandom, text, toHex, tuple } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
-import { historyBytesMax, type ClientMemory } from '../history.ts'
+import { historyBytesMax, type ClientMemory } from '../verify/trusted-state.ts'
 
 const originsMax = 64
 /** The last save of this process. Several clients may save to the same file, so they take turns. */

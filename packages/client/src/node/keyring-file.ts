@@ -5,7 +5,7 @@ import { threadId } from 'node:worker_threads'
 import { CipherlogError, systemRandom, type Random } from '@cipherlog/core'
 import { openWithPassphrase, passphraseCostOf, sealWithPassphrase } from '@cipherlog/crypto/seal'
 import type { Token } from '@cipherlog/crypto/signature/token'
-import { Keyring, type LoadKeyring, type SaveKeyring } from '../keyring.ts'
+import { Keyring, type LoadKeyring, type SaveKeyring } from '../keys/keyring.ts'
 import { replaceFile } from './file-memory.ts'
 import { withLock } from './lock.ts'
 

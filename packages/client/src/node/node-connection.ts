@@ -42,7 +42,7 @@ import {
   type ReplicaErasures,
   type WatchedLeaf,
   type WatchQuery,
-} from '../connection.ts'
+} from '../transport/connection.ts'
 import { Http2Session, type SessionTrust } from './http2-session.ts'
 import { ProposeStream } from './propose-stream.ts'
 

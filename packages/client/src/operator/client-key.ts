@@ -8,10 +8,10 @@ import { CipherlogError, errorCode } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, type KeyOperation } from '@cipherlog/format'
 import { clientKeySignature, possessionOf, signAsClient } from '@cipherlog/registry'
-import { withinLimits, type CallOptions } from '../call-limits.ts'
+import { withinLimits, type CallOptions } from '../model/deadline.ts'
 import { type Cipherlog } from '../cipherlog.ts'
-import { keyMissing } from '../errors.ts'
-import { checkMayWrite, LiveIdentity } from '../identity.ts'
+import { keyMissing } from '../model/errors.ts'
+import { checkMayWrite, LiveIdentity } from '../keys/identity.ts'
 import { Operator, type AppliedEvent } from './operator.ts'
 
 /** Largest number of times that the event is built, if operators are faster. */

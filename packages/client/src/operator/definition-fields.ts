@@ -1,8 +1,8 @@
 /** Fields of definitions and options, for `checkOptions`. A misspelt one would be left out of the event, and its default would hold. */
 import type { NamespaceDefinition } from '@cipherlog/format'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
-import type { OptionKinds } from '../arguments.ts'
-import type { CallOptions } from '../call-limits.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import type { CallOptions } from '../model/deadline.ts'
 
 export const namespaceFields: OptionKinds<NamespaceDefinition & { readonly event: unknown }> = {
   name: ['string'],

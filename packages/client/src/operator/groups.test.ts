@@ -2,8 +2,8 @@
 import { timed, type TimedClock } from '@cipherlog/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
-import { testGenesis } from '../test-log.fixture.ts'
-import { testWorld, type TestWorld } from '../test-world.fixture.ts'
+import { testGenesis } from '../fixtures/test-log.fixture.ts'
+import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { Operator } from './operator.ts'
 
 let world: TestWorld

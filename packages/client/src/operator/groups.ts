@@ -5,10 +5,10 @@
  */
 import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import { type GroupEntry, type KeyOperation, type PlacementLimits } from '@cipherlog/format'
-import { withinLimits } from '../call-limits.ts'
+import { withinLimits } from '../model/deadline.ts'
 import { type Cipherlog } from '../cipherlog.ts'
-import { type ReplicaStatus } from '../connection.ts'
-import { hasDirectory } from '../directory.ts'
+import { type ReplicaStatus } from '../transport/connection.ts'
+import { hasDirectory } from '../verify/directory.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 
 /** Time for each replica to answer. */

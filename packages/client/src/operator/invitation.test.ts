@@ -1,7 +1,7 @@
 import { errorCode } from '@cipherlog/core'
 import { beforeAll, expect, test } from 'vitest'
-import { Keyring } from '../keyring.ts'
-import { testWorld, type TestWorld } from '../test-world.fixture.ts'
+import { Keyring } from '../keys/keyring.ts'
+import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { acceptInvitation, isInvitation, openRequest, requestToJoin } from './invitation.ts'
 
 let world: TestWorld

@@ -29,7 +29,7 @@ import {
   type JoinRequest,
 } from '@cipherlog/format/invitation'
 import { possessionOf } from '@cipherlog/registry'
-import { type Keyring } from '../keyring.ts'
+import { type Keyring } from '../keys/keyring.ts'
 import { memberOf, readerOf } from './reader-keys.ts'
 
 const requestPrefix = 'cipherlog-request:'

@@ -1,11 +1,11 @@
 import { suites } from '@cipherlog/format'
 import { expect, test } from 'vitest'
-import { Keyring } from '../keyring.ts'
-import { type ReplicaStatus } from '../connection.ts'
-import { testGenesis } from '../test-log.fixture.ts'
-import { circuits, prover } from '../test-prover.fixture.ts'
-import { testWorld } from '../test-world.fixture.ts'
-import { keyAges } from '../key-ages.ts'
+import { Keyring } from '../keys/keyring.ts'
+import { type ReplicaStatus } from '../transport/connection.ts'
+import { testGenesis } from '../fixtures/test-log.fixture.ts'
+import { circuits, prover } from '../fixtures/test-prover.fixture.ts'
+import { testWorld } from '../fixtures/test-world.fixture.ts'
+import { keyAges } from '../verify/key-ages.ts'
 
 const day = 86_400_000
 const rules3 = async () => testWorld(await testGenesis({ rulesVersion: 3 }))

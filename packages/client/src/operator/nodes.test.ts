@@ -4,8 +4,8 @@ import { roles } from '@cipherlog/format'
 import { possessionOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
-import { testGenesis } from '../test-log.fixture.ts'
-import { testWorld, type TestWorld } from '../test-world.fixture.ts'
+import { testGenesis } from '../fixtures/test-log.fixture.ts'
+import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { listNodes } from './nodes.ts'
 
 let world: TestWorld

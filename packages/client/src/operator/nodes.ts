@@ -3,7 +3,7 @@ import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import { type CosignerMember } from '@cipherlog/format'
 import { type Registry } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
-import { hasDirectory } from '../directory.ts'
+import { hasDirectory } from '../verify/directory.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 
 export interface NodeInfo {

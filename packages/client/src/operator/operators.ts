@@ -9,7 +9,7 @@ import { type Recovery } from '@cipherlog/format/genesis'
 import { operatorRequest, type NewOperators, type OperatorRequest } from '@cipherlog/format/new-operators'
 import { isSameOperators, possessionOf } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
-import { type Keyring } from '../keyring.ts'
+import { type Keyring } from '../keys/keyring.ts'
 import { decodeLine } from './invitation.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 

@@ -2,8 +2,8 @@
 import { CipherlogError, RefusedError, toHex } from '@cipherlog/core'
 import { buildQuarantine } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
-import { type OpenLog } from '../logs.ts'
-import { newestBatchRecord } from '../newest-batch.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { newestBatchRecord } from '../verify/newest-batch.ts'
 
 /** An entry before which replicas have paused, as their status and their finding `applying-paused` name it. */
 export interface PausedEntry {

@@ -10,8 +10,8 @@ import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, suites, type KeysetMember, type KeyVersion, type Suite } from '@cipherlog/format'
 import { possessionOf } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
-import { type Entry, type Keyring } from '../keyring.ts'
-import { sealShare } from '../key-shares.ts'
+import { type Entry, type Keyring } from '../keys/keyring.ts'
+import { sealShare } from '../keys/key-shares.ts'
 
 /** A reader whose keyring is here, and its index among the members of a keyset. */
 export interface LocalReader {

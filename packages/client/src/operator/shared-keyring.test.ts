@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { type Cipherlog } from '../cipherlog.ts'
 import { expect, onTestFinished, test } from 'vitest'
 import { createKeyringFile, openKeyringFile } from '../node/keyring-file.ts'
-import { testWorld } from '../test-world.fixture.ts'
+import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { Operator } from './operator.ts'
 
 async function sharedFile() {

@@ -13,8 +13,8 @@ import {
   type Registry,
   type SigningRole,
 } from '@cipherlog/registry'
-import { keyMissing } from '../errors.ts'
-import { type Keyring } from '../keyring.ts'
+import { keyMissing } from '../model/errors.ts'
+import { type Keyring } from '../keys/keyring.ts'
 import { decodeLine } from './invitation.ts'
 
 const prefix = 'cipherlog-signing-request:'

@@ -1,0 +1,96 @@
+/**
+ * Seals the secrets of shared key versions for the members of a keyset. Each share is sealed to a
+ * member's X-Wing key and stands in the key event (docs/formats/key-event.md, `shares`).
+ *
+ * The HPKE `info` binds a share to cluster, keyset, epoch and public part, so it cannot be used elsewhere.
+ */
+import { CipherlogError, encode, equalBytes, systemRandom, toHex, utf8, type Random } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { generateReaderKey, openFromSender, readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
+import { keyVersionClaim, wrapInfo, type KeyVersion } from '@cipherlog/format'
+import { keyEnds } from '@cipherlog/format/key-rules'
+import { keyVersionDigest, type Registry } from '@cipherlog/registry'
+import { keyMissing } from '../model/errors.ts'
+import { type Keyring } from './keyring.ts'
+
+/** States of versions with which readers open nothing. */
+const keyEndNames: Readonly<Record<number, string>> = { [keyEnds.retired]: 'retired', [keyEnds.destroyed]: 'destroyed' }
+
+const shareLabel = utf8('cipherlog/v1/share-info')
+
+export interface SharedVersion {
+  readonly cluster: Uint8Array
+  readonly keyset: Uint8Array
+  readonly keyEpoch: number
+  readonly version: KeyVersion
+}
+
+/** Seals a version's secret to one member. @param kemKey - the member's X-Wing key, 1,216 bytes. */
+export function sealShare(
+  shared: SharedVersion,
+  kemKey: Uint8Array,
+  secret: Uint8Array,
+  random: Random = systemRandom,
+): Promise<{ enc: Uint8Array; ciphertext: Uint8Array }> {
+  return sealToReader({ publicKey: kemKey, info: shareInfo(shared, kemKey), plaintext: secret, random })
+}
+
+/** Secrets that are those of the shares on the log. */
+const asShared = new WeakSet<Uint8Array>()
+
+/**
+ * The secret of a key version. If the keyring lacks it, it is opened from a share for one of the keyring's readers and
+ * added to the keyring (call `save` to keep it). So is one that differs from the share: it belongs to a version of the same
+ * number in a log that a restore has ended.
+ * @throws CipherlogError `ERR_KEY_MISSING`, also for a version that is retired or destroyed.
+ */
+export async function secretOfVersion(
+  keyring: Keyring,
+  registry: Registry,
+  keyset: Uint8Array,
+  keyEpoch: number,
+): Promise<Uint8Array> {
+  const { cluster } = registry
+  const entry = registry.keyset(keyset)
+  const held = entry?.versions.get(keyEpoch)
+  const state = keyEndNames[held?.end ?? keyEnds.decryptOnly]
+  if (state !== undefined) {
+    throw new CipherlogError(
+      'ERR_KEY_MISSING',
+      `Version ${keyEpoch} of keyset ${toHex(keyset)} is ${state}, so readers open nothing with it${state === 'retired' ? '; an operator can take that back' : ''}.`,
+      { details: { keyset, keyEpoch, state } },
+    )
+  }
+  const known = keyring.keyVersion(cluster, keyset, keyEpoch)
+  const version = held?.version
+  if (known !== undefined && (version?.shares === undefined || asShared.has(known))) return known
+  for (const reader of keyring.of('reader', cluster)) {
+    // X-Wing derives its public key from the seed, so generating a key from that seed returns it.
+    const { publicKey } = await generateReaderKey({ bytes: () => reader.kemKey.slice() })
+    const member = held?.members.findIndex(({ kemKey }) => equalBytes(kemKey, publicKey))
+    const share = version?.shares?.find((candidate) => candidate.member === member)
+    if (entry === undefined || version === undefined || share === undefined) continue
+    const secret = await openFromSender({
+      secretKey: reader.kemKey,
+      enc: share.enc,
+      info: shareInfo({ cluster, keyset, keyEpoch, version }, publicKey),
+      ciphertext: share.ciphertext,
+    })
+    const found = known !== undefined && equalBytes(known, secret) ? known : secret
+    asShared.add(found)
+    if (found !== known) keyring.add({ type: 'keyVersion', cluster, keyset, keyEpoch, suite: entry.suite, secret })
+    return found
+  }
+  if (known !== undefined) return known
+  // Another process may have rotated the key. Its only reader gets no share: the secret is in the keyring's file alone.
+  await keyring.reload()
+  const reloaded = keyring.keyVersion(cluster, keyset, keyEpoch)
+  if (reloaded !== undefined) return reloaded
+  throw keyMissing(`the secret of version ${keyEpoch} of keyset ${toHex(keyset)}`, { keyset, keyEpoch })
+}
+
+/** CBOR [label, SHA-256 of the version's claim, epoch, reader key id]. */
+function shareInfo({ cluster, keyset, keyEpoch, version }: SharedVersion, kemKey: Uint8Array): Uint8Array {
+  const claim = encode(keyVersionClaim, [cluster, keyset, keyEpoch, keyVersionDigest(version)])
+  return encode(wrapInfo, [shareLabel, sha256(claim), keyEpoch, readerKeyId(kemKey)])
+}

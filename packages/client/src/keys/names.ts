@@ -1,0 +1,152 @@
+/**
+ * Stored keys of names (docs/PROTOCOL.md "Name keys"): hidden under the name key in force, or in an ordered namespace the names
+ * themselves.
+ *
+ * Invariant: what an earlier name key hides never changes. So the newest key under which a name was written says what it has.
+ */
+import { CipherlogError, equalBytes, utf8 } from '@cipherlog/core'
+import { blindName } from '@cipherlog/crypto/seal'
+import { keyBytesMax } from '@cipherlog/format'
+import { nameKeyVersionOf, type ReplaceNameKey } from '@cipherlog/format/name-key'
+import { type NameKeyVersions } from '@cipherlog/registry'
+import { keyMissing } from '../model/errors.ts'
+import { checkNotRevoked } from './identity.ts'
+import { type Entry, type Keyring } from './keyring.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { checkOfNameKey } from './name-keys.ts'
+
+export interface NamesOptions {
+  readonly cluster: Uint8Array
+  readonly keyring: Keyring
+  readonly view: Pick<LogView, 'current'>
+  /** The client that writes under these names. If it is revoked, that explains why it lacks the newest name key. */
+  readonly writer?: Uint8Array | undefined
+}
+
+/** A namespace, or one of its partitions. */
+export interface NamePlace {
+  readonly namespace: string
+  readonly partition?: string | undefined
+}
+
+/** A stored key of a name. */
+export interface StoredName {
+  /** Of the name key. */
+  readonly version: number
+  readonly key: Uint8Array
+}
+
+/** Bytes that all stored keys of a partition begin with. */
+const partitionBytes = 16
+
+export class Names {
+  readonly #options: NamesOptions
+  /** The right name key for each event that names one, because every command needs it. */
+  readonly #right = new WeakMap<ReplaceNameKey, Entry<'nameKey'>>()
+
+  constructor(options: NamesOptions) {
+    this.#options = options
+  }
+
+  /** Whether names are clear there, as far as this client knows. */
+  isOrdered(namespace: string): boolean {
+    return this.#options.view.current.registry.namespace(namespace)?.ordered === true
+  }
+
+  /** Versions of the name key that may hide something in a namespace. */
+  versionsOf(namespace: string): NameKeyVersions {
+    const { keyring, cluster, view } = this.#options
+    const known = view.current.registry.nameKeysOf(namespace)
+    if (known !== undefined) return known
+    // Another handle may have learned the next key already.
+    const { version = 0 } = keyring.nameKeys(cluster).find(({ later }) => later !== true) ?? {}
+    return { first: version, current: version }
+  }
+
+  /** Whether an earlier name key may hide some names. */
+  areSeveral(namespace: string): boolean {
+    if (this.isOrdered(namespace)) return false
+    const { first, current } = this.versionsOf(namespace)
+    return first < current
+  }
+
+  /**
+   * The stored key of a name in exactly this form: 33 bytes, or 49 in a partition; in an ordered namespace the name.
+   * @param version - of the name key; default: the one in force.
+   * @throws CipherlogError `ERR_KEY_MISSING` without the name key.
+   * @throws RangeError, TypeError if an ordered namespace cannot have the name.
+   */
+  keyOf(namespace: string, name: string, partition?: string, version?: number): Uint8Array {
+    if (this.isOrdered(namespace)) return clearKey(namespace, name, partition)
+    const { first, current } = this.versionsOf(namespace)
+    const nameKey = this.nameKey(version ?? current)
+    // All names of a partition stand together, so that one log decides about them.
+    const partitionKey = partition === undefined ? undefined : this.nameKey(first).key
+    const { cluster } = this.#options
+    return blindName({
+      ...{ nameKey: nameKey.key, nameKeyVersion: nameKey.version, partitionKey },
+      ...{ cluster, namespace, name, partition },
+    })
+  }
+
+  /** The stored keys that a name may have, the one in force first. */
+  keysOf({ namespace, partition }: NamePlace, name: string): StoredName[] {
+    const { first, current } = this.versionsOf(namespace)
+    const length = this.isOrdered(namespace) ? 1 : current - first + 1
+    return Array.from({ length }, (_, i) => {
+      const version = current - i
+      return { version, key: this.keyOf(namespace, name, partition, version) }
+    })
+  }
+
+  /** Whether a name may have this stored key. */
+  isKeyOf({ namespace, partition }: NamePlace, name: string, key: Uint8Array): boolean {
+    const { first, current } = this.versionsOf(namespace)
+    const version = this.isOrdered(namespace) ? current : nameKeyVersionOf(key)
+    if (version === undefined || version < first || version > current) return false
+    return equalBytes(this.keyOf(namespace, name, partition, version), key)
+  }
+
+  /**
+   * What the stored keys of a namespace or of one of its partitions begin with, in order. Keys of partitions may begin with it
+   * by chance.
+   */
+  prefixesOf({ namespace, partition }: NamePlace): Uint8Array[] {
+    if (this.isOrdered(namespace)) return [new Uint8Array(0)]
+    if (partition !== undefined) return [this.keyOf(namespace, 'any', partition).subarray(0, partitionBytes)]
+    const { first, current } = this.versionsOf(namespace)
+    return Array.from({ length: current - first + 1 }, (_, i) => Uint8Array.of(first + i))
+  }
+
+  /** @throws CipherlogError `ERR_KEY_MISSING` */
+  nameKey(version: number): Entry<'nameKey'> {
+    const { keyring, cluster, view, writer } = this.#options
+    const found = keyring.nameKeys(cluster).find((entry) => entry.version === version)
+    if (found !== undefined && this.#isRight(found)) return found
+    if (writer !== undefined) checkNotRevoked(writer, view.current)
+    if (keyring.nameKey(cluster) === undefined) throw keyMissing('a name key of this cluster')
+    throw new CipherlogError(
+      'ERR_KEY_MISSING',
+      `The keyring does not hold version ${version} of the name key, which others use now; ask an operator for an invitation: \`cipherlog join ADDRESS\`.`,
+      { details: { version } },
+    )
+  }
+
+  /** Whether a key is the one that the log has named. A restore may have lost another one of the same version. */
+  #isRight(entry: Entry<'nameKey'>): boolean {
+    const event = this.#options.view.current.registry.nameKeys.find(({ version }) => version === entry.version)
+    if (event === undefined || this.#right.get(event) === entry) return true
+    if (!equalBytes(checkOfNameKey(entry), event.check)) return false
+    this.#right.set(event, entry)
+    return true
+  }
+}
+
+function clearKey(namespace: string, name: string, partition: string | undefined): Uint8Array {
+  if (partition !== undefined) {
+    throw new TypeError(`${namespace} is ordered and has no partitions; begin the names with ${partition}/ instead`)
+  }
+  const key = utf8(name)
+  if (key.length <= keyBytesMax) return key
+  throw new RangeError(`a name in an ordered namespace has at most ${keyBytesMax} bytes, not ${key.length}`)
+}

@@ -1,0 +1,291 @@
+/**
+ * The content of a sealed value: deterministic CBOR [name, value] (RFC 8949 §4.2.1), by cbor2 within our bounds. In a
+ * partition it is [name, value, partition].
+ *
+ * The name is repeated here and compared after opening, so a replica cannot return one name's value for another.
+ *
+ * A value comes back with the types that it had. CBOR has one integer for 5 and 5n, so a bigint that a number can hold is
+ * written as a bignum (tags 2 and 3). A Date is tag 1. Readers of logs under rules 1 and 2 may not know these tags: there
+ * 5n comes back as 5, and a Date is refused.
+ */
+import { decode, encode, Tag } from 'cbor2'
+import {
+  CborWriter,
+  type CipherlogError,
+  DecodeError,
+  fromHex,
+  majorType,
+  plainBytes,
+  toHex,
+  utf8,
+} from '@cipherlog/core'
+import { padme } from '@cipherlog/crypto/seal'
+import { checkArgument } from './arguments.ts'
+import { isBytes, isDate, isPlain, kindOf } from './realm.ts'
+import { composed, nameBytesMax } from './unicode-forms.ts'
+
+/**
+ * Values that can be sealed. Objects are plain, and their names are strings. A field that is `undefined` is left out. For
+ * an `interface` of your own name the type at the handle, as in `log.kv<Customer>('customers')`.
+ */
+export type Value =
+  | null
+  | boolean
+  | number
+  | bigint
+  | string
+  | Uint8Array
+  | Date
+  | readonly Value[]
+  | { readonly [name: string]: Value }
+
+/** Nesting of arrays and objects. */
+export const depthMax = 64
+/** CBOR integers have 64 bits. */
+const integerMax = 2n ** 64n - 1n
+/** ECMAScript's last date. */
+const dateMsMax = 8.64e15
+
+/** First rules whose readers know the tags. */
+const tagsSince = 3
+
+/**
+ * @param rulesVersion - of the log.
+ * @throws TypeError or RangeError if a value cannot be sealed; the message names the place in it.
+ */
+export function encodeContent(name: string, value: Value, rulesVersion: number, partition?: string): Uint8Array {
+  const checked = checkedValue(value, 'value', 0, rulesVersion >= tagsSince ? tagged : untagged)
+  if (typeof checked === 'string' || checked instanceof Uint8Array) return encodeString(name, checked, partition)
+  const content = partition === undefined ? [name, checked] : [name, checked, partition]
+  return new Uint8Array(encode(content, { cde: true, collapseBigInts: true }))
+}
+
+/** Contents up to this size are pieces of one array: an array for each costs more than writing it. */
+const pieceBytesMax = 4096
+const writer = new CborWriter(2 * pieceBytesMax)
+let pieces = new Uint8Array(0)
+
+/** Does the same for strings and bytes, the most frequent values, in a tenth of the time. */
+function encodeString(name: string, value: string | Uint8Array, partition: string | undefined): Uint8Array {
+  const length = name.length + value.length + (partition?.length ?? 0)
+  // A writer that was made for a large value is not kept.
+  const own = length <= pieceBytesMax ? writer : new CborWriter(length + 16)
+  own.reset()
+  own.head(majorType.array, partition === undefined ? 2 : 3)
+  own.text(name)
+  if (typeof value === 'string') own.text(value)
+  else own.bytes(value)
+  if (partition !== undefined) own.text(partition)
+  const encoded = own.finishView()
+  if (own !== writer) return encoded
+  if (pieces.length < encoded.length) pieces = new Uint8Array(16 * pieceBytesMax)
+  const piece = pieces.subarray(0, encoded.length)
+  piece.set(encoded)
+  pieces = pieces.subarray(encoded.length)
+  return piece
+}
+
+/** An opened value with the name under which it was sealed. */
+export interface Content {
+  readonly name: string
+  readonly value: Value
+  readonly partition?: string
+}
+
+/**
+ * Decodes an opened value, whose writer may be hostile.
+ * @throws DecodeError `ERR_DECODE_CONTENT` unless it is the deterministic encoding of a name and a {@link Value}.
+ */
+export function decodeContent(content: Uint8Array): Content {
+  let decoded: unknown
+  try {
+    decoded = decode(plainBytes(content), {
+      cde: true,
+      // cbor2 counts two for each level. The array of name and value is one level.
+      maxDepth: 2 * (depthMax + 1),
+      collapseBigInts: true,
+      rejectDuplicateKeys: true,
+      rejectUndefined: true,
+      rejectSimple: true,
+      rejectStreaming: true,
+      requirePreferred: true,
+      ignoreGlobalTags: true,
+      createObject: (entries) => Object.fromEntries(entries.map(([key, value]) => [stringKey(key), value])),
+    })
+  } catch (cause) {
+    throw badContent(cause)
+  }
+  if (!Array.isArray(decoded)) throw badContent()
+  const [name, value, ...others] = decoded as unknown[]
+  const isRight =
+    decoded.length >= 2 && others.length <= 1 && [name, ...others].every((text) => typeof text === 'string')
+  if (!isRight) throw badContent()
+  try {
+    const content = { name: name as string, value: checkedValue(value as Value, 'value', 0, untag) as Value }
+    return others.length === 0 ? content : { ...content, partition: others[0] as string }
+  } catch (cause) {
+    // Other tags, and other data that no {@link Value} has.
+    throw badContent(cause)
+  }
+}
+
+/** The name as it is stored ({@link composed}). @throws TypeError or RangeError unless it is 1 to 1,024 bytes of well-formed text. */
+export function checkedName(name: string, what = 'a name'): string {
+  if (typeof name !== 'string') checkArgument(what, name, 'string')
+  if (!name.isWellFormed()) throw new TypeError(`${what} is well-formed text`)
+  // A UTF-16 unit has at most three bytes, so most names need no counting.
+  if (name !== '' && name.length * 3 <= nameBytesMax) return composed(name)
+  const { length } = utf8(name)
+  if (length < 1 || length > nameBytesMax) throw new RangeError(`${what} has 1 to ${nameBytesMax} bytes, not ${length}`)
+  return composed(name)
+}
+
+/** The partition as it is stored. Throws as {@link checkedName}. */
+export function checkedPartition(partition: string): string {
+  return checkedName(partition, 'a partition')
+}
+
+/** As {@link checkedName}. The empty name stands for the namespace's own cell. */
+export function checkedCellName(name: string): string {
+  return name === '' ? '' : checkedName(name)
+}
+
+/**
+ * @param bodiesBytesMax - largest sum of a bundle's bodies, from the genesis.
+ * @throws RangeError if `content` does not fit once it is padded and sealed.
+ */
+export function checkFits({ length }: Uint8Array, bodiesBytesMax: number): void {
+  if (sealedBytes(length) <= bodiesBytesMax) return
+  let [fits, tooMany] = [0, length]
+  while (tooMany - fits > 1) {
+    const middle = Math.floor((fits + tooMany) / 2)
+    if (sealedBytes(middle) <= bodiesBytesMax) fits = middle
+    else tooMany = middle
+  }
+  throw new RangeError(
+    `the value has ${length} bytes with its name, and the log takes at most ${fits}; write it in several parts`,
+  )
+}
+
+/** Salt, tag, and length with content, padded. */
+const sealedBytes = (contentBytes: number): number => 48 + padme(4 + contentBytes)
+
+/** What becomes of a value that CBOR has no type for, on its way in or out. Undefined: it is refused. */
+type Convert = (value: bigint | object, place: string) => unknown
+
+const tagged: Convert = (value, place) => {
+  if (typeof value === 'bigint') return becomesNumber(value) ? tagOfBigint(value) : value
+  return isDate(value) ? tagOfDate(value, place) : undefined
+}
+const untagged: Convert = (value) => (typeof value === 'bigint' ? value : undefined)
+const untag: Convert = (value) => {
+  if (typeof value === 'bigint') return value
+  return value instanceof Tag ? (dateOf(value) ?? bigintOf(value)) : undefined
+}
+
+/** A copy that holds nothing but what {@link Value} allows, its bytes plain. */
+function checkedValue(value: Value, place: string, depth: number, convert: Convert): unknown {
+  if (depth > depthMax) throw new RangeError(`${place} is nested deeper than ${depthMax}`)
+  switch (typeof value) {
+    case 'boolean':
+    case 'number':
+      return value
+    case 'bigint':
+      if (value > integerMax || value < -integerMax - 1n) throw new RangeError(`${place} does not fit 64 bits`)
+      return convert(value, place)
+    case 'string':
+      if (!value.isWellFormed()) throw new TypeError(`${place} holds a lone surrogate`)
+      return value
+    case 'object':
+      if (value === null) return null
+      if (isBytes(value)) return plainBytes(value)
+      if (Array.isArray(value)) {
+        // Not map(), which skips holes.
+        return Array.from(value as readonly Value[], (item, i) =>
+          checkedValue(item, `${place}[${i}]`, depth + 1, convert),
+        )
+      }
+      return checkedObject(value as { readonly [name: string]: Value }, place, depth, convert)
+    case 'undefined':
+      throw new TypeError(`${place} is undefined; leave it out, or write null`)
+    case 'function':
+    case 'symbol':
+      throw new TypeError(`${place} is ${typeof value}; seal null, booleans, numbers, text, bytes, arrays and objects`)
+  }
+}
+
+function checkedObject(
+  value: { readonly [name: string]: Value | undefined },
+  place: string,
+  depth: number,
+  convert: Convert,
+): unknown {
+  if (!isPlain(value)) {
+    const converted = convert(value, place)
+    if (converted === undefined) throw new TypeError(`${place} is ${insteadOf(value, place)}`)
+    return converted
+  }
+  const fields: [string, unknown][] = []
+  for (const [name, item] of Object.entries(value)) {
+    if (!name.isWellFormed()) throw new TypeError(`${place} has a name with a lone surrogate`)
+    // Database drivers give such fields for columns without a value. Reading a field that is not there gives the same.
+    if (item !== undefined) fields.push([name, checkedValue(item, `${place}.${name}`, depth + 1, convert)])
+  }
+  return Object.fromEntries(fields)
+}
+
+/** Whether an integer of this value comes back as a number. */
+const becomesNumber = (value: bigint): boolean => value >= -(2n ** 53n) && value < 2n ** 53n
+
+/** RFC 8949 §3.4.3: n, or −1 − n under tag 3, in as few bytes as possible. */
+function tagOfBigint(value: bigint): Tag {
+  const magnitude = value < 0n ? -1n - value : value
+  const hex = magnitude === 0n ? '' : magnitude.toString(16)
+  return new Tag(value < 0n ? 3 : 2, fromHex(hex.length % 2 === 0 ? hex : `0${hex}`))
+}
+
+function bigintOf({ tag, contents }: Tag): bigint | undefined {
+  if (!(contents instanceof Uint8Array) || contents.length > 7 || contents[0] === 0) return undefined
+  const magnitude = BigInt(`0x0${toHex(contents)}`)
+  const value = tag === 2 ? magnitude : tag === 3 ? -1n - magnitude : undefined
+  // A larger one is written as an integer.
+  return value !== undefined && becomesNumber(value) ? value : undefined
+}
+
+/** RFC 8949 §3.4.2: seconds since 1970. */
+function tagOfDate(value: Date, place: string): Tag {
+  const tag = new Tag(1, value.getTime() / 1000)
+  if (dateOf(tag) === undefined) throw new RangeError(`${place} is no date, or too far away`)
+  return tag
+}
+
+function dateOf({ tag, contents }: Tag): Date | undefined {
+  if (tag !== 1 || typeof contents !== 'number') return undefined
+  const ms = Math.round(contents * 1000)
+  // One spelling only, and nothing finer than a Date.
+  return Math.abs(ms) <= dateMsMax && ms / 1000 === contents && !Object.is(contents, -0) ? new Date(ms) : undefined
+}
+
+/** Names the class of an object, and a value to seal instead. */
+function insteadOf(value: object, place: string): string {
+  if (isDate(value)) {
+    return `a Date, which the log's rules do not know; write ${place}.toISOString(), or have an operator raise the rules`
+  }
+  if (kindOf(value) === 'Map') return `a Map; write Object.fromEntries(${place})`
+  if (kindOf(value) === 'Set') return `a Set; write [...${place}]`
+  if (ArrayBuffer.isView(value)) return `a ${value.constructor.name}; write a Uint8Array, or an array of numbers`
+  return `an instance of a class; write a plain object, such as { ...${place} }`
+}
+
+function stringKey(key: unknown): string {
+  if (typeof key !== 'string') throw new TypeError('the names of an object are text')
+  return key
+}
+
+function badContent(cause?: unknown): CipherlogError {
+  return new DecodeError(
+    'ERR_DECODE_CONTENT',
+    'The opened value is not deterministic CBOR of a name and a value; its writer uses other software.',
+    { cause },
+  )
+}

@@ -1,0 +1,34 @@
+import { expectTypeOf, test } from 'vitest'
+import type { AppendLog, Cipherlog, Kv, Value } from '../index.ts'
+
+/** An interface, which stands for no dictionary, with everything that applications have in theirs. */
+interface Order {
+  readonly id: string
+  total: bigint
+  lines: { sku: string; count: number }[]
+  note?: string
+  seal: Uint8Array | null
+  nick: string | undefined
+  createdAt: Date
+  history?: readonly { at: Date; by?: string | undefined }[]
+}
+
+test('a handle takes and gives the types of an application, interfaces included', () => {
+  expectTypeOf<Cipherlog['kv']>().toBeCallableWith('orders')
+  expectTypeOf<Kv<Order>['put']>().parameter(1).toEqualTypeOf<Order>()
+  expectTypeOf<AppendLog<Order>['append']>().parameter(0).toEqualTypeOf<Order>()
+  expectTypeOf<NonNullable<Awaited<ReturnType<Kv<Order>['get']>>>['value']>().toEqualTypeOf<Order>()
+})
+
+test('a field that cannot be sealed is refused by the compiler', () => {
+  type Put<T> = Parameters<Kv<T>['put']>[1]
+  expectTypeOf<{ at: URL }>().not.toExtend<Put<{ at: URL }>>()
+  expectTypeOf<{ tags: (string | undefined)[] }>().not.toExtend<Put<{ tags: (string | undefined)[] }>>()
+  expectTypeOf<{ save: () => void }>().not.toExtend<Put<{ save: () => void }>>()
+  expectTypeOf<{ by: Map<string, string> }>().not.toExtend<Put<{ by: Map<string, string> }>>()
+})
+
+test('without a type a handle takes every value', () => {
+  expectTypeOf<Kv['put']>().parameter(1).toEqualTypeOf<Value>()
+  expectTypeOf<AppendLog['append']>().parameter(0).toEqualTypeOf<Value>()
+})

@@ -1,0 +1,108 @@
+import { beforeAll, describe, expect, test, vi } from 'vitest'
+import { type Cipherlog } from '../cipherlog.ts'
+import { composed, readableForms, storedForms } from './unicode-forms.ts'
+import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+
+const typed = 'Übersicht Köln.pdf'
+const fromMacOs = typed.normalize('NFD')
+
+/** Earlier versions stored every name in the form in which it was given. */
+async function asEarlierVersion<T>(write: () => Promise<T>): Promise<T> {
+  const normalize = vi.spyOn(String.prototype, 'normalize').mockImplementation(function (this: string) {
+    return String(this)
+  })
+  try {
+    return await write()
+  } finally {
+    normalize.mockRestore()
+  }
+}
+
+describe('names of values', () => {
+  let world: TestWorld
+  let log: Cipherlog
+  beforeAll(async () => {
+    world = await testWorld()
+    log = await world.connect()
+  })
+  const read = async (name: string) => (await log.kv('orders').get(name))?.value
+  const questions = async (name: string) => {
+    world.testLog.calls.length = 0
+    await read(name)
+    return world.testLog.calls.filter(({ method }) => method === 'value').length
+  }
+
+  test('a name is one, however its letters are composed', async () => {
+    await log.kv('orders').put(fromMacOs, 1)
+    expect([await read(typed), await read(fromMacOs)]).toEqual([1, 1])
+    await log.kv('orders').put(typed, 2)
+    expect([await read(typed), await read(fromMacOs)]).toEqual([2, 2])
+    await log.kv('orders').delete(fromMacOs)
+    expect([await read(typed), await read(fromMacOs)]).toEqual([undefined, undefined])
+  })
+
+  test('names that paths, URLs and objects would mix up are kept apart', async () => {
+    const names = [
+      ...[
+        'a/b',
+        '/a/b',
+        'a/b/',
+        'a//b',
+        'a/./b',
+        'a/../b',
+        'a%2Fb',
+        'a%2fb',
+        'a%252Fb',
+        'a+b',
+        'a b',
+        'a\u00a0b',
+        'a b ',
+      ],
+      ...[
+        'A/B',
+        'a\\b',
+        'a\0b',
+        'a\tb',
+        'a?b=1',
+        'a#b',
+        '.',
+        '..',
+        '*',
+        '0',
+        '00',
+        '__proto__',
+        'constructor',
+        'toString',
+      ],
+      ...['ß', 'ss', 'ı', 'i', '👩‍💻', '👩💻', 'x'.repeat(1024), 'x'.repeat(1023)],
+    ]
+    await Promise.all(names.map((name) => log.kv('orders').put(name, `of ${name}`)))
+    for (const name of names) expect(await read(name)).toBe(`of ${name}`)
+    await log.kv('orders').delete('a//b')
+    expect([await read('a//b'), await read('a/b')]).toEqual([undefined, 'of a/b'])
+  })
+
+  test('what an earlier version stored keeps opening, until something newer is put or it is deleted', async () => {
+    await asEarlierVersion(() => log.kv('orders').put(fromMacOs, 'old'))
+    expect(await read(fromMacOs)).toBe('old')
+    await log.kv('orders').put(typed, 'new')
+    expect([await read(typed), await read(fromMacOs)]).toEqual(['new', 'new'])
+    await asEarlierVersion(() => log.kv('orders').put(fromMacOs, 'by an earlier version again'))
+    expect(await read(fromMacOs)).toBe('by an earlier version again')
+    await log.kv('orders').delete(typed)
+    expect([await read(typed), await read(fromMacOs)]).toEqual([undefined, undefined])
+  })
+
+  test('only a name in another form costs a second question', async () => {
+    await log.kv('orders').put('plain', 1)
+    await log.kv('orders').put(typed, 1)
+    expect([await questions('plain'), await questions(typed), await questions(fromMacOs)]).toEqual([1, 1, 2])
+  })
+})
+
+test('a name that would outgrow the bound stays in the form in which it was given', () => {
+  // Three bytes, composed six (a composition exclusion of Unicode).
+  const name = '\u0958'.repeat(300)
+  expect([composed(name), readableForms(name), storedForms(name)]).toEqual([name, [name], [name]])
+  expect(composed('\u0958')).toBe('\u0915\u093c')
+})

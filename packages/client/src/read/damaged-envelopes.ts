@@ -1,0 +1,60 @@
+/**
+ * Recognises envelopes that their writer has stored with useless wraps. Replicas cannot check wraps, so any writer can
+ * store one (docs/PROTOCOL.md "Rewrapping").
+ *
+ * Invariant: a missing or wrong secret in a keyring never makes an envelope look damaged.
+ */
+import { decode, encode, equalBytes, errorCode, utf8 } from '@cipherlog/core'
+import { labelledHash, labels } from '@cipherlog/crypto/hash'
+import { commitContentKey, generateReaderKey, openFromSender, readerKeyId } from '@cipherlog/crypto/seal'
+import { keyEnvelope, wrapInfo, wraps as wrapsCodec, type KeyEnvelope, type Wrap } from '@cipherlog/format'
+import { type Registry } from '@cipherlog/registry'
+import { type ListedEnvelope } from '../transport/connection.ts'
+import { type Keyring } from '../keys/keyring.ts'
+
+/** Whether the wrap for one of these keyrings does not hold the content key, or no wrap is for any reader at all. */
+export async function isDamaged(
+  { fixed, wraps }: ListedEnvelope,
+  registry: Registry,
+  keyrings: readonly Keyring[],
+): Promise<boolean> {
+  const envelope = decode(keyEnvelope, fixed, 1024)
+  const { keyset } = envelope
+  let isForOthers = false
+  for (const wrap of decode(wrapsCodec, wraps)) {
+    const isFor = (key: Uint8Array | undefined) => key !== undefined && equalBytes(readerKeyId(key), wrap.readerKeyId)
+    const version = registry.keyset(keyset)?.versions.get(wrap.wrapEpoch)?.version
+    if (!isFor(version?.publicKey) && version?.memberKeys?.some(({ key }) => isFor(key)) !== true) continue
+    for (const keyring of keyrings) {
+      const secretKey = keyring.keyVersion(registry.cluster, keyset, wrap.wrapEpoch)
+      if (secretKey === undefined) continue
+      const { publicKey } = await generateReaderKey({ bytes: () => secretKey.slice() })
+      if (isFor(publicKey)) return !(await holdsKey(wrap, labelledHash(labels.envelopeId, fixed), envelope, secretKey))
+    }
+    isForOthers = true
+  }
+  return !isForOthers
+}
+
+/** Whether a wrap opens to the content key that its envelope commits to. */
+export async function holdsKey(
+  wrap: Wrap,
+  id: Uint8Array,
+  { commit, ...envelope }: KeyEnvelope,
+  secretKey: Uint8Array,
+): Promise<boolean> {
+  const { enc, ciphertext, wrapEpoch } = wrap
+  try {
+    const info = wrapInfoOf(id, wrapEpoch, wrap.readerKeyId)
+    const contentKey = await openFromSender({ secretKey, enc, info, ciphertext })
+    return contentKey.length === 32 && equalBytes(commitContentKey({ ...envelope, contentKey }), commit)
+  } catch (error) {
+    if (errorCode(error) === 'ERR_OPEN_FAILED') return false
+    throw error
+  }
+}
+
+/** The HPKE `info` of a wrap. */
+export function wrapInfoOf(id: Uint8Array, wrapEpoch: number, readerKey: Uint8Array): Uint8Array {
+  return encode(wrapInfo, [utf8(labels.envelopeInfo), id, wrapEpoch, readerKey])
+}

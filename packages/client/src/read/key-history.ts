@@ -1,0 +1,281 @@
+/**
+ * What was stored under a name before: all its values and deletions, or the value at a position. Replicas search their
+ * logs for it. Each version is proven. That none is left out is what the replica says.
+ */
+import { equalBytes, VerificationError } from '@cipherlog/core'
+import { valuesMax, type CommandPlace, type KeyHistory } from '@cipherlog/api'
+import { placeOf } from '@cipherlog/registry'
+import { type CallOptions } from '../model/deadline.ts'
+import { type Connection, type HistoryQuery } from '../transport/connection.ts'
+import { type Value } from '../model/content.ts'
+import { anotherCommand } from '../model/errors.ts'
+import { notKnown, type ListedPlace } from './listing.ts'
+import { logTimeOf } from '../watch/log-time.ts'
+import { findNamespace } from '../verify/namespaces.ts'
+import {
+  factsOf,
+  readFrom,
+  wrongName,
+  type OpenedContent,
+  type ProvenPut,
+  type Read,
+  type ReadContext,
+  type Reader,
+} from './reader.ts'
+import { BehindError } from '../transport/replicas.ts'
+import { composed, readableForms } from '../model/unicode-forms.ts'
+import { proofIn, proveLeaf } from '../verify/stored-command.ts'
+import { isProblemOfValue } from '../model/value-problems.ts'
+import { parsePosition, watchStart } from '../verify/positions.ts'
+
+export interface HistoryOptions extends CallOptions {
+  /**
+   * Only versions up to this position, which counts too: `position` of anything that was read or written. A position in
+   * a group that never had the name is compared by log time, so the answer is as exact as the clocks of the two leaders.
+   */
+  readonly until?: string | undefined
+  /** Largest number of versions; default: all. */
+  readonly limit?: number | undefined
+}
+
+/** A value that a name had, or its deletion. */
+export interface Version<T = Value> extends Omit<Read<T>, 'value' | 'newest'> {
+  readonly op: 'put' | 'delete'
+  /** Undefined after a deletion, and with a `problem`. */
+  readonly value: T | undefined
+  /** Milliseconds. */
+  readonly logTime: number
+  /** Why it was not opened: an error code, such as `ERR_KEY_MISSING`. */
+  readonly problem: string | undefined
+}
+
+/**
+ * The versions of a name, the newest first.
+ * @param options.skip - the position of a version that the caller has already.
+ */
+export async function* versionsOf(
+  context: ReadContext,
+  place: ListedPlace,
+  name: string,
+  { until, limit = Infinity, skip }: HistoryOptions & { readonly skip?: string | undefined },
+): AsyncGenerator<Version> {
+  if (limit !== Infinity && (!Number.isSafeInteger(limit) || limit < 1)) {
+    throw new RangeError('limit is a number of versions, 1 or above')
+  }
+  let left = limit
+  for await (const found of commandsOf(context, place, name, until, limit)) {
+    const { head, logTime } = found.put
+    const op = head.op as Version['op']
+    const facts = { ...factsOf(found.put), op, logTime }
+    if (facts.position === skip) continue
+    try {
+      const content = await openVersion(place, found)
+      if (content === undefined) continue
+      const { value, subjectId } = content
+      const subject = subjectId === undefined ? {} : { subjectId }
+      yield { ...facts, ...subject, value: op === 'put' ? value : undefined, problem: undefined }
+    } catch (error) {
+      // A faulty writer must not hide what was there before.
+      if (!isProblemOfValue(error)) throw error
+      yield { ...facts, value: undefined, problem: error.code }
+    }
+    if (--left === 0) return
+  }
+}
+
+/** The value that a name had at a position; undefined if it had none. */
+export async function valueAt(
+  context: ReadContext,
+  place: ListedPlace,
+  name: string,
+  position: string,
+): Promise<Read | undefined> {
+  for await (const found of commandsOf(context, place, name, position, 1)) {
+    if (found.put.head.op === 'delete') return undefined
+    const content = await openVersion(place, found)
+    if (content === undefined) return undefined
+    const read = readFrom(found.put, content)
+    const hasExpired = read.expiresAt !== undefined && read.expiresAt <= (await logTimeAt(context, position))
+    return hasExpired ? undefined : read
+  }
+  return undefined
+}
+
+interface FoundCommand {
+  /** Of the log that has the key. */
+  readonly reader: Reader
+  /** The form of the name under which it is stored. */
+  readonly name: string
+  readonly place: CommandPlace
+  readonly put: ProvenPut
+}
+
+/** Undefined if its subject was erased meanwhile. */
+async function openVersion(
+  { partition }: ListedPlace,
+  { reader, name, put }: FoundCommand,
+): Promise<OpenedContent | undefined> {
+  const content = await reader.openUnlessErased(put)
+  if (content === undefined) return undefined
+  if (content.name !== name || content.partition !== partition) throw wrongName(put)
+  return content
+}
+
+/** Earlier versions of the SDK stored some names in another form. A name has one history. */
+async function* commandsOf(
+  context: ReadContext,
+  place: ListedPlace,
+  name: string,
+  until: string | undefined,
+  limit: number,
+): AsyncGenerator<FoundCommand> {
+  const { reader } = context
+  await findNamespace(context.view, place.namespace, 'kv')
+  const forms = reader.hasOlderForms(place) ? readableForms(name) : [composed(name)]
+  const { searches, heads } = await reader.underNameKey(place.namespace, async () => {
+    const searches = forms.map((form) => searchAll(context, place, form, until, Math.min(limit, valuesMax)))
+    return { searches, heads: await Promise.all(searches.map((each) => each.next())) }
+  })
+  for (;;) {
+    const newest = heads.reduce<number | undefined>((best, { done, value }, i) => {
+      if (done === true) return best
+      return best === undefined || isBefore(heads[best]!.value!.place, value.place) ? i : best
+    }, undefined)
+    if (newest === undefined) return
+    yield heads[newest]!.value!
+    heads[newest] = await searches[newest]!.next()
+  }
+}
+
+/** The commands of a name in one form, under all name keys. Everything under a later key was written later. */
+async function* searchAll(
+  context: ReadContext,
+  place: ListedPlace,
+  name: string,
+  until: string | undefined,
+  max: number,
+): AsyncGenerator<FoundCommand, undefined> {
+  let isLater = false
+  for (const { key } of context.reader.names.keysOf(place, name)) {
+    const query = { namespace: place.namespace, key, max, linearizable: true }
+    for await (const found of searchUntil(context, name, query, isLater ? undefined : until)) {
+      isLater = true
+      yield found
+    }
+  }
+  return undefined
+}
+
+/** Commands in one answer where the later ones have to be passed over. */
+const passedOverMin = 32
+
+/**
+ * The commands of a key up to a position. The logs that served the key follow each other, so a position in one of them is
+ * exact. A log that never served it ran beside them, and only log time relates the two. At equal times the generation decides,
+ * which is right wherever one log succeeds the other.
+ */
+async function* searchUntil(
+  context: ReadContext,
+  name: string,
+  query: HistoryQuery,
+  until: string | undefined,
+): AsyncGenerator<FoundCommand> {
+  const { logs } = context.view
+  const log = until === undefined ? undefined : await logs.require(parsePosition(until).origin)
+  if (log === undefined || logs.hasServed(log, placeOf(query.namespace, query.key))) {
+    yield* search(context, name, query, until)
+    return
+  }
+  const logTime = await logTimeAt(context, until!)
+  for await (const found of search(context, name, { ...query, max: Math.max(query.max, passedOverMin) }, undefined)) {
+    if ((found.put.logTime - logTime || found.place.generation - log.generation) < 0) yield found
+  }
+}
+
+async function* search(
+  { reader: whole }: ReadContext,
+  name: string,
+  asked: HistoryQuery,
+  until: string | undefined,
+): AsyncGenerator<FoundCommand> {
+  let before: CommandPlace | undefined
+  do {
+    const query = { ...asked, before }
+    const page = await whole.at(query.namespace, query.key, (reader) => readPage(reader, name, query, until))
+    yield* page.found
+    before = page.next
+  } while (before !== undefined)
+}
+
+interface Page {
+  readonly found: readonly FoundCommand[]
+  /** The place before which the search goes on. */
+  readonly next: CommandPlace | undefined
+}
+
+/** @param until - where a search begins that has no `before` yet. */
+async function readPage(reader: Reader, name: string, query: HistoryQuery, until: string | undefined): Promise<Page> {
+  const { view, replicas } = reader.context
+  const { namespace, key } = query
+  if (until !== undefined) await view.logs.trace({ view })
+  const start = until === undefined ? undefined : watchStart(view.lineage, { after: until })
+  const before =
+    query.before ?? (start && { generation: start.generation, leaf: start.leaf, command: start.commandsDone })
+  const seenSize = Math.max(view.history.head!.treeSize, start?.generation === view.generation ? start.knownSize : 0)
+  return replicas.read(async (connection) => {
+    if (connection.history === undefined) throw notKnown('search for older values')
+    const answer: KeyHistory = await reader.verifier.ask((knownLeaves) =>
+      connection.history!({ ...query, before, knownLeaves }),
+    )
+    if (answer.appliedLeafCount < seenSize) {
+      throw new BehindError(`The replica has an older state of ${namespace} than this client has seen.`)
+    }
+    const found: FoundCommand[] = []
+    for (const command of answer.values) {
+      const put = await reader.prove(connection, namespace, command, ['put', 'delete'])
+      if (!equalBytes(put.head.key!, key)) throw anotherCommand()
+      const place = { generation: view.logAt(put.origin)!.generation, leaf: put.leaf, command: put.command }
+      found.push({ reader, name, place, put })
+    }
+    checkOrder([...(before === undefined ? [] : [before]), ...found.map(({ place }) => place)])
+    // The next search begins before this one, and at or before the last command.
+    const last = found.at(-1)?.place
+    if (answer.next !== undefined && before !== undefined) checkOrder([before, answer.next])
+    if (answer.next !== undefined && last !== undefined && isBefore(last, answer.next)) throw outOfOrder()
+    return { found, next: answer.next }
+  })
+}
+
+/** The proven log time of a position in any log of the cluster, milliseconds. */
+async function logTimeAt({ view: { logs } }: ReadContext, position: string): Promise<number> {
+  return logs.readingHeirOf(await logs.require(parsePosition(position).origin), async ({ view, replicas }) => {
+    await logs.trace({ view })
+    const { generation, knownSize } = watchStart(view.lineage, { after: position })
+    const leaf = knownSize - 1
+    return replicas.read(async (connection: Connection) => {
+      const answer = await connection.receipt(leaf, publishedMsMax, generation)
+      const { leafRecord: record, tlogProof } = proofIn(answer)
+      await proveLeaf(view, connection, { index: leaf, record, tlogProof })
+      return logTimeOf(record)
+    })
+  })
+}
+
+/** Time to wait until a leaf is published. */
+const publishedMsMax = 5_000
+
+function isBefore(a: CommandPlace, b: CommandPlace): boolean {
+  return (a.generation - b.generation || a.leaf - b.leaf || a.command - b.command) < 0
+}
+
+/** @throws VerificationError unless each place lies before the last one. Otherwise a search could go on for ever. */
+function checkOrder(places: readonly CommandPlace[]): void {
+  if (places.some((place, i) => i > 0 && !isBefore(place, places[i - 1]!))) throw outOfOrder()
+}
+
+function outOfOrder(): VerificationError {
+  return new VerificationError(
+    'ERR_VERIFY_ORDER',
+    'The replica repeats commands or gives them out of order; ask another.',
+  )
+}

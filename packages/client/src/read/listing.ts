@@ -1,0 +1,294 @@
+/**
+ * Lists a kv namespace. Each value is proven. That none is left out is what the replica says, and nothing proves it.
+ *
+ * Replicas give pages in order of stored key. They cannot read hidden names, so the names are opened and compared here.
+ */
+import { CipherlogError, compareBytes, fromHex, toHex, utf8, VerificationError } from '@cipherlog/core'
+import { valuesMax } from '@cipherlog/api'
+import { nameKeyVersionOf } from '@cipherlog/format/name-key'
+import { type CallOptions } from '../model/deadline.ts'
+import { type ListQuery } from '../transport/connection.ts'
+import { type Value } from '../model/content.ts'
+import { isBefore } from '../verify/trusted-state.ts'
+import { keyBefore } from '../model/key-before.ts'
+import { findNamespace } from '../verify/namespaces.ts'
+import { isGone, type ProvenPut, type Read, type ReadContext, type Reader, wrongName } from './reader.ts'
+import { BehindError } from '../transport/replicas.ts'
+import { composed } from '../model/unicode-forms.ts'
+import { isProblemOfValue } from '../model/value-problems.ts'
+
+export interface ListOptions extends CallOptions {
+  /**
+   * Lists the whole namespace: the names outside any partition, and those of every partition, each with its `partition`.
+   * By default a list has only the names that `get` of the same handle finds.
+   */
+  readonly allPartitions?: boolean | undefined
+  /** Only names that start with this text. Hidden names are compared here, after all values were fetched. */
+  readonly prefix?: string | undefined
+  /** Ordered namespaces only: names from this one on, in order of their bytes in UTF-8. */
+  readonly from?: string | undefined
+  /** Ordered namespaces only: names before this one. */
+  readonly to?: string | undefined
+  /**
+   * Begins behind an entry: its `cursor`, or the `next` of a page. It may be stored, and stays valid whatever is
+   * written or deleted meanwhile.
+   */
+  readonly after?: string | undefined
+  /** Largest number of entries; default: all. */
+  readonly limit?: number | undefined
+  /** Default true: a quorum confirms before each page that no newer value was acknowledged. */
+  readonly linearizable?: boolean | undefined
+  /**
+   * Called for a value that cannot be opened, such as one without a key in this keyring. The list then goes on. Without
+   * it, the list ends there with the error.
+   */
+  readonly onProblem?: ((problem: UnreadableValue) => void) | undefined
+}
+
+/** A name with its newest value. */
+export interface Listed<T = Value> extends Read<T> {
+  readonly name: string
+  /** Only if the name is in a partition. */
+  readonly partition?: string
+  /** The place in the list, for `after`. */
+  readonly cursor: string
+}
+
+export interface ListPage<T = Value> {
+  readonly entries: readonly Listed<T>[]
+  /** For `after`; undefined at the end of the list. */
+  readonly next: string | undefined
+}
+
+export interface UnreadableValue {
+  readonly position: string
+  /** The client that wrote it, 16 bytes. */
+  readonly client: Uint8Array
+  readonly error: CipherlogError
+}
+
+/** A namespace, or one of its partitions. */
+export interface ListedPlace {
+  readonly namespace: string
+  readonly partition: string | undefined
+}
+
+/**
+ * The names in order of stored key. What is there all the time comes exactly once: where the first name key hides it that has a
+ * value, with its newest value.
+ */
+export async function* listNames(
+  context: ReadContext,
+  place: ListedPlace,
+  options: ListOptions,
+): AsyncGenerator<Listed> {
+  let left = checkedLimit(options.limit)
+  const { allPartitions = false } = options
+  if (allPartitions && place.partition !== undefined) {
+    throw new TypeError('allPartitions lists a whole namespace; use a handle without a partition')
+  }
+  const wanted = composed(options.prefix ?? '')
+  await findNamespace(context.view, place.namespace, 'kv')
+  const { names } = context.reader
+  const isOrdered = names.isOrdered(place.namespace)
+  if (!isOrdered && (options.from ?? options.to) !== undefined) {
+    throw new RangeError(`names of ${place.namespace} have no order; from and to are for ordered namespaces`)
+  }
+  // Servers can compare clear names.
+  const prefixes = () => (isOrdered ? [utf8(wanted)] : allPartitions ? [new Uint8Array(0)] : names.prefixesOf(place))
+  const after = options.after === undefined ? new Uint8Array(0) : keyOfCursor(options.after)
+  // An answer may show that the name key was replaced. Then there are more.
+  for (let i = 0, all = prefixes(); i < all.length; i++, all = prefixes()) {
+    const prefix = all[i]!
+    if (compareBytes(after.subarray(0, prefix.length), prefix) > 0) continue
+    for await (const entry of listUnder(context, place, { ...options, wanted, prefix, after, limit: left })) {
+      yield entry
+      if (--left === 0) return
+    }
+  }
+}
+
+interface KeyRange {
+  readonly wanted: string
+  readonly prefix: Uint8Array
+  readonly after: Uint8Array
+  readonly limit: number
+}
+
+/** The names whose stored keys begin with `prefix`. */
+async function* listUnder(
+  context: ReadContext,
+  place: ListedPlace,
+  {
+    wanted,
+    prefix,
+    after,
+    limit,
+    from,
+    to,
+    linearizable = true,
+    allPartitions,
+    onProblem,
+  }: Omit<ListOptions, 'after' | 'prefix' | 'limit'> & KeyRange,
+): AsyncGenerator<Listed> {
+  const isOrdered = context.reader.names.isOrdered(place.namespace)
+  const end = to === undefined ? undefined : utf8(composed(to))
+  const first = from === undefined || from === '' ? after : keyBefore(utf8(composed(from)))
+  const pageAfter = (last: Uint8Array, left: number): Promise<Page> => {
+    const max = wanted === '' || isOrdered ? Math.min(left, valuesMax) : valuesMax
+    const query = { namespace: place.namespace, prefix, after: last, max, linearizable }
+    const page = context.view.logs.unlessEnded(() => readPage(context, query))
+    // Nobody may wait for it any more.
+    page.catch(() => undefined)
+    return page
+  }
+  let left = limit
+  let reading: Promise<Page> | undefined
+  reading = pageAfter(compareBytes(first, after) > 0 ? first : after, left)
+  while (reading !== undefined) {
+    const page: Page = await reading
+    await context.view.catchUp()
+    const { reader, puts } = page
+    const next =
+      end !== undefined && page.next !== undefined && compareBytes(page.next, end) >= 0 ? undefined : page.next
+    // The next page is on its way while this one is opened, unless this one may be enough.
+    reading = next !== undefined && puts.length < left ? pageAfter(next, left - puts.length) : undefined
+    const openOne = async (put: ProvenPut) => {
+      const entry = await openEntry(reader, place, put, { allPartitions, onProblem })
+      if (entry?.name.startsWith(wanted) !== true) return undefined
+      return context.reader.names.areSeveral(place.namespace)
+        ? newestOf(context, { ...place, partition: entry.partition }, { put, entry }, { linearizable, onProblem })
+        : entry
+    }
+    // Each entry is a question more, and all go together.
+    const opened = context.reader.names.areSeveral(place.namespace) ? await Promise.all(puts.map(openOne)) : undefined
+    for (const [i, put] of puts.entries()) {
+      if (end !== undefined && compareBytes(put.head.key!, end) >= 0) return
+      const entry = opened === undefined ? await openOne(put) : opened[i]
+      if (entry === undefined) continue
+      yield entry
+      if (--left === 0) return
+    }
+    if (next !== undefined) reading ??= pageAfter(next, left)
+  }
+}
+
+/**
+ * The entry with the newest value of its name. Undefined if that is gone, or if an earlier name key hides a value too: the name is
+ * listed there.
+ */
+async function newestOf(
+  { reader }: ReadContext,
+  place: ListedPlace,
+  { put, entry }: { readonly put: ProvenPut; readonly entry: Listed },
+  { linearizable, onProblem }: Pick<ListOptions, 'onProblem'> & { readonly linearizable: boolean },
+): Promise<Listed | undefined> {
+  const all = await reader.newestUnderEach(place, entry.name, { linearizable, replicas: 'one' })
+  const [newest] = all
+  const first = all.findLast((each) => !isGone(each.put))
+  if (newest === undefined || first === undefined || isGone(newest.put)) return undefined
+  if (first.version !== nameKeyVersionOf(put.head.key!)) return undefined
+  if (newest === first) return entry
+  const value = await reader.at(place.namespace, newest.put.head.key!, (there) =>
+    openEntry(there, place, newest.put, { onProblem }),
+  )
+  return value && { ...value, cursor: entry.cursor }
+}
+
+/** A page of a list, for callers that show one at a time. */
+export async function pageOf<T extends { readonly cursor: string }>(
+  limit = valuesMax,
+  list: (limit: number) => AsyncIterable<T>,
+): Promise<{ readonly entries: readonly T[]; readonly next: string | undefined }> {
+  const entries: T[] = []
+  for await (const entry of list(limit)) entries.push(entry)
+  return { entries, next: entries.length < limit ? undefined : entries.at(-1)!.cursor }
+}
+
+interface Page {
+  /** Of the log that has the values. */
+  readonly reader: Reader
+  readonly puts: readonly ProvenPut[]
+  readonly next: Uint8Array | undefined
+}
+
+async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
+  const { namespace, after, prefix } = query
+  const { log, last: lastOfLog } = await context.view.logs.behind(namespace, after, prefix)
+  const { view, replicas } = log
+  const reader = context.reader.of(log)
+  const { history } = view
+  const seenSize = history.head!.treeSize
+  return replicas.read(async (connection) => {
+    if (connection.list === undefined) throw notKnown('list values')
+    const answer = await reader.verifier.ask((knownLeaves) => connection.list!({ ...query, knownLeaves }))
+    const { values, next, appliedLeafCount } = answer
+    const puts = await Promise.all(values.map((value) => reader.prove(connection, namespace, value)))
+    let last = after
+    for (const { head, leaf, command, origin } of puts) {
+      const known = history.position(namespace, head.key!)
+      if (known !== undefined && (origin !== history.origin || isBefore({ leaf, command }, known)))
+        throw behind(namespace)
+      // Otherwise a replica could repeat entries for ever.
+      if (compareBytes(head.key!, last) <= 0) throw outOfOrder()
+      last = head.key!
+    }
+    if (appliedLeafCount < seenSize) throw behind(namespace)
+    if (next !== undefined && (compareBytes(next, last) < 0 || compareBytes(next, after) <= 0)) throw outOfOrder()
+    return { reader, puts, next: next ?? lastOfLog }
+  })
+}
+
+/** Undefined if the value is erased or of another partition, or if it cannot be opened and `onProblem` takes that. */
+async function openEntry(
+  reader: Reader,
+  { namespace, partition }: ListedPlace,
+  put: ProvenPut,
+  { allPartitions, onProblem }: Pick<ListOptions, 'allPartitions' | 'onProblem'>,
+): Promise<Listed | undefined> {
+  const { head, client, origin, leaf, command } = put
+  const key = head.key!
+  try {
+    const content = await reader.openUnlessErased(put)
+    if (content === undefined) return undefined
+    const { name } = content
+    if (!reader.names.isKeyOf({ namespace, partition: content.partition }, name, key)) throw wrongName(put)
+    if (content.partition !== partition && allPartitions !== true) return undefined
+    const inPartition = content.partition === undefined ? {} : { partition: content.partition }
+    return { name, ...inPartition, ...reader.readOf(namespace, put, content), cursor: toHex(key) }
+  } catch (error) {
+    if (onProblem === undefined || !isProblemOfValue(error)) throw error
+    onProblem({ position: `${origin}#${leaf}.${command}`, client, error })
+    return undefined
+  }
+}
+
+/** @throws RangeError unless it is a number of entries. */
+export function checkedLimit(limit = Infinity): number {
+  if (limit === Infinity || (Number.isSafeInteger(limit) && limit >= 1)) return limit
+  throw new RangeError('limit is a number of entries, 1 or above')
+}
+
+export function keyOfCursor(cursor: string): Uint8Array {
+  try {
+    return fromHex(cursor)
+  } catch {
+    throw new RangeError(`${JSON.stringify(cursor.slice(0, 100))} is no place in a list; an entry has it as cursor`)
+  }
+}
+
+/** The replica has no such call. Another one may be newer. */
+export function notKnown(what: string): CipherlogError {
+  return new CipherlogError('ERR_UNIMPLEMENTED', `The replica's version cannot ${what}; upgrade the cluster.`)
+}
+
+export function behind(namespace: string): BehindError {
+  return new BehindError(`The replica has an older state of ${namespace} than this client has seen.`)
+}
+
+export function outOfOrder(): VerificationError {
+  return new VerificationError(
+    'ERR_VERIFY_ORDER',
+    'The replica repeats entries or gives them out of order; ask another.',
+  )
+}

@@ -1,0 +1,136 @@
+/** A reader asks a quorum or all replicas, and one of them lies, lags or is away. */
+import { CipherlogError } from '@cipherlog/core'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { type Cipherlog } from '../cipherlog.ts'
+import { type Dial } from '../transport/connection.ts'
+import { dialManyValues } from '../fixtures/many-values.fixture.ts'
+import { testGenesis, type Call } from '../fixtures/test-log.fixture.ts'
+import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+
+let world: TestWorld
+let writer: Cipherlog
+let dial: Dial
+beforeEach(async () => {
+  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  writer = await world.connect()
+  dial = dialManyValues(world.testLog)
+})
+afterEach(() => writer.close())
+
+/** What a client reads that has seen nothing yet. The first replica is the one that it would ask. */
+async function read(name: string, replicas: 'one' | 'quorum' | 'all', options: { readonly dial?: Dial } = {}) {
+  const log = await world.connect({ dial, readMsMax: 400, ...options })
+  try {
+    return (await log.kv('orders').get(name, { replicas }))?.value
+  } finally {
+    await log.close()
+  }
+}
+
+/** From now on, the first replica answers questions for values as it does now. */
+async function freezeFirst(): Promise<void> {
+  const { testLog } = world
+  const answers = new Map<string, unknown>()
+  const keyOf = ({ args }: Call): string => JSON.stringify(args)
+  testLog.intercept = async (call, next) => {
+    const answer = await next()
+    if (call.method === 'value') answers.set(keyOf(call), answer)
+    return answer
+  }
+  await read('7', 'all')
+  testLog.intercept = (call, next) =>
+    call.method === 'value' && call.endpoint === testLog.endpoints[0]
+      ? Promise.resolve(answers.get(keyOf(call)) ?? { value: undefined, appliedLeafCount: 1e6 })
+      : next()
+}
+
+describe.each(['the log', 'a group'])('in %s', (where) => {
+  beforeEach(async () => {
+    await writer.kv('orders').put('7', 'old')
+    if (where === 'a group') {
+      await world.operator.enableGroups()
+      await writer.kv('orders').put('7', 'old')
+    }
+    await freezeFirst()
+  })
+
+  test('one replica cannot hide a newer value from those who ask a quorum or all', async () => {
+    await writer.kv('orders').put('7', 'new')
+    expect(await read('7', 'one')).toBe('old')
+    expect(await read('7', 'quorum')).toBe('new')
+    await expect(read('7', 'all')).rejects.toMatchObject({ code: 'ERR_REPLICA_BEHIND' })
+  })
+
+  test('one replica cannot bring a deleted value back', async () => {
+    await writer.kv('orders').delete('7')
+    expect(await read('7', 'one')).toBe('old')
+    expect(await read('7', 'quorum')).toBeUndefined()
+  })
+
+  test('one replica cannot say that there is no value', async () => {
+    await writer.kv('orders').put('8', 'new')
+    expect(await read('8', 'one')).toBeUndefined()
+    expect(await read('8', 'quorum')).toBe('new')
+    await expect(read('8', 'all')).rejects.toMatchObject({ code: 'ERR_VERIFY_VALUE' })
+  })
+})
+
+test('those who ask all wait for a replica that lags', async () => {
+  await writer.kv('orders').put('7', 'old')
+  await freezeFirst()
+  const { intercept } = world.testLog
+  let isLate = true
+  let asked = 0
+  world.testLog.intercept = (call, next) => {
+    if (call.method === 'value' && call.endpoint === world.testLog.endpoints[0] && ++asked > 2) isLate = false
+    return isLate ? intercept(call, next) : next()
+  }
+  await writer.kv('orders').put('7', 'new')
+  expect(await read('7', 'all')).toBe('new')
+  expect(isLate).toBe(false)
+})
+
+test('a value that has expired is absent for a quorum too', async () => {
+  await writer.kv('orders').put('7', 'soon gone', { expiresIn: '1s' })
+  expect(await read('7', 'quorum')).toBe('soon gone')
+  world.testLog.clock.time += 2_000
+  await writer.log('audit').append('later')
+  expect(await read('7', 'quorum')).toBeUndefined()
+})
+
+test('a quorum is enough if one replica is away, and those who ask all are told', async () => {
+  await writer.kv('orders').put('7', 'new')
+  const { testLog } = world
+  testLog.intercept = (call, next) => {
+    if (call.endpoint === testLog.endpoints[2]) throw new CipherlogError('ERR_UNAVAILABLE', 'gone')
+    return next()
+  }
+  expect(await read('7', 'quorum')).toBe('new')
+  await expect(read('7', 'all')).rejects.toMatchObject({
+    code: 'ERR_UNAVAILABLE',
+    message: expect.stringContaining('2 of 3 replicas') as string,
+  })
+})
+
+test('a replica with two addresses counts once', async () => {
+  await writer.kv('orders').put('7', 'new')
+  const [first, second, third] = world.testLog.endpoints
+  const onlyFirst: Dial = (address, check) => dial(address === second ? first! : address, check)
+  world.testLog.intercept = (call, next) => {
+    if (call.endpoint === third) throw new CipherlogError('ERR_UNAVAILABLE', 'gone')
+    return next()
+  }
+  await expect(read('7', 'quorum', { dial: onlyFirst })).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+})
+
+test('replicas of the released version can be asked too', async () => {
+  await writer.kv('orders').put('7', 'new')
+  expect(await read('7', 'all', { dial: world.testLog.dial })).toBe('new')
+  expect(await read('8', 'all', { dial: world.testLog.dial })).toBeUndefined()
+})
+
+test('wrong options are refused', async () => {
+  const orders = writer.kv('orders')
+  await expect(orders.get('7', { replicas: 'two' as 'all' })).rejects.toThrow(RangeError)
+  await expect(orders.get('7', { replicas: 'all', at: 'x#1' })).rejects.toThrow(TypeError)
+})

@@ -1,0 +1,81 @@
+/**
+ * The newest value of a key by the word of several replicas. What is absent cannot be proven, so a replica that has no value
+ * shows the command that removed it. Then the newest command counts, and one replica can neither hide a value nor bring a
+ * deleted one back.
+ */
+import { decode, equalBytes, errorCode } from '@cipherlog/core'
+import { commandArguments, expiryTime } from '@cipherlog/format'
+import { type Connection } from '../transport/connection.ts'
+import { anotherCommand } from '../model/errors.ts'
+import { isGone, type ProvenPut, type Reader } from './reader.ts'
+import { askSeveral, type ReplicasAsked } from '../transport/quorum-read.ts'
+
+interface KeyOf {
+  readonly namespace: string
+  readonly key: Uint8Array
+}
+
+/** Largest difference that is believed between the clocks of this machine and of the log. */
+const clockErrorMsMax = 60_000
+
+/**
+ * @param prove - the value that one replica has.
+ * @throws as {@link askSeveral}.
+ */
+export async function newestValue(
+  reader: Reader,
+  which: Exclude<ReplicasAsked, 'one'>,
+  wanted: KeyOf,
+  prove: (connection: Connection) => Promise<ProvenPut | undefined>,
+): Promise<ProvenPut | undefined> {
+  const { view } = reader.context
+  const ask = () =>
+    askSeveral(reader.context, which, async (connection) => {
+      const put = await prove(connection)
+      return { put, last: put ?? (await removalOf(reader, connection, wanted)) }
+    })
+  const answers = await ask()
+  const placeOf = ({ origin, leaf, command }: ProvenPut) => [view.logAt(origin)!.generation, leaf, command] as const
+  const newest = answers.reduce((a, b) => {
+    if (a.last === undefined || b.last === undefined) return a.last === undefined ? b : a
+    const [ofA, ofB] = [placeOf(a.last), placeOf(b.last)]
+    const difference = ofB[0] - ofA[0] || ofB[1] - ofA[1] || ofB[2] - ofA[2]
+    // Of one command, a replica may know already that it has expired.
+    return difference > 0 || (difference === 0 && (b.put === undefined || isGone(b.put))) ? b : a
+  })
+  const { last } = newest
+  const isOlder = (answer: (typeof answers)[number]): boolean =>
+    answer.last?.leaf !== last?.leaf || answer.last?.command !== last?.command
+  if (which === 'all' && last?.origin === view.history.origin && answers.some(isOlder)) {
+    // Those that have an older state are asked until they have this one.
+    view.history.note(wanted.namespace, wanted.key, last)
+    await ask()
+  }
+  return newest.put
+}
+
+/** The command after which a key has no value; undefined if nobody has ever written it. */
+async function removalOf(
+  reader: Reader,
+  connection: Connection,
+  { namespace, key }: KeyOf,
+): Promise<ProvenPut | undefined> {
+  const query = { namespace, key, max: 1, linearizable: false }
+  if (connection.history === undefined) return undefined
+  try {
+    const answer = await reader.verifier.ask((knownLeaves) => connection.history!({ ...query, knownLeaves }))
+    const [command] = answer.values
+    if (command === undefined) return undefined
+    const last = await reader.prove(connection, namespace, command, ['put', 'delete'])
+    if (!equalBytes(last.head.key!, key)) throw anotherCommand()
+    const { head, logTime } = last
+    const expiry = head.args && decode(commandArguments, head.args).expiry
+    const endsAt = head.op === 'delete' ? 0 : expiry === undefined ? Infinity : expiryTime(expiry, logTime)
+    if (endsAt > reader.context.replicas.clock.now() + clockErrorMsMax) throw anotherCommand()
+    return last
+  } catch (error) {
+    // The replica's version knows no histories. It can only say that there is no value.
+    if (errorCode(error) === 'ERR_UNIMPLEMENTED') return undefined
+    throw error
+  }
+}

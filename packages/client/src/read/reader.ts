@@ -1,0 +1,357 @@
+/** Reads values. A value is opened only after its command is proven, and its name is compared after opening. */
+import { decode, equalBytes, errorCode, VerificationError } from '@cipherlog/core'
+import { openValue } from '@cipherlog/crypto/seal'
+import { commandArguments, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
+import { placeOf as placeOfKey } from '@cipherlog/registry'
+import { type Connection, type ProvenCommand } from '../transport/connection.ts'
+import { decodeContent, type Content, type Value } from '../model/content.ts'
+import { logEnded } from '../write/delivery.ts'
+import { type Envelopes, type OpenedEnvelope } from '../keys/envelopes.ts'
+import { anotherCommand, keyMissing } from '../model/errors.ts'
+import { isBefore, type Position } from '../verify/trusted-state.ts'
+import { type Keyring } from '../keys/keyring.ts'
+import { LeafVerifier } from '../verify/leaf-verifier.ts'
+import { Names, type NamePlace } from '../keys/names.ts'
+import { findNamespace } from '../verify/namespaces.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { newestValue } from './quorum-value.ts'
+import { BehindError, type Replicas } from '../transport/replicas.ts'
+import { contextOf } from '../keys/seal-command.ts'
+import { type ReplicasAsked } from '../transport/quorum-read.ts'
+import { composed, readableForms } from '../model/unicode-forms.ts'
+import { bodyOf } from '../verify/stored-command.ts'
+import { subjectIdOf } from '../model/subject-id.ts'
+import { ValueBatches } from './value-batches.ts'
+
+export interface ReaderOptions {
+  readonly cluster: Uint8Array
+  readonly keyring: Keyring
+  readonly view: LogView
+  readonly replicas: Replicas
+  readonly envelopes: Envelopes
+}
+
+/** What reads of many values need. */
+export interface ReadContext {
+  readonly view: LogView
+  readonly replicas: Replicas
+  readonly reader: Reader
+}
+
+/** A value and the proven facts about it. */
+export interface Read<T = Value> {
+  readonly value: T
+  /** Position of the command that wrote it. Proven. */
+  readonly position: string
+  readonly leaf: number
+  readonly command: number
+  /** The client that wrote it, 16 bytes. Its signature proves that. */
+  readonly client: Uint8Array
+  /** The replica claims that there is no newer value. Nothing proves that. */
+  readonly newest: 'claimed'
+  /** Size of the checkpoint that proves it. */
+  readonly treeSize: number
+  /** Log time from which on the name is absent, in milliseconds; undefined if the value does not expire. */
+  readonly expiresAt?: number
+  /**
+   * Identifies the subject under which the value was written; undefined if it has none. The log does not store the text of a
+   * subject. Give the id to a write as `subjectId` to keep the subject.
+   */
+  readonly subjectId?: string
+}
+
+/** An opened value, with the subject that its envelope names. */
+export interface OpenedContent extends Content, Pick<Read, 'subjectId'> {}
+
+interface HowAsked {
+  readonly linearizable: boolean
+  readonly replicas: ReplicasAsked
+}
+
+/** A value that a client put, before it is opened. Without ciphertext, it is the command after which a name has no value. */
+export interface ProvenPut {
+  /** Its `key` is there. */
+  readonly head: CommandHead
+  readonly client: Uint8Array
+  readonly leaf: number
+  readonly command: number
+  readonly ciphertext: Uint8Array
+  readonly treeSize: number
+  /** Of the log in which it stands. */
+  readonly origin: string
+  readonly logTime: number
+}
+
+/** The newest command of a name. */
+export interface NewestCommand {
+  readonly put: ProvenPut
+  /** Of the name key that hides the name there. */
+  readonly version: number
+  /** The form of the name under which it is stored. */
+  readonly name: string
+}
+
+/** Operations after which a name can be without a value. */
+const lastOperations = ['put', 'delete', 'erase']
+
+export const isGone = ({ ciphertext }: ProvenPut): boolean => ciphertext.length === 0
+
+export class Reader {
+  readonly names: Names
+  readonly #options: ReaderOptions
+  readonly #batches: ValueBatches
+  readonly verifier: LeafVerifier
+  /** Readers of other logs. */
+  readonly #others = new WeakMap<OpenLog, Reader>()
+
+  constructor(options: ReaderOptions) {
+    this.#options = options
+    const { view } = options
+    this.names = new Names(options)
+    this.verifier = new LeafVerifier(view)
+    this.#batches = new ValueBatches({
+      verifier: this.verifier,
+      leafOf: (namespace, key) => view.history.position(namespace, key)?.leaf,
+    })
+  }
+
+  /** Whether names may stand there in another form than the composed one. Earlier versions, which wrote them, knew neither partitions nor ordered namespaces. */
+  hasOlderForms({ namespace, partition }: NamePlace) {
+    return partition === undefined && !this.names.isOrdered(namespace)
+  }
+
+  /** Reads with the reader of the log that serves a key. */
+  at<T>(namespace: string, key: Uint8Array, read: (reader: Reader) => Promise<T>): Promise<T> {
+    return this.#options.view.logs.reading(
+      () => placeOfKey(namespace, key),
+      (log) => read(this.of(log)),
+    )
+  }
+
+  /** The reader of a log. */
+  of(log: OpenLog): Reader {
+    if (log.view === this.#options.view) return this
+    let reader = this.#others.get(log)
+    if (reader === undefined) this.#others.set(log, (reader = new Reader({ ...this.#options, ...log })))
+    return reader
+  }
+
+  /** For reads of many values. */
+  get context(): ReadContext {
+    const { view, replicas } = this.#options
+    return { view, replicas, reader: this }
+  }
+
+  /**
+   * The newest value of a name that a replica knows, with a proof that it was written. The name is returned as it was
+   * given.
+   */
+  async read(place: NamePlace, name: string, asked: HowAsked): Promise<Read | undefined> {
+    for (let erased: ProvenPut | undefined; ;) {
+      const newest = await this.newest(place, name, asked)
+      if (newest === undefined || isGone(newest.put)) return undefined
+      const { put } = newest
+      // A replica that is behind may still name the erased value.
+      if (erased !== undefined && equalBytes(erased.head.commandId, put.head.commandId)) return undefined
+      const content = await this.at(place.namespace, put.head.key!, (there) => there.openUnlessErased(put))
+      if (content !== undefined) {
+        if (content.name !== newest.name || content.partition !== place.partition) throw wrongName(put)
+        return readFrom(put, content)
+      }
+      // The subject was erased during the read, and the name may have got another value before that.
+      erased = put
+    }
+  }
+
+  /** The newest command of a name, under all forms and name keys. Undefined if the replica knows none. */
+  async newest(place: NamePlace, name: string, asked: HowAsked): Promise<NewestCommand | undefined> {
+    const { view } = this.#options
+    await findNamespace(view, place.namespace, 'kv')
+    const forms = this.hasOlderForms(place) ? readableForms(name) : [composed(name)]
+    const read = async () => (await Promise.all(forms.map((form) => this.newestUnderEach(place, form, asked)))).flat()
+    const found = await (asked.linearizable ? this.underNameKey(place.namespace, read) : read())
+    return found.reduce<NewestCommand | undefined>((newest, next) => {
+      if (newest === undefined) return next
+      // Nothing is written under an earlier key once there is a later one. Positions of two logs cannot be compared.
+      const isLater = next.version - newest.version || (isNewer(view, next.put, newest.put) ? 1 : -1)
+      return isLater > 0 ? next : newest
+    }, undefined)
+  }
+
+  /** The newest command of a name in exactly this form under each name key that has one, the key in force first. */
+  async newestUnderEach(place: NamePlace, name: string, asked: HowAsked): Promise<NewestCommand[]> {
+    const { namespace } = place
+    const found = await Promise.all(
+      this.names.keysOf(place, name).map(async ({ key, version }) => {
+        const put = await this.at(namespace, key, (there) => there.#newestAt({ namespace, key }, asked))
+        return put === undefined ? [] : [{ put, version, name }]
+      }),
+    )
+    return found.flat()
+  }
+
+  /** Reads again if an answer has shown that the name key was replaced: new names then stand elsewhere. */
+  async underNameKey<T>(namespace: string, read: () => Promise<T>): Promise<T> {
+    for (;;) {
+      const { current } = this.names.versionsOf(namespace)
+      const result = await read()
+      await this.#options.view.catchUp()
+      if (this.names.versionsOf(namespace).current === current) return result
+    }
+  }
+
+  async #newestAt(
+    { namespace, key }: { readonly namespace: string; readonly key: Uint8Array },
+    { linearizable, replicas: asked }: HowAsked,
+  ): Promise<ProvenPut | undefined> {
+    const { replicas, view } = this.#options
+    const prove = async (connection: Connection): Promise<ProvenPut | undefined> => {
+      const known = view.history.position(namespace, key)
+      const seenSize = view.history.head!.treeSize
+      const { value, appliedLeafCount } = await this.#batches.value(connection, { namespace, key, linearizable })
+      const behind = value === undefined ? known !== undefined && appliedLeafCount <= known.leaf : false
+      if (
+        behind ||
+        appliedLeafCount < seenSize ||
+        (value !== undefined && known !== undefined && isBefore(placeOf(value), known))
+      ) {
+        throw new BehindError(`The replica has an older state of ${namespace} than this client has seen.`)
+      }
+      if (value === undefined) return undefined
+      const proven = await this.#proveNewest(connection, namespace, value)
+      if (!equalBytes(proven.head.key!, key)) throw anotherCommand()
+      if (known !== undefined && proven.origin !== view.history.origin) {
+        throw new BehindError(
+          `The replica has a value of ${namespace} from before the restore, this client a newer one.`,
+        )
+      }
+      const seen = known === undefined ? view.lastSeen(namespace, key) : undefined
+      const generation = view.logAt(proven.origin)!.generation
+      if (
+        seen !== undefined &&
+        (generation < seen.generation || (generation === seen.generation && isBefore(proven, seen)))
+      ) {
+        throw new BehindError(`The replica has an older value of ${namespace} than this client has seen.`)
+      }
+      return proven
+    }
+    const stored =
+      asked === 'one' ? await replicas.read(prove) : await newestValue(this, asked, { namespace, key }, prove)
+    if (stored !== undefined) this.#note(namespace, stored)
+    return stored
+  }
+
+  /** The newest value of a name, opened. The client remembers its position. */
+  readOf(namespace: string, put: ProvenPut, content: OpenedContent): Read {
+    this.#note(namespace, put)
+    return readFrom(put, content)
+  }
+
+  #note(namespace: string, { origin, head, leaf, command }: ProvenPut): void {
+    const { history } = this.#options.view
+    // Positions of two generations cannot be compared.
+    if (origin === history.origin) history.note(namespace, head.key!, { leaf, command })
+  }
+
+  /** Opens the ciphertext of a command whose head is verified. */
+  async open(client: Uint8Array, head: CommandHead, ciphertext: Uint8Array): Promise<OpenedContent> {
+    const { cluster } = this.#options
+    if (head.envelope === undefined) throw keyMissing('anything to open a command without an envelope')
+    const { key: contentKey, subject } = await this.#openEnvelope(head, head.envelope)
+    const context = contextOf(cluster, client, head)
+    const content = decodeContent(openValue({ contentKey, context, sealed: ciphertext }))
+    return subject === undefined ? content : { ...content, subjectId: subjectIdOf(cluster, subject) }
+  }
+
+  /** Undefined if the subject of the value was erased after a replica had handed the value out. */
+  async openUnlessErased({ client, head, ciphertext }: ProvenPut): Promise<OpenedContent | undefined> {
+    try {
+      return await this.open(client, head, ciphertext)
+    } catch (error) {
+      if (errorCode(error) === 'ERR_ERASED') return undefined
+      throw error
+    }
+  }
+
+  /** This log may have ended since it gave the command. The log that serves the key now has its envelopes. */
+  async #openEnvelope({ namespace, key }: CommandHead, id: Uint8Array): Promise<OpenedEnvelope> {
+    const { envelopes, replicas, view } = this.#options
+    try {
+      return await envelopes.openWithSubject(id, replicas)
+    } catch (error) {
+      if (errorCode(error) !== logEnded) throw error
+      return view.logs.reading(
+        () => placeOfKey(namespace, key),
+        (log) => envelopes.openWithSubject(id, log.replicas),
+      )
+    }
+  }
+
+  /** Verifies that a command has a key in the namespace and one of these operations, and was applied. */
+  async prove(
+    connection: Connection,
+    namespace: string,
+    { ciphertext, ...place }: ProvenCommand,
+    ops: readonly string[] = ['put'],
+  ): Promise<ProvenPut> {
+    const proven = await this.#proveHead(connection, namespace, place, ops)
+    if (proven.head.ciphertext === undefined) throw anotherCommand()
+    return { ...proven, ciphertext: bodyOf(ciphertext, proven.head.ciphertext.sha256) }
+  }
+
+  async #proveNewest(connection: Connection, namespace: string, command: ProvenCommand): Promise<ProvenPut> {
+    const { ciphertext } = command
+    if (ciphertext.length > 0) return this.prove(connection, namespace, command)
+    return { ...(await this.#proveHead(connection, namespace, command, lastOperations)), ciphertext }
+  }
+
+  async #proveHead(
+    connection: Connection,
+    namespace: string,
+    { leaf, command }: Omit<ProvenCommand, 'ciphertext'>,
+    ops: readonly string[],
+  ): Promise<Omit<ProvenPut, 'ciphertext'>> {
+    const verified = await this.verifier.verify(connection, leaf)
+    const head = verified?.heads.get(command)
+    const right =
+      head !== undefined &&
+      head.namespace === namespace &&
+      ops.includes(head.op) &&
+      head.key !== undefined &&
+      verified?.record.verdicts?.[command] === verdicts.applied
+    if (!right) throw anotherCommand()
+    const { size: treeSize, origin } = verified.checkpoint
+    const { client, record } = verified
+    return { head, client, leaf: leaf.leaf, command, treeSize, origin, logTime: record.logTime }
+  }
+}
+
+const placeOf = ({ leaf: { leaf }, command }: ProvenCommand): Position => ({ leaf, command })
+
+/** What is proven about a value, whether it can be opened or not. */
+export function factsOf(put: ProvenPut): Omit<Read, 'value' | 'newest'> {
+  const { head, client, leaf, command, treeSize, origin, logTime } = put
+  const expiry = head.args && decode(commandArguments, head.args).expiry
+  const facts = { position: `${origin}#${leaf}.${command}`, leaf, command, client, treeSize }
+  return expiry === undefined ? facts : { ...facts, expiresAt: expiryTime(expiry, logTime) }
+}
+
+/** A proven command and its opened content, as a caller gets them. */
+export function readFrom(put: ProvenPut, { value, subjectId }: OpenedContent): Read {
+  return { value, newest: 'claimed', ...factsOf(put), ...(subjectId !== undefined && { subjectId }) }
+}
+
+export function wrongName({ client, leaf, command }: ProvenPut): VerificationError {
+  return new VerificationError(
+    'ERR_VERIFY_NAME',
+    'The value was sealed under another name than it is stored under; its writer is faulty. Tell an operator.',
+    { details: { client, leaf, command } },
+  )
+}
+
+/** Compares generations first, because each counts leaves anew. */
+function isNewer(view: LogView, a: ProvenPut, b: ProvenPut): boolean {
+  const generationOf = ({ origin }: ProvenPut): number => view.logs.named(origin)!.generation
+  return (generationOf(a) - generationOf(b) || a.leaf - b.leaf || a.command - b.command) > 0
+}

@@ -1,0 +1,130 @@
+import { CipherlogError } from '@cipherlog/core'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { type Cipherlog } from '../cipherlog.ts'
+import { type Dial } from '../transport/connection.ts'
+import { dialManyValues, type ManyValuesLog } from '../fixtures/many-values.fixture.ts'
+import { testGenesis } from '../fixtures/test-log.fixture.ts'
+import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+
+const names = Array.from({ length: 300 }, (_, i) => `order ${i}`)
+
+let world: TestWorld
+let log: Cipherlog
+let requests: ManyValuesLog
+const connect = async (dial: Dial): Promise<Cipherlog> => {
+  log = await world.connect({ dial })
+  return log
+}
+const readAll = (from: Cipherlog, which: readonly string[] = names) =>
+  Promise.all(which.map(async (name) => (await from.kv('orders').get(name))?.value))
+
+beforeEach(async () => {
+  world = await testWorld()
+  requests = []
+  const writer = await world.connect()
+  await Promise.all(names.map((name) => writer.kv('orders').put(name, `value of ${name}`)))
+  await writer.close()
+})
+afterEach(() => log.close())
+
+test('reads of the same moment go together, as many as a request takes', async () => {
+  await connect(dialManyValues(world.testLog, requests))
+  expect(await readAll(log)).toEqual(names.map((name) => `value of ${name}`))
+  expect(requests).toEqual([256, 44])
+  requests.length = 0
+  expect(await readAll(log, ['order 1', 'none', 'order 1', 'order 2'])).toEqual([
+    'value of order 1',
+    undefined,
+    'value of order 1',
+    'value of order 2',
+  ])
+  expect(requests).toEqual([3])
+})
+
+test('reads that come while two requests are under way wait for one of them, and then go together', async () => {
+  // One replica, so that no other one is asked if this machine is slow.
+  const { testLog, connect: connectAlone } = await testWorld(await testGenesis({ replicas: 1 }))
+  const answered = Promise.withResolvers<void>()
+  const dial: Dial = (endpoint, checkPeerKey) => {
+    const connection = dialManyValues(testLog, requests)(endpoint, checkPeerKey)
+    const values = connection.values!
+    const held: typeof values = (query) => answered.promise.then(() => values(query))
+    return Object.assign(connection, { values: held })
+  }
+  log = await connectAlone({ dial, readMsMax: 10_000 })
+  const reads: Promise<unknown>[] = []
+  for (let i = 0; i < 20; i++) {
+    reads.push(log.kv('orders').get(`order ${i}`))
+    await new Promise((resolve) => setImmediate(resolve))
+  }
+  answered.resolve()
+  await Promise.all(reads)
+  expect(requests).toEqual([1, 1, 18])
+})
+
+test('the rest is asked for again where an answer ends early', async () => {
+  await connect(dialManyValues(world.testLog, requests, 100))
+  expect(await readAll(log)).toEqual(names.map((name) => `value of ${name}`))
+  expect(requests).toEqual([256, 44, 156, 56])
+})
+
+test('replicas that know the call only by name are asked for one key at a time', async () => {
+  let calls = 0
+  const values = () => {
+    calls++
+    return Promise.reject(new CipherlogError('ERR_UNIMPLEMENTED', 'There is no such call.'))
+  }
+  await connect((...args) => Object.assign(world.testLog.dial(...args), { values }))
+  expect(await readAll(log)).toEqual(names.map((name) => `value of ${name}`))
+  expect(await readAll(log, ['order 7'])).toEqual(['value of order 7'])
+  expect(calls).toBe(2)
+})
+
+test('an answer with the value of another key is refused, and only the reader of that key is told', async () => {
+  await connect((...args) => {
+    const connection = dialManyValues(world.testLog, requests)(...args)
+    const values = connection.values!
+    return Object.assign(connection, {
+      values: async (query: Parameters<typeof values>[0]) => {
+        const answer = await values(query)
+        const [, ...others] = answer.values
+        return { ...answer, values: others.length === 0 ? answer.values : [others[0], ...others] }
+      },
+    })
+  })
+  const results = await Promise.allSettled(['order 1', 'order 2', 'order 3'].map((name) => log.kv('orders').get(name)))
+  // Asked for alone, the first key is answered rightly.
+  expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'fulfilled', 'fulfilled'])
+  expect(requests).toEqual([3, 1])
+})
+
+test('a leaf that was verified once is not sent again, and still proves its values', async () => {
+  const known: number[] = []
+  const dial: Dial = (...args) => {
+    const connection = dialManyValues(world.testLog, requests)(...args)
+    const values = connection.values!
+    return Object.assign(connection, {
+      values: (query: Parameters<typeof values>[0]) => {
+        known.push(query.knownLeaves!.length)
+        return values(query)
+      },
+    })
+  }
+  await connect(dial)
+  const first = await log.kv('orders').get('order 1')
+  expect(await log.kv('orders').get('order 1')).toEqual(first)
+  expect(await readAll(log)).toEqual(names.map((name) => `value of ${name}`))
+  expect(await readAll(log)).toEqual(names.map((name) => `value of ${name}`))
+  expect(known.slice(0, 2)).toEqual([0, 1])
+  expect(known.at(-1)).toBeGreaterThan(0)
+})
+
+test('a replica that leaves out a leaf which the client has not got is not believed', async () => {
+  await connect((...args) => {
+    const connection = dialManyValues(world.testLog, requests)(...args)
+    const values = connection.values!
+    const withoutLeaves: typeof values = (query) => values({ ...query, knownLeaves: [...Array(1000).keys()] })
+    return Object.assign(connection, { values: withoutLeaves })
+  })
+  await expect(log.kv('orders').get('order 1')).rejects.toMatchObject({ code: 'ERR_DECODE_VALUE' })
+})

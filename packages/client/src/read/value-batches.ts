@@ -1,0 +1,139 @@
+/**
+ * Sends reads that are made at the same time in one request. Callers need not know of each other.
+ *
+ * Reads of one namespace wait while {@link requestsAtOnceMax} requests are under way, and then go together. So each
+ * request takes as many as there are, and a single read never waits.
+ */
+import { CipherlogError, toHex, Turns } from '@cipherlog/core'
+import { valuesMax } from '@cipherlog/api'
+import { parseTlogProof } from '@cipherlog/merkle/verify'
+import { type LeafVerifier } from '../verify/leaf-verifier.ts'
+import { type Connection, type ProvenCommand, type StoredValue } from '../transport/connection.ts'
+
+/** Requests of one namespace under way to one replica. With two, client and replica work at the same time. */
+const requestsAtOnceMax = 2
+/**
+ * Reads under way to a replica that answers one key at a time. If it had hundreds, it would answer none for seconds, and
+ * readers would take it for frozen.
+ */
+const singleReadsMax = 16
+
+export interface ValueQuery {
+  readonly namespace: string
+  readonly key: Uint8Array
+  readonly linearizable: boolean
+}
+
+export interface NewestValue {
+  readonly value: ProvenCommand | undefined
+  readonly appliedLeafCount: number
+}
+
+export interface ValueBatchesOptions {
+  readonly verifier: Pick<LeafVerifier, 'ask'>
+  /** The leaf that probably holds the newest value of a key. */
+  readonly leafOf: (namespace: string, key: Uint8Array) => number | undefined
+}
+
+/** Everybody who waits for the value of one key. */
+interface Waiting {
+  readonly key: Uint8Array
+  readonly answer: PromiseWithResolvers<NewestValue>
+}
+
+interface Batch {
+  /** By key. */
+  readonly waiting: Map<string, Waiting>
+  requests: number
+}
+
+export class ValueBatches {
+  readonly #options: ValueBatchesOptions
+  readonly #batches = new WeakMap<Connection, Map<string, Batch>>()
+  /** Replicas of versions that answer one key at a time. */
+  readonly #single = new WeakMap<Connection, Turns>()
+
+  constructor(options: ValueBatchesOptions) {
+    this.#options = options
+  }
+
+  /** The newest value of a key, as the replica says. Nothing in it is verified. */
+  value(connection: Connection, query: ValueQuery): Promise<NewestValue> {
+    if (connection.values === undefined || this.#single.has(connection)) return this.#readOne(connection, query)
+    const { namespace, key, linearizable } = query
+    const batch = this.#batchOf(connection, `${namespace}/${linearizable}`)
+    const name = toHex(key)
+    let waiting = batch.waiting.get(name)
+    if (waiting === undefined) {
+      waiting = { key, answer: Promise.withResolvers() }
+      batch.waiting.set(name, waiting)
+      if (batch.requests < requestsAtOnceMax) void this.#run(connection, batch, { namespace, linearizable })
+    }
+    return waiting.answer.promise
+  }
+
+  #batchOf(connection: Connection, name: string): Batch {
+    let batches = this.#batches.get(connection)
+    if (batches === undefined) this.#batches.set(connection, (batches = new Map()))
+    let batch = batches.get(name)
+    if (batch === undefined) batches.set(name, (batch = { waiting: new Map(), requests: 0 }))
+    return batch
+  }
+
+  async #run(connection: Connection, batch: Batch, query: Omit<ValueQuery, 'key'>): Promise<void> {
+    batch.requests++
+    // Reads that are made in the same turn come first.
+    await Promise.resolve()
+    while (batch.waiting.size > 0) {
+      const taken = [...batch.waiting].slice(0, valuesMax)
+      for (const [name] of taken) batch.waiting.delete(name)
+      await this.#ask(
+        connection,
+        taken.map(([, waiting]) => waiting),
+        query,
+      )
+    }
+    batch.requests--
+  }
+
+  #readOne(connection: Connection, query: ValueQuery): Promise<NewestValue> {
+    let turns = this.#single.get(connection)
+    if (turns === undefined) this.#single.set(connection, (turns = new Turns(singleReadsMax)))
+    return turns.take(() => readOne(connection, query))
+  }
+
+  /** Never rejects: those who wait have the errors. */
+  async #ask(connection: Connection, waiting: readonly Waiting[], query: Omit<ValueQuery, 'key'>): Promise<void> {
+    const { verifier, leafOf } = this.#options
+    try {
+      for (let done = 0; done < waiting.length;) {
+        const rest = waiting.slice(done)
+        const keys = rest.map(({ key }) => key)
+        const { values, appliedLeafCount } = await verifier.ask(
+          (knownLeaves) => connection.values!({ ...query, keys, knownLeaves }),
+          keys.flatMap((key) => leafOf(query.namespace, key) ?? []),
+        )
+        for (const [i, value] of values.entries()) rest[i]!.answer.resolve({ value, appliedLeafCount })
+        done += values.length
+      }
+    } catch (error) {
+      const isOld = error instanceof CipherlogError && error.code === 'ERR_UNIMPLEMENTED'
+      for (const { key, answer } of waiting) {
+        if (isOld) answer.resolve(this.#readOne(connection, { ...query, key }))
+        else answer.reject(error)
+      }
+    }
+  }
+}
+
+async function readOne(connection: Connection, query: ValueQuery): Promise<NewestValue> {
+  const { value, appliedLeafCount } = await connection.value(query)
+  return { value: value && commandOf(value), appliedLeafCount }
+}
+
+function commandOf({ leaf, command, record, signed, ciphertext, tlogProof }: StoredValue): ProvenCommand {
+  const parsed = tlogProof === '' ? undefined : parseTlogProof(tlogProof)
+  const proof = parsed && { hashes: parsed.proof, checkpoint: parsed.checkpoint }
+  // The checkpoint shows the generation.
+  return { leaf: { generation: 0, leaf, record, signed, proof }, command, ciphertext }
+}

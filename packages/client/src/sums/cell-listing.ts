@@ -1,0 +1,175 @@
+/**
+ * Lists the cells of a namespace. That none is missing is what the replica says. Names are compared with the stored keys,
+ * so neither a replica nor another writer can give a cell a wrong one. Sums are proven as in a single read.
+ */
+import { valuesMax } from '@cipherlog/api'
+import { CipherlogError, compareBytes, decode, toHex, VerificationError } from '@cipherlog/core'
+import { sealedCellName } from '@cipherlog/format'
+import { type CallOptions } from '../model/deadline.ts'
+import { type CellNames, type GivenNames } from './cell-names.ts'
+import { readCell } from './cell-proof.ts'
+import { type CellsQuery } from '../transport/connection.ts'
+import { behind, checkedLimit, keyOfCursor, notKnown, outOfOrder } from '../read/listing.ts'
+import { findNamespace, type MachineName } from '../verify/namespaces.ts'
+import { type Reader } from '../read/reader.ts'
+import { type RegistryView } from '../verify/registry-view.ts'
+import { type Replicas } from '../transport/replicas.ts'
+import { composed } from '../model/unicode-forms.ts'
+
+export interface CellListOptions extends CallOptions {
+  /** Only names that start with this text. They are compared here, after all were fetched. */
+  readonly prefix?: string | undefined
+  /**
+   * Begins behind an entry: its `cursor`, or the `next` of a page. It may be stored, and stays valid whatever is written
+   * meanwhile.
+   */
+  readonly after?: string | undefined
+  /** Largest number of entries; default: all. */
+  readonly limit?: number | undefined
+  /** Also reads and opens each sum. */
+  readonly values?: boolean | undefined
+  /**
+   * Called for a sum that cannot be opened, such as one without a key in this keyring. The list then goes on. Without it,
+   * the list ends there with the error.
+   */
+  readonly onProblem?: ((problem: UnreadableSum) => void) | undefined
+}
+
+export interface ListedCell {
+  /**
+   * Empty for the namespace's own cell. If no name can be read, this is the stored key in hex: only older versions have added
+   * to the cell, or this keyring lacks the key to its sum.
+   */
+  readonly name: string
+  /** True if `name` is a stored key. `read` does not know such a cell. */
+  readonly unnamed?: true
+  /** The place in the list, for `after`. */
+  readonly cursor: string
+}
+
+export interface CellPage<T = ListedCell> {
+  readonly entries: readonly T[]
+  /** For `after`; undefined at the end of the list. */
+  readonly next: string | undefined
+}
+
+export interface UnreadableSum extends ListedCell {
+  readonly error: CipherlogError
+}
+
+/** Errors of a single sum. Its writers or this keyring are the reason, so no other replica could help. */
+const problems: ReadonlySet<string> = new Set(['ERR_KEY_MISSING', 'ERR_CELL_FAILED', 'ERR_OPEN_OUT_OF_RANGE'])
+
+/** Sums that are read at the same time. */
+const sumsTogether = 32
+
+export interface CellListContext {
+  readonly view: RegistryView
+  readonly replicas: Replicas
+  readonly names: CellNames
+  readonly reader: Reader
+}
+
+interface NamedCell {
+  /** All stored keys of its name, the newest first. */
+  readonly keys: readonly Uint8Array[]
+  readonly entry: ListedCell
+}
+
+/**
+ * The cells in order of stored key.
+ * @param read - the sum under several stored keys of one name. Without it, each cell is listed by itself, also where several have
+ *   one name.
+ */
+export async function* listCells<Sum extends object>(
+  context: CellListContext,
+  { namespace, machine }: { readonly namespace: string; readonly machine: MachineName },
+  options: CellListOptions,
+  read?: (keys: readonly Uint8Array[]) => Promise<Sum | undefined>,
+): AsyncGenerator<ListedCell> {
+  const prefix = composed(options.prefix ?? '')
+  let after: Uint8Array | undefined = keyOfCursor(options.after ?? '')
+  const definition = await findNamespace(context.view, namespace, machine)
+  for (let left = checkedLimit(options.limit); after !== undefined && left > 0;) {
+    const max = prefix === '' ? Math.min(left, valuesMax) : valuesMax
+    const query: CellsQuery = { namespace, after, max, linearizable: true }
+    const { cells, next }: Page = await context.view.logs.unlessEnded(() => readPage(context, query))
+    after = next
+    // Names under a newer name key are known from here on.
+    await context.view.catchUp()
+    const names = await Promise.all(cells.map((cell) => context.names.nameOf(definition, cell)))
+    const named = cells.map(({ key }, i): NamedCell => {
+      const [name, cursor] = [names[i], toHex(key)]
+      if (name === undefined) return { keys: [key], entry: { name: cursor, unnamed: true, cursor } }
+      const stored = context.reader.names.keysOf({ namespace }, name)
+      return { keys: stored.map((each) => each.key), entry: { name, cursor } }
+    })
+    const matching = named.filter(({ entry }) => prefix === '' || (!entry.unnamed && entry.name.startsWith(prefix)))
+    const isFirst = read && (await Promise.all(matching.map((cell) => isFirstOf(context, namespace, cell))))
+    const wanted = matching.filter((_, i) => isFirst?.[i] !== false)
+    while (wanted.length > 0 && left > 0) {
+      const some = wanted.splice(0, Math.min(sumsTogether, left))
+      const entries =
+        options.values === true && read !== undefined
+          ? await withSums(some, options, read)
+          : some.map(({ entry }) => entry)
+      yield* entries
+      left -= entries.length
+    }
+  }
+}
+
+/** Whether no earlier name key hides a cell of the same name: it is listed there. */
+async function isFirstOf({ view }: CellListContext, namespace: string, { keys, entry }: NamedCell): Promise<boolean> {
+  const at = keys.findIndex((key) => toHex(key) === entry.cursor)
+  const earlier = keys.slice(at + 1).map((key) => readCell({ view }, { namespace, key }))
+  return (await Promise.all(earlier)).every((cell) => cell === undefined)
+}
+
+interface Page {
+  readonly cells: readonly GivenNames[]
+  /** A key before that of the next cell; undefined: there are no more. */
+  readonly next: Uint8Array | undefined
+}
+
+async function readPage(context: CellListContext, query: CellsQuery): Promise<Page> {
+  const { namespace } = query
+  const { log, last: lastOfLog } = await context.view.logs.behind(namespace, query.after)
+  const { view, replicas } = log
+  const seenSize = view.history.head!.treeSize
+  return replicas.read(async (connection) => {
+    if (connection.cells === undefined) throw notKnown('list sums')
+    const { cells, more, appliedLeafCount } = await connection.cells(query)
+    let last = query.after
+    for (const { key } of cells) {
+      // Otherwise a replica could repeat cells for ever.
+      if (compareBytes(key, last) <= 0) throw outOfOrder()
+      last = key
+    }
+    if (more && cells.length === 0) throw outOfOrder()
+    if (appliedLeafCount < seenSize) throw behind(namespace)
+    const decoded = cells.map(({ key, names }) => ({ key, names: names.map((name) => decode(sealedCellName, name)) }))
+    return { cells: decoded, next: more ? decoded.at(-1)!.key : lastOfLog }
+  })
+}
+
+/** The entries with their sums, without those that cannot be opened. */
+async function withSums<Sum extends object>(
+  cells: readonly NamedCell[],
+  { onProblem }: CellListOptions,
+  read: (keys: readonly Uint8Array[]) => Promise<Sum | undefined>,
+): Promise<(ListedCell & Sum)[]> {
+  const sums = await Promise.allSettled(cells.map(({ keys }) => read(keys)))
+  return sums.flatMap((sum, i) => {
+    const { entry } = cells[i]!
+    if (sum.status === 'fulfilled') {
+      if (sum.value === undefined)
+        throw new VerificationError('ERR_VERIFY_CELL', `A replica lists a cell that is not there; ask another.`)
+      return [{ ...sum.value, ...entry }]
+    }
+    const error: unknown = sum.reason
+    if (onProblem === undefined || !(error instanceof CipherlogError) || !problems.has(error.code)) throw error
+    onProblem({ ...entry, error })
+    return []
+  })
+}

@@ -1,0 +1,135 @@
+/**
+ * Names of cells (docs/formats/command-arguments.md). The first contribution that a process makes to a cell carries the name,
+ * sealed to the readers, so that they can list cells. Later ones cost nothing.
+ */
+import { DecodeError, errorCode, toHex } from '@cipherlog/core'
+import {
+  agreeWithReaders,
+  agreeWithWriter,
+  cellNameKeyOf,
+  openCellName,
+  sealCellName,
+  type CellNameAgreement,
+} from '@cipherlog/crypto/seal'
+import { suites, type CommandArguments, type NamespaceDefinition, type SealedCellName } from '@cipherlog/format'
+import { cellNamesSince } from '@cipherlog/registry'
+import { type Done } from '../write/done.ts'
+import { secretOfVersion } from '../keys/key-shares.ts'
+import { type Keyring } from '../keys/keyring.ts'
+import { type Reader } from '../read/reader.ts'
+import { RecentKeys } from '../verify/recent-keys.ts'
+import { type RegistryView } from '../verify/registry-view.ts'
+import { type CommandPlace, type Sealing, type Writer } from '../write/writer.ts'
+
+/** Cells whose names are not sent again. */
+const givenMax = 65_536
+/** Agreements in memory. A client has one for each key version, and computing it takes 2 ms. */
+const agreementsMax = 4096
+
+export interface CellNamesOptions {
+  readonly keyring: Keyring
+  readonly reader: Reader
+  readonly writer: Writer
+  readonly view: RegistryView
+}
+
+/** A cell with the names that clients have given it. Any of them may be wrong. */
+export interface GivenNames {
+  readonly key: Uint8Array
+  readonly names: readonly SealedCellName[]
+}
+
+type Agreement = CellNameAgreement | undefined
+
+export class CellNames {
+  readonly #options: CellNamesOptions
+  readonly #given = new RecentKeys(givenMax)
+  /** With readers, by their public key; and with writers, by key version and ephemeral key. The oldest goes first. */
+  readonly #agreements = new Map<string, Promise<Agreement>>()
+
+  constructor(options: CellNamesOptions) {
+    this.#options = options
+  }
+
+  /** @param write - writes a contribution with these arguments. */
+  async give(
+    place: CommandPlace & { readonly key: Uint8Array },
+    name: string,
+    write: (others: CommandArguments | undefined) => Promise<Done>,
+  ): Promise<Done> {
+    const { writer, view } = this.#options
+    const { namespace, key } = place
+    const isKnown = this.#given.get(namespace, key) !== undefined
+    // Readers know the stored key of the empty name.
+    if (name === '' || isKnown || view.current.registry.rulesVersion < cellNamesSince) return write(undefined)
+    const cellName = await this.sealed(await writer.sealing(place), key, name)
+    if (cellName === undefined) return write(undefined)
+    const done = await write({ cellName })
+    // An earlier command of another process may have had no name.
+    if (!done.duplicate) this.#given.note(namespace, key, done)
+    return done
+  }
+
+  /** A name for the readers of the key in use. Undefined for BFV keys from before there were names. */
+  async sealed(sealing: Sealing, key: Uint8Array, name: string): Promise<SealedCellName | undefined> {
+    const agreement = await this.#withReaders(sealing)
+    if (agreement === undefined) return undefined
+    const { keyEpoch } = sealing.active
+    return { keyEpoch, ephemeral: agreement.ephemeral, name: sealCellName(agreement, key, name) }
+  }
+
+  #withReaders({ identity, namespace, active }: Sealing): Promise<Agreement> {
+    const { publicKey, nameKey } = active.version
+    const readers = namespace.suite === suites.elgamalBjj ? publicKey : nameKey
+    if (readers === undefined) return Promise.resolve(undefined)
+    return this.#agreement(toHex(readers), () => agreeWithReaders(readers, identity.secretKey))
+  }
+
+  /** The name of a listed cell; undefined if none that it was given is right, or can be opened with this keyring. */
+  async nameOf(namespace: NamespaceDefinition, { key, names }: GivenNames): Promise<string | undefined> {
+    const isRight = (name: string): boolean =>
+      this.#options.reader.names.isKeyOf({ namespace: namespace.name }, name, key)
+    if (isRight('')) return ''
+    for (const { keyEpoch, ephemeral, name: sealed } of names) {
+      const agreement = await this.#agreement(`${toHex(namespace.keyset)}/${keyEpoch}/${toHex(ephemeral)}`, () =>
+        this.#withWriter(namespace, keyEpoch, ephemeral),
+      )
+      const name = agreement && openCellName(agreement, key, sealed)
+      if (name !== undefined && isRight(name)) return name
+    }
+    return undefined
+  }
+
+  /** Undefined if the keyring lacks the key, or if the writer's is not valid. */
+  async #withWriter(
+    { keyset, suite }: NamespaceDefinition,
+    keyEpoch: number,
+    ephemeral: Uint8Array,
+  ): Promise<Agreement> {
+    const { keyring, view } = this.#options
+    const registry = await view.find((proven) =>
+      proven.registry.keyset(keyset)?.versions.has(keyEpoch) === true ? proven.registry : undefined,
+    )
+    if (registry === undefined) return undefined
+    try {
+      const secret = await secretOfVersion(keyring, registry, keyset, keyEpoch)
+      return agreeWithWriter(suite === suites.elgamalBjj ? secret : cellNameKeyOf(secret).secretKey, ephemeral)
+    } catch (error) {
+      if (error instanceof DecodeError || errorCode(error) === 'ERR_KEY_MISSING') return undefined
+      throw error
+    }
+  }
+
+  #agreement(place: string, agree: () => Agreement | Promise<Agreement>): Promise<Agreement> {
+    let agreement = this.#agreements.get(place)
+    if (agreement === undefined) {
+      agreement = (async () => agree())()
+      this.#agreements.set(place, agreement)
+      if (this.#agreements.size > agreementsMax) this.#agreements.delete(this.#agreements.keys().next().value!)
+      // A key may be added to the keyring.
+      const forget = (): void => void this.#agreements.delete(place)
+      agreement.then((found) => found ?? forget(), forget)
+    }
+    return agreement
+  }
+}

@@ -1,0 +1,337 @@
+/**
+ * `counter`: sums of amounts that only the readers see. Each contribution is encrypted (ElGamal), with a proof that it
+ * is in range. The proof is bound to its command.
+ */
+import { CipherlogError, toHex, utf8, type Random } from '@cipherlog/core'
+import { encryptElgamal } from '@cipherlog/crypto/seal'
+import { adjustmentsSince } from '@cipherlog/registry'
+import { checkArgument, checkOptions } from '../model/arguments.ts'
+import { readCell } from './cell-proof.ts'
+import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
+import { type CellNames } from './cell-names.ts'
+import { secretsOfSlices } from './cell-secrets.ts'
+import { checkedCellName } from '../model/content.ts'
+import { endingByItself, type CallLimits, type CallOptions } from '../model/deadline.ts'
+import { underNameKey } from '../write/name-key-barrier.ts'
+import { type WriteOptions } from '../write/idempotency-key.ts'
+import { type Keyring } from '../keys/keyring.ts'
+import { pageOf } from '../read/listing.ts'
+import { findNamespace } from '../verify/namespaces.ts'
+import { openSlice } from './open-slice.ts'
+import { optionKinds } from '../option-kinds.ts'
+import { type LazyProver, type ProveStage } from './prover.ts'
+import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
+import { type Reader } from '../read/reader.ts'
+import { type RegistryView } from '../verify/registry-view.ts'
+import { type Replicas } from '../transport/replicas.ts'
+import { requireRules } from '../verify/require-rules.ts'
+import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
+import { type SealedCommand } from '../write/session.ts'
+import { readableForms } from '../model/unicode-forms.ts'
+import { type Done, type Sealing, type Writer } from '../write/writer.ts'
+
+export interface CellsContext {
+  readonly keyring: Keyring
+  readonly view: RegistryView
+  readonly replicas: Replicas
+  readonly reader: Reader
+  readonly writer: Writer
+  readonly prover: LazyProver
+  readonly random: Random
+  readonly names: CellNames
+  /** The last opened sums, by namespace, key and epoch. The next search starts there. */
+  readonly openedSums: Map<string, bigint>
+}
+
+export interface CounterReading {
+  /** The sum of all contributions. */
+  readonly value: bigint
+  /** Number of contributions. */
+  readonly count: number
+  /** `origin#leaf` of the batch record that proves the sum. */
+  readonly position: string
+  /** Size of the checkpoint that proves it. */
+  readonly treeSize: number
+  /** Log time of the batch record, milliseconds. */
+  readonly logTime: number
+}
+
+export class Counter {
+  readonly namespace: string
+  readonly #context: CellsContext
+
+  constructor(namespace: string, context: CellsContext) {
+    this.namespace = namespace
+    this.#context = context
+  }
+
+  /**
+   * Adds an amount, or takes one back if it is negative: a refund, a credit. The proof takes 0.4 to 1 s.
+   * @param amount - 0 to 2^32 − 1, or −2^31 to −1; for a namespace with amounts of 16 bits 0 to 2^16 − 1, or −2^15 to −1.
+   *   Negative amounts need rules 3, and a grant to `adjust`.
+   * @param options.cell - 0 to 1,024 bytes of UTF-8, hidden from servers; default the namespace's own cell.
+   * @param options.hideSign - default false: servers see whether an amount may be negative. If true for all amounts, they
+   *   cannot tell which ones are. Such an amount is below 2^31.
+   * @param options.onProgress - called with the progress of the proof.
+   * @param options.idempotencyKey - makes adding it again harmless, for eight days: see {@link WriteOptions}.
+   * @param options.signal - stops proving too: `ERR_PROVE_ABORTED`.
+   * @throws RangeError outside the range, before anything is encrypted.
+   * @throws CipherlogError `ERR_PROVER_MISSING`, `ERR_PROVE_*`; else as `Kv.put`.
+   */
+  async add(
+    amount: bigint,
+    options: WriteOptions &
+      CallOptions & {
+        readonly cell?: string
+        readonly hideSign?: boolean
+        readonly onProgress?: (stage: ProveStage) => void
+      } = {},
+  ): Promise<Done> {
+    checkOptions('add', options, optionKinds.addAmount)
+    const { writer, view, names } = this.#context
+    const op = amount < 0n || options.hideSign === true ? 'adjust' : 'add'
+    checkAmount(amount, op, 32)
+    const name = checkedCellName(options.cell ?? '')
+    const place = { namespace: this.namespace, machine: 'counter', op, hides: { name } } as const
+    return writer.within(options, place, async (limited) => {
+      if (op === 'adjust') await requireRules(view, adjustmentsSince, 'negative amounts')
+      return underNameKey(writer, () => {
+        const key = writer.names.keyOf(this.namespace, name)
+        const keyed = { ...limited, key }
+        return names.give(keyed, name, (others) =>
+          writer.write(
+            keyed,
+            (sealing, args) =>
+              this.#seal(amount, op, key, sealing, { onProgress: options.onProgress, limits: limited.limits, args }),
+            { idempotencyKey: options.idempotencyKey, content: () => utf8(String(amount)), others },
+          ),
+        )
+      })
+    })
+  }
+
+  /** Encrypts and proves without sending. */
+  async sealAdd(amount: bigint, options: { readonly cell?: string } = {}): Promise<SealedCommand> {
+    checkOptions('sealAdd', options, optionKinds.sealAmount)
+    const { reader, writer } = this.#context
+    const key = reader.names.keyOf(this.namespace, checkedCellName(options.cell ?? ''))
+    const sealing = await writer.sealing({ namespace: this.namespace, machine: 'counter', op: 'add', key })
+    return this.#seal(amount, 'add', key, sealing, {})
+  }
+
+  /**
+   * The sum. It is verified against a cosigned checkpoint and then opened here, by a search. A sum up to 2^35 takes 0.1 s of
+   * processor time, and one up to 2^54, which four million of the largest amounts make, 2 s on average. Larger ones take
+   * minutes (docs/PERFORMANCE.md "Opening a sum"). Undefined if the replica knows no such cell.
+   * @param options.onProgress - called with the chance that the sum would have been found by now in the range that is
+   *   searched, 0 to 1.
+   * @throws CipherlogError `ERR_KEY_MISSING` if the keyring lacks the key of a slice; `ERR_OPEN_OUT_OF_RANGE`;
+   *   `ERR_REPLICA_BEHIND`; VerificationError `ERR_VERIFY_*`.
+   */
+  async read(
+    options: CallOptions & { readonly cell?: string; readonly onProgress?: (fraction: number) => void } = {},
+  ): Promise<CounterReading | undefined> {
+    checkOptions('read', options, optionKinds.readAmount)
+    const { cell = '', onProgress } = options
+    checkedCellName(cell)
+    return readWithinLimits(this.#context.replicas, options, (signal) => {
+      const progress = (fraction: number): void => {
+        // Ends the search too, which would go on for minutes.
+        signal?.throwIfAborted()
+        onProgress?.(fraction)
+      }
+      const { reader } = this.#context
+      return readForms(reader, this.namespace, cell, (key) => this.#readKey(key, progress), sumOfValues)
+    })
+  }
+
+  /**
+   * The total of several cells, each read and proven as by {@link Counter.read}. A cell to which nothing was added counts
+   * as 0. Position and time are those of the oldest reading. Undefined if there is none of the cells.
+   */
+  async total(cells: readonly string[], options: CallOptions = {}): Promise<CounterReading | undefined> {
+    checkArgument('the cells of total()', cells, 'Array')
+    checkOptions('total', options, optionKinds.call)
+    const readings = await Promise.all([...new Set(cells)].map((cell) => this.read({ ...options, cell })))
+    return readings.reduce(
+      (all, next) => (all === undefined || next === undefined ? (all ?? next) : joined(all, next, sumOfValues)),
+      undefined,
+    )
+  }
+
+  /**
+   * The cells to which something was added, in an order that has no meaning and does not change. What is there all the time
+   * comes exactly once, whatever is written meanwhile. That none is missing is what one replica says.
+   * @param options.values - also reads each sum, as {@link Counter.read} does. It does not add up what earlier versions
+   *   stored under another form of a name.
+   * @throws RangeError on invalid options; CipherlogError `ERR_UNIMPLEMENTED` if every replica is of an older version; else
+   *   as {@link Counter.read}.
+   */
+  list(options: CellListOptions & { readonly values: true }): AsyncGenerator<ListedCell & CounterReading>
+  list(options?: CellListOptions): AsyncGenerator<ListedCell>
+  list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
+    checkOptions('list', options, optionKinds.listCells)
+    return readEachWithinLimits<ListedCell>(this.#context.replicas, options, ({ last, limit }, left) =>
+      this.#list({ ...options, after: last?.cursor ?? options.after, limit }, left),
+    )
+  }
+
+  /** One page of {@link Counter.list}, of 256 entries if `limit` does not say otherwise. */
+  page(options: CellListOptions & { readonly values: true }): Promise<CellPage<ListedCell & CounterReading>>
+  page(options?: CellListOptions): Promise<CellPage>
+  async page(options: CellListOptions = {}): Promise<CellPage> {
+    checkOptions('page', options, optionKinds.listCells)
+    return readWithinLimits(this.#context.replicas, options, (signal) =>
+      pageOf(options.limit, (limit) => this.#list({ ...options, limit }, signal)),
+    )
+  }
+
+  /** @param left - ends searches too, which would go on for minutes. */
+  #list(options: CellListOptions, left: AbortSignal | undefined): AsyncGenerator<ListedCell> {
+    const { namespace } = this
+    const read = (key: Uint8Array) => this.#readKey(key, () => left?.throwIfAborted())
+    return listCells(this.#context, { namespace, machine: 'counter' }, options, (keys) =>
+      readTogether(keys, read, sumOfValues),
+    )
+  }
+
+  async #readKey(key: Uint8Array, onProgress?: (fraction: number) => void): Promise<CounterReading | undefined> {
+    const { view, openedSums } = this.#context
+    const namespace = await findNamespace(view, this.namespace, 'counter')
+    const state = await readCell(this.#context, { namespace: this.namespace, key })
+    if (state === undefined) return undefined
+    const { cell, log, batchLeaf, batchRecord, treeSize } = state
+    const secrets = await secretsOfSlices(this.#context.keyring, log, namespace.keyset, cell.slices, batchLeaf)
+    const bits = rangeBits(namespace.circuit)
+    let [value, count] = [0n, 0]
+    for (const [i, slice] of cell.slices.entries()) {
+      const place = `${this.namespace}#${toHex(key)}/${slice.keyEpoch}`
+      const near = openedSums.get(place) ?? 0n
+      const opened = await openSlice(slice, { secretKey: secrets[i]!, bits, near, onProgress })
+      openedSums.set(place, opened)
+      value += opened
+      count += slice.count
+    }
+    const position = `${log.history.origin}#${batchLeaf}`
+    return { value, count, position, treeSize, logTime: batchRecord.logTime }
+  }
+
+  async #seal(
+    amount: bigint,
+    op: 'add' | 'adjust',
+    key: Uint8Array,
+    { identity, proven, namespace, active }: Sealing,
+    options: {
+      readonly onProgress?: ((stage: ProveStage) => void) | undefined
+      readonly limits?: CallLimits | undefined
+      readonly args?: Uint8Array | undefined
+    },
+  ): Promise<SealedCommand> {
+    const { random, prover, replicas } = this.#context
+    const { registry } = proven
+    const { circuit = '' } = namespace
+    const bits = rangeBits(circuit)
+    checkAmount(amount, op, bits, ` of ${this.namespace}`)
+    // The circuit proves a range from 0. Replicas subtract what is added here.
+    const shifted = op === 'adjust' ? amount + 2n ** BigInt(bits - 1) : amount
+    const publicKey = active.version.publicKey!
+    const accepted = registry.circuit(circuit)
+    const head = startHead({
+      namespace,
+      op,
+      keyEpoch: active.keyEpoch,
+      random,
+      key,
+      circuit,
+      args: options.args,
+    })
+    const { ciphertext, randomness } = encryptElgamal({ publicKey, amount: shifted, random })
+    const { onProgress, limits } = options
+    const witness = {
+      bits,
+      amount: shifted,
+      randomness,
+      publicKey,
+      ciphertext,
+      context: contextOf(registry.cluster, identity.client, head),
+      verificationKey: accepted?.verificationKey,
+    } as const
+    // A development cluster has the keys of this release.
+    const sha256 = accepted?.ceremony
+    const ceremony = sha256 && (async () => (await transfer()).ceremonyFile(replicas.addresses, sha256))
+    const proof = await endingByItself(limits, async (signal) =>
+      (await prover.get()).proveSealedAmount(witness, { onProgress, signal, ceremony }),
+    )
+    return withBodies(head, { ciphertext, proof })
+  }
+}
+
+/** Loaded for clusters with a ceremony only. */
+const transfer = () => import('../node/ceremony-transfer.ts')
+
+/**
+ * Reads a cell under all forms of its name, because an earlier version may have used the form that was given.
+ * @param read - the sum under a stored key.
+ * @param add - adds two sums.
+ */
+export function readForms<T extends Reading>(
+  reader: Reader,
+  namespace: string,
+  name: string,
+  read: (key: Uint8Array) => Promise<T | undefined>,
+  add: (a: T, b: T) => Partial<T>,
+): Promise<T | undefined> {
+  return reader.underNameKey(namespace, () => {
+    const stored = readableForms(name).flatMap((form) => reader.names.keysOf({ namespace }, form))
+    return readTogether(
+      stored.map(({ key }) => key),
+      read,
+      add,
+    )
+  })
+}
+
+type Reading = Omit<CounterReading, 'value'>
+
+/**
+ * The sum of several cells of one name. What was added under an earlier name key stays there.
+ * @returns it as of the earliest of the batch records.
+ */
+export async function readTogether<T extends Reading>(
+  keys: readonly Uint8Array[],
+  read: (key: Uint8Array) => Promise<T | undefined>,
+  add: (a: T, b: T) => Partial<T>,
+): Promise<T | undefined> {
+  let all: T | undefined
+  for (const key of keys) {
+    const next = await read(key)
+    all = all === undefined || next === undefined ? (all ?? next) : joined(all, next, add)
+  }
+  return all
+}
+
+const sumOfValues = (a: CounterReading, b: CounterReading) => ({ value: a.value + b.value })
+
+/** Two readings as one, as of the earlier of their batch records. */
+function joined<T extends Reading>(a: T, b: T, add: (a: T, b: T) => Partial<T>): T {
+  return { ...(b.logTime < a.logTime ? b : a), count: a.count + b.count, ...add(a, b) }
+}
+
+/** @throws RangeError if the circuit can't prove the amount. */
+function checkAmount(amount: bigint, op: 'add' | 'adjust', bits: number, of = ''): void {
+  if (typeof amount !== 'bigint') throw new RangeError(`an amount${of} is a bigint, such as 1999n`)
+  const [least, end] = op === 'add' ? [0n, 2n ** BigInt(bits)] : [-(2n ** BigInt(bits - 1)), 2n ** BigInt(bits - 1)]
+  if (amount >= least && amount < end) return
+  const range = op === 'add' ? `0 to 2^${bits} - 1` : `-2^${bits - 1} to 2^${bits - 1} - 1`
+  throw new RangeError(`an amount${of} is ${range}; split a larger one`)
+}
+
+/** The range that a circuit proves. */
+function rangeBits(circuit: string | undefined): 16 | 32 {
+  if (circuit === 'sealed-amount-16') return 16
+  if (circuit === 'sealed-amount-32') return 32
+  throw new CipherlogError(
+    'ERR_CIRCUIT_UNKNOWN',
+    `This software cannot prove ${circuit}; install a version that knows the circuit.`,
+  )
+}

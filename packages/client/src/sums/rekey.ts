@@ -1,0 +1,286 @@
+/**
+ * Moves sums to the key in use (docs/PROTOCOL.md "Rekey"). Replicas check a proof for amounts, and two signatures for vectors
+ * (rekey-vectors.ts).
+ *
+ * It goes on where an earlier run stopped, because only sums under older keys are looked at. A shift could show the key to
+ * somebody who chose the sum. So only sums that are proven against a cosigned checkpoint are moved.
+ */
+import { encode, equalBytes, fromHex, PolicyError, toHex } from '@cipherlog/core'
+import { sealHeaderBytes } from '@cipherlog/crypto/evaluate/bfv'
+import { rekeyElgamal } from '@cipherlog/crypto/seal'
+import { suiteNames, suites, type NamespaceDefinition, type StoredSlice } from '@cipherlog/format'
+import { movedSums, movedSumsMax, type KeySwitches } from '@cipherlog/format/rekey'
+import { rekeySince } from '@cipherlog/registry'
+import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
+import { listCells } from './cell-listing.ts'
+import { readCell } from './cell-proof.ts'
+import { type CellsContext } from './counter.ts'
+import { type Done } from '../write/done.ts'
+import { RejectedError } from '../model/errors.ts'
+import { secretOfVersion } from '../keys/key-shares.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { activeVersion, type MachineName } from '../verify/namespaces.ts'
+import { type ProvenView } from '../verify/registry-view.ts'
+import { makeKeySwitches, openKeySwitches, sealMovedVectors } from './rekey-vectors.ts'
+import { requireRules } from '../verify/require-rules.ts'
+import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
+import { type SealedCommand } from '../write/session.ts'
+import { type Sealing } from '../write/writer.ts'
+
+export interface RekeyProgress {
+  readonly moved: number
+  /** Slices under older keys when the call began. */
+  readonly total: number
+}
+
+export interface RekeyOptions extends CallOptions {
+  /** Of vectors: what another reader got from {@link Cipherlog.makeKeySwitches}. */
+  readonly keySwitches?: Uint8Array | undefined
+  readonly onProgress?: (progress: RekeyProgress) => void
+}
+
+/** What {@link Cipherlog.rekey} did. */
+export interface Rekeyed {
+  /** The key version in use. */
+  readonly keyEpoch: number
+  /** Slices that were moved to it. */
+  readonly moved: number
+  /**
+   * Slices that are still under older versions. Contributions came meanwhile, and another run moves them. Or it is a vector
+   * that would then have more contributions than its namespace allows, or that a writer has spoilt.
+   */
+  readonly left: readonly LeftSlice[]
+}
+
+export interface LeftSlice {
+  readonly namespace: string
+  /** Name of the sum; its stored key in hex if no name can be read. */
+  readonly cell: string
+  readonly keyEpoch: number
+}
+
+/** How often slices are tried to which contributions come all the time. */
+const roundsMax = 3
+/** Cells that are read at the same time. */
+const readsTogether = 32
+
+interface FoundCell {
+  readonly namespace: NamespaceDefinition
+  readonly key: Uint8Array
+  /** Undefined if no name can be read. */
+  readonly name: string | undefined
+}
+
+/** A slice under an older key. */
+interface OldSlice {
+  readonly cell: FoundCell
+  readonly log: LogView
+  readonly slice: StoredSlice
+}
+
+/** {@link Cipherlog.rekey} describes it. */
+export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyOptions): Promise<Rekeyed> {
+  return withinLimits(context.writer.clock, options, async (limits) => {
+    const { view, keyring } = context
+    const { registry } = await sumsOf(context, keyset)
+    const { keyEpoch } = activeVersion(view.current, keyset)
+    const isAmount = registry.keyset(keyset)!.suite === suites.elgamalBjj
+    if (!isAmount && options.keySwitches === undefined) {
+      throw new PolicyError(
+        'ERR_POLICY_REKEY',
+        `Sums of vectors are moved by two readers. Let another one run \`cipherlog keys rekey ${toHex(keyset)} --out FILE\`, and use that file.`,
+      )
+    }
+    const switches = isAmount ? [] : openKeySwitches(options.keySwitches!, { keyring, registry, keyset }).switches
+    const canMove = ({ slice }: OldSlice): boolean =>
+      isAmount || (switches.some(({ from }) => from === slice.keyEpoch) && isUsable(slice.sum))
+    const seal = (batch: readonly OldSlice[], sealing: Sealing): Promise<SealedCommand> => {
+      const keySwitch = switches.find(({ from }) => from === batch[0]!.slice.keyEpoch)
+      return keySwitch === undefined
+        ? sealAmounts(context, batch, sealing)
+        : sealVectors(context, batch, keySwitch, sealing)
+    }
+    let old = await oldSlices(context, await cellsOf(context, keyset), keyEpoch)
+    const total = old.length
+    let moved = 0
+    for (let round = 0; round < roundsMax && old.length > 0; round++) {
+      const last = new Map<LogView, Done>()
+      let sent = 0
+      for (const batch of batchesOf(old.filter(canMove))) {
+        limits?.signal.throwIfAborted()
+        const done = await move(context, batch, seal, limits)
+        if (done !== undefined) last.set(batch[0]!.log, done)
+        sent += batch.length
+        options.onProgress?.({ moved: Math.min(moved + sent, total), total })
+      }
+      // The cells are then read as of a later batch record of their log.
+      for (const done of last.values()) await done.receipt()
+      const left = await oldSlices(context, [...new Set(old.map(({ cell }) => cell))], keyEpoch)
+      const there = new Set(left.map(nameOf))
+      moved += old.filter((each) => !there.has(nameOf(each))).length
+      old = left
+    }
+    return { keyEpoch, moved, left: old.map(described) }
+  })
+}
+
+/** The newest registry, if it allows to move sums of the keyset. */
+async function sumsOf({ view }: CellsContext, keyset: Uint8Array): Promise<ProvenView> {
+  await requireRules(view, rekeySince, 'rekeyed sums')
+  const proven = await view.refresh()
+  const suite = proven.registry.keyset(keyset)?.suite
+  if (suite !== undefined && (suite === suites.elgamalBjj || suite === suites.bfv4096)) return proven
+  const what = suite === undefined ? 'is not there' : `is of suite ${suiteNames[suite]}`
+  const why = suite === suites.bfv8192 ? ' Moving vectors takes two readers, and this suite allows only one.' : ''
+  throw new PolicyError(
+    'ERR_POLICY_KEYSET',
+    `The keyset ${toHex(keyset)} ${what}; only sums of elgamal-bjj and bfv-4096 can be moved to another key.${why}`,
+  )
+}
+
+/** {@link Cipherlog.makeKeySwitches} describes it. */
+export async function makeSwitches(context: CellsContext, keyset: Uint8Array): Promise<Uint8Array> {
+  const { registry } = await sumsOf(context, keyset)
+  if (registry.keyset(keyset)!.suite === suites.elgamalBjj) {
+    throw new PolicyError('ERR_POLICY_KEYSET', 'Amounts need no second reader: move them without a file.')
+  }
+  const { keyEpoch } = activeVersion(context.view.current, keyset)
+  const old = await oldSlices(context, await cellsOf(context, keyset), keyEpoch)
+  const epochs = [...new Set(old.map(({ slice }) => slice.keyEpoch))]
+  return makeKeySwitches(context.keyring, registry, keyset, epochs)
+}
+
+/** Writers can make a sum that hides nothing. No key opens it. */
+function isUsable(sum: Uint8Array): boolean {
+  return sum.subarray(sum.length - (sum.length - sealHeaderBytes) / 2).some((byte) => byte !== 0)
+}
+
+/** {@link Cipherlog.sumsUnder} describes it. */
+export async function sumsUnder(context: CellsContext, keyset: Uint8Array, keyEpoch: number): Promise<LeftSlice[]> {
+  await context.view.refresh()
+  const slices = await oldSlices(context, await cellsOf(context, keyset), keyEpoch + 1)
+  return slices.filter(({ slice }) => slice.keyEpoch === keyEpoch).map(described)
+}
+
+function nameOf({ cell: { namespace, key }, slice }: OldSlice): string {
+  return `${namespace.name} ${toHex(key)} ${slice.keyEpoch}`
+}
+
+function described({ cell: { namespace, name, key }, slice }: OldSlice): LeftSlice {
+  return { namespace: namespace.name, cell: name ?? toHex(key), keyEpoch: slice.keyEpoch }
+}
+
+/** Every cell of the keyset's namespaces. That none is missing is what the replicas say. */
+async function cellsOf(context: CellsContext, keyset: Uint8Array): Promise<FoundCell[]> {
+  const cells: FoundCell[] = []
+  for (const namespace of context.view.current.registry.namespaces()) {
+    if (!equalBytes(namespace.keyset, keyset) || namespace.application !== undefined) continue
+    const place = { namespace: namespace.name, machine: namespace.machine as MachineName }
+    for await (const { name, unnamed, cursor } of listCells(context, place, {})) {
+      cells.push({ namespace, key: fromHex(cursor), name: unnamed === true ? undefined : name })
+    }
+  }
+  return cells
+}
+
+/** The slices of these cells whose keys are older than `keyEpoch`, each proven. */
+async function oldSlices(context: CellsContext, cells: readonly FoundCell[], keyEpoch: number): Promise<OldSlice[]> {
+  const found: OldSlice[] = []
+  for (let at = 0; at < cells.length; at += readsTogether) {
+    const some = cells.slice(at, at + readsTogether)
+    const states = await Promise.all(
+      some.map(({ namespace, key }) => readCell(context, { namespace: namespace.name, key })),
+    )
+    for (const [i, state] of states.entries()) {
+      const slices = state?.cell.slices.filter((slice) => slice.keyEpoch < keyEpoch) ?? []
+      found.push(...slices.map((slice) => ({ cell: some[i]!, log: state!.log, slice })))
+    }
+  }
+  return found
+}
+
+/** The slices of a command have one log, one namespace and one key version. */
+function batchesOf(slices: readonly OldSlice[]): OldSlice[][] {
+  const batches: OldSlice[][] = []
+  const open = new Map<string, OldSlice[]>()
+  for (const each of slices) {
+    const { cell, log, slice } = each
+    const name = `${cell.namespace.name} ${slice.keyEpoch} ${log.history.origin}`
+    let batch = open.get(name)
+    if (batch === undefined || batch.length >= movedSumsMax) {
+      batch = []
+      batches.push(batch)
+      open.set(name, batch)
+    }
+    batch.push(each)
+  }
+  return batches
+}
+
+/** Undefined if contributions have come to each of the slices. */
+async function move(
+  context: CellsContext,
+  slices: readonly OldSlice[],
+  seal: (slices: readonly OldSlice[], sealing: Sealing) => Promise<SealedCommand>,
+  limits: CallLimits | undefined,
+): Promise<Done | undefined> {
+  const { namespace, key } = slices[0]!.cell
+  const place = { namespace: namespace.name, machine: namespace.machine as MachineName, op: 'rekey', key, limits }
+  try {
+    return await context.writer.write(place, (sealing) => seal(slices, sealing), {
+      idempotencyKey: undefined,
+      content: () => new Uint8Array(0),
+    })
+  } catch (error) {
+    if (error instanceof RejectedError && error.code === 'ERR_REJECTED_CHANGED') return undefined
+    throw error
+  }
+}
+
+/** The cell's name for readers of the key in use. */
+function renamed({ names }: CellsContext, { key, name }: FoundCell, sealing: Sealing) {
+  return name === undefined ? undefined : names.sealed(sealing, key, name)
+}
+
+async function sealVectors(
+  context: CellsContext,
+  slices: readonly OldSlice[],
+  keySwitch: KeySwitches['switches'][number],
+  sealing: Sealing,
+): Promise<SealedCommand> {
+  const moved = []
+  for (const { cell, slice } of slices) {
+    moved.push({ key: cell.key, sum: slice.sum, name: await renamed(context, cell, sealing) })
+  }
+  return sealMovedVectors(context, moved, keySwitch, sealing)
+}
+
+async function sealAmounts(
+  context: CellsContext,
+  slices: readonly OldSlice[],
+  sealing: Sealing,
+): Promise<SealedCommand> {
+  const { keyring, random } = context
+  const { identity, proven, namespace, active } = sealing
+  const { registry } = proven
+  const from = slices[0]!.slice.keyEpoch
+  const head = startHead({ namespace, op: 'rekey', keyEpoch: active.keyEpoch, random, key: slices[0]!.cell.key })
+  const secrets = []
+  for (const epoch of [from, active.keyEpoch]) {
+    secrets.push(await secretOfVersion(keyring, registry, namespace.keyset, epoch))
+  }
+  const { shifts, proof } = rekeyElgamal({
+    from: secrets[0]!,
+    to: secrets[1]!,
+    sums: slices.map(({ slice }) => slice.sum),
+    context: contextOf(registry.cluster, identity.client, head),
+    random,
+  })
+  const sums = []
+  for (const [i, { cell }] of slices.entries()) {
+    const [c1, shift] = [shifts.slice(128 * i, 128 * i + 64), shifts.slice(128 * i + 64, 128 * i + 128)]
+    const name = await renamed(context, cell, sealing)
+    sums.push({ key: cell.key, c1, shift, ...(name === undefined ? {} : { name }) })
+  }
+  return withBodies(head, { ciphertext: encode(movedSums, { from, sums }), proof })
+}

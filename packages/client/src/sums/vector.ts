@@ -1,0 +1,243 @@
+/**
+ * `vector`: sums of vectors of small integers (BFV). Writers declare the bounds, and they are checked only here, after
+ * opening. Only the key holder may see an opened sum: see docs/PROTOCOL.md "BFV trusts its writers".
+ */
+import { CipherlogError, utf8, type Random } from '@cipherlog/core'
+import { bfvSuites, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
+import { loadBfvClient } from '@cipherlog/crypto/seal'
+import { type NamespaceDefinition, type StoredSlice } from '@cipherlog/format'
+import { checkArgument, checkOptions } from '../model/arguments.ts'
+import { type CallOptions } from '../model/deadline.ts'
+import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
+import { readCell } from './cell-proof.ts'
+import { secretsOfSlices } from './cell-secrets.ts'
+import { checkedCellName } from '../model/content.ts'
+import { readForms, readTogether, type CellsContext, type CounterReading } from './counter.ts'
+import { underNameKey } from '../write/name-key-barrier.ts'
+import { type WriteOptions } from '../write/idempotency-key.ts'
+import { pageOf } from '../read/listing.ts'
+import { findNamespace } from '../verify/namespaces.ts'
+import { optionKinds } from '../option-kinds.ts'
+import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
+import { startHead, withBodies } from '../keys/seal-command.ts'
+import { type SealedCommand } from '../write/session.ts'
+import { type Done, type Sealing } from '../write/writer.ts'
+
+export interface VectorReading extends Omit<CounterReading, 'value'> {
+  /** Sums, one for each of the namespace's `length` places. */
+  readonly values: number[]
+}
+
+export interface VectorStatistics extends Omit<VectorReading, 'values'> {
+  /** Average of each measurement. */
+  readonly means: number[]
+  /** Mean square of the deviation from the average. */
+  readonly variances: number[]
+}
+
+export class Vector {
+  readonly namespace: string
+  readonly #context: CellsContext
+
+  constructor(namespace: string, context: CellsContext) {
+    this.namespace = namespace
+    this.#context = context
+  }
+
+  /**
+   * Adds a vector.
+   * @param values - at most `length` integers between ±`maxAbs`, as the namespace declares; where it is shorter it counts as 0.
+   * @param options.idempotencyKey - makes adding it again harmless, for eight days: see {@link WriteOptions}.
+   * @throws RangeError outside these bounds, before anything is encrypted; else as `Kv.put`.
+   */
+  async add(values: readonly number[], options: WriteOptions & { readonly cell?: string } = {}): Promise<Done> {
+    if (!ArrayBuffer.isView(values)) checkArgument('the values of add()', values, 'Array')
+    checkOptions('add', options, optionKinds.addVector)
+    const { writer, names } = this.#context
+    // `every` passes over holes; the copy has undefined in their places.
+    if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector holds integers')
+    const name = checkedCellName(options.cell ?? '')
+    const place = { namespace: this.namespace, machine: 'vector', op: 'add', hides: { name } } as const
+    return writer.within(options, place, (limited) =>
+      underNameKey(writer, () => {
+        const key = writer.names.keyOf(this.namespace, name)
+        const keyed = { ...limited, key }
+        return names.give(keyed, name, (others) =>
+          writer.write(
+            keyed,
+            (sealing, args) => sealVector(values, key, sealing, { random: this.#context.random, args }),
+            { idempotencyKey: options.idempotencyKey, content: () => utf8(JSON.stringify(values)), others },
+          ),
+        )
+      }),
+    )
+  }
+
+  /**
+   * The sums. They are verified against a cosigned checkpoint and then opened here. Undefined if the replica knows no
+   * such cell.
+   * @throws CipherlogError `ERR_CELL_FAILED`, always the same, if any of the N slots cannot be the sum of contributions
+   *   within the declared bounds: a writer has broken them. Do not show the opened values to anybody.
+   * @throws as `Counter.read`.
+   */
+  async read(options: CallOptions & { readonly cell?: string } = {}): Promise<VectorReading | undefined> {
+    checkOptions('read', options, optionKinds.readVector)
+    const { cell = '' } = options
+    checkedCellName(cell)
+    return readWithinLimits(this.#context.replicas, options, () =>
+      readForms(this.#context.reader, this.namespace, cell, (key) => this.#readKey(key), sumOfVectors),
+    )
+  }
+
+  /**
+   * Adds measurements with their squares, so that {@link Vector.statistics} finds average and variance. The namespace
+   * needs two places for each measurement, and a `maxAbs` that its square keeps to. Throws as {@link Vector.add}.
+   */
+  async addSample(
+    measurements: readonly number[],
+    options: WriteOptions & { readonly cell?: string } = {},
+  ): Promise<Done> {
+    checkArgument('the measurements of addSample()', measurements, 'Array')
+    checkOptions('addSample', options, optionKinds.addVector)
+    return this.add(
+      measurements.flatMap((value) => [value, value * value]),
+      options,
+    )
+  }
+
+  /**
+   * Average and variance of a cell to which only {@link Vector.addSample} has added.
+   * @throws CipherlogError `ERR_CELL_NO_SAMPLES` if the sums cannot be those of measurements and their squares. Not every
+   *   plain `add` shows that way. Else as {@link Vector.read}.
+   */
+  async statistics(options: CallOptions & { readonly cell?: string } = {}): Promise<VectorStatistics | undefined> {
+    checkOptions('statistics', options, optionKinds.readVector)
+    const reading = await this.read(options)
+    if (reading === undefined) return undefined
+    const { values, ...rest } = reading
+    const mean = (at: number): number => values[at]! / rest.count
+    const places = Array.from({ length: Math.floor(values.length / 2) }, (_, i) => 2 * i)
+    if (!places.every((at) => areSumsOfSamples(rest.count, BigInt(values[at]!), BigInt(values[at + 1]!)))) {
+      throw new CipherlogError(
+        'ERR_CELL_NO_SAMPLES',
+        'The cell has no statistics, because add() has written to it; use addSample() for every contribution, or read().',
+      )
+    }
+    // Rounding must not make a variance of 0 negative.
+    const variances = places.map((at) => Math.max(0, mean(at + 1) - mean(at) ** 2))
+    return { ...rest, means: places.map(mean), variances }
+  }
+
+  /** As {@link Counter.list}. */
+  list(options: CellListOptions & { readonly values: true }): AsyncGenerator<ListedCell & VectorReading>
+  list(options?: CellListOptions): AsyncGenerator<ListedCell>
+  list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
+    checkOptions('list', options, optionKinds.listCells)
+    return readEachWithinLimits<ListedCell>(this.#context.replicas, options, ({ last, limit }) =>
+      this.#list({ ...options, after: last?.cursor ?? options.after, limit }),
+    )
+  }
+
+  /** One page of {@link Vector.list}, of 256 entries if `limit` does not say otherwise. */
+  page(options: CellListOptions & { readonly values: true }): Promise<CellPage<ListedCell & VectorReading>>
+  page(options?: CellListOptions): Promise<CellPage>
+  async page(options: CellListOptions = {}): Promise<CellPage> {
+    checkOptions('page', options, optionKinds.listCells)
+    return readWithinLimits(this.#context.replicas, options, () =>
+      pageOf(options.limit, (limit) => this.#list({ ...options, limit })),
+    )
+  }
+
+  #list(options: CellListOptions): AsyncGenerator<ListedCell> {
+    const { namespace } = this
+    return listCells(this.#context, { namespace, machine: 'vector' }, options, (keys) =>
+      readTogether(keys, (key) => this.#readKey(key), sumOfVectors),
+    )
+  }
+
+  async #readKey(key: Uint8Array): Promise<VectorReading | undefined> {
+    const { view } = this.#context
+    const namespace = await findNamespace(view, this.namespace, 'vector')
+    const state = await readCell(this.#context, { namespace: this.namespace, key })
+    if (state === undefined) return undefined
+    const { cell, log, batchLeaf, batchRecord, treeSize } = state
+    const secrets = await secretsOfSlices(this.#context.keyring, log, namespace.keyset, cell.slices, batchLeaf)
+    const { length } = limitsOf(namespace)
+    const values = new Array<number>(length).fill(0)
+    let count = 0
+    for (const [i, slice] of cell.slices.entries()) {
+      const sums = await openSlice(namespace, slice, secrets[i]!)
+      for (const [at, sum] of sums.entries()) values[at]! += sum
+      count += slice.count
+    }
+    const position = `${log.history.origin}#${batchLeaf}`
+    return { values, count, position, treeSize, logTime: batchRecord.logTime }
+  }
+}
+
+/** Two facts hold for any `count` integers: a square has the parity of its root, and equal numbers have the smallest squares. */
+function areSumsOfSamples(count: number, sum: bigint, squares: bigint): boolean {
+  if (count === 1) return squares === sum * sum
+  return (squares - sum) % 2n === 0n && squares >= sum && squares >= -sum && BigInt(count) * squares >= sum * sum
+}
+
+const sumOfVectors = (a: VectorReading, b: VectorReading) => ({
+  values: a.values.map((value, i) => value + b.values[i]!),
+})
+
+async function sealVector(
+  values: readonly number[],
+  key: Uint8Array,
+  { namespace, active }: Sealing,
+  { random, args }: { readonly random: Random; readonly args: Uint8Array | undefined },
+): Promise<SealedCommand> {
+  const { length, maxAbs } = limitsOf(namespace)
+  if (values.length > length) throw new RangeError(`a vector of ${namespace.name} has at most ${length} values`)
+  const outside = values.find((value) => Math.abs(value) > maxAbs)
+  if (outside !== undefined) {
+    throw new RangeError(`a value of ${namespace.name} is between -${maxAbs} and ${maxAbs}, not ${outside}`)
+  }
+  const client = await loadBfvClient(namespace.suite as BfvSuiteNumber)
+  const ciphertext = client.encrypt({ publicKey: active.version.publicKey!, values })
+  return withBodies(startHead({ namespace, op: 'add', keyEpoch: active.keyEpoch, random, key, args }), { ciphertext })
+}
+
+/** All N slots are checked before any is used. */
+async function openSlice(
+  namespace: NamespaceDefinition,
+  { count, sum, bound }: StoredSlice,
+  secretKey: Uint8Array,
+): Promise<number[]> {
+  const { length, maxAbs, maxCount } = limitsOf(namespace)
+  if (count > maxCount || bound !== count * maxAbs) throw cellFailed()
+  const client = await loadBfvClient(namespace.suite as BfvSuiteNumber)
+  let slots: BigInt64Array
+  try {
+    slots = client.decrypt({ secretKey, ciphertext: sum })
+  } catch (error) {
+    // A transparent sum. Writers can make one, and it reveals nothing about the key.
+    if (error instanceof CipherlogError && error.code.startsWith('ERR_GATE_')) throw cellFailed()
+    throw error
+  }
+  const { n } = bfvSuites[namespace.suite as BfvSuiteNumber]
+  let good = slots.length === n
+  // No early end, so that the time of the check reveals nothing about the opened values.
+  for (const [i, slot] of slots.entries()) {
+    const most = i < length ? BigInt(bound) : 0n
+    good = slot <= most && slot >= -most && good
+  }
+  if (!good) throw cellFailed()
+  return [...slots.subarray(0, length)].map(Number)
+}
+
+function cellFailed(): CipherlogError {
+  return new CipherlogError(
+    'ERR_CELL_FAILED',
+    'The cell does not open to a sum within its declared bounds: a writer broke them. Show nothing of it; have its writers checked and the key rotated.',
+  )
+}
+
+function limitsOf(namespace: NamespaceDefinition) {
+  // The registry refuses vector namespaces without limits.
+  return namespace.vector!
+}

@@ -1,0 +1,93 @@
+import { CipherlogError } from '@cipherlog/core'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { type Cipherlog } from '../cipherlog.ts'
+import { type ConnectionEvent } from './connection-events.ts'
+import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+
+let world: TestWorld
+let log: Cipherlog
+let events: ConnectionEvent[]
+beforeEach(async () => {
+  world = await testWorld()
+  events = []
+  log = await world.connect({ onConnection: (event) => events.push(event), readMsMax: 200 })
+})
+afterEach(() => log.close())
+
+const down = () => Promise.reject(new CipherlogError('ERR_UNAVAILABLE', 'connect ECONNREFUSED'))
+const kinds = (): string[] => events.map(({ kind }) => kind)
+
+describe('onConnection', () => {
+  test('tells that the cluster is lost and found again, once each', async () => {
+    expect(kinds()).toEqual(['connected'])
+    const { testLog } = world
+    testLog.intercept = down
+    for (let i = 0; i < 2; i++)
+      await log
+        .kv('orders')
+        .get('a')
+        .catch(() => undefined)
+    expect(kinds()).toEqual(['connected', 'disconnected'])
+    expect(events[1]).toMatchObject({ error: { code: 'ERR_UNAVAILABLE' } })
+    testLog.intercept = (_call, next) => next()
+    await log.kv('orders').get('a')
+    await log.kv('orders').get('a')
+    expect(kinds()).toEqual(['connected', 'disconnected', 'connected'])
+  })
+
+  test('says nothing of a single replica that is down, nor of a refusal', async () => {
+    const [first] = world.testLog.endpoints
+    world.testLog.intercept = ({ endpoint }, next) => (endpoint === first ? down() : next())
+    for (let i = 0; i < 5; i++) await log.kv('orders').get('a')
+    await expect(log.kv('nowhere').get('a')).rejects.toThrow('nowhere')
+    expect(kinds()).toEqual(['connected'])
+  })
+
+  test('tells which endpoint leads now', async () => {
+    const { testLog } = world
+    await log.log('audit').append(1)
+    testLog.leader = (testLog.leader + 1) % 3
+    await log.log('audit').append(2)
+    await log.log('audit').append(3)
+    expect(events.slice(1)).toEqual([{ kind: 'leaderChanged', endpoint: testLog.endpoints[testLog.leader] }])
+  })
+
+  test('comes to who only watches, too', async () => {
+    const { testLog } = world
+    const stop = new AbortController()
+    const watching = (async () => {
+      for await (const _entry of log.watch({ namespace: 'audit', signal: stop.signal }));
+    })()
+    testLog.intercept = down
+    await log
+      .log('audit')
+      .append(1)
+      .catch(() => undefined)
+    await expect.poll(kinds).toEqual(['connected', 'disconnected'])
+    stop.abort()
+    await watching
+  })
+})
+
+describe('ready()', () => {
+  test('resolves while the client can work', async () => {
+    await log.ready()
+    const reader = await world.testLog.connect()
+    await reader.ready()
+  })
+
+  test('says why it cannot: nobody answers, nobody leads, the client is revoked', async () => {
+    const { testLog, operator, identity } = world
+    testLog.intercept = down
+    await expect(log.ready()).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+    testLog.intercept = async ({ method }, next) => {
+      const answer = (await next()) as object
+      return method === 'status' ? { ...answer, leaderId: undefined } : answer
+    }
+    await expect(log.ready()).rejects.toThrow(/No replica leads/)
+    testLog.intercept = (_call, next) => next()
+    await operator.revokeClient(identity.client, 'lost')
+    await log.view.refresh()
+    await expect(log.ready()).rejects.toMatchObject({ code: 'ERR_POLICY_REVOKED' })
+  })
+})

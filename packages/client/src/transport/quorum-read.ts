@@ -1,0 +1,96 @@
+/**
+ * Asks several replicas the same, for callers who do not want to rely on the word of one. Members of the log count, each
+ * once, even if it answers at several addresses.
+ */
+import { CipherlogError, sleep, toHex } from '@cipherlog/core'
+import { type CosignerSet } from '@cipherlog/format'
+import { type Connection } from './connection.ts'
+import { Answers } from './hedged-request.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { BehindError, faultOf } from './replicas.ts'
+
+/** Replicas that answer a read; see `GetOptions.replicas`. */
+export type ReplicasAsked = 'one' | 'quorum' | 'all'
+
+/** Time after which addresses that became known meanwhile are asked too. */
+const lookMs = 250
+
+/**
+ * @returns the answers of a quorum, or of all members.
+ * @throws CipherlogError `ERR_UNAVAILABLE` if too few answer in time; the last error if too many have no valid answer.
+ */
+export async function askSeveral<T>(
+  { view, replicas }: OpenLog,
+  which: Exclude<ReplicasAsked, 'one'>,
+  ask: (connection: Connection) => Promise<T>,
+): Promise<T[]> {
+  const { clock, readMsMax } = replicas
+  const { signers } = view
+  const { members } = signers
+  const needed = which === 'all' ? members.length : signers.quorum
+  const deadline = clock.monotonic() + readMsMax
+  let isOver = false
+  const askUntilAnswered = async (address: string): Promise<{ readonly member: string | undefined; value: T }> => {
+    for (let attempt = 0; ; attempt++) {
+      try {
+        const connection = replicas.connection(address)
+        const value = await ask(connection)
+        replicas.events.answered(address)
+        return { member: await memberAt(connection, signers), value }
+      } catch (error) {
+        replicas.events.failed(address, error, replicas.addresses)
+        const pause = replicas.backoff(attempt, error)
+        if (isOver || faultOf(error) !== 'passing' || clock.monotonic() + pause > deadline) throw error
+        await sleep(clock, pause)
+      }
+    }
+  }
+  const answers = new Answers<Awaited<ReturnType<typeof askUntilAnswered>>>(clock)
+  const asked = new Set<string>()
+  const found = new Map<string, T>()
+  /** Addresses without a valid answer. */
+  const invalid = new Set<string>()
+  let last: unknown
+  try {
+    while (found.size < needed) {
+      for (const address of replicas.addresses) {
+        if (!asked.has(address)) answers.add(address, askUntilAnswered(address))
+        asked.add(address)
+      }
+      const left = deadline - clock.monotonic()
+      if (left <= 0 || answers.awaited.length === 0) throw tooFew(found.size, members.length, which, last)
+      const answer = await answers.next(Math.min(left, lookMs))
+      if (answer === undefined) continue
+      if ('value' in answer) {
+        const { member, value } = answer.value
+        if (member !== undefined) found.set(member, value)
+        continue
+      }
+      last = answer.error
+      const fault = faultOf(last)
+      if (fault === 'doubtful') invalid.add(answer.address)
+      if (fault === 'final' || invalid.size > members.length - needed) throw last
+    }
+    return [...found.values()]
+  } finally {
+    isOver = true
+  }
+}
+
+/** The member that answers there, by its TLS key. With certificates of a CA, by what it says. */
+export async function memberAt(connection: Connection, { members }: CosignerSet): Promise<string | undefined> {
+  const { peerKey } = connection
+  const id = peerKey === undefined ? (await connection.status()).peerId : undefined
+  const member = members.find(({ peerId, tlsKey }) =>
+    id === undefined ? toHex(tlsKey) === toHex(peerKey!) : toHex(peerId) === id,
+  )
+  return member && toHex(member.peerId)
+}
+
+function tooFew(count: number, members: number, which: ReplicasAsked, cause: unknown): unknown {
+  // It answers, and still has an older state than this client has seen.
+  if (cause instanceof BehindError) return cause
+  const wanted = which === 'all' ? 'all of them' : 'a quorum'
+  const message = `${count} of ${members} replicas have answered, and this read needs ${wanted}. Start the others, or ask fewer with \`replicas\`.`
+  return new CipherlogError('ERR_UNAVAILABLE', message, { cause })
+}

@@ -1,0 +1,93 @@
+/**
+ * Repeats reads that fail for a reason that passes by itself, such as an election, a restart or a split, until the deadline of
+ * the call. A read has many steps, and each of them may give up early. This is the one place that knows the caller's deadline.
+ */
+import { CipherlogError, sleep } from '@cipherlog/core'
+import { eachWithinLimits, withinLimits, type CallOptions } from '../model/deadline.ts'
+import { logEnded } from '../write/delivery.ts'
+import { faultOf, type Replicas } from './replicas.ts'
+
+/** Whether the same read may succeed later although neither the caller nor an operator has changed anything. */
+export function passesByItself(error: unknown): boolean {
+  if (!(error instanceof CipherlogError) || error.code === 'ERR_UNIMPLEMENTED') return false
+  const lacksQuorum = error.code === 'ERR_KEY_UNPROVEN' && error.details['because'] === 'no-quorum'
+  return lacksQuorum || error.code === logEnded || faultOf(error) === 'passing'
+}
+
+/**
+ * Runs `read` until it succeeds, fails for good, or the time is over.
+ * @param options.timeoutMs - after this time the error is the last fault; default: `readMsMax`.
+ * @param read - its signal aborts when nobody waits for the result any more.
+ */
+export async function despitePassingFaults<T>(
+  replicas: Replicas,
+  { timeoutMs = replicas.readMsMax, signal }: CallOptions,
+  read: (signal: AbortSignal | undefined) => Promise<T>,
+): Promise<T> {
+  const { clock } = replicas
+  const deadline = clock.monotonic() + timeoutMs
+  let fault: unknown
+  for (let attempt = 0; ; attempt++) {
+    try {
+      // The first attempt may need longer, for example to open a large sum.
+      if (attempt === 0) return await read(signal)
+      const left = { timeoutMs: Math.max(1, deadline - clock.monotonic()), signal }
+      return await withinLimits(clock, left, (limits) => read(limits!.signal))
+    } catch (error) {
+      if (!passesByItself(error) || signal?.aborted === true) throw error
+      // An earlier fault explains more than the end of the time.
+      if (fault === undefined || (error as CipherlogError).code !== 'ERR_TIMEOUT') fault = error
+      const pause = replicas.backoff(attempt * replicas.addresses.length, error)
+      if (clock.monotonic() + pause >= deadline) throw fault
+      await sleep(clock, pause)
+    }
+  }
+}
+
+/** A call that only reads: {@link despitePassingFaults} within the caller's limits. */
+export function readWithinLimits<T>(
+  replicas: Replicas,
+  options: CallOptions,
+  read: (signal: AbortSignal | undefined) => Promise<T>,
+): Promise<T> {
+  return withinLimits(replicas.clock, options, (limits) =>
+    despitePassingFaults(replicas, { timeoutMs: options.timeoutMs, signal: limits?.signal }, read),
+  )
+}
+
+/** How far an iteration had come when a fault ended it. */
+export interface Progress<T> {
+  /** The last entry that the caller got; undefined if there is none yet. */
+  readonly last: T | undefined
+  /** The caller's `limit`, less the entries that it got. */
+  readonly limit: number | undefined
+}
+
+/**
+ * As {@link readWithinLimits}, for an iteration. The deadline holds for each entry.
+ * @param start - gives the entries that follow the progress. It must hold nothing that needs to be closed.
+ */
+export function readEachWithinLimits<T>(
+  replicas: Replicas,
+  options: CallOptions & { readonly limit?: number | undefined },
+  start: (progress: Progress<T>, left: AbortSignal) => AsyncGenerator<T>,
+): AsyncGenerator<T> {
+  return eachWithinLimits(replicas.clock, options, async function* (signal) {
+    let progress: Progress<T> = { last: undefined, limit: options.limit }
+    let entries: AsyncGenerator<T> | undefined
+    const step = async (): Promise<IteratorResult<T>> => {
+      // A generator that has thrown is over, so it is kept only after a success.
+      const present = entries ?? start(progress, signal)
+      entries = undefined
+      const next = await present.next()
+      entries = present
+      return next
+    }
+    for (;;) {
+      const next = await despitePassingFaults(replicas, { timeoutMs: options.timeoutMs, signal }, step)
+      if (next.done === true) return
+      progress = { last: next.value, limit: progress.limit && progress.limit - 1 }
+      yield next.value
+    }
+  })
+}

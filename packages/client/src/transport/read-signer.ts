@@ -1,0 +1,228 @@
+/**
+ * Requests to read, signed by the client's key where a replica asks for that: contents of a namespace that is not public
+ * are for clients with a grant for the operation `read` (docs/formats/read-request.md).
+ *
+ * Nobody who reads has to think of it: every connection of a log handle is wrapped here. What is public is asked for
+ * without a signature, so that it can be read without a quorum and with a wrong clock.
+ */
+import { encode, PolicyError, sleep, type TimedClock } from '@cipherlog/core'
+import { labels } from '@cipherlog/crypto/hash'
+import { signLabelled } from '@cipherlog/crypto/signature'
+import { readCalls, readPolicies, readRequest, type ReadRequest } from '@cipherlog/format'
+import { type Connection, type RangeQuery, type SignRead, type WatchedLeaf, type WatchQuery } from './connection.ts'
+import { canSignAs, findPresentKey, findsKeyOf, type Identity } from '../keys/identity.ts'
+import { type RegistryView } from '../verify/registry-view.ts'
+
+/** What the request itself says. */
+type ReadAsked = Omit<ReadRequest, 'version' | 'cluster' | 'client' | 'time' | 'replica'>
+
+/** A change of the client's key is proven within about this time after replicas know it. */
+const provenMs = 250
+/** How often a request is signed, if replicas refuse the signature. */
+const attemptsMax = 5
+
+export interface ReadSignerOptions {
+  readonly identity: Identity
+  readonly view: RegistryView
+  readonly clock: TimedClock
+}
+
+export class ReadSigner {
+  readonly #options: ReadSignerOptions
+
+  constructor(options: ReadSignerOptions) {
+    this.#options = options
+  }
+
+  /** Signs as late as possible: for the replica that answers, at the time when it is asked. */
+  sign(asked: ReadAsked): SignRead {
+    const { identity, view, clock } = this.#options
+    const { client, secretKey } = identity
+    const { cluster } = view.current.registry
+    return (replica) => {
+      const time = clock.now()
+      const bound = replica === undefined ? {} : { replica }
+      const request = encode(readRequest, { version: 1, cluster, client, time, ...bound, ...asked })
+      return { client, time, ...bound, signature: signLabelled(secretKey, labels.readRequest, request) }
+    }
+  }
+
+  /**
+   * A client that the log does not know, or not under this key, reads as a stranger. It may have been added a moment ago:
+   * then the registry is proven anew first. Another process may have changed its key: then the keyring is read again.
+   */
+  async isRegistered(): Promise<boolean> {
+    if (this.#isKnown()) return true
+    const { identity, view } = this.#options
+    const known = (await view.refresh()).registry.client(identity.client)
+    return known !== undefined && (await findsKeyOf(identity, known))
+  }
+
+  #isKnown(): boolean {
+    const { identity, view } = this.#options
+    const known = view.current.registry.client(identity.client)
+    return known !== undefined && canSignAs(identity, known)
+  }
+
+  /** Undefined if no namespace was named, or none that is known here. */
+  policyOf(namespace: string | undefined): number | undefined {
+    return namespace === undefined ? undefined : this.#options.view.current.registry.namespace(namespace)?.readPolicy
+  }
+
+  /** Asks with a signature where one is needed, as far as the registry is known here, or where the replica says so. */
+  async ask<T>(
+    asked: ReadAsked,
+    namespace: string | undefined,
+    ask: (sign: SignRead | undefined) => Promise<T>,
+  ): Promise<T> {
+    const signed = () => this.#askSigned(asked, ask)
+    if (this.policyOf(namespace) === readPolicies.granted && this.#isKnown()) return signed()
+    try {
+      return await ask(undefined)
+    } catch (error) {
+      if (!isRefused(error, 'unsigned') || !(await this.isRegistered())) throw error
+      return signed()
+    }
+  }
+
+  async #askSigned<T>(asked: ReadAsked, ask: (sign: SignRead) => Promise<T>): Promise<T> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await ask(this.sign(asked))
+      } catch (error) {
+        await this.#beforeNextAttempt(error, attempt)
+      }
+    }
+  }
+
+  /** The same for a stream. A replica checks the signature before it sends anything. */
+  async *follow<T>(asked: ReadAsked, open: (sign: SignRead) => AsyncIterable<T>): AsyncGenerator<T> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return yield* open(this.sign(asked))
+      } catch (error) {
+        await this.#beforeNextAttempt(error, attempt)
+      }
+    }
+  }
+
+  /** @throws `error`, unless the client may have changed its key a moment ago. */
+  async #beforeNextAttempt(error: unknown, attempt: number): Promise<void> {
+    const { identity, view, clock } = this.#options
+    if (!isRefused(error, 'signature') || attempt === attemptsMax) throw error
+    await sleep(clock, provenMs)
+    await findPresentKey(identity, view)
+  }
+}
+
+function isRefused(error: unknown, reason: string): boolean {
+  return error instanceof PolicyError && error.details['reason'] === reason
+}
+
+/** @param signer - undefined as long as nobody is known who could sign. */
+export function signing(connection: Connection, signer: () => ReadSigner | undefined): Connection {
+  const ask = <T>(
+    asked: ReadAsked,
+    namespace: string | undefined,
+    call: (sign: SignRead | undefined) => Promise<T>,
+  ): Promise<T> => signer()?.ask(asked, namespace, call) ?? call(undefined)
+  return {
+    propose: (proposal) => connection.propose(proposal),
+    status: (query) => connection.status(query),
+    keyEvents: (from, max) => connection.keyEvents(from, max),
+    checkpoint: () => connection.checkpoint(),
+    receipt: (leaf, waitMs, generation) => connection.receipt(leaf, waitMs, generation),
+    leaf: (leaf, generation) => connection.leaf(leaf, generation),
+    session: (client, number, ended) => connection.session(client, number, ended),
+    tile: (path) => connection.tile(path),
+    value(query) {
+      const { namespace, key, linearizable } = query
+      const asked = { call: readCalls.value, namespace, key, linearizable }
+      return ask(asked, namespace, (sign) => connection.value(query, sign))
+    },
+    cell(query) {
+      const { namespace, key } = query
+      return ask({ call: readCalls.cell, namespace, key }, namespace, (sign) => connection.cell(query, sign))
+    },
+    envelope(id) {
+      return ask({ call: readCalls.envelope, envelope: id }, undefined, (sign) => connection.envelope(id, sign))
+    },
+    watch: (query, signal) => leavesOf(signer(), query, (rest, sign) => connection.watch(rest, signal, sign)),
+    get peerKey() {
+      return connection.peerKey
+    },
+    close: () => connection.close(),
+    // Missing where the other side cannot say.
+    ...(connection.readLeaves && {
+      readLeaves: (query, signal) =>
+        leavesOf(signer(), query, (rest, sign) => connection.readLeaves!(rest, signal, sign)),
+    }),
+    ...(connection.groups && { groups: () => connection.groups!() }),
+    ...(connection.inGroup && { inGroup: (group) => signing(connection.inGroup!(group), signer) }),
+    ...(connection.erasures && { erasures: () => connection.erasures!() }),
+    ...(connection.findCommand && { findCommand: (query) => connection.findCommand!(query) }),
+    ...(connection.values && {
+      values(query) {
+        const { namespace, keys, linearizable } = query
+        const asked = { call: readCalls.values, namespace, keys: [...keys], linearizable }
+        return ask(asked, namespace, (sign) => connection.values!(query, sign))
+      },
+    }),
+    ...(connection.history && {
+      history(query) {
+        const { namespace, key, max, linearizable, before } = query
+        const asked = { call: readCalls.history, namespace, key, max, linearizable, ...before }
+        return ask(asked, namespace, (sign) => connection.history!(query, sign))
+      },
+    }),
+    ...(connection.cells && {
+      cells(query) {
+        const { namespace } = query
+        return ask({ call: readCalls.cells, ...query }, namespace, (sign) => connection.cells!(query, sign))
+      },
+    }),
+    ...(connection.envelopes && {
+      envelopes(query) {
+        const { namespace } = query
+        return ask({ call: readCalls.envelopes, ...query }, namespace, (sign) => connection.envelopes!(query, sign))
+      },
+    }),
+    ...(connection.list && {
+      list(query) {
+        const { namespace, prefix, after, max, linearizable } = query
+        const asked = { call: readCalls.list, namespace, key: prefix, after, max, linearizable }
+        return ask(asked, namespace, (sign) => connection.list!(query, sign))
+      },
+    }),
+  }
+}
+
+/** As a stranger until something is withheld, and from that leaf on as the client. */
+async function* leavesOf<Query extends WatchQuery & Partial<RangeQuery>>(
+  signer: ReadSigner | undefined,
+  query: Query,
+  open: (query: Query, sign?: SignRead) => AsyncIterable<WatchedLeaf>,
+): AsyncGenerator<WatchedLeaf> {
+  const { namespace, generation, lastLeaf } = query
+  // Unknown before something is withheld: until then it does not matter.
+  let maySign = signer?.policyOf(namespace) === readPolicies.public ? false : undefined
+  let withheldFrom: number | undefined
+  for await (const leaf of open(query)) {
+    if (maySign === undefined && (leaf.withheld?.length ?? 0) > 0) maySign = (await signer?.isRegistered()) ?? false
+    if (maySign === true) {
+      withheldFrom = leaf.leaf
+      break
+    }
+    yield leaf
+  }
+  if (signer === undefined || withheldFrom === undefined) return
+  const asked = {
+    call: readCalls.watch,
+    // The lowest one that is read.
+    leaf: Math.min(withheldFrom, lastLeaf ?? withheldFrom),
+    ...(namespace === undefined ? {} : { namespace }),
+    ...(generation === undefined ? {} : { generation }),
+  }
+  const rest = { ...query, fromLeaf: withheldFrom }
+  yield* signer.follow(asked, (sign) => open(rest, sign))
+}

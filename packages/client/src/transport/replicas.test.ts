@@ -1,0 +1,267 @@
+import { describe, expect, test } from 'vitest'
+import {
+  CipherlogError,
+  DecodeError,
+  NotLeaderError,
+  PolicyError,
+  RefusedError,
+  systemClock,
+  systemRandom,
+  VerificationError,
+} from '@cipherlog/core'
+import { type Connection } from './connection.ts'
+import { Replicas } from './replicas.ts'
+import { JumpingClock, TestLog } from '../fixtures/test-log.fixture.ts'
+
+const testLog = await TestLog.create()
+const [first, second, third] = testLog.endpoints as [string, string, string]
+const replicasOf = (endpoints: readonly string[] = testLog.endpoints, readMsMax = 300, clock = systemClock) =>
+  new Replicas({ endpoints, dial: testLog.dial, clock, random: systemRandom, readMsMax })
+
+/** Runs a read that fails with the next error at each endpoint. Returns the endpoints that were asked. */
+async function ask(replicas: Replicas, errors: readonly unknown[]): Promise<string[]> {
+  const asked: string[] = []
+  await replicas.read(() => {
+    const error = errors[asked.length]
+    asked.push(replicas.preferred)
+    return error === undefined ? Promise.resolve() : Promise.reject(error as Error)
+  })
+  return asked
+}
+
+describe('read()', () => {
+  test('stays with a replica that answers', async () => {
+    const replicas = replicasOf()
+    expect(await ask(replicas, [])).toEqual([first])
+    expect(await ask(replicas, [])).toEqual([first])
+  })
+
+  test.each([
+    ['cannot be reached', new CipherlogError('ERR_UNAVAILABLE', 'x')],
+    ['is behind', new CipherlogError('ERR_REPLICA_BEHIND', 'x')],
+    ['shows a foreign key', new PolicyError('ERR_POLICY_ENDPOINT', 'x')],
+    ['has not applied what is asked for', new CipherlogError('ERR_NOT_FOUND', 'x')],
+    ['hands out what does not decode', new DecodeError('ERR_DECODE_VALUE', 'x')],
+    ['hands out what does not verify', new VerificationError('ERR_VERIFY_INCLUSION', 'x')],
+  ])('leaves a replica that %s for the next', async (_what, error) => {
+    expect(await ask(replicasOf(), [error])).toEqual([first, second])
+  })
+
+  test('follows the hint of a replica that does not lead, to one it was not told of too', async () => {
+    testLog.leader = 2
+    const leaderId = testLog.ledger.registry.cosignerSets[0]!.set.members[2]!.peerId
+    const replicas = replicasOf([first])
+    expect(await ask(replicas, [new NotLeaderError(Buffer.from(leaderId).toString('hex'))])).toEqual([first, third])
+    expect(replicas.addresses).toEqual([first, third])
+    testLog.leader = 0
+  })
+
+  test.each(['http://plain.test', 'https://a.test/path', 'https://me@a.test', 'file:///etc/passwd', ''])(
+    'does not follow a hint to %j',
+    async (apiAddress) => {
+      const replicas = replicasOf([first])
+      testLog.intercept = async ({ method }, next) => {
+        const answer = (await next()) as { peers: object[] }
+        return method === 'status'
+          ? { ...answer, peers: answer.peers.map((peer) => ({ ...peer, apiAddress })) }
+          : answer
+      }
+      const leaderId = Buffer.from(testLog.genesis.keys[1]!.peerId).toString('hex')
+      await replicas.follow(leaderId, first)
+      testLog.intercept = (_call, next) => next()
+      expect(replicas.addresses).toEqual([first])
+    },
+  )
+
+  test('what does not verify anywhere is thrown once every replica had its turn', async () => {
+    let asked = 0
+    const forged = () => {
+      asked++
+      return Promise.reject(new VerificationError('ERR_VERIFY_INCLUSION', 'x'))
+    }
+    await expect(replicasOf().read(forged)).rejects.toMatchObject({ code: 'ERR_VERIFY_INCLUSION' })
+    expect(asked).toBe(3)
+  })
+
+  test('waits for a late replica, however often the others could be asked in the meantime', async () => {
+    const asked: string[] = []
+    const ask = async (_connection: Connection, address: string) => {
+      asked.push(address)
+      if (address !== third) throw new PolicyError('ERR_POLICY_READ', 'not here')
+      await new Promise((resolve) => setTimeout(resolve, 700))
+      return 'found'
+    }
+    expect(await replicasOf(undefined, 15_000).read(ask)).toBe('found')
+    expect(asked).toEqual([first, second, third])
+  })
+
+  test.each([
+    ['a refusal', new RefusedError('ERR_SIGNATURE', 'x')],
+    ['a fork', new VerificationError('ERR_VERIFY_SPLIT_VIEW', 'x')],
+    ['a fault of our own', new TypeError('x')],
+  ])('%s is thrown at once', async (_what, error) => {
+    let asked = 0
+    const fail = () => {
+      asked++
+      return Promise.reject(error)
+    }
+    await expect(replicasOf().read(fail)).rejects.toBe(error)
+    expect(asked).toBe(1)
+  })
+
+  test('gives up after readMsMax with the last error', async () => {
+    const clock = new JumpingClock()
+    const fail = () => Promise.reject(new CipherlogError('ERR_UNAVAILABLE', 'down'))
+    await expect(replicasOf(undefined, 100, clock).read(fail)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+    expect(clock.ms).toBeLessThanOrEqual(100)
+  })
+})
+
+describe('read() of something that older versions do not know', () => {
+  const unknown = new CipherlogError('ERR_UNIMPLEMENTED', 'x')
+  const down = new CipherlogError('ERR_UNAVAILABLE', 'x')
+
+  test.each([
+    ['that all are of one', () => unknown],
+    ['that one is, while the others are down', (address: string) => (address === third ? unknown : down)],
+  ])('says at once %s', async (_what, errorAt) => {
+    const asked: string[] = []
+    const ask = (_connection: Connection, address: string) => {
+      asked.push(address)
+      return Promise.reject(errorAt(address))
+    }
+    const clock = new JumpingClock()
+    await expect(replicasOf(undefined, 15_000, clock).read(ask)).rejects.toBe(unknown)
+    expect(clock.ms).toBeLessThan(2_000)
+    expect([...new Set(asked)].toSorted()).toEqual(testLog.endpoints)
+    expect(asked.filter((address) => address === third)).toHaveLength(1)
+  })
+
+  test('finds the one replica that knows it, though it is the last one to ask, and goes on with the leader', async () => {
+    const replicas = replicasOf(undefined, 15_000)
+    const silent = (_connection: Connection, address: string) =>
+      address === second ? new Promise<string>(() => undefined) : Promise.resolve(address)
+    replicas.next(first)
+    expect(await replicas.read(silent)).toBe(third)
+    const ask = (_connection: Connection, address: string) =>
+      address === second ? Promise.resolve('found') : Promise.reject(unknown)
+    replicas.next(second)
+    const { preferred } = replicas
+    expect(await replicas.read(ask)).toBe('found')
+    expect(replicas.preferred).toBe(preferred)
+  })
+})
+
+describe('pin()', () => {
+  test('closes connections to other keys and goes on with the rest', () => {
+    const closed: string[] = []
+    const replicas = new Replicas({
+      endpoints: testLog.endpoints,
+      dial: (address, check) => ({ ...testLog.dial(address, check), close: () => closed.push(address) }) as Connection,
+      clock: systemClock,
+      random: systemRandom,
+      readMsMax: 100,
+    })
+    for (const address of testLog.endpoints) replicas.connection(address)
+    replicas.pin([replicas.connection(second).peerKey!, replicas.connection(third).peerKey!])
+    expect(closed).toEqual([first])
+    expect(replicas.preferred).toBe(second)
+  })
+
+  const keys = testLog.endpoints.map((endpoint) => testLog.dial(endpoint, () => undefined).peerKey!)
+  const statusCalls = () => testLog.calls.filter(({ method }) => method === 'status').length
+  const settled = () => new Promise((resolve) => setImmediate(resolve))
+
+  test('asks for the addresses of the other replicas, once for each set of keys', async () => {
+    const replicas = replicasOf([second])
+    testLog.calls.length = 0
+    replicas.pin(keys.slice(0, 2))
+    await settled()
+    expect(replicas.addresses).toEqual([second, first])
+    replicas.pin(keys)
+    replicas.pin(keys)
+    await settled()
+    expect(replicas.addresses).toEqual([second, first, third])
+    expect(statusCalls()).toBe(2)
+  })
+
+  test('asks again at the next proof if no answer came', async () => {
+    const replicas = replicasOf([first])
+    testLog.intercept = () => Promise.reject(new CipherlogError('ERR_UNAVAILABLE', 'x'))
+    replicas.pin(keys)
+    await settled()
+    expect(replicas.addresses).toEqual([first])
+    testLog.intercept = (_call, next) => next()
+    replicas.pin(keys)
+    await settled()
+    expect(replicas.addresses).toEqual(testLog.endpoints)
+  })
+
+  test('takes no more addresses from one replica than there are keys', async () => {
+    const replicas = replicasOf([first])
+    const peers = Array.from({ length: 100 }, (_, i) => ({ peerId: `${i}`, apiAddress: `https://nobody-${i}.test` }))
+    testLog.intercept = async (_call, next) => ({ ...((await next()) as object), peers })
+    replicas.pin(keys)
+    await settled()
+    testLog.intercept = (_call, next) => next()
+    expect(replicas.addresses).toHaveLength(1 + keys.length)
+  })
+})
+
+test('backoff() does what the replica asks for, within bounds, and else grows with each round', () => {
+  const replicas = replicasOf()
+  const busy = (retryAfterMs: number) => new RefusedError('ERR_BUSY', 'x', { details: { retryAfterMs } })
+  expect(replicas.backoff(0, busy(70))).toBe(70)
+  expect(replicas.backoff(0, busy(1e9))).toBe(1_000)
+  expect(replicas.backoff(0)).toBeLessThanOrEqual(25)
+  expect(replicas.backoff(300)).toBeGreaterThanOrEqual(500)
+  expect(replicas.backoff(300)).toBeLessThanOrEqual(1_000)
+})
+
+test('close() ends everything', () => {
+  const replicas = replicasOf()
+  replicas.close()
+  expect(() => replicas.connection()).toThrow(expect.objectContaining({ code: 'ERR_CLOSED' }))
+})
+
+describe('read() without a cluster', () => {
+  const refused = new CipherlogError('ERR_UNAVAILABLE', 'x', {
+    cause: new Error('connect', { cause: Object.assign(new Error('x'), { code: 'ECONNREFUSED' }) }),
+  })
+  const readsUntil = async (errorAt: (address: string) => Error): Promise<{ readonly error: unknown; ms: number }> => {
+    const clock = new JumpingClock()
+    const random = { bytes: (count: number) => new Uint8Array(count) }
+    const replicas = new Replicas({ endpoints: [first, second], dial: testLog.dial, clock, random, readMsMax: 15_000 })
+    const error = await replicas
+      .read(() => Promise.reject(errorAt(replicas.preferred)))
+      .catch((thrown: unknown) => thrown)
+    return { error, ms: clock.ms }
+  }
+
+  test('gives up after 5 s if every endpoint refuses the connection, and not before 15 s if one does not', async () => {
+    const alone = await readsUntil(() => refused)
+    expect(alone.error).toBe(refused)
+    expect(alone.ms).toSatisfy((ms) => ms > 4_000 && ms <= 5_000)
+    const slow = new CipherlogError('ERR_TIMEOUT', 'x')
+    const { ms } = await readsUntil((address) => (address === first ? refused : slow))
+    expect(ms).toSatisfy((passed) => passed > 14_000 && passed <= 15_000)
+  })
+
+  test('says that nobody leads, and nothing of a proposal', async () => {
+    const { error } = await readsUntil(() => new NotLeaderError(undefined))
+    expect(error).toMatchObject({ code: 'ERR_UNAVAILABLE', message: expect.not.stringContaining('proposal') as string })
+  })
+
+  test('says that nobody leads if one replica knows it and the other is down, in either order', async () => {
+    for (const down of [first, second]) {
+      const { error } = await readsUntil((address) => (address === down ? refused : new NotLeaderError(undefined)))
+      expect(error).toMatchObject({ message: expect.stringMatching(/^No replica leads/) as string })
+    }
+  })
+
+  test('does not say so of replicas that are all gone since', async () => {
+    let asked = 0
+    const { error } = await readsUntil(() => (asked++ < 2 ? new NotLeaderError(undefined) : refused))
+    expect(error).toBe(refused)
+  })
+})

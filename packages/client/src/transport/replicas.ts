@@ -1,0 +1,521 @@
+/**
+ * The replicas of a cluster: their addresses, the choice of the next one, and the errors after which another one is
+ * tried.
+ *
+ * Reads and proposals both go to the replica that last led. If a replica cannot be reached, lags or returns invalid
+ * data, the next one is asked. Invariant: once keys are pinned, no connection to another key stays open.
+ */
+import {
+  CipherlogError,
+  DecodeError,
+  equalBytes,
+  errorCode,
+  NotLeaderError,
+  PolicyError,
+  toHex,
+  VerificationError,
+  type Random,
+  type TimedClock,
+} from '@cipherlog/core'
+import { ConnectionEvents, type ConnectionEvent } from './connection-events.ts'
+import { type Connection, type Dial, type Proposal, type ProposalAnswer, type ReplicaStatus } from './connection.ts'
+import { Answers, Patience, SignsOfLife } from './hedged-request.ts'
+import { signing, type ReadSigner } from './read-signer.ts'
+
+/** Largest number of known addresses: seven replicas, those before a change, and some to spare. */
+const addressesMax = 64
+const backoffMsMin = 25
+const backoffMsMax = 1_000
+/**
+ * Time for which a read continues while every endpoint refuses the connection. No process listens there, and an
+ * application should learn of it before its own caller gives up. A restarted replica listens again sooner, unless its
+ * log is long. Writes wait longer, because their bytes must be sent again.
+ */
+const refusedMsMax = 5_000
+/** Time for which reads begin with another replica than one that did not answer when another did. */
+const silentMsMax = 10_000
+/** Time to wait for the last replica that may have an answer, because all others cannot answer. */
+const lastMsMax = 5_000
+/** After this time without an answer to a proposal, the other replicas are asked whether one of them leads now. */
+const successorMsMin = 500
+const successorMsMax = 2_000
+
+/** Time in which a healthy cluster publishes a checkpoint that covers what it has just applied. */
+export const publishingMs = 1_000
+
+export interface ReplicasOptions {
+  /** `https://host:port`, at least one. */
+  readonly endpoints: readonly string[]
+  readonly dial: Dial
+  readonly clock: TimedClock
+  readonly random: Random
+  /** Time for which a read tries one replica after another, in milliseconds. */
+  readonly readMsMax: number
+  readonly onConnection?: ((event: ConnectionEvent) => void) | undefined
+}
+
+/** The replica answers correctly but lags. Wait, or ask another one. */
+export class BehindError extends CipherlogError {
+  override readonly name = 'BehindError'
+  constructor(message: string, details: Readonly<Record<string, unknown>> = {}) {
+    super('ERR_REPLICA_BEHIND', message, { details })
+  }
+}
+
+export class Replicas {
+  /** Whoever asks a replica without this class notes here how it went. */
+  readonly events: ConnectionEvents
+  readonly #options: ReplicasOptions
+  readonly #addresses: string[]
+  readonly #connections = new Map<string, Connection>()
+  #preferred = 0
+  /** The newest key event that a group follows, as far as answers have said. */
+  #followed = 0
+  #pinned: ReadonlySet<string> | undefined
+  /** Whether a replica was asked for the addresses of the pinned keys. */
+  #addressesAsked = false
+  #renewPins: (() => void) | undefined
+  #signer: ReadSigner | undefined
+  readonly #closed = new AbortController()
+  readonly #patience = new Patience()
+  readonly #life = new SignsOfLife()
+  /** Replicas that did not answer when another did, and until when they are asked last, by the monotonic clock. */
+  readonly #silent = new Map<string, number>()
+
+  constructor(options: ReplicasOptions) {
+    this.#options = options
+    this.events = new ConnectionEvents(options.onConnection)
+    this.#addresses = [...new Set(options.endpoints.map(checkedAddress))]
+    if (this.#addresses.length === 0) throw new TypeError('name at least one endpoint, such as https://127.0.0.1:7001')
+  }
+
+  get clock(): TimedClock {
+    return this.#options.clock
+  }
+
+  /** Time for which a read tries one replica after another, in milliseconds. */
+  get readMsMax(): number {
+    return this.#options.readMsMax
+  }
+
+  get addresses(): readonly string[] {
+    return this.#addresses
+  }
+
+  /** Number of the newest key event that a group follows, as far as replicas claim; 0: none has said. */
+  get followed(): number {
+    return this.#followed
+  }
+
+  /** Takes back what no replica of the root log could prove. */
+  forgetFollowed(): void {
+    this.#followed = 0
+  }
+
+  /** Aborts with {@link close}. */
+  get closed(): AbortSignal {
+    return this.#closed.signal
+  }
+
+  /** The address that is asked next. */
+  get preferred(): string {
+    return this.#addresses[this.#preferred % this.#addresses.length]!
+  }
+
+  connection(address: string = this.preferred): Connection {
+    if (this.#closed.signal.aborted) throw new CipherlogError('ERR_CLOSED', 'This log handle is closed; connect again.')
+    let connection = this.#connections.get(address)
+    if (connection === undefined) {
+      const dialled = this.#options.dial(
+        address,
+        (key) => {
+          const problem = this.#problemOfKey(address, key)
+          // The replica may be new since keys were pinned. Meanwhile the caller continues with the next one.
+          if (problem !== undefined) this.#renewPins?.()
+          return problem
+        },
+        (event) => (this.#followed = Math.max(this.#followed, event)),
+      )
+      connection = signing(dialled, () => this.#signer)
+      this.#connections.set(address, connection)
+    }
+    return connection
+  }
+
+  /**
+   * From now on, connections are made only to these TLS keys. If some are new, a replica is asked for the others'
+   * addresses, and no caller waits for the answer.
+   * @param keys - raw Ed25519, 32 bytes each.
+   */
+  pin(keys: readonly Uint8Array[]): void {
+    const before = this.#pinned
+    this.#pinned = new Set(keys.map(toHex))
+    if (keys.some((key) => !before?.has(toHex(key)))) this.#addressesAsked = false
+    for (const [address, connection] of [...this.#connections]) {
+      const { peerKey } = connection
+      if (peerKey !== undefined && this.#problemOfKey(address, peerKey) !== undefined) {
+        connection.close()
+        this.#connections.delete(address)
+        if (address === this.preferred) this.next(address)
+      }
+    }
+    if (!this.#addressesAsked) void this.#askAddresses(this.#pinned.size)
+  }
+
+  /**
+   * Learns addresses, so that this client works even if its first endpoints go away. Never rejects: without an answer,
+   * the next proof asks again.
+   * @param peersMax - bounds the list against the lies of a replica.
+   */
+  async #askAddresses(peersMax: number): Promise<void> {
+    this.#addressesAsked = true
+    try {
+      const { peerId: self, peers } = await this.connection().status()
+      for (const { peerId, apiAddress } of peers.slice(0, peersMax)) if (peerId !== self) this.#indexOf(apiAddress)
+    } catch {
+      this.#addressesAsked = false
+    }
+  }
+
+  /** Adds addresses that a replica has named. They are not verified: the replica there must still show a listed key. */
+  learn(addresses: readonly string[]): void {
+    for (const address of addresses) this.#indexOf(address)
+  }
+
+  /** Index of an address that a replica has named among the known ones; -1 if it is invalid or the list is full. */
+  #indexOf(address: string): number {
+    if (!isAddress(address)) return -1
+    const { origin } = new URL(address)
+    const at = this.#addresses.indexOf(origin)
+    return at === -1 && this.#addresses.length < addressesMax ? this.#addresses.push(origin) - 1 : at
+  }
+
+  #problemOfKey(address: string, key: Uint8Array): CipherlogError | undefined {
+    if (this.#pinned === undefined || this.#pinned.has(toHex(key))) return undefined
+    return new PolicyError(
+      'ERR_POLICY_ENDPOINT',
+      `${address} shows a TLS key that the cosigner set does not list; nothing was sent there. Check the address.`,
+      { details: { address, key } },
+    )
+  }
+
+  /** Moves on to the next address, unless another caller has done so already. */
+  next(from: string): void {
+    if (this.preferred === from) this.#preferred = (this.#preferred + 1) % this.#addresses.length
+  }
+
+  /**
+   * Prefers the leader that `from` names. The address is not verified. A wrong one costs one attempt, because the
+   * replica there must still show a listed key.
+   */
+  async follow(leaderId: string | undefined, from: string): Promise<void> {
+    if (leaderId === undefined) return this.next(from)
+    let status: ReplicaStatus
+    try {
+      status = await this.connection(from).status()
+    } catch (error) {
+      if (!(error instanceof CipherlogError)) throw error
+      return this.next(from)
+    }
+    const address = status.peers.find(({ peerId }) => peerId === leaderId)?.apiAddress
+    const at = address === undefined ? -1 : this.#indexOf(address)
+    if (at === -1 || this.#addresses[at] === from) return this.next(from)
+    this.#preferred = at
+  }
+
+  /**
+   * Runs `ask` on one replica after another until it succeeds. If an answer is late, the next one is asked too, and the
+   * first answer counts. Faults of single replicas are retried until the time is over. A replica that has sent invalid
+   * data, or is too old for the question, is not asked again.
+   * @param ask - may run on several replicas at a time.
+   * @param options.worksMs - time that a healthy replica may need for the answer, such as for the next checkpoint.
+   * @throws the last error; `ERR_CLOSED` after {@link Replicas.close}.
+   */
+  async read<T>(
+    ask: (connection: Connection, address: string) => Promise<T>,
+    { worksMs = 0 }: { readonly worksMs?: number } = {},
+  ): Promise<T> {
+    const { clock, readMsMax } = this.#options
+    const start = clock.monotonic()
+    /** Endpoints that have refused the connection since the last other event. */
+    const refused = new Set<string>()
+    const noLeader = new NoLeader()
+    const without = new WithoutAnswer()
+    const answers = new Answers<T>(clock)
+    const patienceMs = this.#patience.ms + worksMs
+    let waitMs = 0
+    for (let attempt = 0; ;) {
+      const answer = waitMs === 0 ? undefined : await answers.next(waitMs)
+      if (answer === undefined) {
+        if (waitMs > 0 && this.#isBusy(answers, patienceMs)) continue
+        const address = this.#nextToAsk([...answers.awaited, ...without.done])
+        if (address === undefined) {
+          if (without.error !== undefined && waitMs === lastMsMax) throw without.error
+          waitMs = without.error === undefined ? Infinity : lastMsMax
+          continue
+        }
+        waitMs = patienceMs
+        answers.add(address, this.#timed(address, ask, worksMs === 0))
+        continue
+      }
+      if ('value' in answer) {
+        for (const silent of answers.awaited) this.#silent.set(silent, clock.monotonic() + silentMsMax)
+        return answer.value
+      }
+      const { address, error } = answer
+      const fault = faultOf(error)
+      if (fault === 'final') throw error
+      noLeader.note(address, error)
+      without.note(address, error, fault === 'doubtful')
+      const isLast = answers.awaited.length === 0 && this.#nextToAsk(without.done) === undefined
+      if (without.error !== undefined && isLast) throw without.error
+      if (error instanceof NotLeaderError) await this.follow(leaderIdOf(error), address)
+      else if (errorCode(error) !== 'ERR_UNIMPLEMENTED') this.next(address)
+      if (isRefused(error)) refused.add(address)
+      else refused.clear()
+      const isNobodyThere = this.#addresses.every((each) => refused.has(each))
+      waitMs = this.backoff(attempt++, error)
+      const msMax = isNobodyThere ? Math.min(readMsMax, refusedMsMax) : readMsMax
+      if (clock.monotonic() + waitMs > start + msMax) {
+        throw (
+          noLeader.explain('so nobody can say what is newest', 'Start them, or read without `linearizable`.') ?? error
+        )
+      }
+    }
+  }
+
+  /** Whether a replica that was asked is at work on other questions, so that its answer is still to be expected. */
+  #isBusy(answers: Answers<unknown>, patienceMs: number): boolean {
+    const now = this.#options.clock.monotonic()
+    return answers.awaited.some((address) => this.#life.isBusy(address, answers.askedAt(address), now, patienceMs))
+  }
+
+  /** The preferred replica, or the next one that was not asked yet. Silent ones come last. */
+  #nextToAsk(asked: readonly string[]): string | undefined {
+    const now = this.#options.clock.monotonic()
+    const from = this.#addresses.indexOf(this.preferred)
+    const inTurn = [...this.#addresses.slice(from), ...this.#addresses.slice(0, from)]
+    const left = inTurn.filter((address) => !asked.includes(address))
+    return left.find((address) => (this.#silent.get(address) ?? 0) <= now) ?? left[0]
+  }
+
+  async #timed<T>(
+    address: string,
+    ask: (connection: Connection, address: string) => Promise<T>,
+    isUsual: boolean,
+  ): Promise<T> {
+    const { clock } = this.#options
+    const start = clock.monotonic()
+    const value = await this.#noting(address, (connection) => ask(connection, address))
+    const now = clock.monotonic()
+    this.#life.note(address, start, now)
+    if (isUsual) this.#patience.note(now - start)
+    this.#silent.delete(address)
+    return value
+  }
+
+  /** Runs `ask` on one replica, and notes for {@link ReplicasOptions.onConnection} whether it answers. */
+  async #noting<T>(address: string, ask: (connection: Connection) => Promise<T>): Promise<T> {
+    try {
+      const value = await ask(this.connection(address))
+      this.events.answered(address)
+      return value
+    } catch (error) {
+      this.events.failed(address, error, this.#addresses)
+      throw error
+    }
+  }
+
+  /**
+   * As {@link read}, but also from replicas whose TLS key is not pinned, for data that is verified by itself. Otherwise
+   * a client that was away while every replica was replaced could never learn of the new ones.
+   */
+  readProof<T>(ask: (connection: Connection, address: string) => Promise<T>): Promise<T> {
+    return this.read(async (connection, address) => {
+      try {
+        return await ask(connection, address)
+      } catch (error) {
+        if (!(error instanceof CipherlogError) || error.code !== 'ERR_POLICY_ENDPOINT') throw error
+        const other = this.#options.dial(address, () => undefined)
+        try {
+          return await ask(other, address)
+        } finally {
+          other.close()
+        }
+      }
+    })
+  }
+
+  /** Proposes to one replica. Throws as {@link Connection.propose}, and as soon as another replica leads. */
+  async propose(address: string, proposal: Proposal): Promise<ProposalAnswer> {
+    const answer = await this.#noting(address, (connection) =>
+      this.#unlessReplaced(address, connection.propose(proposal)),
+    )
+    this.events.led(address)
+    return answer
+  }
+
+  /**
+   * The answer of a leader, unless another replica leads before it comes. Then that one is preferred.
+   * @throws CipherlogError `ERR_TIMEOUT`: what was sent may have arrived.
+   */
+  async #unlessReplaced<T>(address: string, answer: Promise<T>): Promise<T> {
+    const answers = new Answers<T>(this.#options.clock)
+    answers.add(address, answer)
+    for (let ms = successorMsMin; ; ms = Math.min(2 * ms, successorMsMax)) {
+      const found = await answers.next(ms)
+      if (found !== undefined) return answer
+      const successor = await Promise.race([this.#otherLeader(address), answer.then(() => undefined)])
+      if (successor === undefined) continue
+      this.#preferred = this.#addresses.indexOf(successor)
+      throw new CipherlogError('ERR_TIMEOUT', `The replica at ${address} did not answer, and no longer leads.`)
+    }
+  }
+
+  /** Another replica that leads. The present one is left only if it does not answer, or led in an earlier term. */
+  async #otherLeader(address: string): Promise<string | undefined> {
+    const { clock } = this.#options
+    const current = this.connection(address)
+    const own = new Answers<ReplicaStatus>(clock)
+    own.add(address, current.status())
+    const answers = new Answers<ReplicaStatus>(clock)
+    for (const other of this.#addresses) if (other !== address) answers.add(other, this.connection(other).status())
+    while (answers.awaited.length > 0) {
+      const answer = await answers.next(successorMsMax)
+      if (answer === undefined) return undefined
+      if (!('value' in answer) || answer.value.role !== 'leader') continue
+      const { peerKey } = this.connection(answer.address)
+      // One replica may have two addresses.
+      if (peerKey !== undefined && current.peerKey !== undefined && equalBytes(peerKey, current.peerKey)) continue
+      const known = await own.next(successorMsMin)
+      const leads = known !== undefined && 'value' in known && known.value.role === 'leader' ? known.value : undefined
+      return leads === undefined || leads.term < answer.value.term ? answer.address : undefined
+    }
+    return undefined
+  }
+
+  /** @param renewPins - learns the present keys; called whenever a replica shows an unknown one. */
+  renewWith(renewPins: () => void): void {
+    this.#renewPins = renewPins
+  }
+
+  /** From now on requests to read are signed where that is needed. */
+  signWith(signer: ReadSigner): void {
+    this.#signer = signer
+  }
+
+  /** Time to wait before the next attempt: the replica's own request, else doubling with jitter. */
+  backoff(attempt: number, error?: unknown): number {
+    const asked = error instanceof CipherlogError ? error.details['retryAfterMs'] : undefined
+    if (typeof asked === 'number') return Math.min(asked, backoffMsMax)
+    // The first round over all replicas is fast, because often only one of them is down.
+    const round = Math.floor(attempt / this.#addresses.length)
+    const most = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(round, 10))
+    return most / 2 + (most / 2) * (this.#options.random.bytes(1)[0]! / 255)
+  }
+
+  close(): void {
+    this.#closed.abort()
+    for (const connection of this.#connections.values()) connection.close()
+    this.#connections.clear()
+  }
+}
+
+/** Finds the system's code for a port without a listener, wherever the transport has put it. */
+function isRefused(error: unknown): boolean {
+  for (let at = error; at instanceof Error; at = at.cause) {
+    if ((at as NodeJS.ErrnoException).code === 'ECONNREFUSED') return true
+  }
+  return false
+}
+
+/**
+ * Remembers that a replica answers and does not know who leads. Without a quorum this explains more than the last
+ * error, which may be that of a replica that is down.
+ */
+export class NoLeader {
+  #said: { readonly address: string; readonly cause: NotLeaderError } | undefined
+
+  note(address: string, error: unknown): void {
+    if (error instanceof NotLeaderError) this.#said = { address, cause: error }
+    else if (this.#said?.address === address) this.#said = undefined
+  }
+
+  /** The error to throw when time is over; undefined if nobody has said so. */
+  explain(consequence: string, advice: string): CipherlogError | undefined {
+    if (this.#said === undefined) return undefined
+    const { cause } = this.#said
+    const message = `No replica leads, ${consequence}: too few of them run or reach each other. ${advice}`
+    return new CipherlogError('ERR_UNAVAILABLE', message, { cause })
+  }
+}
+
+/**
+ * Remembers replicas that have no answer: they are of an older version, which does not know the question, or have sent
+ * invalid data. Then all others have a few attempts each, and nobody waits for those that are down.
+ */
+class WithoutAnswer {
+  error: CipherlogError | undefined
+  /** By address. */
+  readonly #attemptsLeft = new Map<string, number>()
+
+  note(address: string, error: unknown, isDoubtful: boolean): void {
+    if (!(error instanceof CipherlogError)) return
+    if (isDoubtful || error.code === 'ERR_UNIMPLEMENTED') {
+      this.error = error
+      this.#attemptsLeft.set(address, 0)
+    }
+    // The first attempt may meet a connection from before the replica was restarted.
+    const isAway = error.code === 'ERR_UNAVAILABLE' || error.code === 'ERR_POLICY_ENDPOINT'
+    // What is left of an ended group may have no leader and no trail for ever. The caller asks the root log instead.
+    if (isAway || this.error?.code === 'ERR_GROUP_ENDED')
+      this.#attemptsLeft.set(address, (this.#attemptsLeft.get(address) ?? 3) - 1)
+  }
+
+  /** Addresses that need not be asked again. */
+  get done(): readonly string[] {
+    if (this.error === undefined) return []
+    return [...this.#attemptsLeft].filter(([, left]) => left <= 0).map(([address]) => address)
+  }
+}
+
+/** `leaderId` of the error, if it is one. */
+export function leaderIdOf(error: NotLeaderError): string | undefined {
+  const { leaderId } = error.details
+  return typeof leaderId === 'string' ? leaderId : undefined
+}
+
+const passing: ReadonlySet<string> = new Set([
+  ...['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_NOT_LEADER', 'ERR_BUSY', 'ERR_INTERNAL'],
+  ...['ERR_NOT_PUBLISHED', 'ERR_OUTCOME_UNKNOWN', 'ERR_REPLICA_BEHIND', 'ERR_POLICY_ENDPOINT', 'ERR_UNIMPLEMENTED'],
+  // The replica began with a snapshot, and others have the missing data.
+  'ERR_TRAIL_NOT_HERE',
+])
+
+/**
+ * `passing`: this replica has the fault at present. `doubtful`: the data is invalid, and another replica may have valid
+ * data.
+ */
+export function faultOf(error: unknown): 'passing' | 'doubtful' | 'final' {
+  if (!(error instanceof CipherlogError)) return 'final'
+  if (passing.has(error.code)) return 'passing'
+  // A fork is evidence, and answers of other replicas do not change it.
+  if (error.code === 'ERR_VERIFY_SPLIT_VIEW') return 'final'
+  // Another replica may have applied it already, or knows that the log goes on.
+  if (error.code === 'ERR_NOT_FOUND' || error.code === 'ERR_GROUP_ENDED') return 'doubtful'
+  const doubtful = error instanceof DecodeError || error instanceof VerificationError || error instanceof PolicyError
+  return doubtful ? 'doubtful' : 'final'
+}
+
+function isAddress(address: string): boolean {
+  if (!URL.canParse(address)) return false
+  const { protocol, username, password, pathname, search, hash } = new URL(address)
+  return protocol === 'https:' && username + password + search + hash === '' && (pathname === '/' || pathname === '')
+}
+
+function checkedAddress(address: string): string {
+  if (!isAddress(address)) {
+    throw new TypeError(`an endpoint is https://host:port, not ${JSON.stringify(address)}`)
+  }
+  return new URL(address).origin
+}

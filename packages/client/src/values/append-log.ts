@@ -1,0 +1,35 @@
+/** `log`: sealed records in order. They are read with `watch`. */
+import { checkOptions } from '../model/arguments.ts'
+import { type Value } from '../model/content.ts'
+import { type WriteOptions } from '../write/idempotency-key.ts'
+import { optionKinds } from '../option-kinds.ts'
+import type { Sealable } from '../model/sealable.ts'
+import { withSubject, type SubjectOptions } from './subject.ts'
+import { type Done, type Writer } from '../write/writer.ts'
+
+/** `T` is what the application appends here. */
+export class AppendLog<T = Value> {
+  readonly namespace: string
+  readonly #writer: Writer
+
+  constructor(namespace: string, writer: Writer) {
+    this.namespace = namespace
+    this.#writer = writer
+  }
+
+  /**
+   * Seals a record; throws as `Kv.put`.
+   * @param options.idempotencyKey - makes appending it again harmless, for eight days: see {@link WriteOptions}.
+   * @param options.subject - whom or what it is about, so that it can be erased: see {@link SubjectOptions}.
+   */
+  async append(value: Sealable<T>, options: WriteOptions & SubjectOptions = {}): Promise<Done> {
+    checkOptions('append', options, optionKinds.append)
+    const content = this.#writer.encode('', value as Value)
+    return withSubject(this.#writer, options, (subject) => {
+      const place = { namespace: this.namespace, machine: 'log', op: 'append', subject } as const
+      return this.#writer.within(options, place, (limited) =>
+        this.#writer.writeContent(limited, content, options.idempotencyKey),
+      )
+    })
+  }
+}

@@ -1,0 +1,135 @@
+/**
+ * Several writes that are applied together or not at all: one atomic bundle (docs/PROTOCOL.md "Bundles").
+ *
+ * They share a namespace and a partition. A cluster with many logs keeps all names of a partition in one of them, so that
+ * a single log decides about the bundle.
+ */
+import { concatBytes, encode, utf8 } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { commandArguments, commandsPerBundleMax, verdicts, type CommandArguments } from '@cipherlog/format'
+import { idempotencyKeysSince } from '@cipherlog/registry'
+import { type CallLimits } from '../model/deadline.ts'
+import { doneOf, earlier, type Done } from '../write/done.ts'
+import { RejectedError } from '../model/errors.ts'
+import { knownCommand } from '../write/first-command.ts'
+import { argumentsWith, type WriteOptions } from '../write/idempotency-key.ts'
+import { requireRules } from '../verify/require-rules.ts'
+import { type CommandPlace, type Writer } from '../write/writer.ts'
+
+/** A write for `log.atomic`, from `toPut` or `toDelete` of a handle. It is sent only there. */
+export interface AtomicWrite {
+  readonly namespace: string
+  readonly partition: string | undefined
+  readonly name: string
+  readonly place: CommandPlace
+  readonly content: Uint8Array
+  readonly args: CommandArguments | undefined
+  /** The same write under the name key in force, as the log can check it. */
+  readonly now: () => AtomicWrite | Promise<AtomicWrite>
+}
+
+/**
+ * Applies all writes, or none.
+ * @returns one result for each write, in their order.
+ * @throws TypeError, RangeError if the writes can't stand in one bundle; as `Kv.put`. A RejectedError names the write that
+ *   failed in `details.write`.
+ */
+export async function writeAtomically(
+  writer: Writer,
+  writes: readonly AtomicWrite[],
+  options: WriteOptions,
+): Promise<Done[]> {
+  const [first] = writes
+  checkTogether(first, writes)
+  return writer.within(options, first.place, ({ limits }) =>
+    writer.turns.take(async () => {
+      const now = writes.map((write) => write.now())
+      const ready = now.some((write) => write instanceof Promise)
+        ? await Promise.all(now.map((write) => Promise.resolve(write)))
+        : (now as AtomicWrite[])
+      return writer.withIdempotencyKey(first.place, options.idempotencyKey, () =>
+        writeAll(writer, ready, limits, options),
+      )
+    }),
+  )
+}
+
+async function writeAll(
+  writer: Writer,
+  writes: readonly AtomicWrite[],
+  limits: CallLimits | undefined,
+  { idempotencyKey }: WriteOptions,
+): Promise<Done[]> {
+  const first = writes[0]!
+  // Without a wait if possible, so that writes keep the order of their calls.
+  if (writer.view.current.registry.rulesVersion < idempotencyKeysSince) {
+    await requireRules(writer.view, idempotencyKeysSince, 'partitions')
+  }
+  const encoded = writes.map(({ args }) => args && encode(commandArguments, args))
+  let contents: Iterable<Uint8Array> | undefined
+  if (idempotencyKey !== undefined) {
+    // The first command carries the key for all of them.
+    const command = { namespace: first.namespace, op: 'atomic', content: digestsOf(writer, writes) }
+    const keyed = await argumentsWith(idempotencyKey, command, writer, first.args)
+    encoded[0] = keyed.args
+    contents = keyed.contents
+    if (writer.view.logs.areMany) {
+      const place = { ...first.place, limits }
+      const known = await knownCommand(writer.done, { client: writer.client, place, keyed, askFirst: true })
+      if (known !== undefined) return writes.map((_, i) => known.next(i))
+    }
+  }
+  const outcomes = await writer.writeTogether(
+    writes.map(({ place, content }, i) => ({ place: { ...place, limits }, content, args: encoded[i] })),
+  )
+  const failed = outcomes.findIndex(({ verdict }) => verdict !== verdicts.applied && verdict !== verdicts.atomic)
+  if (failed === -1) return outcomes.map((outcome, i) => doneOf(writer.done, writes[i]!.place, outcome))
+  const { log, verdict, leaf, command } = outcomes[failed]!
+  if (verdict === verdicts.repeated) {
+    const head = { namespace: first.namespace, args: encoded[0], contents }
+    const { next } = await earlier(writer.done, writer.client, head, outcomes[failed]!)
+    return writes.map((_, i) => next(i))
+  }
+  const { name, place } = writes[failed]!
+  const position = `${log.history.origin}#${leaf}.${command}`
+  throw new RejectedError(verdict, position, undefined, { index: failed, op: place.op, name })
+}
+
+function checkTogether(first: AtomicWrite | undefined, writes: readonly AtomicWrite[]): asserts first is AtomicWrite {
+  if (!writes.every((write: AtomicWrite | undefined) => typeof write?.now === 'function')) {
+    throw new TypeError(
+      'the writes of atomic() must come from toPut() and toDelete(); put() and delete() write at once',
+    )
+  }
+  if (first === undefined) throw new RangeError('there is nothing to write')
+  if (writes.length > commandsPerBundleMax) {
+    throw new RangeError(
+      `${writes.length} writes are too many for one atomic call, which takes ${commandsPerBundleMax}`,
+    )
+  }
+  const names = new Set<string>()
+  for (const { namespace, partition, name } of writes) {
+    if (partition === undefined) {
+      throw new TypeError(
+        `${name} has no partition; names that are written together share one: log.kv('${namespace}', { partition: 'bank-1' })`,
+      )
+    }
+    if (namespace !== first.namespace || partition !== first.partition) {
+      throw new TypeError(
+        `${name} is in partition ${partition} of ${namespace}, and ${first.name} in ${first.partition} of ${first.namespace}; only names of one partition are written together, as each partition has a log of its own in a large cluster`,
+      )
+    }
+    // A condition speaks of the value before the call.
+    if (names.has(name)) throw new TypeError(`${name} is written twice; write each name once`)
+    names.add(name)
+  }
+}
+
+/** Equal for equal writes, whatever the name key. */
+function digestsOf({ names }: Writer, writes: readonly AtomicWrite[]): Uint8Array {
+  const parts = writes.flatMap(({ namespace, partition, place: { op, hides }, content }) => {
+    const { first } = names.versionsOf(namespace)
+    return [utf8(op), names.keyOf(namespace, hides!.name, partition, first), content]
+  })
+  return concatBytes(...parts.map(sha256))
+}

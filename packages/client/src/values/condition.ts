@@ -1,0 +1,60 @@
+/**
+ * Conditions of writes: "only if the name still has the value that I read", or "only if it has none". Every replica
+ * compares when it applies the command, so of two writers that have read the same value one is rejected.
+ */
+import { PolicyError } from '@cipherlog/core'
+import { type Condition } from '@cipherlog/format'
+import { type WriteOptions } from '../write/idempotency-key.ts'
+import { type Logs } from '../verify/logs.ts'
+import { type SubjectOptions } from './subject.ts'
+import { parsePosition } from '../verify/positions.ts'
+
+/** What a write to a name may depend on. */
+export interface ValueOptions extends SubjectOptions {
+  /**
+   * Writes only if the name's newest value is still the one at this position: that of a `get`, or of an earlier write.
+   * Otherwise nothing changes, and the error is `ERR_REJECTED_CHANGED`. If `ifPosition` is given as `undefined`, as in
+   * `{ ifPosition: read?.position }` after a `get` that found nothing, the name must still have no value.
+   *
+   * In a namespace that was there before the name key was replaced, a condition needs the right to read, and the client reads
+   * first. So wait for the answer before you write the same name again: a later write could be applied earlier.
+   *
+   * In a cluster with many logs, the log may not have a value that the released version has stored under another Unicode form of the
+   * name. `ifPosition` then fails until the name is written without a condition.
+   */
+  readonly ifPosition?: string | undefined
+  /** Writes only if the name has no value. Otherwise nothing changes, and the error is `ERR_REJECTED_CHANGED`. */
+  readonly ifAbsent?: boolean | undefined
+}
+
+/** Options of a write to a name. */
+export interface NameWriteOptions extends WriteOptions, ValueOptions {}
+
+/** Whether the options ask for a condition. @throws TypeError on invalid ones. */
+export function hasCondition(options: ValueOptions): boolean {
+  const { ifAbsent = false } = options
+  if (typeof ifAbsent !== 'boolean') throw new TypeError('ifAbsent is true or false')
+  return ifAbsent || 'ifPosition' in options
+}
+
+/**
+ * The condition that the options ask for.
+ * @param otherKey - stored key of another spelling under which the name is read too.
+ * @throws TypeError, RangeError on invalid options; PolicyError `ERR_POLICY_ORIGIN` on a position of another cluster.
+ *   The caller checks that the cluster has the position's log.
+ */
+export function conditionOf(
+  { ifPosition, ifAbsent }: ValueOptions,
+  logs: Pick<Logs, 'generationOf'>,
+  otherKey: Uint8Array | undefined,
+): Condition {
+  if (ifPosition === undefined) return { otherKey }
+  if (ifAbsent === true) throw new TypeError('a name with the value at ifPosition is not absent; say one of the two')
+  const { origin, leaf, command } = parsePosition(ifPosition)
+  if (command === undefined) throw new RangeError(`${ifPosition} names a whole leaf; a value has origin#leaf.command`)
+  const generation = logs.generationOf(origin)
+  if (generation === undefined) {
+    throw new PolicyError('ERR_POLICY_ORIGIN', `${ifPosition} is a position of another cluster's log.`)
+  }
+  return { position: { generation, leaf, command }, otherKey }
+}

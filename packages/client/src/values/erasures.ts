@@ -1,0 +1,171 @@
+/**
+ * Erasures as clients see them. A name or a subject is erased as soon as the log says so: no replica hands its contents out
+ * any more. Replicas then remove the contents from their disks, and each signs when it has done that.
+ */
+import {
+  CipherlogError,
+  decode,
+  equalBytes,
+  errorCode,
+  PolicyError,
+  sleep,
+  toHex,
+  VerificationError,
+} from '@cipherlog/core'
+import { labels } from '@cipherlog/crypto/hash'
+import { verifyLabelled } from '@cipherlog/crypto/signature'
+import { erasureStatement, signedErasureStatement, type CosignerMember } from '@cipherlog/format'
+import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { type Connection, type ReplicaErasures } from '../transport/connection.ts'
+import { type Done } from '../write/done.ts'
+import { type LogContext } from '../watch/log-entry.ts'
+import { type LogId } from '../verify/log-view.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { memberAt } from '../transport/quorum-read.ts'
+import { parsePosition } from '../verify/positions.ts'
+
+/** Time for one replica to answer. */
+const answerMsMax = 5_000
+/** Time between two looks at replicas that are not done. */
+const lookMs = 500
+
+/** How far one replica is with an erasure. */
+export interface ReplicaErasure {
+  /** Peer id in hex. */
+  readonly replica: string
+  /** The replica has signed that the records are gone from its disk. */
+  readonly isDone: boolean
+  /**
+   * What it waits for: a published `checkpoint`, the `trail`, a `snapshot`, the write-ahead `log`, the `state`, or the `earlier
+   * logs` on all nodes; `answer` if it does not answer.
+   */
+  readonly step: string | undefined
+  /** Share of the trail that it has looked through, from 0 to 1, during the step `trail`. */
+  readonly share: number | undefined
+  /** What it has signed (docs/formats/erasure-statement.md). */
+  readonly statement: Uint8Array | undefined
+}
+
+/** An erasure on all replicas of its log. */
+export interface ErasureStatus {
+  /** Each replica has signed. */
+  readonly isDone: boolean
+  readonly replicas: readonly ReplicaErasure[]
+}
+
+export interface ErasureOptions extends CallOptions {
+  /** Called after each look at the replicas. */
+  readonly onProgress?: ((status: ErasureStatus) => void) | undefined
+}
+
+/** What a call that erases has returned, or where its commands stand. */
+export type Erased = string | Pick<Done, 'position'> | readonly (string | Pick<Done, 'position'>)[]
+
+/** The last position in each log: replicas carry erasures out in order. */
+export function positionsOf(erased: Erased): string[] {
+  const last = new Map<string, string>()
+  for (const each of Array.isArray(erased) ? (erased as readonly (string | Done)[]) : [erased as string | Done]) {
+    const position = typeof each === 'string' ? each : each.position
+    const { origin, leaf } = parsePosition(position)
+    const before = last.get(origin)
+    if (before === undefined || parsePosition(before).leaf < leaf) last.set(origin, position)
+  }
+  return [...last.values()]
+}
+
+type ErasureContext = Pick<LogContext, 'view' | 'clock'>
+
+/** @param positions - of the commands that erased, one for each log. */
+export async function erasureStatus(context: ErasureContext, positions: readonly string[]): Promise<ErasureStatus> {
+  const found = await Promise.all(positions.map((position) => statusOf(context, position)))
+  const replicas = found.flat()
+  return { isDone: replicas.every(({ isDone }) => isDone), replicas }
+}
+
+/** Resolves once every replica has signed. */
+export async function untilErased(
+  context: ErasureContext,
+  positions: readonly string[],
+  { onProgress, ...limits }: ErasureOptions,
+): Promise<ErasureStatus> {
+  return withinLimits(context.clock, limits, async (call) => {
+    for (;;) {
+      const status = await erasureStatus(context, positions)
+      call?.signal.throwIfAborted()
+      onProgress?.(status)
+      if (status.isDone) return status
+      await sleep(context.clock, lookMs)
+    }
+  })
+}
+
+async function statusOf(context: ErasureContext, position: string): Promise<ReplicaErasure[]> {
+  const { logs } = context.view
+  const { origin, leaf } = parsePosition(position)
+  if (logs.named(origin) === undefined) await logs.learn()
+  const id = logs.named(origin)
+  if (id === undefined) {
+    throw new PolicyError('ERR_POLICY_ORIGIN', `${position} is a position of another cluster's log.`)
+  }
+  // Replicas of a log say nothing before they have carried out the erasures of all logs before it.
+  const found = (await logs.heirsOf(id)).map((heir) =>
+    statusIn(context, heir, heir.generation === id.generation ? leaf : 0),
+  )
+  return (await Promise.all(found)).flat()
+}
+
+/** @param leaf - of the erasure, or 0 if it stands in an earlier log. */
+async function statusIn({ view, clock }: ErasureContext, id: LogId, leaf: number): Promise<ReplicaErasure[]> {
+  const log = await view.logs.of(id)
+  const answers = new Map<string, ReplicaErasures>()
+  await Promise.all(
+    log.replicas.addresses.map(async (address) => {
+      const ask = async (): Promise<void> => {
+        const connection = log.replicas.connection(address)
+        const member = await memberAt(connection, log.view.signers)
+        if (member !== undefined) answers.set(member, await erasuresOf(connection))
+      }
+      try {
+        await withinLimits(clock, { timeoutMs: answerMsMax }, ask)
+      } catch (error) {
+        // It counts as not done, whatever the reason.
+        if (!(error instanceof CipherlogError) || errorCode(error) === 'ERR_CLOSED') throw error
+      }
+    }),
+  )
+  return log.view.signers.members.map((member) => {
+    const replica = toHex(member.peerId)
+    const answer = answers.get(replica)
+    const { statement, step, leavesDone = 0, leavesTotal = 0 } = answer ?? { step: 'answer' }
+    const isDone = statement !== undefined && leafIn(statement, member, log, id.generation) >= leaf
+    return {
+      replica,
+      isDone,
+      step: isDone ? undefined : (step ?? 'checkpoint'),
+      share: !isDone && step === 'trail' && leavesTotal > 0 ? leavesDone / leavesTotal : undefined,
+      statement: isDone ? statement : undefined,
+    }
+  })
+}
+
+function erasuresOf(connection: Connection): Promise<ReplicaErasures> {
+  if (connection.erasures !== undefined) return connection.erasures()
+  throw new CipherlogError('ERR_UNIMPLEMENTED', 'The transport of this handle (`dial`) knows no erasures.')
+}
+
+/** The leaf up to which a replica says that erased records are gone. @throws VerificationError `ERR_VERIFY_ANSWER` */
+function leafIn(signed: Uint8Array, member: CosignerMember, { view }: OpenLog, generation: number): number {
+  const [bytes, signature] = decode(signedErasureStatement, signed)
+  const statement = decode(erasureStatement, bytes)
+  const isRight =
+    verifyLabelled(member.answerKey, labels.statement, bytes, signature) &&
+    equalBytes(statement.replica, member.peerId) &&
+    equalBytes(statement.cluster, view.logs.root.view.current.registry.cluster) &&
+    equalBytes(statement.group, view.group) &&
+    statement.generation === generation
+  if (isRight) return statement.leaf
+  throw new VerificationError(
+    'ERR_VERIFY_APPLIED',
+    `Replica ${toHex(member.peerId)} shows a statement about erasures that is not its own, or is about another log.`,
+  )
+}

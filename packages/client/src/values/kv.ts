@@ -1,0 +1,380 @@
+/** `kv`: the newest sealed value of each name. Servers see which names are equal, and do not see their text. */
+import { errorCode } from '@cipherlog/core'
+import { type Condition, type Expiry } from '@cipherlog/format'
+import { idempotencyKeysSince } from '@cipherlog/registry'
+import { checkArgument, checkOptions } from '../model/arguments.ts'
+import { type AtomicWrite } from './atomic.ts'
+import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
+import { conditionOf, hasCondition, type NameWriteOptions, type ValueOptions } from './condition.ts'
+import { checkedName, checkedPartition, type Value } from '../model/content.ts'
+import { acrossNameKeys } from './earlier-names.ts'
+import { expiryOf, type ExpiryOptions } from './expiry.ts'
+import { valueAt, versionsOf, type HistoryOptions, type Version } from '../read/key-history.ts'
+import { listNames, pageOf, type Listed, type ListOptions, type ListPage } from '../read/listing.ts'
+import { underNameKey } from '../write/name-key-barrier.ts'
+import { type StoredName } from '../keys/names.ts'
+import { findNamespace } from '../verify/namespaces.ts'
+import { optionKinds } from '../option-kinds.ts'
+import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
+import { type Read, type Reader } from '../read/reader.ts'
+import { requireRules } from '../verify/require-rules.ts'
+import type { Sealable } from '../model/sealable.ts'
+import { type ReplicasAsked } from '../transport/quorum-read.ts'
+import { eraseKey } from './hidden-erasures.ts'
+import { readableForms, storedForms } from '../model/unicode-forms.ts'
+import { subjectOfWrite, type SubjectOptions } from './subject.ts'
+import { subjectAndExpiryAfter, type UpdateOptions } from './update-options.ts'
+import { parsePosition } from '../verify/positions.ts'
+import { type CommandPlace, type Done, type Writer } from '../write/writer.ts'
+
+/** How often an update begins. Each time that it has to, another write was applied. */
+const updateAttemptsMax = 100
+
+/** After this time in a caller's `change`, the next update of the name begins. That `change` may be waiting for it. */
+const changeMsMax = 1_000
+
+export interface GetOptions extends CallOptions {
+  /** Default true: a quorum confirms that no newer value was acknowledged before. */
+  readonly linearizable?: boolean | undefined
+  /**
+   * Whose word counts; default `one`. With `quorum`, one replica that hides the newest value deceives nobody. With `all`, each
+   * replica has this value or a newer one when the call ends, and the call fails if one does not answer.
+   */
+  readonly replicas?: ReplicasAsked | undefined
+  /** Reads the value that the name had at this position: `position` of anything that was read or written. */
+  readonly at?: string | undefined
+}
+
+export interface KvOptions {
+  /**
+   * A tenant, an account, a document: names that you write together, 1 to 1,024 bytes of UTF-8. Each partition has names
+   * of its own, and `log.atomic` writes several of them at once. Servers see which names are in the same one.
+   */
+  readonly partition?: string | undefined
+}
+
+/** Options of `put`. */
+export interface PutOptions extends NameWriteOptions, ExpiryOptions {}
+
+interface KvWrite extends AtomicWrite {
+  /** The position that its condition names, if it has one. */
+  readonly ifPosition: string | undefined
+}
+
+/** `T` is what the application stores here. The compiler checks it; what others have written may be anything. */
+export class Kv<T = Value> {
+  readonly namespace: string
+  readonly partition: string | undefined
+  readonly #reader: Reader
+  readonly #writer: Writer
+
+  constructor(namespace: string, reader: Reader, writer: Writer, { partition }: KvOptions = {}) {
+    this.namespace = namespace
+    this.partition = partition === undefined ? undefined : checkedPartition(partition)
+    this.#reader = reader
+    this.#writer = writer
+  }
+
+  /**
+   * Seals a value under a name.
+   * @param name - 1 to 1,024 bytes of UTF-8. Different compositions of its letters are the same name.
+   * @param value - sealed with its name, padded; above 8 MiB it fits no bundle. It comes back with the same types. Only a
+   *   `Buffer` comes back as a `Uint8Array`.
+   * @param options.ifPosition - writes only if the name still has the value that was read there.
+   * @param options.ifAbsent - writes only if the name has no value.
+   * @param options.subject - whom or what the value is about, so that it can be erased: see {@link SubjectOptions}.
+   * @param options.expiresIn - the name is absent after this time, such as `'15m'`; or `expiresAt`, a date.
+   * @param options.idempotencyKey - makes writing it again harmless, for eight days: see {@link PutOptions}.
+   * @returns once a replica has applied it; `receipt()` waits for the proof.
+   * @throws TypeError, RangeError on a name or value that can't be sealed, before anything is sent.
+   * @throws RejectedError `ERR_REJECTED_CHANGED` if a condition does not hold, `ERR_REJECTED_*`; RefusedError; PolicyError;
+   *   CommandOutcomeUnknownError after the deadline, which can send the same bytes again.
+   */
+  async put(name: string, value: Sealable<T>, options: PutOptions = {}): Promise<Done> {
+    checkOptions('put', options, optionKinds.put)
+    return withinLimits(this.#writer.clock, options, (limits) =>
+      this.#write(() => this.#putOf(name, value, options), limits, options.idempotencyKey),
+    )
+  }
+
+  /**
+   * The newest value of a name, opened. Undefined if the replica knows none.
+   * @param options.linearizable - default true: a quorum confirms that no newer value was acknowledged before.
+   * @param options.replicas - `one`, `quorum` or `all`: see {@link GetOptions}.
+   * @param options.at - reads the value that the name had at this position instead: `position` of anything that was read
+   *   or written.
+   * @throws CipherlogError `ERR_KEY_MISSING`, `ERR_OPEN_FAILED`; `ERR_REPLICA_BEHIND` if every replica has an older
+   *   state than this client wrote or read; VerificationError, PolicyError if an answer is not valid.
+   */
+  async get(name: string, options: GetOptions = {}): Promise<Read<T> | undefined> {
+    checkOptions('get', options, optionKinds.get)
+    checkedName(name)
+    const { at, linearizable = true, replicas = 'one' } = options
+    if (!['one', 'quorum', 'all'].includes(replicas)) throw new RangeError("replicas is 'one', 'quorum' or 'all'")
+    if (at !== undefined && replicas !== 'one') throw new TypeError('replicas is for the newest value, not for `at`')
+    return readWithinLimits(this.#reader.context.replicas, options, () =>
+      at === undefined
+        ? this.#reader.read(this, name, { linearizable, replicas })
+        : valueAt(this.#reader.context, this, name, at),
+    ) as Promise<Read<T> | undefined>
+  }
+
+  /**
+   * All names with their newest values, in an order that has no meaning and does not change. What is there all the time
+   * comes exactly once, whatever is written meanwhile.
+   *
+   * Each value is proven. That none is left out is what one replica says.
+   * @param options.allPartitions - also lists the names of every partition.
+   * @throws RangeError on invalid options; CipherlogError `ERR_UNIMPLEMENTED` if every replica is of an older version; else
+   *   as {@link Kv.get}.
+   */
+  list(options: ListOptions = {}): AsyncGenerator<Listed<T>> {
+    checkOptions('list', options, optionKinds.list)
+    const { context } = this.#reader
+    return readEachWithinLimits<Listed>(context.replicas, options, ({ last, limit }) =>
+      listNames(context, this, { ...options, after: last?.cursor ?? options.after, limit }),
+    ) as AsyncGenerator<Listed<T>>
+  }
+
+  /** One page of {@link Kv.list}, of 256 entries if `limit` does not say otherwise. */
+  async page(options: ListOptions = {}): Promise<ListPage<T>> {
+    checkOptions('page', options, optionKinds.list)
+    return readWithinLimits(this.#reader.context.replicas, options, () =>
+      pageOf(options.limit, (limit) => listNames(this.#reader.context, this, { ...options, limit })),
+    ) as Promise<ListPage<T>>
+  }
+
+  /**
+   * What was stored under a name before, the newest first, its deletions too. A replica searches its log for it; in one of
+   * 100,000 commands that takes it 10 to 30 ms.
+   */
+  history(name: string, options: HistoryOptions = {}): AsyncGenerator<Version<T>> {
+    checkOptions('history', options, optionKinds.history)
+    checkedName(name)
+    const { context } = this.#reader
+    return readEachWithinLimits<Version>(context.replicas, options, ({ last, limit }) =>
+      versionsOf(context, this, name, { until: last?.position ?? options.until, limit, skip: last?.position }),
+    ) as AsyncGenerator<Version<T>>
+  }
+
+  /**
+   * Changes the value of a name: reads it and writes what `change` makes of it. If somebody else writes in between, it
+   * begins again, so no change is lost. The new value keeps the subject and the expiry of the old one, unless `options`
+   * gives others. Concurrent updates of a name through one open log run one after the other.
+   * @param change - gets the value, or undefined if there is none. It may be called several times. If it returns
+   *   undefined, nothing is written.
+   * @returns undefined if nothing was written.
+   * @throws RejectedError `ERR_REJECTED_CHANGED` if others were faster a hundred times; else as {@link Kv.put}.
+   */
+  async update(
+    name: string,
+    change: (value: T | undefined) => Sealable<T> | undefined | Promise<Sealable<T> | undefined>,
+    options: UpdateOptions = {},
+  ): Promise<Done | undefined> {
+    checkArgument('the change of update()', change, 'function')
+    checkOptions('update', options, optionKinds.update)
+    // Without a queue, n concurrent updates reject each other and put about n² / 2 commands on the log. It only saves work:
+    // the condition of each write keeps updates correct.
+    const queued = JSON.stringify(['update', this.namespace, this.partition, checkedName(name)])
+    return withinLimits(this.#writer.clock, options, (limits) =>
+      this.#writer.queue.run(queued, async (release) => {
+        for (let attempt = 1; ; attempt++) {
+          const read = await this.get(name, { timeoutMs: options.timeoutMs, signal: limits?.signal })
+          const changed = change(read?.value)
+          const value = await Promise.resolve(changed).finally(this.#writer.clock.after(changeMsMax, release))
+          if (value === undefined) return undefined
+          const ofWrite = { ...subjectAndExpiryAfter(read, options), ifPosition: read?.position }
+          try {
+            return await this.#write(() => this.#putOf(name, value, ofWrite), limits)
+          } catch (error) {
+            if (errorCode(error) !== 'ERR_REJECTED_CHANGED' || attempt === updateAttemptsMax) throw error
+          }
+        }
+      }),
+    )
+  }
+
+  /**
+   * Deletes a name. The deletion is a command like any other, and the name's history stays in the log. Options and
+   * errors are those of {@link Kv.put}.
+   */
+  async delete(name: string, options: NameWriteOptions = {}): Promise<Done> {
+    checkOptions('delete', options, optionKinds.delete)
+    return withinLimits(this.#writer.clock, options, (limits) => this.#delete(name, options, limits))
+  }
+
+  async #delete(name: string, options: NameWriteOptions, limits: CallLimits | undefined): Promise<Done> {
+    if (!this.#isKnown) await this.#find(limits)
+    const deletion = this.#write(() => this.#deleteOf(name, options), limits, options.idempotencyKey)
+    // Other forms of the name come from earlier versions, and nothing writes them any more. These knew no partitions.
+    const others = this.#reader.hasOlderForms(this)
+      ? storedForms(name).filter((form) => form !== checkedName(name))
+      : []
+    const deleteOthers = () =>
+      others.map((form) =>
+        underNameKey(this.#writer, () =>
+          this.#writer.writeContent({ ...this.#placeOf('delete', form, options), limits }, this.#deletionOf(form)),
+        ),
+      )
+    if (hasCondition(options)) {
+      // If the condition does not hold, the other forms stay too.
+      await deletion
+      await Promise.all(deleteOthers())
+      return deletion
+    }
+    const [done] = await Promise.all([deletion, ...deleteOthers()])
+    return done
+  }
+
+  /**
+   * Erases a name: every value that it ever had. No replica hands them out any more, and all remove them from their disks;
+   * `log.untilErased` waits for that. It does not reach copies elsewhere: older backups, exported files, and what readers have
+   * kept. A value that is written later stays. Needs the right `erase` and rules 3.
+   * @returns once a replica has applied it.
+   * @throws as {@link Kv.delete}.
+   */
+  async erase(name: string, options: CallOptions = {}): Promise<Done> {
+    checkOptions('erase', options, optionKinds.call)
+    const stored = checkedName(name)
+    return withinLimits(this.#writer.clock, options, async (limits) => {
+      if (!this.#isKnown) await this.#find(limits)
+      await requireRules(this.#writer.view, idempotencyKeysSince, 'erasures')
+      // Another client may have replaced the name key.
+      await this.#writer.beforeSending(limits, () => this.#writer.view.refresh())
+      const forms = this.#reader.hasOlderForms(this) ? storedForms(name) : [stored]
+      const { namespace } = this
+      const erase = ({ key }: StoredName) => eraseKey(this.#writer, { namespace, key }, limits)
+      const [inForce, earlier] = [new Array<StoredName>(), new Array<StoredName>()]
+      for (const form of new Set([stored, ...forms])) {
+        const [newest, ...others] = this.#writer.names.keysOf(this, form)
+        inForce.push(newest!)
+        earlier.push(...others)
+      }
+      // Otherwise an older value would be there for a moment.
+      await Promise.all(earlier.map(erase))
+      return (await Promise.all(inForce.map(erase)))[0]!
+    })
+  }
+
+  /** As {@link Kv.put}, but nothing is sent before `log.atomic` gets the write, together with others. */
+  toPut(name: string, value: Sealable<T>, options: ValueOptions & ExpiryOptions = {}): AtomicWrite {
+    checkOptions('toPut', options, optionKinds.toPut)
+    return this.#putOf(name, value, options)
+  }
+
+  #putOf(name: string, value: Sealable<T>, options: ValueOptions & ExpiryOptions): KvWrite {
+    const stored = checkedName(name)
+    return this.#writeOf(
+      'put',
+      name,
+      stored,
+      this.#writer.encode(stored, value as Value, this.partition),
+      options,
+      expiryOf(options),
+    )
+  }
+
+  /** As {@link Kv.delete}, but nothing is sent before `log.atomic` gets the write, together with others. */
+  toDelete(name: string, options: ValueOptions = {}): AtomicWrite {
+    checkOptions('toDelete', options, optionKinds.toDelete)
+    return this.#deleteOf(name, options)
+  }
+
+  #deleteOf(name: string, options: ValueOptions): KvWrite {
+    const stored = checkedName(name)
+    return this.#writeOf('delete', name, stored, this.#deletionOf(stored), options)
+  }
+
+  /** The definition says how names are stored. Without a wait if possible, so that writes keep the order of their calls. */
+  get #isKnown(): boolean {
+    return this.#writer.view.current.registry.namespace(this.namespace) !== undefined
+  }
+
+  async #find(limits: CallLimits | undefined): Promise<void> {
+    await this.#writer.beforeSending(limits, () => findNamespace(this.#writer.view, this.namespace, 'kv'))
+  }
+
+  async #write(writeOf: () => KvWrite, limits: CallLimits | undefined, idempotencyKey?: string): Promise<Done> {
+    if (!this.#isKnown) await this.#find(limits)
+    // The caller may change the value from here on.
+    const given = writeOf()
+    let isAgain = false
+    return this.#writer.turns.take(() => {
+      const write = isAgain ? given.now() : this.#asChecked(given)
+      isAgain = true
+      if (!(write instanceof Promise)) return this.#send(write, limits, idempotencyKey)
+      return write.then((checked) => this.#send(checked, limits, idempotencyKey))
+    })
+  }
+
+  async #send(
+    { place, content, args }: AtomicWrite,
+    limits: CallLimits | undefined,
+    idempotencyKey?: string,
+  ): Promise<Done> {
+    const { view } = this.#writer
+    const what =
+      this.partition !== undefined
+        ? 'partitions'
+        : args?.condition !== undefined
+          ? 'conditions of writes'
+          : place.subject !== undefined
+            ? 'subjects'
+            : args && 'values that expire'
+    if (what !== undefined && view.current.registry.rulesVersion < idempotencyKeysSince) {
+      await requireRules(view, idempotencyKeysSince, what)
+    }
+    const limited = limits === undefined ? place : { ...place, limits }
+    return this.#writer.writeContent(limited, content, idempotencyKey, args)
+  }
+
+  #writeOf(
+    op: 'put' | 'delete',
+    name: string,
+    stored: string,
+    content: Uint8Array,
+    options: ValueOptions,
+    expiry?: Expiry,
+  ): KvWrite {
+    const { namespace, partition } = this
+    const condition = hasCondition(options) ? this.#conditionOf(name, stored, options) : undefined
+    const args = condition === undefined && expiry === undefined ? undefined : { condition, expiry }
+    const place = this.#placeOf(op, stored, options)
+    const now = () => this.#asChecked(this.#writeOf(op, name, stored, content, options, expiry))
+    return { namespace, partition, name, place, content, args, now, ifPosition: options.ifPosition }
+  }
+
+  /** The write with a condition that the log can check. */
+  #asChecked(write: KvWrite): AtomicWrite | Promise<AtomicWrite> {
+    const condition = write.args?.condition
+    if (write.ifPosition !== undefined) {
+      // Another program may have read the position in a group that this one does not know yet.
+      const { logs } = this.#writer.view
+      const { origin } = parsePosition(write.ifPosition)
+      if (logs.named(origin) === undefined) return logs.require(origin).then(() => this.#asChecked(write))
+    }
+    const mayBeElsewhere =
+      this.#reader.names.areSeveral(this.namespace) ||
+      (condition?.otherKey !== undefined && this.#writer.view.logs.areMany)
+    return condition !== undefined && mayBeElsewhere ? acrossNameKeys(this.#reader, this.#writer, write) : write
+  }
+
+  #conditionOf(name: string, stored: string, options: ValueOptions): Condition {
+    const other = this.#reader.hasOlderForms(this) ? readableForms(name).find((form) => form !== stored) : undefined
+    const otherKey = other === undefined ? undefined : this.#writer.names.keyOf(this.namespace, other)
+    return conditionOf(options, this.#writer.view.logs, otherKey)
+  }
+
+  #placeOf(op: 'put' | 'delete', stored: string, options: SubjectOptions): CommandPlace {
+    const { namespace, partition } = this
+    const { names } = this.#writer
+    const subject = subjectOfWrite(this.#writer, options)
+    const key = names.keyOf(namespace, stored, partition)
+    return { namespace, machine: 'kv', op, key, hides: { name: stored, partition }, subject }
+  }
+
+  /** The name in the content shows readers which one was deleted. */
+  #deletionOf(stored: string): Uint8Array {
+    return this.#writer.encode(stored, null, this.partition)
+  }
+}

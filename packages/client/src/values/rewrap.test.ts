@@ -1,0 +1,184 @@
+/** Old content keys are given to the readers of a newer key version, and to nobody else. */
+import { decode, encode, equalBytes, systemRandom, toHex } from '@cipherlog/core'
+import { publicKeyOf } from '@cipherlog/crypto/signature'
+import { keyEnvelope, suites, wraps as wrapsCodec, type Wrap } from '@cipherlog/format'
+import { placeOf } from '@cipherlog/registry'
+import { longTest } from '@cipherlog/testkit/long-form'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { type Cipherlog } from '../cipherlog.ts'
+import { type Connection, type Dial } from '../transport/connection.ts'
+import { Keyring } from '../keys/keyring.ts'
+import { Operator } from '../operator/operator.ts'
+import { memberOf } from '../operator/reader-keys.ts'
+import { envelopesNeeding, rewrapKeyset } from './rewrap.ts'
+import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
+import { everything, testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+
+let world: TestWorld
+const open: Cipherlog[] = []
+beforeEach(async () => {
+  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+})
+afterEach(async () => {
+  for (const log of open.splice(0)) await log.close()
+})
+
+/** Replicas that can list envelopes, one for each page. */
+const listing =
+  (log: TestLog): Dial =>
+  (...args) => {
+    const connection = log.dial(...args)
+    const envelopes: Connection['envelopes'] = async ({ after }) => {
+      for await (const { id, envelope, wraps, offered } of log.ledger.envelopes(after)) {
+        return { envelopes: [{ fixed: encode(keyEnvelope, envelope), wraps, offered }], next: id }
+      }
+      return { envelopes: [], next: undefined }
+    }
+    const inGroup = (id: Uint8Array): Connection =>
+      listing(log.groups.find(({ ledger }) => equalBytes(ledger.group, id))!)(...args)
+    return Object.assign(connection, { envelopes, inGroup })
+  }
+
+async function connect(keyring: Keyring): Promise<Cipherlog> {
+  const log = await world.connect({ keyring, dial: listing(world.testLog) })
+  open.push(log)
+  return log
+}
+
+/** A keyring of another person, with a client and the names of this cluster. */
+async function person(): Promise<Keyring> {
+  const keyring = new Keyring()
+  for (const entry of world.keyring.of('nameKey', world.testLog.trustPolicy.cluster)) keyring.add(entry)
+  await world.operator.addClient({ grants: [everything], keyring })
+  return keyring
+}
+
+test('a key version of values is destroyed once they are rewrapped, and they still open', async () => {
+  const { keyset, keyring, testLog } = world
+  const log = await connect(keyring)
+  const operator = new Operator(log, { signers: [testLog.genesis.operator] })
+  await log.kv('orders').put('old', 1)
+  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+  await operator.retireKeyVersion(keyset, 1)
+  const destroy = () => operator.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] })
+  await expect(destroy()).rejects.toMatchObject({ code: 'ERR_KEY_NEEDED' })
+  await operator.retireKeyVersion(keyset, 1, 'decryptOnly')
+  await log.rewrap(keyset)
+  await operator.retireKeyVersion(keyset, 1)
+  await destroy()
+  expect(keyring.keyVersion(testLog.trustPolicy.cluster, keyset, 1)).toBeUndefined()
+  expect((await (await connect(keyring)).kv('orders').get('old'))?.value).toBe(1)
+})
+
+longTest(
+  'the only reader of a keyset rewraps it at once, in all groups, and later calls find nothing to do',
+  async () => {
+    const { keyset, keyring, operator, testLog } = world
+    const log = await connect(keyring)
+    await log.kv('orders').put('old', 1)
+    await operator.enableGroups()
+    await log.log('audit').append('first')
+    await testLog.groups[0]!.split(placeOf('orders'))
+    await testLog.groups[0]!.record()
+    await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+    await Promise.all(testLog.groups.slice(1).map((group) => group.follow()))
+    await log.kv('orders').put('new', 2)
+    // Both groups have the old envelope.
+    expect(await log.envelopesUnder(keyset)).toEqual(new Map([[1, 2], [2, 1]])) // prettier-ignore
+    const progress: number[] = []
+    const all = { keyEpoch: 2, done: 3, unconfirmed: 0, lacking: 0, faulty: [] }
+    expect(await log.rewrap(keyset, { onProgress: ({ done }) => progress.push(done) })).toEqual(all)
+    expect(progress.at(-1)).toBe(3)
+    expect(await log.envelopesUnder(keyset)).toEqual(new Map([[2, 3]]))
+    const { size } = testLog.groups.at(-1)!
+    expect(await log.rewrap(keyset)).toEqual(all)
+    expect(testLog.groups.at(-1)!.size).toBe(size)
+    const reader = await connect(keyring)
+    expect(await reader.kv('orders').get('old')).toMatchObject({ value: 1 })
+  },
+)
+
+describe('with two readers', () => {
+  let [ada, bob]: Keyring[] = []
+  let keyset: Uint8Array
+
+  beforeEach(async () => {
+    const { operator, testLog } = world
+    const { cluster } = testLog.trustPolicy
+    ;[ada, bob] = [world.keyring, await person()]
+    const members = [await memberOf(bob, cluster, systemRandom)]
+    const suite = suites.hpkeXwing
+    ;({ keyset } = await operator.createKeyset({ suite, readers: [ada], members }))
+    await operator.createNamespace({ name: 'letters', machine: 'kv', suite, keyset })
+    const log = await connect(ada)
+    await log.kv('letters').put('first', 'dear')
+    const all = [await memberOf(ada, cluster, systemRandom), ...members]
+    await operator.rotateKey({ keyset, readers: [ada], members: all, graceMs: 0 })
+  })
+
+  test('another one confirms, and until then the old wraps stay', async () => {
+    const [a, b] = [await connect(ada!), await connect(bob!)]
+    const waiting = { keyEpoch: 2, done: 0, unconfirmed: 1, lacking: 0, faulty: [] }
+    expect(await a.rewrap(keyset)).toEqual(waiting)
+    expect(await a.rewrap(keyset)).toEqual(waiting)
+    expect(await a.envelopesUnder(keyset)).toEqual(new Map([[1, 1]]))
+    expect(await b.rewrap(keyset)).toEqual({ ...waiting, done: 1, unconfirmed: 0 })
+    expect(await a.envelopesUnder(keyset)).toEqual(new Map([[2, 1]]))
+    expect(await b.kv('letters').get('first')).toMatchObject({ value: 'dear' })
+  })
+
+  test('one who encrypts another key is found out by the other, and nobody loses a value', async () => {
+    const [a, b] = [await connect(ada!), await connect(bob!)]
+    const lying = { open: () => Promise.resolve(systemRandom.bytes(32)) }
+    await rewrapKeyset(a, keyset, {}, lying)
+    const { faulty, unconfirmed } = await b.rewrap(keyset)
+    const [reader] = ada!.of('reader', world.testLog.trustPolicy.cluster)
+    expect(faulty.map(({ madeBy }) => toHex(madeBy))).toEqual([toHex(publicKeyOf(reader!.signingKey))])
+    expect([unconfirmed, await b.kv('letters').get('first')]).toMatchObject([1, { value: 'dear' }])
+    expect(await a.rewrap(keyset)).toMatchObject({ done: 1, faulty: [] })
+    expect(await a.kv('letters').get('first')).toMatchObject({ value: 'dear' })
+  })
+
+  test('a former one gets no old key any more', async () => {
+    const { operator, testLog } = world
+    const { cluster } = testLog.trustPolicy
+    const members = [await memberOf(ada!, cluster, systemRandom)]
+    await operator.rotateKey({ keyset, readers: [ada!], members, graceMs: 0 })
+    const former = await connect(bob!)
+    expect(await former.kv('letters').get('first')).toMatchObject({ value: 'dear' })
+    expect(await (await connect(ada!)).rewrap(keyset)).toMatchObject({ keyEpoch: 3, done: 1 })
+    await expect(former.rewrap(keyset)).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
+    const later = await connect(bob!)
+    await expect(later.kv('letters').get('first')).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
+  })
+})
+
+test.each<[string, (wrap: Wrap) => Wrap]>([
+  ['does not open', (wrap) => ({ ...wrap, enc: wrap.enc.with(7, wrap.enc[7]! ^ 4) })],
+  ['is for no reader', (wrap) => ({ ...wrap, readerKeyId: new Uint8Array(32) })],
+])('an envelope whose wrap %s is reported, and stops neither the rewrap nor the destruction', async (_, damage) => {
+  const { keyset, keyring, testLog } = world
+  const log = await connect(keyring)
+  await log.kv('orders').put('sound', 'kept')
+  const writer = await connect(await person())
+  const [envelope] = await writer.lowLevel.sealPut('orders', 'unsound', 0)
+  const wraps = encode(wrapsCodec, decode(wrapsCodec, envelope!.bodies.wraps!).map(damage))
+  await writer.lowLevel.proposeBundle(
+    await writer.lowLevel.sealBundle([writer.lowLevel.replaceBodies(envelope!, { wraps })]),
+  )
+  const operator = new Operator(log, { signers: [testLog.genesis.operator] })
+  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+  await log.view.refresh()
+  expect(await envelopesNeeding(log, keyset, 1, [keyring])).toBeGreaterThan(0)
+  const damaged = [{ client: writer.identity!.client }]
+  expect(await log.rewrap(keyset)).toMatchObject({ done: 1, lacking: 0, damaged })
+  await operator.retireKeyVersion(keyset, 1)
+  await operator.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] })
+  expect(await (await connect(keyring)).kv('orders').get('sound')).toMatchObject({ value: 'kept' })
+})
+
+test('a keyring without the secret of a version takes no envelope for damaged', async () => {
+  const log = await connect(world.keyring)
+  await log.kv('orders').put('sound', 'kept')
+  expect(await envelopesNeeding(log, world.keyset, 1, [new Keyring()])).toBe(1)
+})

@@ -1,0 +1,352 @@
+/**
+ * Rewraps the content keys of a keyset (docs/PROTOCOL.md "Rewrapping"): encrypts each for the active key version, and confirms
+ * what another reader has encrypted. What is left is on the log, so a later call goes on.
+ *
+ * A key is confirmed only if it fits the commitment of its envelope. So a reader who encrypts another key harms nobody.
+ */
+import {
+  CipherlogError,
+  decode,
+  encode,
+  equalBytes,
+  errorCode,
+  PolicyError,
+  toHex,
+  type Random,
+  type TimedClock,
+} from '@cipherlog/core'
+import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
+import { readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
+import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
+import {
+  commandsPerBundleMax,
+  keyEnvelope,
+  rewrap as rewrapCodec,
+  rewrapClaim,
+  rewrapKeyOf,
+  suites,
+  verdicts,
+  wraps as wrapsCodec,
+  type KeyEnvelope,
+  type Wrap,
+} from '@cipherlog/format'
+import { type Registry } from '@cipherlog/registry'
+import { Bundles } from '../write/bundler.ts'
+import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { type EnvelopesQuery, type ListedEnvelope, type ListedEnvelopes } from '../transport/connection.ts'
+import { holdsKey, isDamaged, wrapInfoOf } from '../read/damaged-envelopes.ts'
+import { Envelopes } from '../keys/envelopes.ts'
+import { keyMissing, RejectedError } from '../model/errors.ts'
+import { secretOfVersion } from '../keys/key-shares.ts'
+import { type Identity } from '../keys/identity.ts'
+import { type Keyring } from '../keys/keyring.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { type RegistryView } from '../verify/registry-view.ts'
+import { withBodies } from '../keys/seal-command.ts'
+import { type Replicas } from '../transport/replicas.ts'
+import { type SealedCommand } from '../write/session.ts'
+
+/** Where the envelopes of a keyset stand. */
+export interface Rewrapped {
+  /** The key version for which they are encrypted. */
+  readonly keyEpoch: number
+  /** Content keys that only readers of this version get from replicas. A key that several logs have counts for each. */
+  readonly done: number
+  /** Another reader is to confirm them, by the same call. Until then former readers get them too. */
+  readonly unconfirmed: number
+  /** This keyring cannot open them, so another reader must rewrap them. */
+  readonly lacking: number
+  /** Rewraps that held a wrong key, and the signing keys of the readers who made them. They were replaced. */
+  readonly faulty: readonly { readonly envelope: Uint8Array; readonly madeBy: Uint8Array }[]
+  /**
+   * Envelopes that their writers stored with a useless wrap, and the ids of those clients; absent if there are none. Their
+   * values cannot be opened, and they do not keep a key version from being destroyed.
+   */
+  readonly damaged?: readonly { readonly envelope: Uint8Array; readonly client: Uint8Array }[]
+}
+
+export interface RewrapOptions extends CallOptions {
+  /** Called after each page of envelopes. */
+  readonly onProgress?: ((soFar: Rewrapped) => void) | undefined
+}
+
+/** The parts of a log handle that are needed. */
+export interface RewrapLog {
+  readonly cluster: Uint8Array
+  readonly keyring: Keyring
+  readonly view: RegistryView
+  readonly replicas: Replicas
+  readonly identity: Identity | undefined
+  readonly clock: TimedClock
+  readonly random: Random
+  readonly proposeMsMax: number
+}
+
+/** What is the same for all envelopes of a keyset. */
+interface Task {
+  readonly registry: Registry
+  /** Any namespace of the keyset in which the client may write envelopes. */
+  readonly namespace: string
+  readonly keyset: Uint8Array
+  readonly keyEpoch: number
+  /** X-Wing key of the version. */
+  readonly publicKey: Uint8Array
+  /** Of this reader. */
+  readonly signingKey: Uint8Array
+  readonly isOnlyReader: boolean
+}
+
+/** Rewraps what the log's keyring can open. `Cipherlog.rewrap` describes it. */
+export function rewrapKeyset(
+  log: RewrapLog,
+  keyset: Uint8Array,
+  options: RewrapOptions = {},
+  envelopes: Pick<Envelopes, 'open'> = new Envelopes(log),
+): Promise<Rewrapped> {
+  const { view, clock, random, proposeMsMax: deadlineMs, identity } = log
+  if (identity === undefined) {
+    throw new CipherlogError('ERR_IDENTITY_MISSING', 'This log was opened for reading; connect with an identity.')
+  }
+  return withinLimits(clock, options, async (limits) => {
+    const task = taskOf(log, (await view.refresh()).registry, keyset, identity.client)
+    return view.logs.unlessEnded(async () => {
+      const total: Total = { keyEpoch: task.keyEpoch, done: 0, unconfirmed: 0, lacking: 0, faulty: [] }
+      for (const each of await view.logs.newestOf()) {
+        const bundles = new Bundles({ clock, random, deadlineMs, identity, ...each })
+        for await (const page of envelopePages(each, task.namespace)) {
+          // Whoever called has left. What was done is on the log.
+          if (limits?.signal.aborted === true) throw limits.signal.reason as CipherlogError
+          await new Page({ by: log, envelopes }, task, each, total).work(page, bundles)
+          options.onProgress?.({ ...total, faulty: [...total.faulty] })
+        }
+        bundles.close()
+      }
+      return total
+    })
+  })
+}
+
+type Faulty = Rewrapped['faulty'][number]
+type Total = { -readonly [Name in keyof Rewrapped]: Rewrapped[Name] } & { readonly faulty: Faulty[] }
+
+/**
+ * Content keys by the oldest key version that replicas hand them out for. A version is needed as long as one stands under it.
+ * @param keyset - 16 bytes.
+ */
+export async function envelopesUnder(
+  { view }: Pick<RewrapLog, 'view'>,
+  keyset: Uint8Array,
+): Promise<Map<number, number>> {
+  const { registry } = await view.refresh()
+  const counts = new Map<number, number>()
+  const namespace = registry.namespaces().find((each) => equalBytes(each.keyset, keyset))
+  // Without a namespace nobody could write an envelope.
+  if (namespace === undefined) return counts
+  return view.logs.unlessEnded(async () => {
+    counts.clear()
+    for (const log of await view.logs.newestOf()) {
+      for await (const page of envelopePages(log, namespace.name)) {
+        for (const { wraps } of page) {
+          const oldest = oldestEpochOf(wraps)
+          counts.set(oldest, (counts.get(oldest) ?? 0) + 1)
+        }
+      }
+    }
+    return counts
+  })
+}
+
+/** The number of content keys that would be lost with a key version. Damaged envelopes count only beside sound ones. */
+export function envelopesNeeding(
+  { view }: Pick<RewrapLog, 'view'>,
+  keyset: Uint8Array,
+  keyEpoch: number,
+  keyrings: readonly Keyring[],
+): Promise<number> {
+  const { registry } = view.current
+  const namespace = registry.namespaces().find((each) => equalBytes(each.keyset, keyset))
+  if (namespace === undefined) return Promise.resolve(0)
+  return view.logs.unlessEnded(async () => {
+    let count = 0
+    for (const log of await view.logs.newestOf()) {
+      for await (const page of envelopePages(log, namespace.name)) {
+        for (const listed of page.filter(({ wraps }) => oldestEpochOf(wraps) === keyEpoch)) {
+          // Opening takes milliseconds, and one sound envelope decides.
+          if (count > 0 || !(await isDamaged(listed, registry, keyrings))) count++
+        }
+      }
+    }
+    return count
+  })
+}
+
+function oldestEpochOf(wraps: Uint8Array): number {
+  return Math.min(...decode(wrapsCodec, wraps).map(({ wrapEpoch }) => wrapEpoch))
+}
+
+async function* envelopePages({ replicas }: OpenLog, namespace: string): AsyncGenerator<readonly ListedEnvelope[]> {
+  for (let after: Uint8Array | undefined = new Uint8Array(0); after !== undefined;) {
+    // A rewrap and its confirmation go into one bundle.
+    const query: EnvelopesQuery = { namespace, after, max: commandsPerBundleMax / 2, linearizable: true }
+    const page: ListedEnvelopes = await replicas.read((connection) => {
+      if (connection.envelopes !== undefined) return connection.envelopes(query)
+      throw new CipherlogError('ERR_UNIMPLEMENTED', 'The replica cannot list key envelopes; update it.')
+    })
+    yield page.envelopes
+    after = page.next
+  }
+}
+
+function taskOf({ keyring }: RewrapLog, registry: Registry, keyset: Uint8Array, client: Uint8Array): Task {
+  const entry = registry.keyset(keyset)
+  const keyEpoch = registry.activeEpoch(keyset)
+  if (entry?.suite !== suites.hpkeXwing || keyEpoch === undefined) {
+    throw new RangeError(`keyset ${toHex(keyset)} has no key in use for values`)
+  }
+  const members = [...entry.readers.values()]
+  const reader = keyring
+    .of('reader', registry.cluster)
+    .find(({ signingKey }) => members.some((member) => equalBytes(member.signingKey, publicKeyOf(signingKey))))
+  if (reader === undefined) throw keyMissing(`the key of a reader of keyset ${toHex(keyset)}`, { keyset })
+  const publicKey = rewrapKeyOf(entry.versions.get(keyEpoch)!.version)
+  if (publicKey === undefined) {
+    throw new RangeError(`each reader of keyset ${toHex(keyset)} has a key of their own; give them a common one first`)
+  }
+  const namespace = registry
+    .namespaces()
+    .filter((each) => equalBytes(each.keyset, keyset))
+    .find(({ name }) => registry.grantFor(client, name, 'envelope', 0) !== undefined)
+  if (namespace === undefined) {
+    throw new PolicyError('ERR_POLICY_GRANT', 'No grant allows this client the operation envelope; ask an operator.', {
+      details: { keyset, operation: 'envelope' },
+    })
+  }
+  const { name } = namespace
+  const isOnlyReader = members.length === 1
+  return { registry, namespace: name, keyset, keyEpoch, publicKey, signingKey: reader.signingKey, isOnlyReader }
+}
+
+interface PageContext {
+  readonly by: RewrapLog
+  readonly envelopes: Pick<Envelopes, 'open'>
+}
+
+/** Some envelopes of one log. */
+class Page {
+  readonly #context: PageContext
+  readonly #task: Task
+  readonly #log: OpenLog
+  readonly #total: Total
+
+  constructor(context: PageContext, task: Task, log: OpenLog, total: Total) {
+    this.#context = context
+    this.#task = task
+    this.#log = log
+    this.#total = total
+  }
+
+  async work(envelopes: readonly ListedEnvelope[], bundles: Bundles): Promise<void> {
+    const commands: SealedCommand[] = []
+    /** Of each command: whether its envelope is done when it is applied. */
+    const isLast: boolean[] = []
+    for (const listed of envelopes) {
+      const made = await this.#next(listed)
+      commands.push(...made)
+      isLast.push(...made.map(({ head }) => head.wraps === undefined))
+    }
+    if (commands.length === 0) return
+    const outcomes = await new Promise<Parameters<Parameters<Bundles['handIn']>[1]>[0]>((resolve, reject) =>
+      bundles.handIn(commands, resolve, reject),
+    )
+    for (const [i, { verdict, leaf, command, log }] of outcomes.entries()) {
+      // Another reader was faster. The next call sees where that has led.
+      if (verdict === verdicts.envelope) this.#total.unconfirmed++
+      else if (verdict !== verdicts.applied)
+        throw new RejectedError(verdict, `${log.history.origin}#${leaf}.${command}`)
+      else if (isLast[i]!) this.#total.done++
+      else if (!this.#task.isOnlyReader) this.#total.unconfirmed++
+    }
+  }
+
+  /** The commands that an envelope needs now. */
+  async #next(listed: ListedEnvelope): Promise<SealedCommand[]> {
+    const { fixed, wraps, offered } = listed
+    const { keyEpoch, signingKey, isOnlyReader } = this.#task
+    const id = labelledHash(labels.envelopeId, fixed)
+    const envelope = decode(keyEnvelope, fixed, 1024)
+    if (decode(wrapsCodec, wraps).every(({ wrapEpoch }) => wrapEpoch === keyEpoch)) {
+      this.#total.done++
+      return []
+    }
+    if (offered !== undefined) {
+      const isOwn = equalBytes(offered.madeBy, publicKeyOf(signingKey))
+      const state = await this.#check(id, envelope, offered.wraps)
+      if (state === 'right' && isOwn && !isOnlyReader) {
+        this.#total.unconfirmed++
+        return []
+      }
+      if (state === 'right') return [this.#confirm(id, offered.id)]
+      if (state === 'wrong') this.#total.faulty.push({ envelope: id, madeBy: offered.madeBy })
+    }
+    try {
+      const contentKey = await this.#context.envelopes.open(id, this.#log.replicas)
+      const made = await this.#rewrap(id, contentKey)
+      return isOnlyReader ? [made, this.#confirm(id, labelledHash(labels.envelopeId, made.head.args!))] : [made]
+    } catch (error) {
+      const code = errorCode(error)
+      // Its subject was erased after the envelope was listed.
+      if (code === 'ERR_ERASED') return []
+      if (code !== 'ERR_KEY_MISSING' && code !== 'ERR_OPEN_FAILED' && code !== 'ERR_VERIFY_COMMIT') throw error
+      const { view, keyring } = this.#context.by
+      if (await isDamaged(listed, view.current.registry, [keyring])) {
+        this.#total.damaged = [...(this.#total.damaged ?? []), { envelope: id, client: envelope.client }]
+      } else if (code === 'ERR_KEY_MISSING') this.#total.lacking++
+      else throw error
+      return []
+    }
+  }
+
+  /** `old`: the rewrap is for another version than the one in use now. */
+  async #check(id: Uint8Array, envelope: KeyEnvelope, bytes: Uint8Array): Promise<'right' | 'wrong' | 'old'> {
+    const { registry, keyset, keyEpoch, publicKey } = this.#task
+    const [wrap, ...others] = decode(wrapsCodec, bytes) as [Wrap, ...Wrap[]]
+    if (others.length === 0 && wrap.wrapEpoch < keyEpoch) return 'old'
+    const reader = readerKeyId(publicKey)
+    // Another wrap would be for somebody who is no reader of this version.
+    if (others.length > 0 || wrap.wrapEpoch !== keyEpoch || !equalBytes(wrap.readerKeyId, reader)) return 'wrong'
+    const secretKey = await secretOfVersion(this.#context.by.keyring, registry, keyset, keyEpoch)
+    return (await holdsKey(wrap, id, envelope, secretKey)) ? 'right' : 'wrong'
+  }
+
+  async #rewrap(id: Uint8Array, contentKey: Uint8Array): Promise<SealedCommand> {
+    const { keyEpoch, publicKey } = this.#task
+    const reader = readerKeyId(publicKey)
+    const { random } = this.#context.by
+    const info = wrapInfoOf(id, keyEpoch, reader)
+    const { enc, ciphertext } = await sealToReader({ publicKey, info, plaintext: contentKey, random })
+    const wraps = encode(wrapsCodec, [{ wrapEpoch: keyEpoch, readerKeyId: reader, enc, ciphertext }])
+    return this.#command(id, sha256(wraps), { wraps })
+  }
+
+  #confirm(id: Uint8Array, rewrap: Uint8Array): SealedCommand {
+    return this.#command(id, rewrap, {}, { confirmed: rewrap })
+  }
+
+  #command(
+    envelope: Uint8Array,
+    subject: Uint8Array,
+    bodies: { readonly wraps?: Uint8Array },
+    more: { readonly confirmed?: Uint8Array } = {},
+  ): SealedCommand {
+    const { registry, namespace, keyset, keyEpoch, signingKey } = this.#task
+    const claim = encode(rewrapClaim, [
+      ...([registry.cluster, keyset, keyEpoch, envelope, subject] as const),
+      more.confirmed === undefined ? 0 : 1,
+    ])
+    const signature = signLabelled(signingKey, labels.statement, claim)
+    const args = encode(rewrapCodec, { envelope, reader: publicKeyOf(signingKey), signature, ...more })
+    const commandId = this.#context.by.random.bytes(16)
+    const head = { namespace, op: 'envelope', keyset, keyEpoch, suite: suites.hpkeXwing, commandId, args }
+    return withBodies(head, bodies)
+  }
+}

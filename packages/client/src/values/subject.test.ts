@@ -1,0 +1,69 @@
+/** The erasure of a subject holds from its own position on, whichever handle erases and whichever writes. */
+import { placeOf } from '@cipherlog/registry'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { type Cipherlog } from '../cipherlog.ts'
+import { testGenesis } from '../fixtures/test-log.fixture.ts'
+import { testWorld } from '../fixtures/test-world.fixture.ts'
+
+async function started(rulesVersion: number) {
+  const world = await testWorld(await testGenesis({ rulesVersion }))
+  const connect = async (): Promise<Cipherlog> => {
+    const log = await world.connect()
+    onTestFinished(() => log.close())
+    return log
+  }
+  return { ...world, connect, shop: await connect(), dpo: await connect() }
+}
+
+const subject = 'customer-5'
+
+describe.each([3, 4])('under rules %i', (rulesVersion) => {
+  test('an erased value is absent at once, and later writes stay, also of a handle that has the old envelope', async () => {
+    const { testLog, shop, dpo, connect } = await started(rulesVersion)
+    await shop.kv('orders').put('1', 'old', { subject })
+    testLog.closeAtOnce = false
+    await dpo.eraseSubject(subject)
+    expect(await dpo.kv('orders').get('1')).toBeUndefined()
+    await shop.kv('orders').put('2', 'of the shop', { subject })
+    await (await dpo.kv('orders').put('3', 'of the eraser', { subject })).receipt()
+    const orders = (await connect()).kv('orders')
+    const read = await Promise.all(['1', '2', '3'].map((name) => orders.get(name)))
+    expect(read.map((each) => each?.value)).toEqual([undefined, 'of the shop', 'of the eraser'])
+  })
+
+  test.each(['put', 'atomic'])('a later %s in another group stays when the groups are merged', async (how) => {
+    const { testLog, operator, shop, dpo, connect } = await started(rulesVersion)
+    await operator.enableGroups()
+    await testLog.groups[0]!.split(placeOf('orders', Uint8Array.of(0)))
+    await testLog.groups[0]!.record()
+    await shop.log('audit').append('signed up', { subject })
+    await dpo.eraseSubject(subject)
+    const orders = shop.kv('orders', { partition: 'web' })
+    if (how === 'put') await orders.put('9', 'new', { subject })
+    else await shop.atomic([orders.toPut('9', 'new', { subject })])
+    const [, lower, upper] = testLog.groups
+    await lower!.merge(upper!)
+    await lower!.record()
+    expect(await (await connect()).kv('orders', { partition: 'web' }).get('9')).toMatchObject({ value: 'new' })
+  })
+})
+
+test('a value whose subject is erased while it is read counts as absent, unless the name has a newer one', async () => {
+  const { testLog, shop, dpo, connect } = await started(4)
+  /** Reads with a new handle, which has to fetch the envelope. */
+  const readDuring = async (meanwhile: () => Promise<unknown>) => {
+    await shop.kv('orders').put('1', 'old', { subject })
+    const reader = await connect()
+    const { intercept } = testLog
+    testLog.intercept = async (call, answer) => {
+      if (call.method !== 'envelope') return answer()
+      testLog.intercept = intercept
+      await meanwhile()
+      await dpo.eraseSubject(subject)
+      return answer()
+    }
+    return (await reader.kv('orders').get('1'))?.value
+  }
+  expect(await readDuring(() => Promise.resolve())).toBeUndefined()
+  expect(await readDuring(() => shop.kv('orders').put('1', 'anonymous'))).toBe('anonymous')
+})

@@ -1,0 +1,154 @@
+/**
+ * Subjects: a person, an account, whatever may have to be forgotten as a whole. What is written under a subject has a content
+ * key of its own. Once the subject is erased, nobody can get that key from the log, and the contents are gone too.
+ *
+ * Servers see which writes have the same subject, and not which one: it is hidden like the name of a value, in the namespace
+ * with the empty name, which no value can have.
+ */
+import { toHex, utf8 } from '@cipherlog/core'
+import { blindName } from '@cipherlog/crypto/seal'
+import { suites } from '@cipherlog/format'
+import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
+import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { type Done } from '../write/done.ts'
+import { keyMissing } from '../model/errors.ts'
+import { type Entry, type Keyring } from '../keys/keyring.ts'
+import { type Names } from '../keys/names.ts'
+import { requireRules } from '../verify/require-rules.ts'
+import { composed, nameBytesMax } from '../model/unicode-forms.ts'
+import { parseSubjectId } from '../model/subject-id.ts'
+import { parsePosition } from '../verify/positions.ts'
+import { type Writer } from '../write/writer.ts'
+
+/** Options of writes with sealed contents. */
+export interface SubjectOptions {
+  /**
+   * Whom or what the value is about, such as `customer-17`: 1 to 1,024 bytes of UTF-8. `log.eraseSubject` erases everything
+   * that was written under it.
+   */
+  readonly subject?: string | undefined
+  /**
+   * Instead of `subject`: the `subjectId` of a value that was read from this cluster. The write gets the subject of that
+   * value.
+   */
+  readonly subjectId?: string | undefined
+}
+
+/** @throws TypeError, RangeError if the text cannot name a subject. */
+export function checkedSubject(subject: string): string {
+  if (typeof subject !== 'string' || !subject.isWellFormed()) throw new TypeError('a subject is well-formed text')
+  const { length } = utf8(subject)
+  if (length < 1 || length > nameBytesMax)
+    throw new RangeError(`a subject has 1 to ${nameBytesMax} bytes, not ${length}`)
+  return composed(subject)
+}
+
+/**
+ * The bytes that stand for a subject in envelopes, under each name key of the keyring, the newest first.
+ * @throws CipherlogError `ERR_KEY_MISSING` without a name key.
+ */
+export function hiddenSubjects(keyring: Keyring, cluster: Uint8Array, subject: string): Uint8Array[] {
+  const nameKeys = keyring.nameKeys(cluster)
+  if (nameKeys.length === 0) throw keyMissing('a name key of this cluster, which hides subjects')
+  return nameKeys.map((nameKey) => hiddenUnder(nameKey, subject))
+}
+
+/**
+ * The bytes that stand for a subject in new envelopes: under the name key in force. Others who erase the subject may lack a newer
+ * one that this keyring has.
+ * @throws CipherlogError `ERR_KEY_MISSING` without that name key.
+ */
+export function hiddenSubject(names: Names, subject: string): Uint8Array {
+  return hiddenUnder(names.nameKey(names.versionsOf('').current), subject)
+}
+
+/**
+ * The hidden subject that the options of a write name; undefined if they name none.
+ * @throws TypeError, RangeError on invalid options; as {@link hiddenSubject}.
+ */
+export function subjectOfWrite(
+  writer: Pick<Writer, 'names' | 'cluster'>,
+  { subject, subjectId }: SubjectOptions,
+): Uint8Array | undefined {
+  if (subjectId === undefined) return subject === undefined ? undefined : hiddenSubject(writer.names, subject)
+  if (subject !== undefined) throw new TypeError('give subject or subjectId, not both')
+  return parseSubjectId(writer.cluster, subjectId)
+}
+
+function hiddenUnder({ key, version, cluster }: Entry<'nameKey'>, subject: string): Uint8Array {
+  const name = checkedSubject(subject)
+  return blindName({ nameKey: key, nameKeyVersion: version, cluster, namespace: '', name })
+}
+
+/**
+ * Erases everything that was written under a subject, in every log of the cluster.
+ * @returns the applied commands, at least one for each log.
+ * @throws as {@link withSubject}; PolicyError `ERR_POLICY_GRANT`; RejectedError.
+ */
+export async function eraseSubject(writer: Writer, subject: string, options: CallOptions): Promise<Done[]> {
+  const { keyring, cluster, view, names } = writer
+  // Another client may have replaced the name key, and written under the new one.
+  await withinLimits(writer.clock, options, () => view.refresh())
+  for (const { version } of view.current.registry.nameKeys) names.nameKey(version)
+  return eraseHiddenSubjects(writer, hiddenSubjects(keyring, cluster, subject), options)
+}
+
+/** As {@link eraseSubject}, for subjects as envelopes name them. */
+export async function eraseHiddenSubjects(
+  writer: Writer,
+  hidden: readonly Uint8Array[],
+  options: CallOptions,
+): Promise<Done[]> {
+  const { view, clock } = writer
+  await requireRules(view, erasuresSince, 'erasures')
+  return withinLimits(clock, options, async (limits) => {
+    const done: Done[] = []
+    const holdsAtOnce = view.current.registry.rulesVersion >= erasureEndsBatchSince
+    const erased = new Set<string>()
+    // Logs may end meanwhile. What goes on from one that has erased the subject has erased it too.
+    for (let missing = await view.logs.newestOf(); missing.length > 0;) {
+      for (const log of missing) {
+        for (const namespace of erasableKeysets(view.current.registry).values()) {
+          for (const each of hidden) done.push(await writer.eraseSubjectIn(log, namespace, each, limits))
+        }
+        erased.add(toHex(log.view.group))
+      }
+      if (view.logs.areMany) await view.logs.renew()
+      missing = (await view.logs.newestOf()).filter((log) => !erased.has(toHex(log.view.group)))
+    }
+    if (!holdsAtOnce) await untilBatchesEnd(done, { signal: limits?.signal })
+    return done
+  })
+}
+
+/** Under rules 3 an erasure takes effect when its batch ends, and takes the writes up to there. A receipt proves that end. */
+async function untilBatchesEnd(done: readonly Done[], options: CallOptions): Promise<void> {
+  const lastOfLog = new Map(done.map((each) => [parsePosition(each.position).origin, each]))
+  await Promise.all([...lastOfLog.values()].map((each) => each.receipt(options)))
+}
+
+/** One namespace of each keyset for sealed values. An application's own machine keeps its records. */
+function erasableKeysets(registry: Pick<Registry, 'namespaces'>): Map<string, string> {
+  const found = new Map<string, string>()
+  for (const { name, keyset, suite, application } of registry.namespaces()) {
+    if (suite === suites.hpkeXwing && application === undefined) found.set(toHex(keyset), name)
+  }
+  return found
+}
+
+/**
+ * Calls `write` with the hidden subject of a write. It is called at once if nothing must be asked, so that writes keep the
+ * order of their calls.
+ * @throws as {@link hiddenSubject}; PolicyError `ERR_POLICY_RULES`.
+ */
+export async function withSubject<T>(
+  writer: Pick<Writer, 'view' | 'names' | 'cluster'>,
+  options: SubjectOptions,
+  write: (subject: Uint8Array | undefined) => Promise<T>,
+): Promise<T> {
+  const hidden = subjectOfWrite(writer, options)
+  if (hidden === undefined) return write(undefined)
+  const { view } = writer
+  if (view.current.registry.rulesVersion < erasuresSince) await requireRules(view, erasuresSince, 'subjects')
+  return write(hidden)
+}

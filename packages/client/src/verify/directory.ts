@@ -1,0 +1,113 @@
+/**
+ * The directory of a cluster with many logs, as this client has proven it (docs/formats/group-directory.md). Which log
+ * serves a name, who signs for it and whether it has ended are believed from here alone.
+ */
+import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
+import {
+  batchRecord as batchRecordCodec,
+  directoryRootAlgorithm,
+  groupEntry,
+  type BatchRecord,
+  type GroupEntry,
+} from '@cipherlog/format'
+import { CompactRange } from '@cipherlog/merkle/tree'
+import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
+import { servesPlace, type VerifiedCheckpoint } from '@cipherlog/registry'
+import { type Connection } from '../transport/connection.ts'
+import { type LogId, type LogView } from './log-view.ts'
+import { BehindError } from '../transport/replicas.ts'
+
+/** Whether a state of the root log has a directory: then it serves no data itself. */
+export function hasDirectory({ stateRoot }: Pick<BatchRecord, 'stateRoot'>): boolean {
+  return stateRoot?.[0] === directoryRootAlgorithm
+}
+
+export class Directory {
+  /** By number. */
+  readonly entries: readonly GroupEntry[]
+  readonly checkpoint: VerifiedCheckpoint
+  /** Replicas by hex of their id, as one of them says. */
+  readonly addresses: ReadonlyMap<string, string>
+
+  private constructor(parts: Pick<Directory, 'entries' | 'checkpoint' | 'addresses'>) {
+    this.entries = parts.entries
+    this.checkpoint = parts.checkpoint
+    this.addresses = parts.addresses
+  }
+
+  /**
+   * Asks a replica of the root log for its directory.
+   * @param root - its memory ensures that the answer is not older than anything this client has verified.
+   * @throws BehindError if it is, or if the replica has no directory yet; VerificationError `ERR_VERIFY_GROUP`; as
+   *   {@link LogView.accept}.
+   */
+  static async fetch(connection: Connection, root: LogView): Promise<Directory> {
+    if (connection.groups === undefined) throw new BehindError('The replica knows of one log only; ask another one.')
+    const seenSize = root.history.head!.treeSize
+    const { checkpoint: note, lastLeaf, proof, entries: encoded, nodes } = await connection.groups()
+    const checkpoint = await root.accept(connection, note)
+    const { size: treeSize, rootHash } = checkpoint
+    if (treeSize < seenSize) throw new BehindError(`The directory is of ${treeSize} leaves, ${seenSize} were seen.`)
+    verifyInclusion({ leafIndex: treeSize - 1, treeSize, rootHash, leafHash: leafHash(lastLeaf), proof })
+    const { stateRoot } = decode(batchRecordCodec, lastLeaf, 1024)
+    if (stateRoot?.[0] !== directoryRootAlgorithm) throw new BehindError('The replica has no directory yet.')
+    const range = new CompactRange()
+    for (const entry of encoded) range.append(leafHash(entry))
+    if (!equalBytes(range.root(), stateRoot[1])) throw wrongDirectory('is another one than the root log names')
+    const entries = encoded.map((entry) => decode(groupEntry, entry))
+    if (entries.some(({ number }, i) => number !== i)) throw wrongDirectory('has entries out of order')
+    return new Directory({
+      entries,
+      checkpoint,
+      addresses: new Map(nodes.map(({ peerId, apiAddress }) => [peerId, apiAddress])),
+    })
+  }
+
+  /** The group that serves a place; of a group that ends, until its successors are there. */
+  at(place: Uint8Array): GroupEntry {
+    const found = this.entries.find((entry) => entry.successors === undefined && servesPlace(entry, place))
+    if (found === undefined) throw wrongDirectory('leaves out a place')
+    return found
+  }
+
+  /** Undefined: there is no such log, or its generation is another one. */
+  of({ group, generation }: LogId): GroupEntry | undefined {
+    const entry = this.entries.find((each) => equalBytes(each.group, group))
+    return entry?.generation === generation ? entry : undefined
+  }
+
+  /** The logs that end with the beginning of this one. */
+  before({ group }: GroupEntry): GroupEntry[] {
+    return this.entries.filter(({ successors }) => successors?.some((next) => equalBytes(next, group)) === true)
+  }
+
+  /** A group that has the sessions of an ended log, and has not ended itself. */
+  heirOf(ended: GroupEntry): GroupEntry {
+    let heir = ended
+    // Each successor stands behind its predecessors, so this ends.
+    while (heir.successors !== undefined) {
+      const next = this.entries.find(({ group }) => equalBytes(group, heir.successors![0]!))
+      if (next === undefined || next.number <= heir.number) {
+        throw wrongDirectory(`names no successor of group ${toHex(heir.group)}`)
+      }
+      heir = next
+    }
+    return heir
+  }
+
+  /** The groups that have the data of a log now: itself, or those that go on from it. */
+  heirsOf(log: GroupEntry): GroupEntry[] {
+    const names = new Set([toHex(log.group)])
+    // Each successor stands behind its predecessors.
+    const line = this.entries.filter(({ group, successors = [] }) => {
+      if (!names.has(toHex(group))) return false
+      for (const next of successors) names.add(toHex(next))
+      return true
+    })
+    return line.filter(({ successors }) => successors === undefined)
+  }
+}
+
+function wrongDirectory(what: string): VerificationError {
+  return new VerificationError('ERR_VERIFY_GROUP', `The directory of groups ${what}; ask another replica.`)
+}

@@ -1,0 +1,74 @@
+import { toHex } from '@cipherlog/core'
+import { placeOf } from '@cipherlog/registry'
+import { beforeEach, expect, test } from 'vitest'
+import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
+import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { groupsFollowing, type FollowingGroup } from './following.ts'
+
+let world: TestWorld
+beforeEach(async () => {
+  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+})
+
+const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
+const idOf = ({ ledger }: TestLog): string => toHex(ledger.group)
+
+/** Revokes a client. @returns what was said of each group. */
+async function revoke(): Promise<FollowingGroup[]> {
+  const groups: FollowingGroup[] = []
+  const onGroup = (group: FollowingGroup): void => void groups.push(group)
+  const event = await world.operator.revokeClient(world.identity.client, 'left', { onGroup })
+  expect(event.openGroups).toBeUndefined()
+  return groups
+}
+
+test('a revocation ends when all groups follow it, and names each as it does', async () => {
+  const { testLog, operator } = world
+  await operator.enableGroups()
+  await testLog.groups[0]!.split(placeOf('orders'))
+  await testLog.groups[0]!.record()
+  const [, lower, upper] = testLog.groups
+  const revoking = revoke()
+  await pause(100)
+  await upper!.follow()
+  await pause(300)
+  await lower!.follow()
+  expect(await revoking).toEqual([
+    { group: idOf(upper!), follows: true },
+    { group: idOf(lower!), follows: true },
+  ])
+})
+
+test('a group that does not follow in time comes last', async () => {
+  const { testLog, operator, identity } = world
+  await operator.enableGroups()
+  await testLog.groups[0]!.split(placeOf('orders'))
+  await testLog.groups[0]!.record()
+  const [, lower, upper] = testLog.groups
+  const event = await operator.revokeClient(identity.client, 'left', { published: false })
+  await upper!.follow()
+  const log = await world.connect()
+  const told: FollowingGroup[] = []
+  for await (const group of groupsFollowing(log, event, { timeoutMs: 400 })) told.push(group)
+  await log.close()
+  expect(told).toEqual([
+    { group: idOf(upper!), follows: true },
+    { group: idOf(lower!), follows: false },
+  ])
+})
+
+test('if a group ended before it followed, those that go on from it are asked', async () => {
+  const { testLog, operator } = world
+  await operator.enableGroups()
+  const [ending] = testLog.groups
+  await ending!.split(placeOf('orders'))
+  const revoking = revoke()
+  await pause(100)
+  await ending!.record()
+  const [, ...halves] = testLog.groups
+  for (const half of halves) await half.follow()
+  const groups = await revoking
+  expect(groups.map(({ group }) => group).toSorted()).toEqual(halves.map(idOf).toSorted())
+})
+
+test('a cluster with one log has no groups to wait for', async () => expect(await revoke()).toEqual([]))

@@ -1,0 +1,196 @@
+/**
+ * A group as the log that a writer or reader works on. The root log names its members, and they sign for it. Key events
+ * come from the root log's registry.
+ */
+import { CipherlogError, decode, equalBytes, PolicyError, VerificationError } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import {
+  groupReceipt,
+  leafRecord as leafRecordCodec,
+  successorStart,
+  unsignedLeaf,
+  type CosignerSet,
+  type GroupEntry,
+} from '@cipherlog/format'
+import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { receiptBytesMax, verifyGroupCheckpoint, type VerifiedCheckpoint } from '@cipherlog/registry'
+import { type Connection } from '../transport/connection.ts'
+import { checkExtends } from './consistency.ts'
+import { type Directory } from './directory.ts'
+import { type History, type Position } from './trusted-state.ts'
+import { GroupLineage, type Lineage } from './lineage.ts'
+import { isSameLog, type LogId, type LogView } from './log-view.ts'
+import { type Logs } from './logs.ts'
+import { type ProvenView, type RegistryView } from './registry-view.ts'
+import { proveLeaf } from './stored-command.ts'
+
+/** Checkpoints of ended logs that were opened, the oldest first. All leaves of such a log are proven by its last one. */
+const openedMax = 16
+
+/** Time to wait until the first leaf of a new group is published. */
+const startMsMax = 5_000
+
+export interface GroupViewOptions {
+  readonly root: RegistryView
+  /** The newest one that this client has proven. */
+  readonly directory: () => Directory
+  /** Asks the root log for a newer one. */
+  readonly renew: () => Promise<unknown>
+  /** Verifies a checkpoint of the root log by a replica of that. */
+  readonly openRoot: (note: string) => Promise<VerifiedCheckpoint>
+  readonly entry: GroupEntry
+  /** Proves the newest checkpoint of the group. */
+  readonly newest: () => Promise<unknown>
+  readonly history: History
+  /** The logs that ended with the beginning of this one. */
+  readonly before: readonly LogView[]
+}
+
+export class GroupView implements LogView {
+  readonly group: Uint8Array
+  readonly generation: number
+  readonly history: History
+  readonly logTime = undefined
+  #lineage: Lineage | undefined
+  readonly #options: GroupViewOptions
+  readonly #opened = new Map<string, Promise<VerifiedCheckpoint>>()
+
+  constructor(options: GroupViewOptions) {
+    const { entry, history } = options
+    this.#options = options
+    this.group = entry.group
+    this.generation = entry.generation
+    this.history = history
+  }
+
+  /** @throws PolicyError `ERR_KEY_UNPROVEN` before {@link GroupView.begin}. */
+  get lineage(): Lineage {
+    if (this.#lineage === undefined) throw new PolicyError('ERR_KEY_UNPROVEN', 'The group is not proven yet.')
+    return this.#lineage
+  }
+
+  /** Proves where the logs before this one ended: its first leaf says that. */
+  async begin(connection: Connection): Promise<void> {
+    await this.accept(connection, (await connection.checkpoint()).checkpoint)
+    const { signed } = await connection.leaf(0)
+    const { leafRecord, tlogProof } = decode(groupReceipt, await connection.receipt(0, startMsMax), receiptBytesMax)
+    await proveLeaf(this, connection, { index: 0, record: leafRecord, tlogProof })
+    const { digest } = decode(leafRecordCodec, leafRecord)
+    if (!equalBytes(sha256(signed), digest)) {
+      throw new VerificationError('ERR_VERIFY_LEAF', 'The replica hands out another start of the group; ask another.')
+    }
+    const start = decode(successorStart, decode(unsignedLeaf, signed)[0])
+    const before = this.#options.before.map(({ lineage }) => lineage)
+    this.#lineage = new GroupLineage(before, this.history.origin, start)
+  }
+
+  get logs(): Logs {
+    return this.#options.root.logs
+  }
+
+  get signers(): CosignerSet {
+    return this.#entry.members
+  }
+
+  get #entry(): GroupEntry {
+    return this.#options.directory().of(this) ?? this.#options.entry
+  }
+
+  get current(): ProvenView {
+    return this.#options.root.current
+  }
+
+  get young(): ProvenView | undefined {
+    return this.#options.root.young
+  }
+
+  fresh(): Promise<ProvenView> {
+    return this.#options.root.fresh()
+  }
+
+  /** Members of the group may be new too. */
+  async refresh(): Promise<ProvenView> {
+    await this.#options.renew()
+    await this.#options.newest()
+    return this.#options.root.refresh()
+  }
+
+  catchUp(): Promise<void> | undefined {
+    return this.#options.root.catchUp()
+  }
+
+  find<T>(select: (view: ProvenView) => T | undefined): Promise<T | undefined> {
+    return this.#options.root.find(select)
+  }
+
+  /** A group follows key events that the root log has published. */
+  past(): Promise<ProvenView> {
+    return this.#options.root.refresh()
+  }
+
+  lastSeen(namespace: string, key: Uint8Array): (Position & LogId) | undefined {
+    const here = this.history.position(namespace, key)
+    if (here !== undefined) return { ...here, group: this.group, generation: this.generation }
+    // Only one of two logs that were merged had the key, but both may go on from one that had it.
+    const seen = this.#options.before.flatMap((log) => log.lastSeen(namespace, key) ?? [])
+    return seen.sort((a, b) => b.generation - a.generation)[0]
+  }
+
+  /** Any log of the cluster: a command for a key stands only in logs that served it. */
+  logAt(origin: string): LogId | undefined {
+    return this.logs.named(origin)
+  }
+
+  async accept(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
+    const checkpoint = await this.#verify(this, note)
+    const { size: treeSize, rootHash } = checkpoint
+    const offered = { treeSize, rootHash, checkpoint: note }
+    const { head } = this.history
+    if (head !== undefined) this.history.setCheckpoint(await checkExtends(connection, head, offered))
+    else await this.history.setHead({ ...this.current.registry.head, ...offered })
+    return checkpoint
+  }
+
+  open(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
+    const { origin } = parseCheckpoint(parseNote(note).text)
+    const log = this.logAt(origin)
+    if (log === undefined || isSameLog(log, this)) return this.accept(connection, note)
+    let opened = this.#opened.get(note)
+    if (opened === undefined) {
+      const { root, openRoot } = this.#options
+      opened = equalBytes(log.group, root.group) ? openRoot(note) : this.#verify(log, note)
+      this.#opened.set(note, opened)
+      opened.catch(() => this.#opened.delete(note))
+      if (this.#opened.size > openedMax) this.#opened.delete(this.#opened.keys().next().value!)
+    }
+    return opened
+  }
+
+  /** By the members that the directory names. If they have not signed it, there may be new ones. */
+  async #verify(log: LogId, note: string): Promise<VerifiedCheckpoint> {
+    const { directory, renew, root } = this.#options
+    const verify = (): VerifiedCheckpoint => {
+      const entry = directory().of(log)
+      if (entry === undefined) {
+        throw new PolicyError('ERR_POLICY_ORIGIN', 'The root log names no such group; ask another replica.')
+      }
+      const checkpoint = verifyGroupCheckpoint(root.current.policy, entry, note)
+      const { recorded } = entry
+      if (recorded?.treeSize === checkpoint.size && !equalBytes(recorded.rootHash, checkpoint.rootHash)) {
+        throw new VerificationError(
+          'ERR_VERIFY_SPLIT_VIEW',
+          'The group has signed another tree than the root log has recorded; keep both: they show a fork.',
+          { details: { note, recorded } },
+        )
+      }
+      return checkpoint
+    }
+    try {
+      return verify()
+    } catch (error) {
+      if (!(error instanceof CipherlogError) || error.code === 'ERR_VERIFY_SPLIT_VIEW') throw error
+      await renew()
+      return verify()
+    }
+  }
+}

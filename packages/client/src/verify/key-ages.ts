@@ -1,0 +1,130 @@
+/** How old the keys in use are, what was written under them, and which are due to be replaced by the rules of their keysets. */
+import { equalBytes, toHex, type TimedClock } from '@cipherlog/core'
+import { type Suite } from '@cipherlog/format'
+import {
+  activeVersionOf,
+  decodeKeyEvent,
+  dueAt,
+  endsAt,
+  isDueByUse,
+  type KeysetEntry,
+  type KeyVersionEntry,
+  type Registry,
+} from '@cipherlog/registry'
+import { type Connection } from '../transport/connection.ts'
+import { keyMissing } from '../model/errors.ts'
+import { type RegistryView } from './registry-view.ts'
+import { type Replicas } from '../transport/replicas.ts'
+import { askSeveral } from '../transport/quorum-read.ts'
+
+/** An event is applied within this log time, or refused. */
+export const eventMsMax = 600_000
+
+/** What was written under a key. */
+export interface KeyUse {
+  /** Values, deletions and contributions. */
+  readonly entries: number
+  /** Of their ciphertext. */
+  readonly bytes: number
+  /** By the rules of its keyset the key takes no more commands. */
+  readonly hasEnded: boolean
+}
+
+/** The key in use of a keyset that has rules. */
+export interface KeyAge extends KeyUse {
+  /** 16 bytes. */
+  readonly keyset: Uint8Array
+  readonly suite: Suite
+  readonly label: string | undefined
+  readonly keyEpoch: number
+  /** It is to be replaced, because of its age or its use. */
+  readonly isDue: boolean
+  /** When its age makes it due, in milliseconds. */
+  readonly dueAt: number | undefined
+  /** From when on it takes no more commands if nobody replaces it. */
+  readonly endsAt: number | undefined
+}
+
+export interface KeyLog {
+  readonly view: RegistryView
+  readonly replicas: Replicas
+  readonly clock: TimedClock
+}
+
+/**
+ * What was written under a key in use. A quorum of each log's replicas is asked, and the lowest number counts: a single replica
+ * that lies cannot make anybody replace a key.
+ */
+export async function keyUses({
+  view,
+}: Pick<KeyLog, 'view'>): Promise<(keyset: Uint8Array, keyEpoch: number) => KeyUse> {
+  const logs = await view.logs.newestOf()
+  const ask = (connection: Connection) => connection.status({ keyUses: true })
+  const answers = await Promise.all(logs.map((log) => askSeveral(log, 'quorum', ask)))
+  const usesOf = answers.map((statuses) =>
+    statuses.map(({ keyUses: uses = [] }) => new Map(uses.map((use) => [`${use.keyset} ${use.keyEpoch}`, use]))),
+  )
+  return (keyset, keyEpoch) => {
+    const found = usesOf.map((uses) => uses.map((each) => each.get(`${toHex(keyset)} ${keyEpoch}`)))
+    const sumOf = (field: 'entries' | 'bytes'): number =>
+      found.reduce((sum, uses) => sum + Math.min(...uses.map((use) => use?.[field] ?? 0)), 0)
+    const hasEnded = found.some((uses) => uses.every((use) => use?.hasEnded === true))
+    return { entries: sumOf('entries'), bytes: sumOf('bytes'), hasEnded }
+  }
+}
+
+/** The keys in use of all keysets that have rules, those that are due first. */
+export async function keyAges(log: KeyLog): Promise<KeyAge[]> {
+  const { registry } = await log.view.refresh()
+  return agesIn(log, registry)
+}
+
+/** As {@link keyAges}, in a registry that was proven a moment ago. */
+export async function agesIn(log: KeyLog, registry: Registry): Promise<KeyAge[]> {
+  const keysets = registry.keysets().filter(({ rules }) => rules !== undefined && hasLimits(rules))
+  if (keysets.length === 0) return []
+  const useOf = await keyUses(log)
+  const ages: KeyAge[] = []
+  for (const keyset of keysets) {
+    const active = activeVersionOf(keyset)
+    if (active?.activatedBy === undefined) continue
+    const { id, suite, label } = keyset
+    const use = useOf(id, active.keyEpoch)
+    const { dueAt, endsAt } = await timesOf(log, keyset, active)
+    const now = log.clock.now()
+    const isDue = isDueByUse(keyset, use) || (dueAt !== undefined && dueAt <= now)
+    const hasEnded = use.hasEnded || (endsAt !== undefined && endsAt <= now)
+    ages.push({ keyset: id, suite, label, keyEpoch: active.keyEpoch, ...use, isDue, dueAt, endsAt, hasEnded })
+  }
+  return ages.sort((a, b) => Number(b.isDue) - Number(a.isDue) || (a.dueAt ?? Infinity) - (b.dueAt ?? Infinity))
+}
+
+const hasLimits = ({ rotateAfterMs, rotateAfterEntries, rotateAfterBytes }: NonNullable<KeysetEntry['rules']>) =>
+  (rotateAfterMs ?? rotateAfterEntries ?? rotateAfterBytes) !== undefined
+
+async function timesOf(
+  log: KeyLog,
+  { rules }: KeysetEntry,
+  active: KeyVersionEntry,
+): Promise<Pick<KeyAge, 'dueAt' | 'endsAt'>> {
+  if (rules?.rotateAfterMs === undefined) return { dueAt: undefined, endsAt: undefined }
+  const keyset = { rules: { ...rules, since: await timeOf(log, rules.setBy) } }
+  const version = { ...active, activatedAt: await timeOf(log, active.activatedBy!) }
+  return { dueAt: dueAt(keyset, version), endsAt: endsAt(keyset, version) }
+}
+
+/**
+ * About when a key event was applied. A client that folds proven events knows their order and not their times. But each event
+ * says until when it could be applied, which is ten minutes later, or up to a week if operators signed on several machines.
+ */
+async function timeOf({ view, replicas }: Pick<KeyLog, 'view' | 'replicas'>, number: number): Promise<number> {
+  const { registry } = view.current
+  return replicas.read(async (connection) => {
+    const [signed] = await connection.keyEvents(number, 1)
+    const opened = signed === undefined ? undefined : decodeKeyEvent(signed)
+    if (opened === undefined || !equalBytes(opened.digest, registry.eventDigest(number)!)) {
+      throw keyMissing(`key event ${number}`)
+    }
+    return opened.event.notAfter - eventMsMax
+  })
+}

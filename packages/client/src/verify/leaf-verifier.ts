@@ -1,0 +1,139 @@
+/**
+ * Verifies the leaves of answers: the record stands in the tree, and the bundle beside it is signed by its client.
+ *
+ * Values that stand in one leaf share its object, and it is verified once for all of them. So is a checkpoint that
+ * proves many leaves. The leaves that were used last are kept, so that they need not be sent again: a bundle holds up to
+ * 256 commands, and proves each of them only as a whole.
+ */
+import { DecodeError, decode } from '@cipherlog/core'
+import { knownLeavesMax } from '@cipherlog/api'
+import { signedCommandBundle, type LeafRecord } from '@cipherlog/format'
+import { parseTlogProof } from '@cipherlog/merkle/verify'
+import { type VerifiedCheckpoint } from '@cipherlog/registry'
+import { BundleHeads } from './bundle-heads.ts'
+import { type Connection, type ProvenCommand, type ProvenLeaf } from '../transport/connection.ts'
+import { isSameLog, type LogView } from './log-view.ts'
+import { openBundle, proofIn, verifyRecord } from './stored-command.ts'
+
+/** Time to wait until a leaf is published. */
+const publishedMsMax = 5_000
+/** Of the heads in all leaves that are kept. A command takes about 180. */
+const keptBytesMax = 32 * 1024 * 1024
+
+/** A leaf with a bundle. */
+export interface VerifiedLeaf {
+  readonly record: LeafRecord
+  readonly heads: BundleHeads
+  /** Who signed the bundle. */
+  readonly client: Uint8Array
+  readonly checkpoint: VerifiedCheckpoint
+}
+
+export class LeafVerifier {
+  readonly #view: LogView
+  /** Undefined: the leaf holds no bundle. */
+  readonly #verified = new WeakMap<ProvenLeaf, Promise<VerifiedLeaf | undefined>>()
+  /** By number, of this log. The one that was used last comes last. */
+  readonly #kept = new Map<number, VerifiedLeaf>()
+  #keptBytes = 0
+  /** The last checkpoint that was opened. Under load it comes with many answers. */
+  #last: { readonly note: string; readonly opened: Promise<VerifiedCheckpoint> } | undefined
+
+  constructor(view: LogView) {
+    this.#view = view
+  }
+
+  /**
+   * Asks for values, and says which leaves need not come with them.
+   * @param leaves - those that the answer may need; default: any.
+   */
+  async ask<Answer extends { readonly values: readonly (ProvenCommand | undefined)[] }>(
+    ask: (knownLeaves: number[]) => Promise<Answer>,
+    leaves?: Iterable<number>,
+  ): Promise<Answer> {
+    const known = new Map<number, VerifiedLeaf>()
+    if (leaves === undefined) for (const [leaf, kept] of this.#kept) known.set(leaf, kept)
+    else {
+      for (const leaf of leaves) {
+        const kept = this.#use(leaf)
+        if (kept !== undefined) known.set(leaf, kept)
+      }
+    }
+    const answer = await ask([...known.keys()].slice(-knownLeavesMax))
+    for (const value of answer.values) {
+      if (value === undefined || value.leaf.record.length > 0) continue
+      const { leaf, generation } = value.leaf
+      const kept = known.get(leaf)
+      if (kept === undefined || generation !== this.#view.generation) {
+        throw new DecodeError('ERR_DECODE_VALUE', `The replica leaves out leaf ${leaf}; ask another one.`)
+      }
+      this.#use(leaf)
+      this.#verified.set(value.leaf, Promise.resolve(kept))
+    }
+    return answer
+  }
+
+  /**
+   * @returns undefined if the leaf holds no bundle.
+   * @throws VerificationError `ERR_VERIFY_*`; CipherlogError `ERR_NOT_PUBLISHED`
+   */
+  verify(connection: Connection, leaf: ProvenLeaf): Promise<VerifiedLeaf | undefined> {
+    let verifying = this.#verified.get(leaf)
+    if (verifying === undefined) {
+      verifying = this.#verify(connection, leaf)
+      this.#verified.set(leaf, verifying)
+    }
+    return verifying
+  }
+
+  async #verify(connection: Connection, leaf: ProvenLeaf): Promise<VerifiedLeaf | undefined> {
+    const { signed } = leaf
+    const { record, proof } = leaf.proof === undefined ? await published(connection, leaf) : leaf
+    const checkpoint = await this.#open(connection, proof!.checkpoint)
+    verifyRecord(checkpoint, leaf.leaf, record, proof!.hashes)
+    const log = this.#view.logAt(checkpoint.origin)!
+    const stored = await openBundle(this.#view, { record, signed }, log)
+    if (stored === undefined) return undefined
+    const heads = new BundleHeads(decode(signedCommandBundle, signed)[0])
+    const verified = { record: stored.record, heads, client: stored.bundle.client.slice(), checkpoint }
+    if (isSameLog(log, this.#view)) this.#keep(leaf.leaf, verified)
+    return verified
+  }
+
+  #use(leaf: number): VerifiedLeaf | undefined {
+    const kept = this.#kept.get(leaf)
+    if (kept === undefined) return undefined
+    this.#kept.delete(leaf)
+    this.#kept.set(leaf, kept)
+    return kept
+  }
+
+  #keep(leaf: number, verified: VerifiedLeaf): void {
+    if (this.#kept.has(leaf) || leaf > 0xffff_ffff) return
+    this.#kept.set(leaf, verified)
+    this.#keptBytes += verified.heads.bytes
+    for (const [oldest, { heads }] of this.#kept) {
+      if (this.#keptBytes <= keptBytesMax) break
+      this.#kept.delete(oldest)
+      this.#keptBytes -= heads.bytes
+    }
+  }
+
+  #open(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
+    if (this.#last?.note !== note) this.#last = { note, opened: this.#view.open(connection, note) }
+    const { opened } = this.#last
+    // The next answer may come from a replica that can show more.
+    opened.catch(() => {
+      if (this.#last?.opened === opened) this.#last = undefined
+    })
+    return opened
+  }
+}
+
+/** Waits until a leaf is published, and returns its record and proof. */
+async function published(connection: Connection, { leaf }: ProvenLeaf) {
+  const answer = await connection.receipt(leaf, publishedMsMax)
+  const { leafRecord: record, tlogProof } = proofIn(answer)
+  const { proof: hashes, checkpoint } = parseTlogProof(tlogProof)
+  return { record, proof: { hashes, checkpoint } }
+}

@@ -1,0 +1,101 @@
+/**
+ * A log with all those whose data it has: the generations of the root log, and the groups before a group. No two have the
+ * same generation, and each has a higher one than those that it goes on from. So a place in any of them is generation and
+ * leaf.
+ */
+import { type SuccessorStart } from '@cipherlog/format'
+import { generationsOf } from './positions.ts'
+
+/** How a log began, and where the one before it had ended. */
+export interface LogStart {
+  readonly start: Pick<SuccessorStart, 'generation' | 'startedAt'> & {
+    readonly end: SuccessorStart['predecessors'][number]['end']
+  }
+}
+
+export interface Lineage {
+  /** Of the newest log. */
+  readonly generation: number
+  readonly origin: string
+  /** All but the first log, in order of generation. */
+  readonly groupStarts: readonly LogStart[]
+  originOf(generation: number): string
+  /** The start of a log that goes on from this one; undefined if none does. */
+  endOf(generation: number): LogStart | undefined
+  /** The generations that a log goes on from. Missing where each goes on from the one before it. */
+  before?(generation: number): readonly number[]
+}
+
+/** The generations that a log of a lineage goes on from: two after a merge. */
+export function logsBefore(lineage: Lineage, generation: number): readonly number[] {
+  return (
+    lineage.before?.(generation) ??
+    generationsOf(lineage)
+      .filter((each) => each < generation)
+      .slice(-1)
+  )
+}
+
+/**
+ * A log as it was before a restore, if a group began behind that generation of it.
+ * @param origins - of the logs that the group goes on from.
+ */
+function asOf(log: Lineage, origins: readonly string[]): Lineage {
+  const generation = generationsOf(log).findLast((each) => origins.includes(log.originOf(each))) ?? log.generation
+  if (generation === log.generation) return log
+  return {
+    generation,
+    origin: log.originOf(generation),
+    groupStarts: log.groupStarts.filter(({ start }) => start.generation <= generation),
+    originOf: (each) => log.originOf(each),
+    endOf: (each) => (each < generation ? log.endOf(each) : undefined),
+    before: (each) => logsBefore(log, each),
+  }
+}
+
+/** A group behind the generations of the root log, and behind the groups before it. */
+export class GroupLineage implements Lineage {
+  readonly generation: number
+  readonly origin: string
+  readonly groupStarts: readonly LogStart[]
+  readonly #before: readonly Lineage[]
+  readonly #own: readonly LogStart[]
+
+  /** @param logs - of the logs whose data the group has. They may have gone on. */
+  constructor(logs: readonly Lineage[], origin: string, { generation, startedAt, predecessors }: SuccessorStart) {
+    const origins = predecessors.map((each) => each.origin)
+    const before = logs.map((log) => asOf(log, origins))
+    this.generation = generation
+    this.origin = origin
+    this.#before = before
+    this.#own = before.map((log, i) => {
+      const { end } = predecessors.find((each) => each.origin === log.origin) ?? predecessors[i]!
+      return { start: { generation, startedAt, end } }
+    })
+    const starts = [...before.flatMap(({ groupStarts }) => groupStarts), this.#own[0]!]
+    this.groupStarts = [...new Map(starts.map((each) => [each.start.generation, each])).values()].sort(
+      (a, b) => a.start.generation - b.start.generation,
+    )
+  }
+
+  originOf(generation: number): string {
+    if (generation === this.generation) return this.origin
+    return (this.#with(generation) ?? this.#before[0]!).originOf(generation)
+  }
+
+  endOf(generation: number): LogStart | undefined {
+    const at = this.#before.findIndex((log) => log.generation === generation)
+    return at === -1 ? this.#with(generation)?.endOf(generation) : this.#own[at]
+  }
+
+  before(generation: number): readonly number[] {
+    if (generation === this.generation) return this.#before.map((log) => log.generation)
+    const log = this.#with(generation)
+    return log === undefined ? [] : logsBefore(log, generation)
+  }
+
+  /** The log before this one that is, or goes on from, the one of a generation. */
+  #with(generation: number): Lineage | undefined {
+    return this.#before.find((log) => generationsOf(log).includes(generation))
+  }
+}

@@ -1,0 +1,74 @@
+/**
+ * The log that a writer or reader works on: who signs its answers and checkpoints, and what this client has verified and
+ * used there. The first one is the root log, {@link file://./registry-view.ts}.
+ *
+ * The registry is the same for all logs of a cluster, because key events stand in the root log.
+ */
+import { equalBytes } from '@cipherlog/core'
+import { type CosignerSet } from '@cipherlog/format'
+import { originOfGroup, type VerifiedCheckpoint } from '@cipherlog/registry'
+import { type Connection } from '../transport/connection.ts'
+import { type History, type Position } from './trusted-state.ts'
+import { type Lineage } from './lineage.ts'
+import { type Logs } from './logs.ts'
+import { type ProvenView } from './registry-view.ts'
+
+/** One log of a cluster. */
+export interface LogId {
+  /** 16 bytes; zeros for the root log. */
+  readonly group: Uint8Array
+  readonly generation: number
+}
+
+export interface LogView extends LogId {
+  /** All logs of the cluster. */
+  readonly logs: Logs
+  /** This log and those before it. */
+  readonly lineage: Lineage
+  /** Log time of the newest proven leaf, milliseconds; undefined if that is not known. */
+  readonly logTime: number | undefined
+  /** Replicas whose signed answers count. */
+  readonly signers: CosignerSet
+  /** The client's memory of this log: origin, newest checkpoint, session numbers, positions. */
+  readonly history: History
+  /** The last proven registry. @throws PolicyError `ERR_KEY_UNPROVEN` before the first proof. */
+  readonly current: ProvenView
+  /** The same, if it is recent enough for sealing. */
+  readonly young: ProvenView | undefined
+  /** A registry that is recent enough for sealing. */
+  fresh(): Promise<ProvenView>
+  /** Proves the registry anew. */
+  refresh(): Promise<ProvenView>
+  /** Before a bundle is sealed: proves the key events that groups follow, if an answer has named newer ones. */
+  catchUp(): Promise<void> | undefined
+  /** The result of `select` in the registry. Before it counts as absent, each replica is asked for a newer registry. */
+  find<T>(select: (view: ProvenView) => T | undefined): Promise<T | undefined>
+  /** A registry that holds everything that was in force at a leaf of this log. */
+  past(leaf: number): Promise<ProvenView>
+  /**
+   * Where the client last saw the newest value of a key: in this log, or in one before it. Positions of two logs compare
+   * by generation.
+   */
+  lastSeen(namespace: string, key: Uint8Array): (Position & LogId) | undefined
+  /**
+   * This log or one before it, by its origin.
+   * @returns undefined for every other log.
+   */
+  logAt(origin: string): LogId | undefined
+  /**
+   * Verifies a checkpoint of this log. It must extend all earlier ones.
+   * @param connection - its tiles show that one tree extends the other.
+   */
+  accept(connection: Connection, note: string): Promise<VerifiedCheckpoint>
+  /** As {@link LogView.accept}; also verifies a checkpoint of a log before this one, whose leaves stay provable. */
+  open(connection: Connection, note: string): Promise<VerifiedCheckpoint>
+}
+
+/** The origin of a log of this cluster. */
+export function originOf({ current }: Pick<LogView, 'current'>, log: LogId): string {
+  return originOfGroup(current.policy, log)
+}
+
+export function isSameLog(a: LogId, b: LogId): boolean {
+  return a.generation === b.generation && equalBytes(a.group, b.group)
+}

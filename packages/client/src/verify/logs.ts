@@ -1,0 +1,417 @@
+/**
+ * The logs of a cluster: the one that serves a place, and any other by its id. In a cluster with one log that is always
+ * the root log, and nothing here asks a replica.
+ *
+ * Invariant: a place is looked up in a directory that is as recent as the registry must be for sealing. Nodes that have
+ * left a group could otherwise sign for it for ever.
+ */
+import {
+  CipherlogError,
+  compareBytes,
+  concatBytes,
+  equalBytes,
+  errorCode,
+  PolicyError,
+  sleep,
+  toHex,
+  type Random,
+  type TimedClock,
+} from '@cipherlog/core'
+import { type GroupEntry } from '@cipherlog/format'
+import { placeOf, servesPlace } from '@cipherlog/registry'
+import { type Connection, type Dial } from '../transport/connection.ts'
+import { logEnded } from '../write/delivery.ts'
+import { Directory, hasDirectory } from './directory.ts'
+import { GroupView } from './group-view.ts'
+import { History, type ClientMemory } from './trusted-state.ts'
+import { keyBefore } from '../model/key-before.ts'
+import { originOf, type LogId, type LogView } from './log-view.ts'
+import { type RegistryView } from './registry-view.ts'
+import { BehindError, Replicas } from '../transport/replicas.ts'
+
+/** A log and the replicas that have it. */
+export interface OpenLog {
+  readonly view: LogView
+  readonly replicas: Replicas
+}
+
+interface GroupLog extends OpenLog {
+  readonly view: GroupView
+  /** The logs that ended with its beginning. */
+  readonly before: readonly OpenLog[]
+}
+
+export interface LogsOptions {
+  readonly view: RegistryView
+  /** Of the root log. */
+  readonly replicas: Replicas
+  readonly memory: ClientMemory
+  readonly random: Random
+  readonly readMsMax: number
+  readonly clock: TimedClock
+  readonly registryMaxAgeMs: number
+}
+
+export class Logs {
+  readonly root: OpenLog
+  readonly #options: LogsOptions
+  #directory: Directory | undefined
+  #renewing: Promise<Directory> | undefined
+  /** By hex of the group. Nobody need have been asked about these logs. */
+  readonly #known = new Map<string, Promise<GroupLog>>()
+  readonly #opened = new Map<string, OpenLog>()
+  readonly #opening = new Map<string, Promise<OpenLog>>()
+  /** Logs whose beginning is proven, or is being proven. */
+  readonly #traced = new Map<string, Promise<void>>()
+  /** They learn the addresses of new members from each directory. */
+  readonly #replicasOfGroups = new Map<GroupEntry, Replicas>()
+
+  constructor(options: LogsOptions) {
+    this.#options = options
+    this.root = { view: options.view, replicas: options.replicas }
+  }
+
+  /** Whether the root log has handed its data over, as far as this client has proven. */
+  get areMany(): boolean {
+    return this.#directory !== undefined || hasDirectory(this.#options.view.current.batchRecord)
+  }
+
+  /** The log that serves a place; undefined if a replica must be asked first. */
+  at(place: () => Uint8Array): OpenLog | undefined {
+    if (!this.areMany) return this.root
+    const directory = this.#directory
+    if (directory === undefined || !this.#isYoung(directory)) return undefined
+    return this.#opened.get(toHex(directory.at(place()).group))
+  }
+
+  /** As {@link Logs.at}, after all questions. */
+  async find(place: () => Uint8Array): Promise<OpenLog> {
+    const known = this.at(place)
+    if (known !== undefined) return known
+    return this.#open((await this.#young()).at(place()))
+  }
+
+  async #young(): Promise<Directory> {
+    const directory = this.#directory
+    return directory !== undefined && this.#isYoung(directory) ? directory : this.renew()
+  }
+
+  /**
+   * The log that serves the keys of a namespace behind `after`.
+   * @param prefix - of the wanted keys.
+   * @returns `last`: a key behind all that it serves there, if the next log can have further ones.
+   */
+  async behind(
+    namespace: string,
+    after: Uint8Array,
+    prefix: Uint8Array = new Uint8Array(0),
+  ): Promise<{ readonly log: OpenLog; readonly last?: Uint8Array }> {
+    if (!this.areMany) return { log: this.root }
+    const next = concatBytes(after, Uint8Array.of(0))
+    let place = placeOf(namespace, compareBytes(next, prefix) < 0 ? prefix : next)
+    let log = await this.find(() => place)
+    let last = this.#lastKeyOf(namespace, place, prefix)
+    // `after` may be the last key of a log itself, and the next one begins behind it.
+    while (last !== undefined && compareBytes(after, last) >= 0) {
+      place = this.#directory!.at(place).to!
+      log = await this.find(() => place)
+      last = this.#lastKeyOf(namespace, place, prefix)
+    }
+    return last === undefined ? { log } : { log, last }
+  }
+
+  /** The key before those of the next log; undefined if the log that serves a place has the last keys with the prefix. */
+  #lastKeyOf(namespace: string, place: Uint8Array, prefix: Uint8Array): Uint8Array | undefined {
+    const { to } = this.#directory!.at(place)
+    const first = placeOf(namespace, prefix)
+    const isInside = to !== undefined && to.length > first.length && equalBytes(to.subarray(0, first.length), first)
+    return isInside ? keyBefore(to.subarray(placeOf(namespace).length)) : undefined
+  }
+
+  /** The logs that have the newest commands of a namespace, or of all namespaces. */
+  async newestOf(namespace?: string): Promise<OpenLog[]> {
+    if (!this.areMany) return [this.root]
+    const { entries } = await this.#young()
+    const begin = placeOf(namespace ?? '')
+    const end = namespace === undefined ? undefined : concatBytes(begin.subarray(0, -1), Uint8Array.of(1))
+    const serving = entries.filter(
+      ({ successors, from, to }) =>
+        successors === undefined &&
+        (end === undefined || (compareBytes(from, end) < 0 && (to === undefined || compareBytes(begin, to) < 0))),
+    )
+    return Promise.all(serving.map((entry) => this.#open(entry)))
+  }
+
+  /** Asks the root log which logs there are. */
+  async learn(): Promise<void> {
+    await this.#newest()
+  }
+
+  /** The log with an origin, ended or not, as far as this client knows; undefined: of another cluster. */
+  named(origin: string): LogId | undefined {
+    const { view } = this.#options
+    return view.logAt(origin) ?? this.#directory?.entries.find((entry) => originOf(view, entry) === origin)
+  }
+
+  /**
+   * As {@link Logs.named}. Another client may know of newer groups, and replicas publish one after the other. So each replica
+   * is asked for its directory before the log counts as unknown.
+   */
+  async lookUp(origin: string): Promise<LogId | undefined> {
+    const { replicas } = this.#options
+    if (this.generationOf(origin) === undefined) return undefined
+    // A request that is under way may be older than the origin, so there is one more than there are replicas.
+    for (let asked = 0; this.named(origin) === undefined && asked <= replicas.addresses.length; asked++) {
+      if (asked > 1) replicas.next(replicas.preferred)
+      await this.#newest()
+    }
+    return this.named(origin)
+  }
+
+  /** As {@link Logs.lookUp}. @throws PolicyError `ERR_POLICY_ORIGIN` if the cluster has no such log. */
+  async require(origin: string): Promise<LogId> {
+    const log = await this.lookUp(origin)
+    if (log !== undefined) return log
+    throw new PolicyError(
+      'ERR_POLICY_ORIGIN',
+      `This cluster has no log ${origin}: the position is of another cluster, or a restore has removed its group.`,
+    )
+  }
+
+  /** The generation in an origin; undefined if the origin is of another cluster. Such a log need not exist. */
+  generationOf(origin: string): number | undefined {
+    const ofCluster = (text: string) => /^(.+)\/[0-9a-f]{32}\/(0|[1-9][0-9]{0,14})$/.exec(text) ?? []
+    const [, cluster, generation] = ofCluster(origin)
+    return cluster === ofCluster(this.root.view.history.origin)[1] ? Number(generation) : undefined
+  }
+
+  /** Whether the range of a log, ended or not, includes a place. */
+  hasServed(log: LogId, place: Uint8Array): boolean {
+    if (equalBytes(log.group, this.root.view.group)) return true
+    const entry = this.#directory?.of(log)
+    return entry !== undefined && servesPlace(entry, place)
+  }
+
+  /** Runs `read` on a log, or after its end on one that has its leaves, sessions and idempotency keys. */
+  readingHeirOf<T>(log: LogId, read: (log: OpenLog) => Promise<T>): Promise<T> {
+    return this.unlessEnded(async () => {
+      const directory = this.#directory
+      // The directory has no entry for a generation of the root log that a restore ended.
+      const entry = equalBytes(log.group, this.root.view.group) ? directory?.entries[0] : directory?.of(log)
+      return read(await (entry === undefined ? this.of(log) : this.#open(directory!.heirOf(entry))))
+    })
+  }
+
+  /** Runs `read` on the log that serves a place. If that log has ended, it runs again on the next one. */
+  reading<T>(place: () => Uint8Array, read: (log: OpenLog) => Promise<T>): Promise<T> {
+    return this.unlessEnded(async () => read(await this.find(place)))
+  }
+
+  /** Runs `read` until no log that it asks has ended. It must find the logs anew each time. */
+  async unlessEnded<T>(read: () => Promise<T>): Promise<T> {
+    const { replicas, clock, readMsMax } = this.#options
+    const deadline = clock.monotonic() + readMsMax
+    for (let attempt = 0; ; attempt++) {
+      try {
+        return await read()
+      } catch (error) {
+        if (errorCode(error) !== logEnded) throw error
+        const before = this.#directory
+        const directory = await this.#newest()
+        if (directory === undefined || (before !== undefined && sameGroups(before, directory))) {
+          // The successors are there as soon as the root log has recorded the end.
+          const pause = replicas.backoff(attempt)
+          if (clock.monotonic() + pause > deadline) {
+            throw new CipherlogError(
+              'ERR_UNAVAILABLE',
+              'The log has ended, and the root log does not say yet which one has its data now; try again.',
+              { cause: error },
+            )
+          }
+          await sleep(clock, pause)
+        }
+      }
+    }
+  }
+
+  /** The log of an id, ended or not. @throws BehindError if the newest directory has none. */
+  async of(log: LogId): Promise<OpenLog> {
+    if (toHex(log.group) === toHex(this.root.view.group)) return this.root
+    const entry = this.#directory?.of(log) ?? (await this.renew()).of(log)
+    if (entry === undefined) throw new BehindError(`The root log names no group ${toHex(log.group)}; ask again.`)
+    return this.#open(entry)
+  }
+
+  /** Whether other logs have the data of this one now. False if no replica can say. */
+  async hasEnded(log: LogId): Promise<boolean> {
+    try {
+      return (await this.#newest())?.of(log)?.successors !== undefined
+    } catch (error) {
+      if (error instanceof CipherlogError) return false
+      throw error
+    }
+  }
+
+  /** The logs that have the data of this one now: itself, or after its end those that go on from it. */
+  async heirsOf(log: LogId): Promise<readonly LogId[]> {
+    const directory = await this.#newest()
+    const entry = directory?.of(log)
+    return entry === undefined ? [log] : directory!.heirsOf(entry)
+  }
+
+  /** A log that has the sessions of an ended one, and has not ended itself. */
+  async heirOf(log: LogId): Promise<OpenLog> {
+    const directory = await this.renew()
+    const entry = directory.of(log)
+    if (entry === undefined) throw new BehindError(`The root log names no group ${toHex(log.group)}; ask again.`)
+    return this.#open(directory.heirOf(entry))
+  }
+
+  /** Undefined: the cluster has one log, by its newest checkpoint. Then nobody need wait for a directory. */
+  async #newest(): Promise<Directory | undefined> {
+    const isOne = this.#directory === undefined && !hasDirectory((await this.#options.view.refresh()).batchRecord)
+    return isOne ? undefined : this.renew()
+  }
+
+  /**
+   * Proves where the logs before a group ended. From then on its view has a lineage, which only those need who read older
+   * logs too. A writer would wait for each log that the cluster ever had.
+   */
+  trace({ view }: Pick<OpenLog, 'view'>): Promise<void> {
+    const name = toHex(view.group)
+    let tracing = this.#traced.get(name)
+    if (tracing === undefined) {
+      tracing = this.#trace(name)
+      this.#traced.set(name, tracing)
+      tracing.catch(() => this.#traced.delete(name))
+    }
+    return tracing
+  }
+
+  async #trace(group: string): Promise<void> {
+    // The root log has its lineage from its registry.
+    const log = await this.#known.get(group)
+    if (log === undefined) return
+    await Promise.all(log.before.map((each) => this.trace(each)))
+    await log.replicas.read((connection) => log.view.begin(connection))
+  }
+
+  /** Asks the root log for its newest directory. */
+  renew(): Promise<Directory> {
+    const { view, replicas } = this.#options
+    this.#renewing ??= replicas
+      .read((connection) => Directory.fetch(connection, view))
+      .then((directory) => {
+        this.#directory = directory
+        for (const [entry, ofGroup] of this.#replicasOfGroups) ofGroup.learn(addressesOf(directory, entry))
+        return directory
+      })
+      .finally(() => (this.#renewing = undefined))
+    return this.#renewing
+  }
+
+  /** Closes the connections to groups, and saves what is remembered of them. */
+  async close(): Promise<void> {
+    const loaded = await Promise.allSettled(this.#known.values())
+    const logs = loaded.flatMap((log) => (log.status === 'fulfilled' ? [log.value] : []))
+    for (const { replicas } of logs) replicas.close()
+    await Promise.all(logs.map(({ view }) => view.history.flush()))
+  }
+
+  #isYoung({ checkpoint }: Directory): boolean {
+    const { clock, registryMaxAgeMs } = this.#options
+    return clock.now() - checkpoint.cosignedAtSeconds * 1000 <= registryMaxAgeMs
+  }
+
+  #open(entry: GroupEntry): Promise<OpenLog> {
+    const name = toHex(entry.group)
+    let opening = this.#opening.get(name)
+    if (opening === undefined) {
+      opening = this.#opened.has(name) ? Promise.resolve(this.#opened.get(name)!) : this.#begin(entry)
+      this.#opening.set(name, opening)
+      opening.then(
+        (opened) => void this.#opened.set(name, opened),
+        () => void this.#opening.delete(name),
+      )
+    }
+    return opening
+  }
+
+  async #begin(entry: GroupEntry): Promise<OpenLog> {
+    const log = await this.#know(entry)
+    if (log !== this.root) await log.replicas.read((connection) => acceptNewest(log.view, connection))
+    return log
+  }
+
+  #know(entry: GroupEntry): Promise<OpenLog> {
+    if (entry.number === 0) return Promise.resolve(this.root)
+    const name = toHex(entry.group)
+    let known = this.#known.get(name)
+    if (known === undefined) {
+      known = this.#load(entry)
+      this.#known.set(name, known)
+      known.catch(() => this.#known.delete(name))
+    }
+    return known
+  }
+
+  /** A log with what the client remembers of it, and of those before it. No replica is asked. */
+  async #load(entry: GroupEntry): Promise<GroupLog> {
+    const { view: root, replicas: ofRoot, memory, clock, random, readMsMax } = this.#options
+    const directory = this.#directory!
+    const before = await Promise.all(directory.before(entry).map((log) => this.#know(log)))
+    const addresses = addressesOf(this.#directory!, entry)
+    const endpoints = addresses.length === 0 ? ofRoot.addresses : addresses
+    const replicas = new Replicas({
+      ...{ endpoints, dial: dialGroup(ofRoot, entry.group), clock, random, readMsMax },
+      // The group may have moved. If the root log does not answer either, the waiting calls report their own errors.
+      onConnection: ({ kind }) => void (kind === 'disconnected' && this.renew().catch(() => undefined)),
+    })
+    this.#replicasOfGroups.set(entry, replicas)
+    const view: GroupView = new GroupView({
+      root,
+      directory: () => this.#directory!,
+      renew: () => this.renew(),
+      openRoot: (note) => ofRoot.read((connection) => root.open(connection, note)),
+      newest: () => replicas.read((connection) => acceptNewest(view, connection)),
+      entry,
+      history: await History.load(originOf(root, entry), memory),
+      before: before.map((log) => log.view),
+    })
+    return { view, replicas, before }
+  }
+}
+
+/** The members of a group. Those of the groups that succeed it answer for it after its own have left. */
+function addressesOf(directory: Directory, log: GroupEntry): string[] {
+  const entry = directory.of(log) ?? log
+  const members = [entry, ...directory.heirsOf(entry)].flatMap((each) => each.members.members)
+  return members.flatMap(({ peerId }) => directory.addresses.get(toHex(peerId)) ?? [])
+}
+
+const acceptNewest = async (view: LogView, connection: Connection): Promise<unknown> =>
+  view.accept(connection, (await connection.checkpoint()).checkpoint)
+
+/**
+ * Connections for a group are those that there are already. They may be closed and opened anew meanwhile, when other TLS
+ * keys are listed, so each call asks for the present one.
+ */
+function dialGroup(replicas: Replicas, group: Uint8Array): Dial {
+  return (address) =>
+    new Proxy({} as Connection, {
+      get(_target, name) {
+        // They end with those of the root log.
+        if (name === 'close') return () => undefined
+        const connection = replicas.connection(address).inGroup?.(group)
+        if (connection === undefined) throw new TypeError('the transport of this handle (`dial`) knows one log only')
+        const found: unknown = Reflect.get(connection, name)
+        return typeof found === 'function' ? (found.bind(connection) as unknown) : found
+      },
+    })
+}
+
+/** Whether the same groups serve in both. */
+function sameGroups(a: Directory, b: Directory): boolean {
+  const ended = ({ entries }: Directory): number => entries.filter(({ successors }) => successors !== undefined).length
+  return a.entries.length === b.entries.length && ended(a) === ended(b)
+}

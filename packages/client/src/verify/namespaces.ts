@@ -1,0 +1,82 @@
+/** Checks a namespace in the proven registry before anything is sealed for it. */
+import { equalBytes, PolicyError, toHex } from '@cipherlog/core'
+import { type KeyVersion, type NamespaceDefinition } from '@cipherlog/format'
+import { nearest } from '../nearest.ts'
+import { type LogView } from './log-view.ts'
+import { type ProvenView } from './registry-view.ts'
+
+/** State machines that this SDK writes for. */
+export type MachineName = 'kv' | 'log' | 'counter' | 'tally' | 'vector'
+
+export interface ActiveVersion {
+  readonly keyset: Uint8Array
+  readonly keyEpoch: number
+  readonly version: KeyVersion
+}
+
+/**
+ * The definition of a namespace.
+ * @throws PolicyError `ERR_POLICY_NAMESPACE` if there is none, or if it has another machine.
+ */
+export async function findNamespace(view: LogView, name: string, machine: MachineName): Promise<NamespaceDefinition> {
+  const namespace = await view.find(({ registry }) => registry.namespace(name))
+  if (namespace === undefined) {
+    const near = nearest(
+      name,
+      view.current.registry.namespaces().map((other) => other.name),
+    )
+    const meant = near === undefined ? '' : `did you mean ${near}? Else `
+    throw new PolicyError(
+      'ERR_POLICY_NAMESPACE',
+      `The log has no namespace ${name}; ${meant}have an operator create it: \`cipherlog namespaces create ${name} --machine ${machine}\`.`,
+      { details: { namespace: name, ...(near === undefined ? {} : { nearest: near }) } },
+    )
+  }
+  if (namespace.machine !== machine) {
+    throw new PolicyError(
+      'ERR_POLICY_NAMESPACE',
+      `The namespace ${name} is a ${namespace.machine}, not a ${machine}; use that handle.`,
+    )
+  }
+  return namespace
+}
+
+/**
+ * The key version for new content.
+ * @throws PolicyError `ERR_POLICY_KEYSET` if none is active, or if the active one is known to be compromised.
+ */
+export function activeVersion({ registry, laterEvents }: ProvenView, keyset: Uint8Array): ActiveVersion {
+  const keyEpoch = registry.activeEpoch(keyset)
+  if (keyEpoch === undefined) {
+    throw new PolicyError(
+      'ERR_POLICY_KEYSET',
+      `The keyset ${toHex(keyset)} has no active version; nothing can be sealed until its readers activate one.`,
+    )
+  }
+  const compromised = laterEvents.compromisedVersions.some(
+    (version) => version.keyEpoch === keyEpoch && equalBytes(version.keyset, keyset),
+  )
+  if (compromised) {
+    throw new PolicyError(
+      'ERR_POLICY_KEYSET',
+      `Version ${keyEpoch} of keyset ${toHex(keyset)} is compromised; nothing is sealed to it. Wait for the next one.`,
+    )
+  }
+  return { keyset, keyEpoch, version: registry.keyset(keyset)!.versions.get(keyEpoch)!.version }
+}
+
+/**
+ * Checks that the client holds a grant.
+ * @throws PolicyError `ERR_POLICY_GRANT`.
+ */
+export async function checkGrant(view: LogView, client: Uint8Array, namespace: string, op: string): Promise<void> {
+  const grant = await view.find(({ registry, batchRecord }) =>
+    registry.grantFor(client, namespace, op, batchRecord.logTime),
+  )
+  if (grant !== undefined) return
+  throw new PolicyError(
+    'ERR_POLICY_GRANT',
+    `No grant allows this client to ${op} in ${namespace}; ask an operator for one.`,
+    { details: { namespace, operation: op } },
+  )
+}

@@ -1,0 +1,115 @@
+/** Receipts: from a replica's claim to a proof that stays valid (docs/PROTOCOL.md "Receipts"). */
+import { decode, equalBytes, VerificationError } from '@cipherlog/core'
+import { group0, groupReceipt, receipt as receiptCodec, type TrustPolicy, type Verdict } from '@cipherlog/format'
+import { parseTlogProof } from '@cipherlog/merkle/verify'
+import { openReceipt, receiptBytesMax, type VerifiedReceipt } from '@cipherlog/registry'
+import { checkOptions } from '../model/arguments.ts'
+import { type CommandOutcome } from '../write/bundler.ts'
+import { type CallOptions } from '../model/deadline.ts'
+import { type LogView } from './log-view.ts'
+import { optionKinds } from '../option-kinds.ts'
+import { readWithinLimits } from '../transport/read-retries.ts'
+import { publishingMs, type Replicas } from '../transport/replicas.ts'
+
+/**
+ * A receipt to keep. `verifyReceipt({ receipt: bytes, trustPolicy, bundle, command })` verifies it offline, at any
+ * later time.
+ */
+export interface Receipt extends VerifiedReceipt {
+  /** The receipt, docs/formats/receipt.md. */
+  readonly bytes: Uint8Array
+  /** The signed bundle with the command. */
+  readonly bundle: Uint8Array
+  readonly verdict: Verdict
+}
+
+export interface ReceiptContext {
+  readonly replicas: Replicas
+  readonly view: LogView
+  readonly trustPolicy: TrustPolicy
+}
+
+/** Time for which one replica waits for the quorum. Then other replicas are asked. */
+const waitMs = 10_000
+
+/** A receipt on its way, for all commands of a leaf. */
+interface LeafReceipt {
+  readonly bytes: Uint8Array
+  readonly of: (command: number) => VerifiedReceipt
+}
+
+/** By the signed bundle, because its callers got their answers together and mostly ask together. */
+const underWay = new WeakMap<Uint8Array, Promise<LeafReceipt>>()
+
+/** The `receipt` method of a result or an entry. */
+export async function receiptWithin(
+  replicas: Replicas,
+  options: CallOptions,
+  fetch: () => Promise<Receipt>,
+): Promise<Receipt> {
+  checkOptions('receipt', options, optionKinds.call)
+  return readWithinLimits(replicas, options, fetch)
+}
+
+/**
+ * Waits for the checkpoint that covers a command and verifies its receipt. It checks inclusion, quorum and bundle, the
+ * position and verdict that the replica had signed, and that the tree extends all earlier checkpoints.
+ * @param generation - of the command's log; default: the newest.
+ * @throws VerificationError `ERR_VERIFY_ANSWER` if the log contradicts the replica's answer, with both as evidence.
+ */
+export async function fetchReceipt(
+  context: ReceiptContext,
+  outcome: CommandOutcome,
+  generation: number = outcome.log.generation,
+): Promise<Receipt> {
+  const { command, verdict, signed } = outcome
+  let fetched = underWay.get(signed)
+  if (fetched === undefined) {
+    fetched = fetchLeaf(context, outcome, generation).finally(() => underWay.delete(signed))
+    underWay.set(signed, fetched)
+  }
+  const { bytes, of } = await fetched
+  const verified = of(command)
+  if (verified.verdict !== verdict) throw contradiction(verified, bytes, outcome)
+  return { ...verified, verdict, bytes, bundle: signed }
+}
+
+async function fetchLeaf(
+  { view: known, trustPolicy }: ReceiptContext,
+  outcome: CommandOutcome,
+  generation: number,
+): Promise<LeafReceipt> {
+  const { leaf, signed: bundle } = outcome
+  // The handle that wrote the command may be closed.
+  const { replicas, view } = await known.logs.of(outcome.log)
+  return replicas.read(
+    async (connection) => {
+      const ended = generation !== view.generation
+      const bytes = await connection.receipt(leaf, waitMs, ...(ended ? [generation] : []))
+      const of = openReceipt({ receipt: bytes, trustPolicy, bundle })
+      const verified = of()
+      // The receipt is for another leaf. The next replica may have the right one.
+      if (verified.leafIndex !== leaf || (ended && view.logAt(verified.checkpoint.origin)?.generation !== generation)) {
+        throw contradiction(verified, bytes, outcome)
+      }
+      const { checkpoint } = parseTlogProof(tlogProofOf(verified.leafRecord, bytes))
+      await (ended ? view.open(connection, checkpoint) : view.accept(connection, checkpoint))
+      return { bytes, of }
+    },
+    { worksMs: publishingMs },
+  )
+}
+
+function tlogProofOf({ group }: VerifiedReceipt['leafRecord'], receipt: Uint8Array): string {
+  return equalBytes(group, group0)
+    ? decode(receiptCodec, receipt, receiptBytesMax).tlogProof
+    : decode(groupReceipt, receipt, receiptBytesMax).tlogProof
+}
+
+function contradiction({ position }: VerifiedReceipt, receipt: Uint8Array, { signedAnswer }: CommandOutcome) {
+  return new VerificationError(
+    'ERR_VERIFY_ANSWER',
+    `The log has the command at ${position} otherwise than a replica signed; keep answer and receipt.`,
+    { details: { answer: signedAnswer, receipt } },
+  )
+}

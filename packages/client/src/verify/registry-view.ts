@@ -1,0 +1,483 @@
+/**
+ * The registry as this client has proven it (docs/PROTOCOL.md "Registry proof"). Keys, grants and cosigners come from
+ * here and never from a server's answer.
+ *
+ * A view is proven before the first seal, and again when it is older than `registryMaxAgeMs`. Each new checkpoint must
+ * extend the earlier ones, which the client verifies by tiles and saves before use. So a client that remembers more
+ * notices if a log is cut, forked or rewritten.
+ */
+import {
+  CipherlogError,
+  DecodeError,
+  decode,
+  equalBytes,
+  PolicyError,
+  sleep,
+  toHex,
+  VerificationError,
+  type Random,
+  type TimedClock,
+} from '@cipherlog/core'
+import {
+  batchRecord as batchRecordCodec,
+  group0,
+  type BatchRecord,
+  type CosignerSet,
+  type TrustPolicy,
+} from '@cipherlog/format'
+import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import {
+  openPolicyChain,
+  verifyRegistryProof,
+  type LaterEvents,
+  type OpenedGroupStart,
+  type PolicyView,
+  type Registry,
+  type VerifiedCheckpoint,
+} from '@cipherlog/registry'
+import { explainStale } from './clocks.ts'
+import { type Connection } from '../transport/connection.ts'
+import { checkConsistency, checkExtends } from './consistency.ts'
+import { History, type ClientMemory, type Position, type ProvenHead } from './trusted-state.ts'
+import { type Lineage } from './lineage.ts'
+import { type LogId, type LogView } from './log-view.ts'
+import { Logs } from './logs.ts'
+import { BehindError, publishingMs, type Replicas } from '../transport/replicas.ts'
+import { generationOfOrigin } from './positions.ts'
+
+/** Key events in one request. With BFV keys they have a megabyte each. */
+const eventsPerAnswerMax = 32
+/** Largest size of all key events in memory. */
+const eventsBytesMax = 268_435_456
+/** Largest number of events beyond the proven head that are read. */
+const laterEventsMax = 1024
+const receiptWaitMs = 5_000
+/** Outside witnesses may be away for so long. */
+const witnessedMaxAgeMs = 600_000
+
+export interface ProvenView {
+  readonly registry: Registry
+  readonly policy: PolicyView
+  readonly checkpoint: VerifiedCheckpoint
+  /** The note of the checkpoint. */
+  readonly note: string
+  /** The checkpoint's last leaf; its `logTime` is the newest log time known. */
+  readonly batchRecord: BatchRecord
+  /** Facts from later events. They may only stop the client. */
+  readonly laterEvents: LaterEvents
+}
+
+export interface RegistryViewOptions {
+  readonly replicas: Replicas
+  readonly random: Random
+  readonly trustPolicy: TrustPolicy
+  readonly memory: ClientMemory
+  /** Largest age of a quorum's newest cosignatures, in milliseconds. */
+  readonly registryMaxAgeMs: number
+  /** Time to wait for a checkpoint that covers a leaf, in milliseconds. */
+  readonly readMsMax: number
+  readonly clock: TimedClock
+  /** Gets each proven registry before it is used. */
+  readonly learn?: (registry: Registry) => Promise<void>
+}
+
+/** The registry, and with it the root log, in which its events stand. */
+export class RegistryView implements LogView {
+  readonly group = group0
+  readonly logs: Logs
+  /** Called after each proof. */
+  onProven: (() => void) | undefined
+  readonly #options: RegistryViewOptions
+  /** Proven signed events, the genesis first. */
+  #events: readonly Uint8Array[] = []
+  #history: History | undefined
+  #view: ProvenView | undefined
+  #policyChain: { readonly bytes: Uint8Array; readonly policy: PolicyView } | undefined
+  #refreshing: Promise<ProvenView> | undefined
+
+  constructor(options: RegistryViewOptions) {
+    this.#options = options
+    this.logs = new Logs({ ...options, view: this })
+    // The next caller that needs a proof gets the error.
+    options.replicas.renewWith(() => void this.refresh().catch(() => undefined))
+  }
+
+  /** The last proven view. @throws CipherlogError `ERR_KEY_UNPROVEN` before the first proof. */
+  get current(): ProvenView {
+    if (this.#view === undefined) {
+      throw new PolicyError('ERR_KEY_UNPROVEN', 'The registry is not proven yet; connect first.')
+    }
+    return this.#view
+  }
+
+  get generation(): number {
+    return this.current.policy.generation
+  }
+
+  /** The generations of the policy chain. */
+  get lineage(): Lineage {
+    return this.current.policy
+  }
+
+  get logTime(): number {
+    return this.current.batchRecord.logTime
+  }
+
+  /** The newest cosigner set. */
+  get signers(): CosignerSet {
+    return this.current.registry.cosignerSets.at(-1)!.set
+  }
+
+  /** The client's memory of the same origin. It exists after the first proof. */
+  get history(): History {
+    if (this.#history === undefined) {
+      throw new PolicyError('ERR_KEY_UNPROVEN', 'The registry is not proven yet; connect first.')
+    }
+    return this.#history
+  }
+
+  /** The last proven view, if it is recent enough for sealing. */
+  get young(): ProvenView | undefined {
+    const { clock, registryMaxAgeMs } = this.#options
+    const view = this.#view
+    if (view === undefined || clock.now() - view.checkpoint.cosignedAtSeconds * 1000 > registryMaxAgeMs)
+      return undefined
+    return view
+  }
+
+  /** A view that is recent enough for sealing. */
+  async fresh(): Promise<ProvenView> {
+    return this.young ?? this.refresh()
+  }
+
+  /**
+   * Proves the registry anew.
+   * @throws PolicyError `ERR_KEY_UNPROVEN` (`details.reason` says why; if it is `stale`, `details.because` says whether
+   *   this clock is wrong, a replica's is, or no quorum signs), `ERR_POLICY_ROLLED_BACK` if the newest checkpoint of
+   *   every replica is smaller than one that this client has verified.
+   * @throws VerificationError `ERR_VERIFY_CONSISTENCY`, `ERR_VERIFY_SPLIT_VIEW`: evidence of a fork. Stop.
+   */
+  refresh(): Promise<ProvenView> {
+    this.#refreshing ??= this.#refresh().finally(() => (this.#refreshing = undefined))
+    return this.#refreshing
+  }
+
+  /**
+   * The result of `select` in the registry. If it is undefined, the entry may be new, and replicas publish one after
+   * the other. So the registry is proven anew by each replica before the entry counts as absent.
+   */
+  async find<T>(select: (view: ProvenView) => T | undefined): Promise<T | undefined> {
+    const { replicas } = this.#options
+    let found = select(await this.fresh())
+    for (let asked = 0; found === undefined && asked < replicas.addresses.length; asked++) {
+      if (asked > 0) replicas.next(replicas.preferred)
+      found = select(await this.refresh())
+    }
+    return found
+  }
+
+  /**
+   * Proves the key events that groups follow, as far as their answers have said. The next bundle then names them, and its
+   * group follows them first. So a backup that has the bundle has what the client read before it.
+   * @returns undefined if there is nothing to prove.
+   */
+  catchUp(): Promise<void> | undefined {
+    return this.#options.replicas.followed > this.current.registry.head.number ? this.#catchUp() : undefined
+  }
+
+  async #catchUp(): Promise<void> {
+    const { replicas, clock } = this.#options
+    const deadline = clock.monotonic() + publishingMs
+    for (let attempt = 0; (await this.refresh()).registry.head.number < replicas.followed; attempt++) {
+      // A group follows published events only. So the replica that named this one lied, and must not stop all writing.
+      if (clock.monotonic() > deadline) return replicas.forgetFollowed()
+      replicas.next(replicas.preferred)
+      await sleep(clock, replicas.backoff(attempt))
+    }
+  }
+
+  /** A view whose checkpoint covers `leaf`, so that its registry holds everything that was applied there. */
+  async past(leaf: number): Promise<ProvenView> {
+    const { replicas, clock, readMsMax } = this.#options
+    const deadline = clock.monotonic() + readMsMax
+    let view = await this.refresh()
+    while (view.checkpoint.size <= leaf) {
+      if (clock.monotonic() > deadline) {
+        throw new CipherlogError('ERR_NOT_PUBLISHED', `No published checkpoint covers leaf ${leaf} yet; try again.`)
+      }
+      // A request for a receipt closes the batch.
+      await replicas.read((connection) => connection.receipt(leaf, receiptWaitMs), { worksMs: publishingMs })
+      view = await this.refresh()
+    }
+    return view
+  }
+
+  /**
+   * Verifies a checkpoint from a proof: it needs the signatures that the policy demands, and must extend all earlier
+   * ones.
+   * @param connection - its tiles show that one tree extends the other.
+   */
+  async accept(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
+    const checkpoint = await this.#verifyNote(note)
+    if (checkpoint.origin !== this.current.policy.origin) {
+      throw new PolicyError(
+        'ERR_POLICY_GENERATION',
+        'The checkpoint is of a generation that has ended; ask another replica.',
+      )
+    }
+    const offered = { treeSize: checkpoint.size, rootHash: checkpoint.rootHash, checkpoint: note }
+    this.history.setCheckpoint(await checkExtends(connection, this.history.head!, offered))
+    return checkpoint
+  }
+
+  /** A log before a restore is proven by the checkpoint from which the cluster was restored. */
+  open(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
+    const isOlder = parseCheckpoint(parseNote(note).text).origin !== this.history.origin
+    return isOlder ? Promise.resolve(this.current.policy.verifyEnd(note)) : this.accept(connection, note)
+  }
+
+  lastSeen(namespace: string, key: Uint8Array): (Position & LogId) | undefined {
+    const seen = this.history.position(namespace, key)
+    return seen && { ...seen, group: group0, generation: this.generation }
+  }
+
+  /** The generations of the root log. */
+  logAt(origin: string): LogId | undefined {
+    const generation = generationOfOrigin(this.current.policy, origin)
+    return generation === undefined ? undefined : { group: group0, generation }
+  }
+
+  async #verifyNote(note: string): Promise<VerifiedCheckpoint> {
+    const { policy } = this.current
+    try {
+      return policy.verifyCheckpoint(note)
+    } catch (error) {
+      if (!(error instanceof CipherlogError) || error instanceof DecodeError) throw error
+      if (error.code === 'ERR_VERIFY_SPLIT_VIEW') throw error
+      // A newer cosigner set than this view knows may have signed it.
+      const renewed = await this.refresh()
+      if (renewed.policy === policy) throw error
+      return renewed.policy.verifyCheckpoint(note)
+    }
+  }
+
+  async #refresh(): Promise<ProvenView> {
+    const { replicas, clock } = this.#options
+    /** Addresses whose newest checkpoint is older than one that this client has verified. */
+    const older = new Set<string>()
+    const prove = (connection: Connection, address: string) =>
+      this.#prove(connection).catch((error: unknown) => {
+        if (offersOlderLog(error)) older.add(address)
+        throw error
+      })
+    try {
+      // Several replicas may be asked at a time. Only the proof of the first one is adopted.
+      const adopt = await replicas.readProof(prove)
+      return await adopt()
+    } catch (error) {
+      // A replica that has not answered may be the only one that has published the newest checkpoint.
+      const replicaCount = Math.min(replicas.addresses.length, this.#view ? this.signers.members.length : Infinity)
+      if (offersOlderLog(error) && older.size >= replicaCount) {
+        throw new PolicyError(
+          'ERR_POLICY_ROLLED_BACK',
+          'Every replica offers an older log than this client has verified: it was rolled back. Keep both checkpoints.',
+          { cause: error, details: error.details },
+        )
+      }
+      const { reason, because } = error instanceof PolicyError ? error.details : {}
+      if (error instanceof PolicyError && reason === 'stale' && because !== 'no-witnesses') {
+        throw await explainStale(error, replicas, clock)
+      }
+      throw error
+    }
+  }
+
+  /** @returns what makes the proof the present view. */
+  async #prove(connection: Connection): Promise<() => Promise<ProvenView>> {
+    const { trustPolicy, clock, registryMaxAgeMs, replicas } = this.#options
+    const published = await connection.checkpoint()
+    const policy = this.#policyOf(published.policyChain)
+    this.#checkGeneration(policy)
+    const events = await this.#fetchEvents(connection, published.lastLeaf)
+    const { history, older } = await this.#historyOf(policy)
+    const known = history.head
+    let proven
+    try {
+      proven = verifyRegistryProof({
+        events,
+        checkpoint: published.checkpoint,
+        policyChain: published.policyChain,
+        batchRecord: published.lastLeaf,
+        inclusionProof: published.proof,
+        trustPolicy,
+        now: clock.now(),
+        registryMaxAgeMs:
+          trustPolicy.witnessesRequired > 0 ? Math.max(registryMaxAgeMs, witnessedMaxAgeMs) : registryMaxAgeMs,
+        folded: this.#view?.policy === policy ? this.#view.registry : undefined,
+        ...(known === undefined ? {} : { remembered: known }),
+      })
+    } catch (error) {
+      if (error instanceof PolicyError && error.details['reason'] === 'went-back') {
+        throw new BehindError(error.message, { note: published.checkpoint, knownNote: known?.checkpoint ?? '' })
+      }
+      throw error
+    }
+    const { registry, checkpoint, batchRecord, laterEvents, remember } = proven
+    const head = { ...remember, checkpoint: published.checkpoint }
+    for (const { head: before } of older) checkSameEvent(registry, before, events, published.checkpoint)
+    const pinned = policy.generation === trustPolicy.generation ? trustPolicy.start : undefined
+    const start = known ?? (pinned === undefined ? undefined : { ...pinned, checkpoint: '' })
+    if (start !== undefined) await checkConsistency(connection, start, head)
+    await this.#options.learn?.(registry)
+    return async () => {
+      // Saved before anything of the new generation is used, so that the client refuses the old one from now on.
+      for (const { history: ended, next } of older) await ended.setNext(next)
+      await history.setHead(head)
+      replicas.pin(tlsKeysOf(registry))
+      this.#history = history
+      this.#events = events.slice(0, registry.head.number + 1)
+      this.#view = { registry, policy, checkpoint, note: published.checkpoint, batchRecord, laterEvents }
+      this.onProven?.()
+      return this.#view
+    }
+  }
+
+  /** The proven events and all later ones of the replica, at least as many as its batch record counts. */
+  async #fetchEvents(connection: Connection, lastLeaf: Uint8Array): Promise<Uint8Array[]> {
+    // Attacker-controlled until it is proven. Here it only bounds the number of events.
+    const { number } = decode(batchRecordCodec, lastLeaf, 1024).registryHead
+    const events = [...this.#events]
+    let bytes = events.reduce((sum, event) => sum + event.length, 0)
+    while (events.length <= number + laterEventsMax) {
+      const more = await connection.keyEvents(events.length, eventsPerAnswerMax)
+      if (more.length === 0) break
+      bytes += more.reduce((sum, event) => sum + event.length, 0)
+      if (bytes > eventsBytesMax) {
+        throw new DecodeError(
+          'ERR_DECODE_LIMIT',
+          `The key events have over ${eventsBytesMax} bytes; ask another replica.`,
+        )
+      }
+      events.push(...more)
+    }
+    return events
+  }
+
+  /** A handle belongs to one generation, and so do its sessions, positions and bundles. */
+  #checkGeneration({ generation }: PolicyView): void {
+    const current = this.#view?.policy.generation ?? generation
+    if (generation < current) throw new BehindError(`The replica serves generation ${generation}, which has ended.`)
+    if (generation === current) return
+    throw new PolicyError(
+      'ERR_POLICY_GENERATION',
+      `The cluster was restored from a backup: generation ${generation} goes on from ${current}. Connect again.`,
+      { details: { generation, current } },
+    )
+  }
+
+  /** The memory of the newest generation and of earlier ones. Earlier ones must not hold more than was restored. */
+  async #historyOf(policy: PolicyView): Promise<{ history: History; older: OlderHistory[] }> {
+    const { memory, trustPolicy } = this.#options
+    if (this.#history !== undefined) return { history: this.#history, older: [] }
+    const older: OlderHistory[] = []
+    let session = 0
+    for (const opened of policy.groupStarts) {
+      const { start } = opened
+      const ended = await History.load(start.oldOrigin, memory)
+      session = Math.max(session, ended.session)
+      // An operator who raises the policy's generation has accepted the losses.
+      if (start.generation > trustPolicy.generation) checkNothingLost(ended, opened)
+      const acknowledged = start.generation <= trustPolicy.generation
+      older.push({ history: ended, next: start.generation, head: acknowledged ? undefined : ended.head })
+    }
+    const history = await History.load(policy.origin, memory)
+    if (history.next !== undefined) {
+      throw new PolicyError(
+        'ERR_POLICY_GENERATION',
+        `This client has verified that generation ${history.next} goes on from ${policy.generation}; ask a replica of that one.`,
+        { details: { generation: policy.generation, next: history.next } },
+      )
+    }
+    // The log never forgets a session number, so the client must not either.
+    if (history.session < session) await history.setSession(session)
+    return { history, older }
+  }
+
+  #policyOf(bytes: Uint8Array): PolicyView {
+    if (this.#policyChain === undefined || !equalBytes(this.#policyChain.bytes, bytes)) {
+      this.#policyChain = { bytes, policy: openPolicyChain(bytes, this.#options.trustPolicy) }
+    }
+    return this.#policyChain.policy
+  }
+}
+
+function offersOlderLog(error: unknown): error is BehindError {
+  return error instanceof BehindError && error.details['note'] !== undefined
+}
+
+/** The client's memory of a generation that has ended. */
+interface OlderHistory {
+  readonly history: History
+  /** The generation that followed. */
+  readonly next: number
+  /** Undefined if the client remembers nothing, or if the trust policy accepts the losses of the restore. */
+  readonly head: ProvenHead | undefined
+}
+
+/**
+ * A restore removes everything after its backup. A client that saw more must stop.
+ * @throws PolicyError `ERR_POLICY_RESTORED`, VerificationError `ERR_VERIFY_SPLIT_VIEW`, each with the evidence.
+ */
+function checkNothingLost({ head, origin }: History, { start, signed }: OpenedGroupStart): void {
+  if (head === undefined) return
+  const { end, registryHead, generation } = start
+  const details = {
+    origin,
+    generation,
+    knownSize: head.treeSize,
+    knownCheckpoint: head.checkpoint,
+    restoredSize: end.treeSize,
+    groupStart: signed,
+  }
+  if (head.treeSize > end.treeSize || head.number > registryHead.number) {
+    throw new PolicyError(
+      'ERR_POLICY_RESTORED',
+      `The cluster was restored from a backup of ${end.treeSize} leaves, this client has verified ${head.treeSize}: what came after is lost. Keep both; to go on, set the generation of the trust policy to ${generation}.`,
+      { details },
+    )
+  }
+  if (head.treeSize === end.treeSize && !equalBytes(head.rootHash, end.rootHash)) {
+    throw new VerificationError(
+      'ERR_VERIFY_SPLIT_VIEW',
+      `The cluster was restored from another log of ${end.treeSize} leaves than this client has verified; keep both: they show a fork.`,
+      { details },
+    )
+  }
+}
+
+/** Key events continue across generations. The remembered newest event must still stand at its number. */
+function checkSameEvent(
+  registry: Registry,
+  before: ProvenHead | undefined,
+  events: readonly Uint8Array[],
+  note: string,
+): void {
+  const digest = before && registry.eventDigest(before.number)
+  if (before === undefined || digest === undefined || equalBytes(digest, before.digest)) return
+  throw new VerificationError(
+    'ERR_VERIFY_SPLIT_VIEW',
+    `Event ${before.number} is another than the one proven before the restore; keep both: they show a fork.`,
+    {
+      details: { number: before.number, knownDigest: toHex(before.digest), event: toHex(events[before.number]!), note },
+    },
+  )
+}
+
+/** TLS keys of the newest set, of the one before, whose replicas may still run, and of the nodes for groups. */
+function tlsKeysOf(registry: Registry): Uint8Array[] {
+  const members = [
+    ...registry.cosignerSets.slice(-2).flatMap(({ set }) => set.members),
+    ...registry.nodes().map(({ member }) => member),
+  ]
+  return members.map(({ tlsKey }) => tlsKey)
+}

@@ -1,0 +1,112 @@
+/**
+ * Verifies commands that replicas return, by their writer's signature and the tree.
+ *
+ * A leaf record counts if a checkpoint covers it. The bundle beside it counts if it has the digest in the record and
+ * the signature of its client. So not even a majority of replicas can forge a client's command.
+ */
+import { decode, DecodeError, equalBytes, toHex, VerificationError } from '@cipherlog/core'
+import { labels, sha256 } from '@cipherlog/crypto/hash'
+import {
+  commandBundle,
+  groupReceipt,
+  leafKinds,
+  leafRecord as leafRecordCodec,
+  leafRecordBytesMax,
+  receipt as receiptCodec,
+  signedCommandBundle,
+  type CommandBundle,
+  type LeafRecord,
+} from '@cipherlog/format'
+import { leafHash, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
+import { hasSigned, receiptBytesMax, type VerifiedCheckpoint } from '@cipherlog/registry'
+import { type Connection } from '../transport/connection.ts'
+import { type LogId, type LogView } from './log-view.ts'
+import { BehindError } from '../transport/replicas.ts'
+
+/** A signed bundle: 1 MiB, a signature, and CBOR around them. */
+const signedBundleBytesMax = 1_048_576 + 128
+
+export interface StoredBundle {
+  readonly record: LeafRecord
+  readonly bundle: CommandBundle
+}
+
+/**
+ * The bundle of a leaf; undefined for other kinds of leaves.
+ * @param log - in which the leaf stands, as the replica says. The client's signature covers it too.
+ * @throws VerificationError `ERR_VERIFY_LEAF`.
+ */
+export async function openBundle(
+  view: LogView,
+  leaf: { readonly record: Uint8Array; readonly signed: Uint8Array },
+  log: LogId,
+): Promise<StoredBundle | undefined> {
+  // A batch record has no signed bytes, and another format.
+  if (leaf.signed.length === 0) return undefined
+  const record = decode(leafRecordCodec, leaf.record, leafRecordBytesMax)
+  if (record.kind !== leafKinds.commandBundle) return undefined
+  if (!equalBytes(record.group, log.group)) throw badLeaf('names another group')
+  if (!equalBytes(sha256(leaf.signed), record.digest)) throw badLeaf('goes with another bundle')
+  const [bundleBytes, signature] = decode(signedCommandBundle, leaf.signed, signedBundleBytesMax)
+  const bundle = decode(commandBundle, bundleBytes)
+  const known = await view.find(({ registry }) => registry.client(bundle.client))
+  if (known === undefined) throw badLeaf(`is by client ${toHex(bundle.client)}, which the registry does not know`)
+  if (!equalBytes(bundle.cluster, view.current.registry.cluster)) throw badLeaf('is for another cluster')
+  if (bundle.generation !== log.generation) throw badLeaf(`is for generation ${bundle.generation}`)
+  if (!hasSigned(known, labels.bundle, bundleBytes, signature)) throw badLeaf('is not signed by its client')
+  if (record.verdicts?.length !== bundle.heads.length) throw badLeaf('has not one verdict for each command')
+  return { record, bundle }
+}
+
+/**
+ * Proves that a leaf stands at its index, under a checkpoint not smaller than any seen before.
+ * @param tlogProof - empty if the replica had none yet. Then the client waits for its receipt.
+ */
+export async function proveLeaf(
+  view: LogView,
+  connection: Connection,
+  leaf: { readonly index: number; readonly record: Uint8Array; readonly tlogProof: string },
+): Promise<VerifiedCheckpoint> {
+  const { index, proof, checkpoint: note } = parseTlogProof(leaf.tlogProof)
+  if (index !== leaf.index) throw badLeaf(`is proven at ${index}, not at ${leaf.index}`)
+  const seenSize = view.history.head!.treeSize
+  const checkpoint = await view.open(connection, note)
+  checkNotOlder(view, checkpoint, seenSize)
+  verifyRecord(checkpoint, index, leaf.record, proof)
+  return checkpoint
+}
+
+/** @param seenSize - the largest tree that was known when the replica was asked. @throws BehindError */
+export function checkNotOlder(view: LogView, { size, origin }: VerifiedCheckpoint, seenSize: number): void {
+  if (size >= seenSize || origin !== view.history.origin) return
+  throw new BehindError(`The replica proves under ${size} leaves, ${seenSize} were seen; ask another one.`)
+}
+
+/** @throws VerificationError `ERR_VERIFY_INCLUSION` */
+export function verifyRecord(
+  { size, rootHash }: VerifiedCheckpoint,
+  leafIndex: number,
+  record: Uint8Array,
+  proof: readonly Uint8Array[],
+): void {
+  verifyInclusion({ leafIndex, treeSize: size, rootHash, leafHash: leafHash(record), proof })
+}
+
+/** The leaf record in a receipt and its proof, of the root log (version 1) or of a group (version 2). Verifies nothing. */
+export function proofIn(receipt: Uint8Array): { readonly leafRecord: Uint8Array; readonly tlogProof: string } {
+  // A map, key 0, and the version.
+  const isOfGroup = receipt[1] === 0 && receipt[2] === 2
+  return isOfGroup ? decode(groupReceipt, receipt, receiptBytesMax) : decode(receiptCodec, receipt, receiptBytesMax)
+}
+
+function badLeaf(what: string): VerificationError {
+  return new VerificationError('ERR_VERIFY_LEAF', `The leaf that the replica hands out ${what}; ask another replica.`)
+}
+
+/** A body; undefined if it was cut off or erased. */
+export function bodyOf(ciphertext: Uint8Array | undefined, sha256Wanted: Uint8Array): Uint8Array {
+  if (ciphertext === undefined || !equalBytes(sha256(ciphertext), sha256Wanted)) {
+    throw new DecodeError('ERR_DECODE_BODY', 'The ciphertext is not the one that its head names: erased or altered.')
+  }
+  return ciphertext
+}

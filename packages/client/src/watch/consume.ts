@@ -1,0 +1,121 @@
+/**
+ * A consumer: a reader of the log that continues where it stopped, after a restart and on another machine.
+ *
+ * Entries are handed out at least once. An entry counts as done when the next one is asked for, and the offset is stored
+ * within a second. So after a crash the entries of about a second come again.
+ */
+import { CipherlogError } from '@cipherlog/core'
+import { eachWithinLimits, withinLimits } from '../model/deadline.ts'
+import { ConsumerOffset, type ConsumerPlace, type ConsumerStart } from './consumer-offset.ts'
+import { type Kv } from '../values/kv.ts'
+import { type LogContext, type WatchEntry } from './log-entry.ts'
+import { millisecondsOf } from './log-time.ts'
+import { despitePassingFaults } from '../transport/read-retries.ts'
+import { follow, type WatchOptions } from './watch.ts'
+
+/** Where to begin the first time, and what to read. Later the stored place counts. */
+export interface ConsumeOptions extends WatchOptions {
+  /** The `kv` namespace that keeps the places of consumers, each under its consumer's name. */
+  readonly places: string
+}
+
+/** Time to store the last offset in after the caller's signal has aborted. If it is not stored, the entries come again. */
+const endMsMax = 500
+/** The same when the log is closed. */
+const closeMsMax = 5_000
+
+/** The consumers of one open log. */
+export class Consumers {
+  readonly #context: LogContext
+  readonly #closing = new AbortController()
+  readonly #running = new Set<ConsumerOffset>()
+
+  constructor(context: LogContext) {
+    this.#context = context
+  }
+
+  /**
+   * @throws CipherlogError `ERR_CONSUMER_TAKEN` when another process goes on under this name; as {@link follow} and
+   *   `Kv.put`.
+   */
+  consume(places: Kv<ConsumerPlace>, name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
+    return eachWithinLimits(this.#context.clock, options, (left) => this.#consume(left, places, name, options), {
+      endsQuietly: true,
+      endMsMax,
+    })
+  }
+
+  /** Ends all consumers, and stores their offsets. Undefined if none runs. */
+  close(): Promise<void> | undefined {
+    const ended = [...this.#running].map((offset) => offset.end())
+    this.#closing.abort()
+    if (ended.length === 0) return undefined
+    const stored = withinLimits(this.#context.clock, { timeoutMs: closeMsMax }, () => Promise.all(ended))
+    return stored.then(
+      () => undefined,
+      (error: unknown) => {
+        // The log is closed anyway, and the entries come again, as after a crash.
+        if (!(error instanceof CipherlogError)) throw error
+      },
+    )
+  }
+
+  async *#consume(
+    left: AbortSignal,
+    places: Kv<ConsumerPlace>,
+    name: string,
+    options: ConsumeOptions,
+  ): AsyncGenerator<WatchEntry> {
+    const context = this.#context
+    const firstStart = () => checkedStart(context, options, left)
+    // Like the reading that follows, this waits for the cluster as long as the caller does.
+    const offset = await despitePassingFaults(context.replicas, { timeoutMs: Infinity, signal: left }, () =>
+      ConsumerOffset.take(context.clock, places, name, { signal: left, firstStart }),
+    )
+    this.#running.add(offset)
+    const { namespace, waitForNamespace, until } = options
+    const { after, from, since } = offset.start
+    const start = after === undefined ? { from, since } : { after }
+    const signal = AbortSignal.any([left, this.#closing.signal])
+    try {
+      for await (const entry of follow(context, {
+        namespace,
+        waitForNamespace,
+        until,
+        ...start,
+        signal,
+        caughtUp: true,
+      })) {
+        if (entry.caughtUp === true) {
+          // Nothing up to here is for this consumer, so nothing of it has to be searched again.
+          offset.advance(entry.position)
+          continue
+        }
+        // A consumer of all namespaces does not follow its own steps.
+        if (namespace === undefined && entry.namespace === places.namespace) continue
+        // An offset may have been stored before the time of the first start had come.
+        if (entry.logTime < (since ?? 0)) continue
+        await offset.confirm()
+        if (this.#closing.signal.aborted) return
+        yield entry
+        offset.advance(entry.resume)
+      }
+    } finally {
+      await offset.end().finally(() => this.#running.delete(offset))
+    }
+  }
+}
+
+/** The start that the options name. It is stored and counts from then on, so a wrong one must fail first. */
+async function checkedStart(
+  context: LogContext,
+  { namespace, waitForNamespace, after, from, since }: ConsumeOptions,
+  signal: AbortSignal,
+): Promise<ConsumerStart> {
+  if (after === undefined && from === undefined) {
+    return since === undefined ? { from: 0 } : { since: millisecondsOf('since', since) }
+  }
+  const range = { namespace, waitForNamespace, after, from, since }
+  for await (const _first of follow(context, { ...range, signal, caughtUp: true })) break
+  return { after, from }
+}

@@ -1,0 +1,162 @@
+/**
+ * The stored offset of a consumer: a value on the log itself, in a namespace that the application names.
+ *
+ * Each name is for one process at a time, and the last one to start has it. The offset is only written over the value that
+ * this process wrote last. So a process that lost its name learns of it before it stores anything.
+ */
+import { CipherlogError, errorCode, systemRandom, toHex, type TimedClock } from '@cipherlog/core'
+import { type CallOptions } from '../model/deadline.ts'
+import { type Kv } from '../values/kv.ts'
+import { passesByItself } from '../transport/read-retries.ts'
+import { type Read } from '../read/reader.ts'
+import { subjectAndExpiryAfter } from '../values/update-options.ts'
+
+/** Where a consumer continues. Until an entry is done, it is the start that the consumer's first process was given. */
+export interface ConsumerStart {
+  /** The last entry that is done. It takes precedence over `from` and `since`. */
+  readonly after?: string | undefined
+  readonly from?: number | undefined
+  /** Milliseconds. */
+  readonly since?: number | undefined
+}
+
+export interface ConsumerPlace extends ConsumerStart {
+  /** Differs for each process, so that each value does. */
+  readonly process: string
+}
+
+/** Time for which an offset is not stored again, and for which a consumer takes its name for its own. */
+const savedMsMax = 1_000
+
+export class ConsumerOffset {
+  readonly #clock: TimedClock
+  readonly #places: Kv<ConsumerPlace>
+  readonly #name: string
+  readonly #process = toHex(systemRandom.bytes(8))
+  #start: ConsumerStart = {}
+  /** The value that this process replaces next. */
+  #last: Pick<Read, 'position' | 'subjectId' | 'expiresAt'> | undefined
+  #storedAfter: string | undefined
+  #savedAt = 0
+  /** Settles when the last save has. Saves must not overlap, because each names the position of the one before. */
+  #saving: Promise<unknown> = Promise.resolve()
+  #cancelTimer: (() => void) | undefined
+  #taken: CipherlogError | undefined
+  #hasEnded = false
+
+  private constructor(clock: TimedClock, places: Kv<ConsumerPlace>, name: string) {
+    this.#clock = clock
+    this.#places = places
+    this.#name = name
+  }
+
+  /**
+   * Takes the name over from whichever process has it, unless nobody waits for that any more.
+   * @param firstStart - is stored if there is no offset yet.
+   */
+  static async take(
+    clock: TimedClock,
+    places: Kv<ConsumerPlace>,
+    name: string,
+    { signal, firstStart }: { readonly signal: AbortSignal; readonly firstStart: () => Promise<ConsumerStart> },
+  ): Promise<ConsumerOffset> {
+    const offset = new ConsumerOffset(clock, places, name)
+    for (;;) {
+      const stored = await places.get(name, { signal })
+      const { after, from, since } = stored?.value ?? {}
+      offset.#start = (after ?? from ?? since) === undefined ? await firstStart() : { after, from, since }
+      offset.#last = stored
+      try {
+        await offset.#put({ signal })
+        return offset
+      } catch (error) {
+        // The other process has just stored its offset.
+        if (errorCode(error) !== 'ERR_REJECTED_CHANGED') throw error
+      }
+    }
+  }
+
+  get start(): ConsumerStart {
+    return this.#start
+  }
+
+  /** Records that everything up to a position is done. It is stored within a second, whether more entries come or not. */
+  advance(after: string): void {
+    this.#start = { after, since: this.#start.since }
+    this.#saveSoon(this.#savedAt + savedMsMax - this.#clock.monotonic())
+  }
+
+  /**
+   * Stores the offset unless that was done lately, which shows that this process still has the name.
+   * @throws CipherlogError `ERR_CONSUMER_TAKEN`
+   */
+  confirm(): Promise<void> {
+    return this.#saveIf(() => !this.#hasEnded && this.#clock.monotonic() >= this.#savedAt + savedMsMax)
+  }
+
+  /** Stores the last offset. Nothing is stored afterwards. */
+  async end(): Promise<void> {
+    if (this.#hasEnded || this.#taken !== undefined) return void (await this.#saving)
+    this.#hasEnded = true
+    this.#cancelTimer?.()
+    try {
+      await this.#saveIf(() => this.#isUnsaved)
+    } catch (error) {
+      // The entries come again. If the log was closed, nothing else is to be expected.
+      if (errorCode(error) !== 'ERR_CLOSED') throw error
+    }
+  }
+
+  get #isUnsaved(): boolean {
+    return this.#start.after !== this.#storedAfter
+  }
+
+  #saveSoon(ms: number): void {
+    if (this.#hasEnded || this.#cancelTimer !== undefined) return
+    this.#cancelTimer = this.#clock.after(Math.max(1, ms), () => {
+      this.#cancelTimer = undefined
+      // Nobody waits for this save. The one before the next entry meets any lasting error again, and reports it.
+      this.#saveIf(() => this.#isUnsaved).catch((error: unknown) => {
+        if (passesByItself(error)) this.#saveSoon(savedMsMax)
+      })
+    })
+  }
+
+  #saveIf(isDue: () => boolean): Promise<void> {
+    const saved = this.#saving.then(async () => {
+      if (this.#taken !== undefined) throw this.#taken
+      if (isDue()) await this.#save()
+    })
+    // The caller gets the error. The next save starts anew.
+    this.#saving = saved.catch(() => undefined)
+    return saved
+  }
+
+  async #save(): Promise<void> {
+    try {
+      await this.#put()
+    } catch (error) {
+      if (errorCode(error) !== 'ERR_REJECTED_CHANGED') throw error
+      // An earlier save of this process may have been applied although its answer was lost.
+      const stored = await this.#places.get(this.#name)
+      if (stored?.value.process === this.#process && stored.position !== this.#last?.position) {
+        this.#last = stored
+        return this.#save()
+      }
+      const message = `Another process reads on as consumer ${this.#name}, so this one has ended. Give each of them a name of its own.`
+      throw (this.#taken = new CipherlogError('ERR_CONSUMER_TAKEN', message, { cause: error }))
+    }
+  }
+
+  async #put(options: CallOptions = {}): Promise<void> {
+    const [start, last] = [this.#start, this.#last]
+    const { position } = await this.#places.put(
+      this.#name,
+      { ...start, process: this.#process },
+      { ...options, ...subjectAndExpiryAfter(last), ifPosition: last?.position },
+    )
+    this.#last = { ...last, position }
+    this.#storedAfter = start.after
+    this.#savedAt = this.#clock.monotonic()
+  }
+}

@@ -1,0 +1,164 @@
+/** Follows one log. All of them together: {@link file://./watch.ts}. */
+import { CipherlogError, errorCode, sleep, VerificationError } from '@cipherlog/core'
+import { logEnded } from '../write/delivery.ts'
+import { entriesOf, type WatchEntry } from './log-entry.ts'
+import { type LogPart, type PartEnd, type PartStart } from './log-parts.ts'
+import { logTimeOf } from './log-time.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { presentThenNew } from './present-leaves.ts'
+import { passesByItself } from '../transport/read-retries.ts'
+import { faultOf } from '../transport/replicas.ts'
+
+/**
+ * Comes once, among the entries: each command that was acknowledged before `watch` was called has been given. A replica
+ * says so, and nothing proves it.
+ */
+export interface CaughtUp {
+  readonly caughtUp: true
+  /** To go on `after` it. */
+  readonly position: string
+}
+
+/** For readers of a part of the log: ends with an error if no replica gives the next leaf in this time. */
+export interface Patience {
+  readonly msMax: number
+}
+
+/** Largest number of rounds over all replicas while some lack an older log and others do not answer. */
+const roundsMax = 5
+
+export interface FollowOptions {
+  readonly namespace: string | undefined
+  readonly tellsEnd: boolean
+}
+
+/**
+ * @returns where to go on if the log has ended meanwhile: the replicas of the logs after it have its leaves too. Undefined
+ *   at the end of the part, and when the signal aborts.
+ */
+export async function* followLog(
+  { context, generation, origin, start, end: partEnd }: LogPart,
+  { namespace, ...options }: FollowOptions,
+  signal: AbortSignal,
+  patience: Patience | undefined,
+): AsyncGenerator<WatchEntry | CaughtUp, PartStart | undefined> {
+  const { replicas, view, clock } = context
+  const { leaf: firstLeaf, commandsDone, knownSize, fromOldest, since } = start
+  const treeSize = view.lineage.endOf(generation)?.start.end.treeSize
+  let next = firstLeaf
+  let doubted = 0
+  let { tellsEnd } = options
+  let heardAt = clock.monotonic()
+  /** Replicas that have not kept this log. */
+  const lacking = new Set<string>()
+  for (let attempt = 0; !signal.aborted; attempt++) {
+    if (isBehind(partEnd, next)) return undefined
+    // Begins with the preferred replica. Other replicas are tried without a change for writers.
+    const { addresses, preferred } = replicas
+    const address = addresses[(addresses.indexOf(preferred) + attempt) % addresses.length]!
+    const nobodyKept = lacking.size >= addresses.length
+    if (treeSize !== undefined && (next >= treeSize || (nobodyKept && fromOldest && next === 0))) return undefined
+    if (nobodyKept || (lacking.size > 0 && attempt >= roundsMax * addresses.length)) {
+      throw notKept(origin, nobodyKept)
+    }
+    try {
+      const connection = replicas.connection(address)
+      // A replica that does not know older logs would read out the newest one instead.
+      if (treeSize !== undefined && (await connection.status()).olderGenerations?.includes(generation) !== true) {
+        if (!wasRestoredSince(view, generation)) throw notHereYet(origin)
+        lacking.add(address)
+        continue
+      }
+      const query = { fromLeaf: next, namespace, generation, knownSize }
+      const leaves =
+        treeSize === undefined && (tellsEnd || partEnd !== undefined)
+          ? presentThenNew(connection, query, partEnd && { lastLeaf: partEnd.lastLeaf }, signal)
+          : connection.watch(query, signal)
+      for await (const leaf of leaves) {
+        const isInOrder = namespace === undefined ? leaf.leaf === next : leaf.leaf >= next
+        if (!isInOrder || leaf.leaf >= (treeSize ?? Infinity)) {
+          throw new VerificationError('ERR_VERIFY_ORDER', 'The replica repeats or leaves out leaves; ask another one.')
+        }
+        replicas.events.answered(address)
+        if (leaf.record.length === 0) {
+          heardAt = clock.monotonic()
+          next = leaf.leaf
+          if (isBehind(partEnd, next)) return undefined
+          if (partEnd?.lastLeaf === Infinity && next > 0) {
+            // Leaves of other namespaces were left out, and one of them may have passed the time.
+            const { record } = await connection.leaf(next - 1)
+            if (isBehind(partEnd, next - 1, logTimeOf(record))) return undefined
+          }
+          if (tellsEnd) yield { caughtUp: true, position: `${origin}#${next - 1}` }
+          tellsEnd = false
+          continue
+        }
+        if (partEnd !== undefined && isBehind(partEnd, leaf.leaf, logTimeOf(leaf.record))) return undefined
+        const isLastResort = doubted + 1 >= replicas.addresses.length
+        const entries = await entriesOf(context, { ...leaf, generation }, namespace, isLastResort)
+        heardAt = clock.monotonic()
+        next = leaf.leaf + 1
+        attempt = 0
+        doubted = 0
+        const done = leaf.leaf === firstLeaf ? commandsDone : 0
+        const wanted = leaf.leaf === partEnd?.lastLeaf ? partEnd.commands : Infinity
+        yield* entries.filter(({ command, logTime }) => command >= done && command < wanted && logTime >= since)
+        if (isBehind(partEnd, next)) return undefined
+      }
+      if (signal.aborted || treeSize !== undefined) continue
+      await requireSameGeneration(view)
+      await sleep(clock, replicas.backoff(attempt))
+    } catch (error) {
+      if (signal.aborted) return undefined
+      replicas.events.failed(address, error, addresses)
+      const code = errorCode(error) ?? ''
+      if (code === logEnded && (await view.logs.hasEnded(view))) {
+        return { ...start, leaf: next, commandsDone: next === firstLeaf ? commandsDone : 0 }
+      }
+      if (signsOfRestore.has(code)) await requireSameGeneration(view)
+      // The root log names those that go on from an ended log a moment later. Until then it cannot be said where to read on.
+      const fault = code === 'ERR_POLICY_GENERATION' ? 'final' : passesByItself(error) ? 'passing' : faultOf(error)
+      if (fault === 'final' || (fault === 'doubtful' && ++doubted >= replicas.addresses.length)) throw error
+      if (patience !== undefined && clock.monotonic() > heardAt + patience.msMax) throw error
+      await sleep(clock, replicas.backoff(attempt, error))
+    }
+  }
+}
+
+/** Whether a leaf lies behind the end. @param logTime - milliseconds, if it is known. */
+function isBehind(end: PartEnd | undefined, leaf: number, logTime = -Infinity): boolean {
+  return end !== undefined && (leaf > end.lastLeaf || logTime >= end.until)
+}
+
+/** Errors that may come from a restore: the replicas of a restored cluster have other keys and often a shorter log. */
+const signsOfRestore: ReadonlySet<string> = new Set(['ERR_POLICY_ENDPOINT', 'ERR_NOT_FOUND'])
+
+/** @throws PolicyError `ERR_POLICY_GENERATION` if the cluster was restored since this client connected. */
+async function requireSameGeneration(view: LogView): Promise<void> {
+  try {
+    await view.refresh()
+  } catch (error) {
+    // The next attempt to read meets any other error too.
+    if (errorCode(error) === 'ERR_POLICY_GENERATION') throw error
+  }
+}
+
+/** Only a restore may leave a log out. The trail of one that was split or merged reaches each replica of its successors. */
+function wasRestoredSince({ logs }: LogView, generation: number): boolean {
+  return logs.root.view.generation > generation
+}
+
+function notHereYet(origin: string): CipherlogError {
+  return new CipherlogError('ERR_TRAIL_NOT_HERE', `The replica does not have the log ${origin} yet; try again.`, {
+    details: { origin },
+  })
+}
+
+function notKept(origin: string, byAll: boolean): CipherlogError {
+  const who = byAll ? 'No replica has kept' : 'No replica that can be reached has kept'
+  return new CipherlogError(
+    'ERR_TRAIL_NOT_HERE',
+    `${who} the log ${origin}, which ended with a restore. Read the newest generation alone by beginning at leaf 1.`,
+    { details: { origin } },
+  )
+}

@@ -1,0 +1,204 @@
+/**
+ * Entries of the log: single commands, as readers are given them. Each command's signature is verified, and its value is
+ * opened if the keyring has the key. A replica cannot forge a command. Until a checkpoint covers them, it can forge
+ * verdicts and the order, and can leave out commands. `receipt` of an entry proves position and verdict.
+ */
+import { CipherlogError, errorCode, VerificationError, type TimedClock } from '@cipherlog/core'
+import {
+  readPolicies,
+  splitBodies,
+  verdictName,
+  verdicts,
+  type CommandHead,
+  type TrustPolicy,
+  type Verdict,
+} from '@cipherlog/format'
+import { type CallOptions } from '../model/deadline.ts'
+import { type WatchedLeaf } from '../transport/connection.ts'
+import { type Value } from '../model/content.ts'
+import { type Reader } from '../read/reader.ts'
+import { fetchReceipt, receiptWithin, type Receipt } from '../verify/receipt.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { type Replicas } from '../transport/replicas.ts'
+import { bodyOf, openBundle, type StoredBundle } from '../verify/stored-command.ts'
+import { isProblemOfValue } from '../model/value-problems.ts'
+
+const erased = 'ERR_ERASED'
+const notGranted = 'ERR_POLICY_READ'
+
+/** One command. Commands that put key envelopes on the log are left out. */
+export interface WatchEntry {
+  /** `origin#leaf.command`. */
+  readonly position: string
+  /**
+   * To go on `after` this entry. It is the position, unless several groups are read: then it also says how far the reader is
+   * in the others.
+   */
+  readonly resume: string
+  /** Every generation counts anew. */
+  readonly leaf: number
+  readonly command: number
+  readonly namespace: string
+  readonly op: string
+  /** The client that wrote the command, 16 bytes. Its signature proves that. */
+  readonly client: Uint8Array
+  readonly verdict: Verdict
+  readonly verdictName: string
+  /** Milliseconds. */
+  readonly logTime: number
+  /** The stored key, if the command has one. */
+  readonly key: Uint8Array | undefined
+  /** Name of an applied command that could be opened; empty for a log. */
+  readonly name: string | undefined
+  /** Only if the name is in one. */
+  readonly partition?: string
+  readonly value: Value | undefined
+  /** Only if the value was opened and has a subject: as `subjectId` of a read. */
+  readonly subjectId?: string
+  /**
+   * Why it was not opened: an error code, such as `ERR_KEY_MISSING`. `ERR_ERASED`: it was erased, or is older than its
+   * namespace keeps records. `ERR_POLICY_READ`: the namespace is not public, and the replica withholds the contents, for one
+   * of these reasons or because the client has no grant. A passing fault is never a problem: the iteration waits.
+   */
+  readonly problem: string | undefined
+  /** Proves position and verdict, once a checkpoint covers them. */
+  receipt(options?: CallOptions): Promise<Receipt>
+  /** An entry is a command. The other kind is `CaughtUp`. */
+  readonly caughtUp?: undefined
+}
+
+export interface LogContext {
+  readonly view: LogView
+  readonly replicas: Replicas
+  readonly reader: Reader
+  readonly trustPolicy: TrustPolicy
+  readonly clock: TimedClock
+}
+
+/** The same for each log that has the newest commands of a namespace, or of all. */
+export async function contextsFor(context: LogContext, namespace: string | undefined): Promise<LogContext[]> {
+  const { logs: all } = context.view
+  const logs = await all.newestOf(namespace)
+  await Promise.all(logs.map((log) => all.trace(log)))
+  return logs.map((log) =>
+    log.view === context.view ? context : { ...context, ...log, reader: context.reader.of(log) },
+  )
+}
+
+export interface LeafOfLog extends WatchedLeaf {
+  readonly generation: number
+}
+
+/**
+ * The commands of a leaf.
+ * @param isLastResort - no other replica is left to ask for a body that is missing.
+ */
+export async function entriesOf(
+  context: LogContext,
+  leaf: LeafOfLog,
+  namespace: string | undefined,
+  isLastResort: boolean,
+): Promise<WatchEntry[]> {
+  const { view } = context
+  const stored = await openBundle(view, leaf, view.logAt(view.lineage.originOf(leaf.generation))!)
+  if (stored === undefined) return []
+  const { heads } = stored.bundle
+  const bodies = bodiesOf(heads, leaf.body)
+  const withheld = new Set(leaf.withheld)
+  const entries: WatchEntry[] = []
+  for (const [command, head] of heads.entries()) {
+    if (head.op === 'envelope' || (namespace !== undefined && head.namespace !== namespace)) continue
+    const ciphertext = withheld.has(command) ? 'withheld' : bodies?.[command]?.ciphertext
+    entries.push(await entryOf(context, leaf, stored, command, ciphertext))
+  }
+  // Of an older version, a replica leaves out the whole body where one command is not public, and does not say so.
+  if (!isLastResort && entries.some(({ problem }) => problem === 'ERR_DECODE_BODY')) {
+    throw new VerificationError('ERR_VERIFY_BODY', 'A body is not what its command says; ask another replica.')
+  }
+  return entries
+}
+
+/** Undefined if the replica returns no bodies, or not all of them. */
+function bodiesOf(heads: readonly CommandHead[], body: Uint8Array) {
+  try {
+    return splitBodies(heads, body, ['ciphertext', 'proof'])
+  } catch (error) {
+    if (!(error instanceof CipherlogError)) throw error
+    return undefined
+  }
+}
+
+async function entryOf(
+  context: LogContext,
+  { leaf, signed, generation }: LeafOfLog,
+  { record, bundle }: StoredBundle,
+  command: number,
+  ciphertext: Uint8Array | 'withheld' | undefined,
+): Promise<WatchEntry> {
+  const { view } = context
+  const head = bundle.heads[command]!
+  const verdict = record.verdicts![command]!
+  const { content, problem } = await opened(context, bundle.client, head, verdict, ciphertext)
+  const position = `${view.lineage.originOf(generation)}#${leaf}.${command}`
+  return {
+    position,
+    resume: position,
+    leaf,
+    command,
+    namespace: head.namespace,
+    op: head.op,
+    client: bundle.client,
+    verdict,
+    verdictName: verdictName(verdict),
+    logTime: record.logTime,
+    key: head.key,
+    name: content?.name,
+    ...(content?.partition === undefined ? {} : { partition: content.partition }),
+    value: content?.value,
+    ...(content?.subjectId === undefined ? {} : { subjectId: content.subjectId }),
+    problem,
+    receipt: (options = {}) =>
+      receiptWithin(context.replicas, options, () =>
+        fetchReceipt(
+          context,
+          { log: view, leaf, command, verdict, signed, duplicate: false, signedAnswer: new Uint8Array(0) },
+          generation,
+        ),
+      ),
+  }
+}
+
+/**
+ * If a value cannot be opened, the entry says why: a faulty writer must not end the iteration. Any other error is thrown,
+ * because a consumer would count the entry as done without ever seeing its value.
+ */
+async function opened(
+  { reader, view }: LogContext,
+  client: Uint8Array,
+  head: CommandHead,
+  verdict: Verdict,
+  ciphertext: Uint8Array | 'withheld' | undefined,
+) {
+  if (verdict !== verdicts.applied || head.envelope === undefined || head.ciphertext === undefined) {
+    return { content: undefined, problem: undefined }
+  }
+  if (ciphertext === 'withheld') {
+    const namespace = await view.find(({ registry }) => registry.namespace(head.namespace))
+    // Nobody lacks the right to read a public namespace.
+    const problem = namespace?.readPolicy === readPolicies.public ? erased : notGranted
+    return { content: undefined, problem }
+  }
+  try {
+    const content = await reader.open(client, head, bodyOf(ciphertext, head.ciphertext.sha256))
+    return { content, problem: undefined }
+  } catch (error) {
+    if (!isProblemOfValue(error) && !isEnvelopeWithheld(error)) throw error
+    return { content: undefined, problem: errorCode(error) }
+  }
+}
+
+/** The subject was erased, or the grant ended, between the leaf and the request for its envelope. */
+function isEnvelopeWithheld(error: unknown): boolean {
+  if (!(error instanceof CipherlogError)) return false
+  return error.code === erased || (error.code === notGranted && error.details['reason'] === 'grant')
+}

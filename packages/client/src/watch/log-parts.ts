@@ -1,0 +1,218 @@
+/**
+ * What a reader reads of each log. A log goes on from one log or, after a merge, from two, and several can go on from the
+ * same one. Each is read once, and only after those before it, so every key has its commands in order.
+ */
+import { contextsFor, type LogContext } from './log-entry.ts'
+import { logsBefore, type Lineage } from '../verify/lineage.ts'
+import { type LogRange } from './log-range.ts'
+import { leafAt, millisecondsOf } from './log-time.ts'
+import { positionsOf } from './cursor.ts'
+import { requireKept } from './restored-cursor.ts'
+import { generationsOf, lineageOf, parsePosition, placeOf } from '../verify/positions.ts'
+
+export interface PartStart {
+  readonly leaf: number
+  /** Number of that leaf's commands that were already read. */
+  readonly commandsDone: number
+  /** Number of leaves that the log must have. */
+  readonly knownSize: number
+  /** The reader wants everything that is available, so a log that no replica has kept is skipped. */
+  readonly fromOldest: boolean
+  /** Commands with an earlier log time are left out, milliseconds. */
+  readonly since: number
+}
+
+export interface PartEnd {
+  /** The last leaf to read. */
+  readonly lastLeaf: number
+  /** How many of its commands are read. */
+  readonly commands: number
+  /** Commands with this log time or a later one are left out, milliseconds. */
+  readonly until: number
+}
+
+/** A log from which a part of the range is read. */
+export interface LogPart {
+  /** Its replicas have the log: it is their own, or one before that. */
+  readonly context: LogContext
+  readonly generation: number
+  readonly origin: string
+  /** Origins of the logs that it goes on from. */
+  readonly before: readonly string[]
+  readonly start: PartStart
+  /** Undefined: the range has no end. */
+  readonly end: PartEnd | undefined
+}
+
+type Log = Omit<LogPart, 'start' | 'end'>
+
+const wholeLog: PartStart = { leaf: 0, commandsDone: 0, knownSize: 0, fromOldest: true, since: -Infinity }
+
+/**
+ * The logs that have a part of the range, each behind those before it.
+ * @param contexts - of the newest logs.
+ * @throws TypeError, RangeError on invalid arguments; as {@link placeOf}.
+ */
+export async function partsOf(whole: LogContext, contexts: readonly LogContext[], range: LogRange): Promise<LogPart[]> {
+  const logs = logsOf(contexts)
+  const start = await startsOf(whole, contexts, logs, range)
+  const end = await endsOf(whole, contexts, logs, range)
+  const parts: LogPart[] = []
+  for (const log of logs) {
+    const from = await start(log)
+    const to = from && (await end(log))
+    if (from !== undefined && to !== 'nothing') parts.push({ ...log, start: from, end: to })
+  }
+  return parts
+}
+
+/** The logs that have begun since `known` were found, to be read from their beginnings. They go on from known ones. */
+export async function partsSince(
+  whole: LogContext,
+  contexts: readonly LogContext[],
+  { until }: LogRange,
+  known: ReadonlySet<string>,
+): Promise<LogPart[]> {
+  const reached = new Set(known)
+  const parts = await partsOf(whole, contexts, { until })
+  return parts.filter(({ origin, before }) => {
+    const isNew = !known.has(origin) && before.some((each) => reached.has(each))
+    if (isNew) reached.add(origin)
+    return isNew
+  })
+}
+
+/** All logs that the contexts can read, in order of generation. */
+function logsOf(contexts: readonly LogContext[]): Log[] {
+  const logs = new Map<string, Log>()
+  for (const context of contexts) {
+    const { lineage } = context.view
+    for (const generation of generationsOf(lineage)) {
+      const origin = lineage.originOf(generation)
+      const before = logsBefore(lineage, generation).map((each) => lineage.originOf(each))
+      if (!logs.has(origin)) logs.set(origin, { context, generation, origin, before })
+    }
+  }
+  return [...logs.values()].sort((a, b) => a.generation - b.generation)
+}
+
+/** Undefined: the log has nothing of the range, because it lies before that. */
+type StartOf = (log: Log) => Promise<PartStart | undefined>
+type EndOf = (log: Log) => Promise<PartEnd | 'nothing' | undefined>
+
+async function startsOf(
+  whole: LogContext,
+  contexts: readonly LogContext[],
+  logs: readonly Log[],
+  { from, after, since }: LogRange,
+): Promise<StartOf> {
+  if (from !== undefined && (!Number.isSafeInteger(from) || from < 0)) {
+    throw new RangeError('from is the number of a leaf, 0 or above')
+  }
+  if ([from, after, since].filter((start) => start !== undefined).length > 1) {
+    throw new TypeError('say where to begin with one of from, after and since')
+  }
+  if (after !== undefined) {
+    const { at, before } = await readPlace(whole, contexts, after)
+    return async ({ origin }) => {
+      if (before.has(origin)) return undefined
+      const place = at.get(origin)
+      if (place === undefined) return { ...wholeLog, fromOldest: false }
+      const { leaf, command } = place
+      const begun = command === undefined ? { leaf: leaf + 1, commandsDone: 0 } : { leaf, commandsDone: command + 1 }
+      return { ...begun, knownSize: leaf + 1, fromOldest: false, since: -Infinity }
+    }
+  }
+  if (since !== undefined) {
+    const ms = millisecondsOf('since', since)
+    return async (log) => {
+      if (hasEndedBy(log, logs, ms)) return undefined
+      if (startedAt(log) > ms) return { ...wholeLog, since: ms }
+      const { leaf } = await leafAt(log.context, log.generation, ms)
+      return { leaf, commandsDone: 0, knownSize: leaf, fromOldest: leaf === 0, since: ms }
+    }
+  }
+  // Leaf 0 never holds a command. A reader that wants only the newest generation says 1.
+  if (from === undefined || from === 0) return async () => wholeLog
+  return async ({ context, generation }) =>
+    generation === context.view.lineage.generation
+      ? { ...wholeLog, leaf: from, knownSize: from, fromOldest: false }
+      : undefined
+}
+
+async function endsOf(
+  whole: LogContext,
+  contexts: readonly LogContext[],
+  logs: readonly Log[],
+  { until }: LogRange,
+): Promise<EndOf> {
+  if (until === undefined) return async () => undefined
+  if (typeof until === 'string') {
+    const { at, before } = await readPlace(whole, contexts, until)
+    return async ({ origin }) => {
+      const place = at.get(origin)
+      if (before.has(origin)) return undefined
+      if (place === undefined) return 'nothing'
+      const { leaf, command } = place
+      return { lastLeaf: leaf, commands: command === undefined ? Infinity : command + 1, until: Infinity }
+    }
+  }
+  const ms = millisecondsOf('until', until)
+  return async (log) => {
+    if (startedAt(log) > ms) return 'nothing'
+    const rest = { lastLeaf: Infinity, commands: Infinity, until: ms }
+    if (hasEndedBy(log, logs, ms)) return rest
+    const { leaf, isAhead } = await leafAt(log.context, log.generation, ms)
+    return isAhead ? rest : { ...rest, lastLeaf: leaf - 1 }
+  }
+}
+
+function startedAt({ context, generation }: Log): number {
+  const { groupStarts } = context.view.lineage
+  return groupStarts.find(({ start }) => start.generation === generation)?.start.startedAt ?? -Infinity
+}
+
+/** Whether a log that goes on from this one had begun by then. */
+function hasEndedBy({ origin }: Log, logs: readonly Log[], ms: number): boolean {
+  return logs.some((log) => log.before.includes(origin) && startedAt(log) <= ms)
+}
+
+/** How far a reader is. */
+interface ReadPlace {
+  /** By origin. */
+  readonly at: ReadonlyMap<string, { readonly leaf: number; readonly command?: number }>
+  /** Logs that were read to their ends, because the reader is in one that goes on from them. */
+  readonly before: ReadonlySet<string>
+}
+
+/** Of a log that the place says nothing about, nothing was read. Throws as {@link placeOf}. */
+async function readPlace(whole: LogContext, contexts: readonly LogContext[], place: string): Promise<ReadPlace> {
+  let lineages: readonly Lineage[] = contexts.map(({ view }) => view.lineage)
+  const at = new Map<string, { readonly leaf: number; readonly command?: number }>()
+  const before = new Set<string>()
+  const positions = positionsOf(place)
+  // The reader may have read other groups too. What they go on from was read.
+  if (positions.some((text) => lineageOf(lineages, text) === undefined)) {
+    lineages = (await contextsFor(whole, undefined)).map(({ view }) => view.lineage)
+  }
+  requireKept(whole.view.logs, lineages, positions)
+  for (const text of positions) {
+    const { origin, leaf, command } = parsePosition(text)
+    // A position of another cluster has its error from here.
+    const lineage = lineageOf(lineages, text) ?? contexts[0]!.view.lineage
+    const { generation } = placeOf(lineage, text)
+    const known = at.get(origin)
+    const isLater =
+      known === undefined ||
+      leaf > known.leaf ||
+      (leaf === known.leaf && (command ?? Infinity) > (known.command ?? Infinity))
+    if (isLater) at.set(origin, command === undefined ? { leaf } : { leaf, command })
+    const left = [...logsBefore(lineage, generation)]
+    for (let next = left.pop(); next !== undefined; next = left.pop()) {
+      const name = lineage.originOf(next)
+      if (!before.has(name)) left.push(...logsBefore(lineage, next))
+      before.add(name)
+    }
+  }
+  return { at, before }
+}

@@ -1,0 +1,158 @@
+/**
+ * Reads logs from their ends: the newest command comes first, by log time where several groups are read. A group comes
+ * before the log whose data it got, and that log is read once for all groups that go on from it.
+ *
+ * A cursor says for each log that is being read where the rest of it ends. So it stays valid when groups are split.
+ */
+import { VerificationError } from '@cipherlog/core'
+import { type Connection, type RangeQuery } from '../transport/connection.ts'
+import { contextsFor, entriesOf, type LogContext, type WatchEntry } from './log-entry.ts'
+import { partsOf, type LogPart, type PartEnd } from './log-parts.ts'
+import { type LogRange } from './log-range.ts'
+import { joinPlaces, learnLogs } from './cursor.ts'
+import { presentLeaves } from './present-leaves.ts'
+import { type LogPage } from './read-log.ts'
+import { requireNamespace } from './watch.ts'
+
+export interface BackwardsOptions {
+  readonly namespace: string | undefined
+  readonly cursor: string | undefined
+  readonly limit: number
+  readonly signal: AbortSignal
+}
+
+interface Part extends LogPart {
+  /** Origins of the logs that go on from it and are read before it. */
+  readonly behind: ReadonlySet<string>
+}
+
+/** A part that is being read. */
+interface Begun extends Part {
+  readonly entries: AsyncGenerator<WatchEntry, undefined>
+  /** The newest entry that was not given yet. Undefined: all were. */
+  next: WatchEntry | undefined
+}
+
+export async function readBackwards(
+  whole: LogContext,
+  range: LogRange,
+  { namespace, cursor, limit, signal }: BackwardsOptions,
+): Promise<LogPage> {
+  await learnLogs(whole, range)
+  await learnLogs(whole, { until: cursor })
+  const contexts = await contextsFor(whole, namespace)
+  const left = await partsBefore(whole, contexts, range, cursor)
+  if (namespace !== undefined) await requireNamespace(contexts[0]!.view, namespace)
+  const share = Math.ceil((limit + 1) / contexts.length)
+  const begin = async (part: Part): Promise<Begun> => {
+    left.delete(part)
+    const entries = newestFirst(part, namespace, { share, max: limit + 1, signal })
+    return { ...part, entries, next: (await entries.next()).value }
+  }
+  let begun: Begun[] = []
+  const found: WatchEntry[] = []
+  for (;;) {
+    const unread = new Set([...left, ...begun.filter(({ next }) => next !== undefined)].map(({ origin }) => origin))
+    const ready = [...left].filter(({ behind }) => ![...behind].some((origin) => unread.has(origin)))
+    if (ready.length > 0) {
+      // Their places say that all logs behind them were read.
+      begun = begun.filter(({ origin }) => !ready.some(({ behind }) => behind.has(origin)))
+      begun.push(...(await Promise.all(ready.map(begin))))
+      continue
+    }
+    const [newest] = begun.filter(({ next }) => next !== undefined).sort((a, b) => b.next!.logTime - a.next!.logTime)
+    if (newest?.next === undefined) return { entries: found, cursor: undefined }
+    if (found.length === limit) return { entries: found, cursor: joinPlaces(begun.map(restOf)) }
+    found.push({ ...newest.next, resume: joinPlaces(begun.map(readUpTo)) })
+    newest.next = (await newest.entries.next()).value
+  }
+}
+
+/** The parts of the range that are left, each with the logs that go on from it. */
+async function partsBefore(
+  whole: LogContext,
+  contexts: readonly LogContext[],
+  range: LogRange,
+  cursor: string | undefined,
+): Promise<Set<Part>> {
+  const parts = await partsOf(whole, contexts, cursor === undefined ? range : { ...range, until: cursor })
+  return new Set(
+    parts.map((part) => {
+      const behind = new Set(parts.filter(({ before }) => before.includes(part.origin)).map(({ origin }) => origin))
+      // A cursor stands behind what is left, and a place is the last command itself.
+      const end = cursor === undefined || part.end === undefined ? part.end : before(part.end)
+      return { ...part, end, behind }
+    }),
+  )
+}
+
+const before = (end: PartEnd): PartEnd => ({ ...end, commands: end.commands - 1 })
+
+/** Leaf 0 holds no command. */
+const nothingOf = ({ origin }: Part): string => `${origin}#0`
+
+/** For a cursor, which stands behind what is left. */
+function restOf(part: Begun): { readonly place: string } {
+  const { next, origin } = part
+  return { place: next === undefined ? nothingOf(part) : `${origin}#${next.leaf}.${next.command + 1}` }
+}
+
+/** For somebody who goes on forwards from there. */
+const readUpTo = (part: Begun): { readonly place: string } => ({ place: part.next?.position ?? nothingOf(part) })
+
+/** @param share - how many entries are asked for first; then twice as many each time, up to `max`. */
+async function* newestFirst(
+  { context, generation, start, end }: Part,
+  namespace: string | undefined,
+  { share, max, signal }: { readonly share: number; readonly max: number; readonly signal: AbortSignal },
+): AsyncGenerator<WatchEntry, undefined> {
+  const { lineage } = context.view
+  const treeSize = lineage.endOf(generation)?.start.end.treeSize ?? Number.MAX_SAFE_INTEGER
+  let last: Pick<PartEnd, 'lastLeaf' | 'commands'> = end ?? { lastLeaf: Infinity, commands: Infinity }
+  for (let more = share; ; more = Math.min(2 * more, max)) {
+    const fromLeaf = Math.min(last.lastLeaf, treeSize - 1)
+    if (fromLeaf < start.leaf) return undefined
+    const { lastLeaf, commands } = last
+    const isWanted = ({ leaf, command, logTime }: WatchEntry): boolean =>
+      logTime >= start.since &&
+      logTime < (end?.until ?? Infinity) &&
+      (leaf > start.leaf || command >= start.commandsDone) &&
+      (leaf < lastLeaf || command < commands)
+    const query = { generation, namespace, fromLeaf, lastLeaf: start.leaf }
+    const entries = await context.replicas.read((connection) =>
+      newestOf(context, connection, query, { isWanted, more, signal }),
+    )
+    yield* entries
+    if (entries.length < more) return undefined
+    const { leaf, command } = entries.at(-1)!
+    last = { lastLeaf: leaf, commands: command }
+  }
+}
+
+/** Up to `more` entries of a range, the newest first. */
+async function newestOf(
+  context: LogContext,
+  connection: Connection,
+  query: RangeQuery & { readonly generation: number },
+  {
+    isWanted,
+    more,
+    signal,
+  }: { readonly isWanted: (entry: WatchEntry) => boolean; readonly more: number; readonly signal: AbortSignal },
+): Promise<WatchEntry[]> {
+  const { generation, namespace, fromLeaf, lastLeaf } = query
+  const entries: WatchEntry[] = []
+  let before = fromLeaf + 1
+  for await (const leaf of presentLeaves(connection, query, signal)) {
+    // A range of one leaf has no direction, and the next leaf's number comes last.
+    if (leaf.record.length === 0) break
+    if (leaf.leaf >= before || leaf.leaf < lastLeaf) {
+      throw new VerificationError('ERR_VERIFY_ORDER', 'The replica repeats or leaves out leaves; ask another one.')
+    }
+    before = leaf.leaf
+    const ofLeaf = await entriesOf(context, { ...leaf, generation }, namespace, true)
+    entries.push(...ofLeaf.filter(isWanted).reverse())
+    if (entries.length >= more) break
+  }
+  return entries.slice(0, more)
+}

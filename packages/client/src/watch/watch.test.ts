@@ -1,0 +1,85 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { CipherlogError } from '@cipherlog/core'
+import { suites } from '@cipherlog/format'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { type Cipherlog } from '../cipherlog.ts'
+import { type WatchedLeaf } from '../transport/connection.ts'
+import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { type WatchOptions } from './watch.ts'
+
+let world: TestWorld
+let log: Cipherlog
+beforeEach(async () => {
+  world = await testWorld()
+  log = await world.connect()
+})
+afterEach(() => log.close())
+
+const valuesUntilEnd = async (options: WatchOptions): Promise<unknown[]> => {
+  const values: unknown[] = []
+  for await (const { value } of log.watch(options)) values.push(value)
+  return values
+}
+
+describe('watch of a namespace that is not there', () => {
+  test('says so, as reading it does', async () => {
+    const code = 'ERR_POLICY_NAMESPACE'
+    await expect(log.kv('order').get('a')).rejects.toMatchObject({ code })
+    for (const namespace of ['order', 'Orders', 'orders/']) {
+      await expect(log.watch({ namespace }).next()).rejects.toMatchObject({ code })
+    }
+  })
+
+  test('waits for it if asked to', async () => {
+    const first = log.watch({ namespace: 'notes', waitForNamespace: true }).next()
+    const { keyset, operator } = world
+    await operator.createNamespace({ name: 'notes', machine: 'log', suite: suites.hpkeXwing, keyset })
+    await log.log('notes').append('at last')
+    expect((await first).value).toMatchObject({ namespace: 'notes', value: 'at last' })
+  })
+})
+
+test('a replica that leaves out a body without a word, as older versions do, is not the last one asked', async () => {
+  await log.log('audit').append('one')
+  const older = world.testLog.endpoints[0]
+  const asked = new Set<string>()
+  world.testLog.intercept = async ({ endpoint, method }, next) => {
+    const answer = await next()
+    if (method !== 'watched') return answer
+    asked.add(endpoint)
+    return endpoint === older ? { ...(answer as WatchedLeaf), body: new Uint8Array(0) } : answer
+  }
+  expect((await log.watch({ namespace: 'audit' }).next()).value).toMatchObject({ value: 'one', problem: undefined })
+  expect(asked).toContain(older)
+})
+
+describe('close() while the log is watched', () => {
+  test.each(['waits for the next entry', 'looks for the namespace', 'has lost its replicas'])(
+    'ends the iteration without an error: it %s',
+    async (moment) => {
+      await log.log('audit').append('one')
+      if (moment === 'looks for the namespace') {
+        world.testLog.intercept = async (_call, next) => {
+          await delay(50)
+          return next()
+        }
+      }
+      if (moment === 'has lost its replicas') {
+        world.testLog.intercept = () => Promise.reject(new CipherlogError('ERR_UNAVAILABLE', 'gone'))
+      }
+      const watching = valuesUntilEnd({
+        namespace: moment === 'looks for the namespace' ? 'unknown' : 'audit',
+        ...(moment === 'has lost its replicas' ? { waitForNamespace: true } : {}),
+      })
+      await delay(20)
+      await log.close()
+      const seen = await watching.catch((error: unknown) => error)
+      expect(seen).toEqual(moment === 'waits for the next entry' ? ['one'] : [])
+    },
+  )
+
+  test('does not hide that a log was closed before', async () => {
+    await log.close()
+    await expect(log.watch().next()).rejects.toMatchObject({ code: 'ERR_CLOSED' })
+  })
+})

@@ -1,0 +1,204 @@
+/**
+ * Follows the log command by command, from a place on and then as commands come. What is known of a command before a
+ * checkpoint covers it: {@link file://./log-entry.ts}.
+ */
+import { PolicyError } from '@cipherlog/core'
+import { eachWithinLimits } from '../model/deadline.ts'
+import { followLog, type CaughtUp, type Patience } from './follow-log.ts'
+import { contextsFor, type LogContext, type WatchEntry } from './log-entry.ts'
+import { partsOf, partsSince, type LogPart, type PartStart } from './log-parts.ts'
+import { type LogRange } from './log-range.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { joinPlaces, learnLogs } from './cursor.ts'
+import { despitePassingFaults } from '../transport/read-retries.ts'
+import { generationsOf } from '../verify/positions.ts'
+
+export { type CaughtUp } from './follow-log.ts'
+
+/** By default the iteration begins with the oldest command, and does not end. */
+export interface WatchOptions extends LogRange {
+  /** Only commands of this namespace, which must exist. */
+  readonly namespace?: string | undefined
+  /** The namespace may not exist yet. Waits until an operator creates it. */
+  readonly waitForNamespace?: boolean | undefined
+  /** Time to wait for each entry, in milliseconds. When it is over, the error is `ERR_TIMEOUT`. Default: for ever. */
+  readonly timeoutMs?: number | undefined
+  /** Ends the iteration without an error, as `log.close()` does. */
+  readonly signal?: AbortSignal | undefined
+}
+
+/** As {@link follow}, for an application: its limits hold even if no replica answers. */
+export function watch(
+  context: LogContext,
+  options: WatchOptions & { readonly caughtUp?: boolean | undefined },
+): AsyncGenerator<WatchEntry | CaughtUp> {
+  return eachWithinLimits(context.clock, options, (left) => follow(context, { ...options, signal: left }), {
+    endsQuietly: true,
+  })
+}
+
+/**
+ * Entries in log order, from the first requested generation to the newest. Groups are read side by side, each in its order.
+ * @throws TypeError, RangeError if the range is invalid.
+ * @throws PolicyError `ERR_POLICY_NAMESPACE` if there is no such namespace.
+ * @throws PolicyError `ERR_POLICY_RESTORED` if a restore removed the starting place; `details.goOnAfter` is the last
+ *   position that both logs share. `ERR_POLICY_GENERATION` if the cluster is restored meanwhile: connect again, and
+ *   continue after the last entry.
+ * @throws CipherlogError `ERR_NOT_FOUND` if the log ends before that, `ERR_TRAIL_NOT_HERE` if no replica kept that log.
+ * @throws errors that no other replica could avoid: `ERR_VERIFY_*`, `ERR_POLICY_*`; `ERR_CLOSED` if the log was closed
+ *   before. If it is closed meanwhile, the iteration ends.
+ */
+export async function* follow(
+  whole: LogContext,
+  options: WatchOptions & { readonly caughtUp?: boolean | undefined },
+  patience?: Patience,
+): AsyncGenerator<WatchEntry | CaughtUp> {
+  const { namespace, waitForNamespace = false } = options
+  whole.replicas.connection()
+  const ended = new AbortController()
+  const signal = AbortSignal.any([whole.replicas.closed, ended.signal, ...(options.signal ? [options.signal] : [])])
+  const persistently = <T>(work: () => Promise<T>): Promise<T | undefined> =>
+    unlessAborted(signal, () =>
+      despitePassingFaults(whole.replicas, { timeoutMs: patience?.msMax ?? Infinity, signal }, work),
+    )
+  let tellsEnd = options.caughtUp === true
+  /** Logs that are read now, and those that were read before and that no other of these goes on from. */
+  let legs: Leg[] = []
+  /** They go on from logs that are still being read. */
+  let waiting: LogPart[] = []
+  /** Origins of all logs that were looked at. */
+  const known = new Set<string>()
+  const arrived: Arrived[] = []
+  let wake = (): void => undefined
+  const ask = (leg: Leg): void => {
+    const arrive = (step: Arrived['step']): void => {
+      arrived.push({ leg, step })
+      wake()
+    }
+    leg.entries.next().then(
+      (result) => arrive(() => result),
+      (error: unknown) =>
+        arrive(() => {
+          throw error
+        }),
+    )
+  }
+  const add = (parts: readonly LogPart[]): void => {
+    waiting.push(...parts)
+    for (const { origin } of parts) known.add(origin)
+  }
+  const beginReady = (): void => {
+    const unread = [...waiting, ...legs.filter(({ isDone }) => !isDone).map(({ part }) => part)]
+    const ready = waiting.filter(({ before }) => !unread.some(({ origin }) => before.includes(origin)))
+    waiting = waiting.filter((part) => !ready.includes(part))
+    const begun = ready.map((part): Leg => {
+      const entries = followLog(part, { namespace, tellsEnd }, signal, patience)
+      return { part, entries, place: placeBefore(part), isCaughtUp: false, isDone: false }
+    })
+    // A place in a log says that those before it were read.
+    legs = [...legs.filter(({ part }) => !ready.some(({ before }) => before.includes(part.origin))), ...begun]
+    begun.forEach(ask)
+  }
+  try {
+    const first = await persistently(async () => {
+      await learnLogs(whole, options)
+      const contexts = await contextsFor(whole, namespace)
+      const parts = await partsOf(whole, contexts, options)
+      if (namespace !== undefined && !waitForNamespace) await requireNamespace(contexts[0]!.view, namespace)
+      return parts
+    })
+    if (first === undefined) return
+    add(first)
+    beginReady()
+    while (legs.some(({ isDone }) => !isDone)) {
+      if (arrived.length === 0) await new Promise<void>((resolve) => (wake = resolve))
+      const { leg, step } = arrived.shift()!
+      const { done, value } = step()
+      if (done === true) {
+        leg.isDone = true
+        if (value !== undefined) {
+          const next = await persistently(() => partsBehind(whole, options, leg.part, value, known))
+          if (next === undefined) return
+          legs = legs.filter((each) => each !== leg)
+          add(next)
+        }
+        beginReady()
+      } else if (value.caughtUp === true) {
+        leg.place = value.position
+        leg.isCaughtUp = true
+      } else {
+        leg.place = value.position
+        yield legs.length === 1 ? value : { ...value, resume: joinPlaces(legs) }
+      }
+      if (tellsEnd && legs.some(({ isDone }) => !isDone) && legs.every((each) => each.isCaughtUp || each.isDone)) {
+        tellsEnd = false
+        yield { caughtUp: true, position: joinPlaces(legs) }
+      }
+      if (done !== true) ask(leg)
+    }
+  } finally {
+    ended.abort()
+    await Promise.all(legs.map(({ entries }) => entries.return(undefined)))
+  }
+}
+
+/** A log that is read. */
+interface Leg {
+  readonly part: LogPart
+  readonly entries: ReturnType<typeof followLog>
+  /** Position of the last entry that was given. */
+  place: string
+  isCaughtUp: boolean
+  isDone: boolean
+}
+
+interface Arrived {
+  readonly leg: Leg
+  /** Throws what the log threw. */
+  readonly step: () => IteratorResult<WatchEntry | CaughtUp, PartStart | undefined>
+}
+
+/** What is left of a log that has ended while it was read, and the logs that go on from it. */
+async function partsBehind(
+  whole: LogContext,
+  range: WatchOptions,
+  part: LogPart,
+  start: PartStart,
+  known: ReadonlySet<string>,
+): Promise<LogPart[]> {
+  const contexts = await contextsFor(whole, range.namespace)
+  const { generation, origin } = part
+  const context = contexts.find(({ view }) => hasLog(view, generation, origin))
+  const rest = context === undefined ? [] : [{ ...part, context, start }]
+  const next = await partsSince(whole, contexts, range, known)
+  const { since } = start
+  return [...rest, ...next.map((each) => ({ ...each, start: { ...each.start, since } }))]
+}
+
+function hasLog({ lineage }: LogView, generation: number, origin: string): boolean {
+  return generationsOf(lineage).includes(generation) && lineage.originOf(generation) === origin
+}
+
+/** The position before the first entry. Leaf 0 holds no command. */
+function placeBefore({ origin, start: { leaf, commandsDone } }: LogPart): string {
+  return commandsDone > 0 ? `${origin}#${leaf}.${commandsDone - 1}` : `${origin}#${Math.max(leaf - 1, 0)}`
+}
+
+/** Without this check, a misspelt name would be followed for ever without an error. */
+export async function requireNamespace(view: LogView, name: string): Promise<void> {
+  if ((await view.find(({ registry }) => registry.namespace(name))) !== undefined) return
+  throw new PolicyError(
+    'ERR_POLICY_NAMESPACE',
+    `The log has no namespace ${name}; check the name, or wait for it with waitForNamespace.`,
+  )
+}
+
+/** After an abort nobody waits for the work, so its error is dropped. */
+async function unlessAborted<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T | undefined> {
+  try {
+    return await work()
+  } catch (error) {
+    if (!signal.aborted) throw error
+    return undefined
+  }
+}

@@ -1,0 +1,421 @@
+/**
+ * Collects commands into bundles. A session has one bundle in flight. Commands that come in the same turn or meanwhile
+ * form the next one, up to 256 commands and the cluster's byte limits.
+ *
+ * Invariants: commands keep the order in which they were handed in, and those of one call stay together. A command is
+ * sent under one sequence until it is known not to have been applied. The next bundle leaves before any caller hears of
+ * the last one.
+ */
+import { CipherlogError, errorCode, ProposalOutcomeUnknownError, sleep } from '@cipherlog/core'
+import { commandsPerBundleMax, entryKinds, splitBodies, type Verdict } from '@cipherlog/format'
+import { type CallLimits } from '../model/deadline.ts'
+import { deliver, logEnded, outcomeUnknown, type Delivered } from './delivery.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { sizeOf, type Command } from './seal-bundle.ts'
+import { ClientSession, type SealedCommand, type SessionOptions, type SignedBundle } from './session.ts'
+import { openSent, settleEnded, settleSequence } from './session-recovery.ts'
+import { sendTraced, traced } from './traced-commands.ts'
+
+/** Bytes of a bundle without its heads: ids, numbers, signature and CBOR around them. */
+const bundleOverheadBytes = 512
+/** Largest number of sessions that are opened in a row without an answer to a bundle. */
+const reopenedMax = 3
+
+/** The log's answer for one command. */
+export interface CommandOutcome {
+  /** That answered. */
+  readonly log: LogView
+  readonly leaf: number
+  readonly command: number
+  readonly verdict: Verdict
+  readonly duplicate: boolean
+  /** The signed bundle. Together with a receipt it is evidence of the command. */
+  readonly signed: Uint8Array
+  /** CBOR [applied, signature]. */
+  readonly signedAnswer: Uint8Array
+}
+
+/** The outcome of these commands is unknown. The error holds their bundle and their places in it. */
+export class BundleOutcomeUnknownError extends ProposalOutcomeUnknownError {
+  readonly bundle: SignedBundle
+  readonly firstCommand: number
+
+  /** @param cause - why nobody waits for the answer any more. */
+  constructor(cause: CipherlogError, bundle: SignedBundle, firstCommand: number) {
+    super(cause.message)
+    this.cause = cause
+    this.bundle = bundle
+    this.firstCommand = firstCommand
+  }
+}
+
+/** A bundle on its way, and the callers of its commands. */
+interface Attempt {
+  readonly units: readonly Unit[]
+  readonly bundle: SignedBundle
+  /** Number of commands. */
+  readonly count: number
+}
+
+/** Commands that stay together. */
+interface Unit {
+  commands: readonly Command[]
+  readonly headBytes: number
+  readonly bodyBytes: number
+  /** They are sealed, and have a bundle of their own, which is applied as a whole or not at all. */
+  readonly isAtomic: boolean
+  readonly limits: CallLimits | undefined
+  readonly resolve: (outcomes: CommandOutcome[]) => void
+  readonly reject: (error: unknown) => void
+  /** Of the span that lasts until the caller has its answer, if that is recorded. */
+  readonly traceparent?: string | undefined
+  /** The caller was told that the outcome of the sent bytes is unknown. They are not put into other bytes any more. */
+  isLeft: boolean
+}
+
+export interface HandInOptions {
+  /** They are applied together or not at all. */
+  readonly isAtomic?: boolean | undefined
+  /** Of the caller. */
+  readonly limits?: CallLimits | undefined
+}
+
+/** Commands that stay together, and who waits for them. */
+export interface HandedIn {
+  readonly commands: readonly Command[]
+  readonly resolve: (outcomes: CommandOutcome[]) => void
+  readonly reject: (error: unknown) => void
+  readonly options?: HandInOptions | undefined
+}
+
+export interface BundlesOptions extends SessionOptions {
+  /** Takes commands that an ended log has not applied. */
+  readonly moveOn?: ((handedIn: readonly HandedIn[]) => void) | undefined
+}
+
+export class Bundles {
+  readonly #options: BundlesOptions
+  #queue: Unit[] = []
+  #session: ClientSession | undefined
+  /** Bundles that were sent under the session's next sequence. A refusal does not prove that one was not appended. */
+  #attempts: Attempt[] = []
+  #running = false
+  /** When the log first refused a session because it has ended. No other log may take over, so nobody waits for ever. */
+  #endedAt: number | undefined
+  #closed = false
+
+  constructor(options: BundlesOptions) {
+    this.#options = options
+  }
+
+  /**
+   * Hands in commands that go into one bundle, in this order. `resolve` gets one outcome each, whatever the verdict.
+   * `reject` gets a RangeError if they cannot fit a bundle, and what {@link deliver} and {@link ClientSession.open} throw.
+   */
+  handIn(
+    commands: readonly Command[],
+    resolve: Unit['resolve'],
+    reject: Unit['reject'],
+    { isAtomic = false, limits }: HandInOptions = {},
+  ): void {
+    if (this.#closed) {
+      reject(closed())
+      return
+    }
+    if (limits?.signal.aborted === true) {
+      reject(limits.signal.reason)
+      return
+    }
+    let [headBytes, bodyBytes] = [0, 0]
+    for (const command of commands) {
+      const size = sizeOf(command)
+      headBytes += size.headBytes
+      bodyBytes += size.bodyBytes
+    }
+    const { bundleBytes, bodiesBytes } = this.#limits()
+    if (commands.length > commandsPerBundleMax || headBytes > bundleBytes || bodyBytes > bodiesBytes) {
+      reject(
+        new RangeError(`a bundle takes ${commandsPerBundleMax} commands and ${bodiesBytes} bytes of bodies; send less`),
+      )
+      return
+    }
+    const unit: Unit = traced({ commands, headBytes, bodyBytes, isAtomic, limits, resolve, reject, isLeft: false })
+    this.#queue.push(limits === undefined ? unit : this.#limited(unit, limits))
+    if (!this.#running) void this.#run()
+  }
+
+  /** The unit ends with its caller's limits: without a trace if it was not sent, else with the bytes that were. */
+  #limited(unit: Unit, limits: CallLimits): Unit {
+    const { signal } = limits
+    const leave = (): void => {
+      const reason = signal.reason as CipherlogError
+      const at = this.#queue.indexOf(limited)
+      if (at !== -1) {
+        this.#queue.splice(at, 1)
+        limited.reject(reason)
+        return
+      }
+      const attempt = this.#attempts.findLast(({ units }) => units.includes(limited))
+      // Its answer is already there.
+      if (attempt === undefined) return
+      limited.isLeft = true
+      const before = attempt.units.slice(0, attempt.units.indexOf(limited))
+      const firstCommand = before.reduce((sum, { commands }) => sum + commands.length, 0)
+      limited.reject(new BundleOutcomeUnknownError(reason, attempt.bundle, firstCommand))
+    }
+    const over = (): void => {
+      limits.endingByThemselves.delete(limited)
+      signal.removeEventListener('abort', leave)
+    }
+    const limited: Unit = {
+      ...unit,
+      resolve: (outcomes) => {
+        over()
+        unit.resolve(outcomes)
+      },
+      reject: (error) => {
+        over()
+        unit.reject(error)
+      },
+    }
+    limits.endingByThemselves.add(limited)
+    signal.addEventListener('abort', leave)
+    return limited
+  }
+
+  /** Puts commands that were not applied back to the front. */
+  #sendAgain(units: readonly Unit[]): void {
+    this.#queue.unshift(...units.filter(({ isLeft }) => !isLeft))
+  }
+
+  /** Commands that were not sent reject with `ERR_CLOSED`. */
+  close(): void {
+    this.#closed = true
+    for (const unit of this.#queue.splice(0)) unit.reject(closed())
+  }
+
+  #limits(): { readonly bundleBytes: number; readonly bodiesBytes: number } {
+    const { bundleBytesMax, bodiesBytesMax } = this.#options.view.current.registry.genesis.limits
+    return { bundleBytes: bundleBytesMax - bundleOverheadBytes, bodiesBytes: bodiesBytesMax }
+  }
+
+  async #run(): Promise<void> {
+    this.#running = true
+    // Commands of the same turn share a bundle. The callers of one bundle make their next calls at the same time.
+    // Without this wait, bundles with one command alternated with bundles of all others, which was a fifth slower.
+    await Promise.resolve()
+    let tell = (): void => undefined
+    let reopened = 0
+    while (this.#queue.length > 0) {
+      let session: ClientSession
+      try {
+        session = this.#session ??= await ClientSession.open(this.#options)
+        await this.#options.view.catchUp()
+      } catch (error) {
+        tell()
+        tell = () => undefined
+        if (errorCode(error) === logEnded) {
+          const { view, replicas, clock, deadlineMs } = this.#options
+          this.#endedAt ??= clock.monotonic()
+          // Only a newer directory names the next log, and the root log records the end a moment later.
+          const isReplaced = await view.logs.hasEnded(view)
+          if (!isReplaced) await sleep(clock, replicas.backoff(1))
+          if ((isReplaced || clock.monotonic() - this.#endedAt < deadlineMs) && this.#moveOn([])) break
+          this.#endedAt = undefined
+        }
+        const reason =
+          error instanceof ProposalOutcomeUnknownError ? notSent(error) : isEnded(error) ? notReplaced(error) : error
+        for (const unit of this.#queue.splice(0)) unit.reject(reason)
+        break
+      }
+      const units = this.#take()
+      // Their callers left while the session was opened.
+      if (units.length === 0) break
+      let attempt: Attempt | undefined
+      try {
+        const commands = units.flatMap((unit) => unit.commands)
+        const bundle = units[0]!.isAtomic
+          ? session.seal(commands as SealedCommand[], { atomic: true })
+          : session.sealTogether(commands)
+        attempt = { units, bundle, count: commands.length }
+        this.#attempts.push(attempt)
+        const sent = this.#deliver(attempt)
+        tell()
+        tell = () => undefined
+        const { answered, delivered } = await sent
+        reopened = 0
+        if (answered === attempt) {
+          session.nextSequence += attempt.count
+        } else {
+          // A replica had refused an earlier bundle and yet appended it. The later one was not appended.
+          this.#session = undefined
+          keepSealed(attempt)
+          this.#sendAgain(units.filter((unit) => !answered.units.includes(unit)))
+        }
+        this.#attempts = []
+        tell = () => resolveAll(this.#options.view, answered, delivered)
+      } catch (error) {
+        if (attempt !== undefined) keepSealed(attempt)
+        const code = errorCode(error)
+        if (code === logEnded && this.#moveOn(units)) break
+        if (code !== undefined && gone.has(code) && reopened < reopenedMax) {
+          // The bundle was refused and never applied, so its commands count as unsent.
+          reopened++
+          this.#end()
+          this.#sendAgain(units)
+        } else {
+          this.#refused(units, attempt, error)
+        }
+      }
+    }
+    tell()
+    this.#running = false
+  }
+
+  /** A refusal that names a command concerns this command alone. The others continue under the same sequence. */
+  #refused(units: readonly Unit[], attempt: Attempt | undefined, error: unknown): void {
+    const named = error instanceof CipherlogError ? error.details['command'] : undefined
+    const command = typeof named === 'string' && /^\d{1,3}$/.test(named) ? Number(named) : named
+    if (typeof command === 'number' && error instanceof CipherlogError && ofOneCommand.has(error.code)) {
+      let first = 0
+      const guilty = units.find(({ commands }) => (first += commands.length) > command)
+      if (guilty !== undefined) {
+        guilty.reject(error)
+        this.#sendAgain(units.filter((unit) => unit !== guilty))
+        // No caller waits for the rest of the bundle.
+        if (units.length === 1) this.#attempts.pop()
+        return
+      }
+    }
+    // The sequence may be used up, or the session may be gone. The next bundle starts a new session.
+    this.#end()
+    let first = 0
+    for (const unit of units) {
+      const isUnknown = attempt !== undefined && error instanceof ProposalOutcomeUnknownError
+      unit.reject(isUnknown ? new BundleOutcomeUnknownError(error, attempt.bundle, first) : error)
+      first += unit.commands.length
+    }
+  }
+
+  /** Gives these commands and all that wait to the logs that go on from this one. */
+  #moveOn(units: readonly Unit[]): boolean {
+    const { moveOn } = this.#options
+    if (moveOn === undefined) return false
+    this.#end()
+    this.#sendAgain(units)
+    const left = this.#queue.splice(0)
+    moveOn(
+      left.map(({ commands, resolve, reject, isAtomic, limits }) => {
+        return { commands, resolve, reject, options: { isAtomic, limits } }
+      }),
+    )
+    return true
+  }
+
+  #end(): void {
+    this.#session = undefined
+    this.#attempts = []
+  }
+
+  #take(): Unit[] {
+    const { bundleBytes, bodiesBytes } = this.#limits()
+    let [commands, heads, bodies, count] = [0, 0, 0, 0]
+    for (const unit of this.#queue) {
+      if (unit.isAtomic && count > 0) break
+      commands += unit.commands.length
+      heads += unit.headBytes
+      bodies += unit.bodyBytes
+      if (commands > commandsPerBundleMax || heads > bundleBytes || bodies > bodiesBytes) break
+      count++
+      if (unit.isAtomic) break
+    }
+    return this.#queue.splice(0, Math.max(1, count))
+  }
+
+  /**
+   * The answer to this bundle, or to an earlier one under the same sequence that a replica had refused and yet
+   * appended.
+   */
+  async #deliver(attempt: Attempt): Promise<{ readonly answered: Attempt; readonly delivered: Delivered }> {
+    const { signed, body } = attempt.bundle
+    let answered = attempt
+    const send = (traceparent?: string): Promise<Delivered> =>
+      deliver(
+        { kind: entryKinds.commandBundle, signed, body, receipt: false, traceparent },
+        attempt.count,
+        this.#options,
+        {
+          sessionOver: async (refusal) => {
+            const earlier = this.#attempts.filter((other) => other !== attempt).map(({ bundle }) => bundle.signed)
+            const settle = refusal.error.code === logEnded ? settleEnded : settleSequence
+            const settled = await settle([signed, ...earlier], { ...this.#options, refusal })
+            if (settled.outcome === 'unused') throw refusal.error
+            if (settled.outcome === 'unknown') throw outcomeUnknown(refusal.error)
+            answered = this.#attempts.find(({ bundle }) => bundle.signed === settled.signed)!
+            // The replica that denied this bundle would deny the next one too.
+            this.#session = undefined
+            return settled.delivered
+          },
+        },
+      )
+    const delivered = await sendTraced(attempt.units, send)
+    return { answered, delivered }
+  }
+}
+
+/** Errors that say that the session has ended and these bytes were not applied in it. */
+const gone: ReadonlySet<string> = new Set([
+  ...['ERR_SESSION_EXPIRED', 'ERR_SESSION_UNKNOWN', 'ERR_SEQUENCE_CONFLICT', 'ERR_SEQUENCE_PAST'],
+  // The client has changed its key.
+  'ERR_SIGNATURE',
+])
+const ofOneCommand: ReadonlySet<string> = new Set(['ERR_PROOF', 'ERR_GATE', 'ERR_BODY_DIGEST'])
+
+/** Keeps the commands sealed as they were sent, so that another bundle contains the same commands. */
+function keepSealed({ units, bundle: { signed, body } }: Attempt): void {
+  const { heads } = openSent(signed)
+  const bodies = splitBodies(heads, body)
+  let first = 0
+  for (const unit of units) {
+    const end = first + unit.commands.length
+    unit.commands = heads.slice(first, end).map((head, i) => ({ head, bodies: bodies[first + i]! }))
+    first = end
+  }
+}
+
+function resolveAll(log: LogView, { units, bundle: { signed } }: Attempt, delivered: Delivered): void {
+  const { leaf, verdicts, duplicate, signedAnswer } = delivered
+  let command = 0
+  for (const { commands, resolve } of units) {
+    resolve(
+      commands.map(() => {
+        const outcome = { log, leaf, command, verdict: verdicts[command]!, duplicate, signed, signedAnswer }
+        command++
+        return outcome
+      }),
+    )
+  }
+}
+
+/** The outcome of the session's opening is unknown. The commands are sent only after its answer. */
+function notSent(cause: ProposalOutcomeUnknownError): CipherlogError {
+  return new CipherlogError(
+    'ERR_UNAVAILABLE',
+    'No replica answered in time to the opening of a session; the command was not sent. Try again.',
+    { cause },
+  )
+}
+
+const isEnded = (error: unknown): error is CipherlogError => errorCode(error) === logEnded
+
+function notReplaced(cause: CipherlogError): CipherlogError {
+  return new CipherlogError(
+    'ERR_UNAVAILABLE',
+    'The log has ended, and the root log does not say yet which one has its data now; the command was not sent. Try again.',
+    { cause },
+  )
+}
+
+function closed(): CipherlogError {
+  return new CipherlogError('ERR_CLOSED', 'This log handle is closed; nothing was sent. Connect again.')
+}

@@ -1,0 +1,213 @@
+/**
+ * Delivers signed bytes until the log answers (docs/PROTOCOL.md "Client sessions"). The same bytes are sent again over
+ * leader changes and lost connections. An answer counts only if a replica that signs for the log has signed it for
+ * exactly these bytes.
+ */
+import {
+  CipherlogError,
+  decode,
+  equalBytes,
+  NotLeaderError,
+  ProposalOutcomeUnknownError,
+  sleep,
+  VerificationError,
+  type TimedClock,
+} from '@cipherlog/core'
+import { labels, sha256 } from '@cipherlog/crypto/hash'
+import { verifyLabelled } from '@cipherlog/crypto/signature'
+import {
+  applied as appliedCodec,
+  entryKinds,
+  signedApplied,
+  type Applied,
+  type CosignerMember,
+  type CosignerSet,
+} from '@cipherlog/format'
+import { type Proposal } from '../transport/connection.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { leaderIdOf, NoLeader, type Replicas } from '../transport/replicas.ts'
+
+export interface Delivered extends Applied {
+  /** CBOR [applied, signature]: the answer that the replica signed, to be kept as evidence. */
+  readonly signedAnswer: Uint8Array
+  /** The log had these bytes before, and this is the first answer. */
+  readonly duplicate: boolean
+}
+
+export interface DeliveryOptions {
+  readonly replicas: Replicas
+  readonly view: LogView
+  readonly clock: TimedClock
+  /** Time for which the same bytes are sent again. */
+  readonly deadlineMs: number
+}
+
+/** A refusal that ends a session. One replica claims it, and no signature proves it. */
+export interface SessionRefusal {
+  readonly error: CipherlogError
+  /** Address of the replica that refused. */
+  readonly address: string
+  /** The same bytes were sent before and got no answer. */
+  readonly maybeAppended: boolean
+  /** Time of the monotonic clock. */
+  readonly deadline: number
+}
+
+export interface BundleDelivery {
+  /** Another process or handle has sent the bytes before and got no answer. */
+  readonly sentBefore?: boolean
+  /** Asks the other replicas whether the bytes were applied. @throws the refusal, once it is known to be true. */
+  readonly sessionOver: (refusal: SessionRefusal) => Promise<Delivered>
+}
+
+/** Refusals that say that the session takes these bytes no more. */
+const sessionOver: ReadonlySet<string> = new Set([
+  ...['ERR_SESSION_EXPIRED', 'ERR_SESSION_UNKNOWN', 'ERR_SEQUENCE_CONFLICT', 'ERR_SEQUENCE_PAST'],
+  // The client has changed its key since it signed the bytes.
+  'ERR_SIGNATURE',
+])
+
+/** The log takes no more commands, because others have its data now. That counts once the root log says so. */
+export const logEnded = 'ERR_GROUP_ENDED'
+
+/** Errors after which the bytes may have been appended. */
+const unknown: ReadonlySet<string> = new Set(['ERR_OUTCOME_UNKNOWN', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_INTERNAL'])
+/**
+ * Errors after which the bytes were not appended. The same bytes may succeed later or at another replica. A gap belongs
+ * here: sequences follow the applied bundles, so a replica that sees one lags, such as a leader that does not know its
+ * successor.
+ */
+const retried: ReadonlySet<string> = new Set([
+  'ERR_SEQUENCE_GAP',
+  ...['ERR_UNAVAILABLE', 'ERR_BUSY', 'ERR_REGISTRY_AHEAD', 'ERR_POLICY_ENDPOINT', 'ERR_UNIMPLEMENTED'],
+  // A group waits for news of the root log. Ranges never change, so a replica that refuses a place of its group is faulty.
+  ...['ERR_GROUP_STALE', 'ERR_GROUP_RANGE'],
+])
+
+/**
+ * Proposes until the log answers.
+ * @param verdictCount - number of verdicts that the answer must hold.
+ * @param bundle - for bundles of a session: checks a refusal that ends it.
+ * @throws RefusedError and others for a refusal: the bytes have no effect.
+ * @throws ProposalOutcomeUnknownError if the deadline passed after they may have been appended.
+ * @throws VerificationError `ERR_VERIFY_APPLIED` if no replica gave a valid answer.
+ */
+export async function deliver(
+  proposal: Proposal,
+  verdictCount: number,
+  { replicas, view, clock, deadlineMs }: DeliveryOptions,
+  bundle?: BundleDelivery,
+): Promise<Delivered> {
+  const deadline = clock.monotonic() + deadlineMs
+  const digest = sha256(proposal.signed)
+  let maybeAppended = bundle?.sentBefore ?? false
+  /** The error of an answer that was not valid. */
+  let doubt: VerificationError | undefined
+  const noLeader = new NoLeader()
+  for (let attempt = 0; ; attempt++) {
+    const address = replicas.preferred
+    try {
+      const { applied, duplicate } = await replicas.propose(address, proposal)
+      maybeAppended = true
+      return { ...(await openAnswer(applied, digest, verdictCount, view)), signedAnswer: applied, duplicate }
+    } catch (error) {
+      if (!(error instanceof CipherlogError)) throw error
+      if (error instanceof VerificationError && error.code === 'ERR_VERIFY_APPLIED') doubt = error
+      else if (unknown.has(error.code)) maybeAppended = true
+      else if (error.code === logEnded && !(await view.logs.hasEnded(view))) {
+        // The group has ended a moment ago, or one replica lies.
+        if (bundle !== undefined) maybeAppended = true
+      } else if (!retried.has(error.code) && !(error instanceof NotLeaderError)) {
+        if (bundle !== undefined && (sessionOver.has(error.code) || error.code === logEnded)) {
+          return bundle.sessionOver({ error, address, maybeAppended, deadline })
+        }
+        // A session in a log that has ended is of no use, whether it was opened or not.
+        if (error.code === logEnded && proposal.kind === entryKinds.sessionOpening) throw error
+        // Only this refusal also covers earlier sendings: other bytes have used the sequence.
+        if (maybeAppended && error.code !== 'ERR_SEQUENCE_CONFLICT') throw outcomeUnknown(error)
+        throw error
+      }
+      noLeader.note(address, error)
+      const pause = replicas.backoff(attempt, error)
+      if (clock.monotonic() + pause > deadline) {
+        if (maybeAppended) throw doubt ?? outcomeUnknown(error)
+        throw doubt ?? noLeader.explain('so nothing can be written', 'Start them, and try again.') ?? error
+      }
+      if (error instanceof NotLeaderError) await replicas.follow(leaderIdOf(error), address)
+      else if (error.code !== 'ERR_BUSY' && error.code !== 'ERR_REGISTRY_AHEAD') replicas.next(address)
+      await sleep(clock, pause)
+    }
+  }
+}
+
+/**
+ * Verifies an answer by the answer keys of those who sign for the log. If that fails, they are asked for anew once.
+ */
+async function openAnswer(
+  bytes: Uint8Array,
+  digest: Uint8Array,
+  verdictCount: number,
+  view: LogView,
+): Promise<Applied> {
+  const { signers } = view
+  try {
+    return checkAnswer(bytes, digest, verdictCount, view)
+  } catch (error) {
+    await view.refresh()
+    if (view.signers === signers) throw error
+    return checkAnswer(bytes, digest, verdictCount, view)
+  }
+}
+
+/**
+ * The last replica of a cosigner set that answered. It is mostly the leader, so its key is tried first; each wrong key
+ * costs 0.1 ms.
+ */
+const lastToAnswer = new WeakMap<CosignerSet, CosignerMember>()
+
+function checkAnswer(bytes: Uint8Array, digest: Uint8Array, verdictCount: number, view: LogView): Applied {
+  const answer = openApplied(bytes, view)
+  if (!equalBytes(answer.digest, digest)) throw wrongAnswer(bytes, 'is about other bytes')
+  if (answer.verdicts.length !== verdictCount) {
+    throw wrongAnswer(bytes, `has ${answer.verdicts.length} verdicts, not ${verdictCount}`)
+  }
+  return answer
+}
+
+/**
+ * Verifies an answer of a replica that signs for this log, for any bytes.
+ * @throws VerificationError `ERR_VERIFY_APPLIED`
+ */
+export function openApplied(bytes: Uint8Array, { signers, history }: Pick<LogView, 'signers' | 'history'>): Applied {
+  let answer: Applied
+  let answerBytes: Uint8Array
+  let signature: Uint8Array
+  try {
+    ;[answerBytes, signature] = decode(signedApplied, bytes, 8192)
+    answer = decode(appliedCodec, answerBytes, 4096)
+  } catch (cause) {
+    if (!(cause instanceof CipherlogError)) throw cause
+    throw wrongAnswer(bytes, 'cannot be read', cause)
+  }
+  const last = lastToAnswer.get(signers)
+  const signer = [...(last === undefined ? [] : [last]), ...signers.members].find(({ answerKey }) =>
+    verifyLabelled(answerKey, labels.applied, answerBytes, signature),
+  )
+  if (signer === undefined) throw wrongAnswer(bytes, 'is not signed by a replica of the cosigner set')
+  lastToAnswer.set(signers, signer)
+  if (answer.origin !== history.origin) throw wrongAnswer(bytes, 'is about another log')
+  return answer
+}
+
+function wrongAnswer(answer: Uint8Array, what: string, cause?: unknown): VerificationError {
+  return new VerificationError('ERR_VERIFY_APPLIED', `The answer ${what}; it is not believed. Ask another replica.`, {
+    cause,
+    details: { answer },
+  })
+}
+
+export function outcomeUnknown(last: CipherlogError): ProposalOutcomeUnknownError {
+  return new ProposalOutcomeUnknownError(
+    `The proposal may have been appended, but no replica could say (${last.code}). Look it up in the trail, or resend the same bytes.`,
+  )
+}

@@ -1,0 +1,200 @@
+/**
+ * Turns a verdict into the result for a command's caller. If its idempotency key belongs to an earlier command that
+ * does the same, the result is that of the earlier one.
+ */
+import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
+import { commandArguments, verdicts, type CommandHead } from '@cipherlog/format'
+import { type CommandOutcome } from './bundler.ts'
+import { type CallOptions } from '../model/deadline.ts'
+import { RejectedError } from '../model/errors.ts'
+import { ownBundleAt } from './own-bundles.ts'
+import { despitePassingFaults } from '../transport/read-retries.ts'
+import { receiptWithin, type Receipt } from '../verify/receipt.ts'
+import { originOf, type LogView } from '../verify/log-view.ts'
+import { BehindError, type Replicas } from '../transport/replicas.ts'
+
+/** A command that was applied. */
+export interface Done {
+  /** `origin#leaf.command`: the public address, signed by the replica and proven by the receipt. */
+  readonly position: string
+  readonly leaf: number
+  /** Number in its bundle, from 0. */
+  readonly command: number
+  readonly verdict: 'applied'
+  /**
+   * The log had the command before. Either an earlier sending of the same bytes had arrived, or an earlier command has
+   * the same idempotency key. Position and receipt are then those of the earlier command.
+   */
+  readonly duplicate: boolean
+  /**
+   * Waits until a published checkpoint covers the command, and verifies it.
+   * @throws as {@link fetchReceipt}; CipherlogError `ERR_NOT_PUBLISHED` if no quorum signs in time: ask again.
+   */
+  receipt(options?: CallOptions): Promise<Receipt>
+}
+
+export interface DoneContext {
+  readonly view: LogView
+  readonly replicas: Replicas
+  /** Time for which a write tries again, in milliseconds. */
+  readonly proposeMsMax: number
+  /** As `fetchReceipt`. */
+  readonly receiptOf: (outcome: CommandOutcome, generation?: number) => Promise<Receipt>
+}
+
+export interface FirstCommand {
+  readonly done: Done
+  readonly same: boolean
+  /** The commands after it in its bundle, if that was an atomic one. */
+  readonly next: (count: number) => Done
+}
+
+/** An idempotency key as servers see it, and all contents under which the same command may stand. */
+interface KeyedContent {
+  readonly key: Uint8Array
+  readonly contents: Iterable<Uint8Array>
+}
+
+type CommandOf = Pick<CommandHead, 'namespace' | 'key' | 'args'> & Partial<Pick<KeyedContent, 'contents'>>
+
+/**
+ * The result for an applied command. Its position is remembered, so that no older state of the name is accepted later.
+ */
+export function doneOf(
+  { replicas, receiptOf }: DoneContext,
+  { namespace, key }: CommandOf,
+  outcome: CommandOutcome,
+): Done {
+  const { leaf, command, duplicate } = outcome
+  const { history } = outcome.log
+  if (key !== undefined) history.note(namespace, key, { leaf, command })
+  return {
+    position: `${history.origin}#${leaf}.${command}`,
+    leaf,
+    command,
+    verdict: 'applied',
+    duplicate,
+    receipt: (options = {}) => receiptWithin(replicas, options, () => receiptOf(outcome)),
+  }
+}
+
+/**
+ * The result for a final verdict.
+ * @throws RejectedError
+ */
+export async function settled(
+  context: DoneContext,
+  client: Uint8Array,
+  head: CommandOf,
+  outcome: CommandOutcome,
+): Promise<Done> {
+  if (outcome.verdict === verdicts.applied) return doneOf(context, head, outcome)
+  return (await earlier(context, client, head, outcome)).done
+}
+
+/**
+ * The earlier command that has the idempotency key of a rejected one and does the same.
+ * @throws RejectedError if there is none.
+ */
+export async function earlier(
+  context: DoneContext,
+  client: Uint8Array,
+  head: CommandOf,
+  { log, verdict, leaf, command }: CommandOutcome,
+): Promise<FirstCommand> {
+  const position = `${log.history.origin}#${leaf}.${command}`
+  const idempotencyKey = head.args && decode(commandArguments, head.args).idempotencyKey
+  if (verdict !== verdicts.repeated || idempotencyKey === undefined) throw new RejectedError(verdict, position)
+  const { key, content } = idempotencyKey
+  const same = { key, contents: head.contents ?? [content] }
+  // The log may have ended since it rejected the command.
+  const first = await despitePassingFaults(context.replicas, { timeoutMs: context.proposeMsMax }, () =>
+    context.view.logs.readingHeirOf(log, (there) => firstUnder({ ...context, ...there }, client, head.namespace, same)),
+  )
+  if (!first.same) throw new RejectedError(verdict, position, first.done.position)
+  return first
+}
+
+interface FirstOptions {
+  /** Only the first replica that answers is asked. */
+  readonly once: true
+  /** That replica must follow this key event. */
+  readonly since?: number | undefined
+}
+
+/**
+ * Finds the command under an idempotency key, in the log of the context. A replica names it, its bundle proves the key and this client's
+ * signature, and its receipt proves that it was applied.
+ * @returns `same`: whether it does what the given arguments say. Undefined if the first replica knows none and only
+ *   that one was to be asked.
+ * @throws BehindError if no replica knows one.
+ */
+export function firstUnder(
+  context: DoneContext,
+  client: Uint8Array,
+  namespace: string,
+  key: KeyedContent,
+): Promise<FirstCommand>
+export function firstUnder(
+  context: DoneContext,
+  client: Uint8Array,
+  namespace: string,
+  key: KeyedContent,
+  options: FirstOptions,
+): Promise<FirstCommand | undefined>
+export function firstUnder(
+  { view, replicas, receiptOf }: DoneContext,
+  client: Uint8Array,
+  namespace: string,
+  { key, contents }: KeyedContent,
+  options?: FirstOptions,
+): Promise<FirstCommand | undefined> {
+  return replicas.read(async (connection) => {
+    if (options?.since !== undefined && (await connection.status()).registryNumber < options.since) {
+      throw new BehindError(`The replica does not follow key event ${options.since} yet.`)
+    }
+    const place = await connection.findCommand?.({ client, namespace, idempotencyKey: key })
+    if (place === undefined) {
+      if (options?.once) return undefined
+      throw new BehindError(
+        `The replica does not know the command in ${namespace} that the idempotency key belongs to.`,
+      )
+    }
+    const { generation, leaf, command } = place
+    const bundle = await ownBundleAt(connection, view, client, place)
+    const head = bundle?.heads[command]
+    const own =
+      head?.namespace === namespace && head.args !== undefined
+        ? decode(commandArguments, head.args).idempotencyKey
+        : undefined
+    if (bundle === undefined || own === undefined || !equalBytes(own.key, key)) {
+      throw new VerificationError(
+        'ERR_VERIFY_BUNDLE',
+        'The replica names a command that is not of this idempotency key; ask another.',
+        { details: { leaf, command, client: toHex(client) } },
+      )
+    }
+    const { signed, group } = bundle
+    const origin = originOf(view, { group, generation })
+    const next = (count: number): Done => {
+      const outcome = {
+        log: view,
+        leaf,
+        command: command + count,
+        verdict: verdicts.applied,
+        duplicate: true,
+        signed,
+        signedAnswer: new Uint8Array(0),
+      }
+      return {
+        position: `${origin}#${leaf}.${outcome.command}`,
+        leaf,
+        command: outcome.command,
+        verdict: 'applied',
+        duplicate: true,
+        receipt: (options = {}) => receiptWithin(replicas, options, () => receiptOf(outcome, generation)),
+      }
+    }
+    return { done: next(0), same: [...contents].some((content) => equalBytes(own.content, content)), next }
+  })
+}

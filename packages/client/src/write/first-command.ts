@@ -1,0 +1,80 @@
+/**
+ * Looks for the first command under an idempotency key before a new one is sent.
+ *
+ * A log rejects a key that it knows, so asking it first only saves work. But a key holds for a whole namespace, and a group knows
+ * only the keys that were used in it or in the logs before it. So the other groups of the namespace must be asked.
+ */
+import { CipherlogError, decode } from '@cipherlog/core'
+import { commandArguments, verdicts } from '@cipherlog/format'
+import { idempotencyKeyMs, placeOf } from '@cipherlog/registry'
+import { logEnded } from './delivery.ts'
+import { firstUnder, type DoneContext, type FirstCommand } from './done.ts'
+import { RejectedError } from '../model/errors.ts'
+import { type KeyedArguments } from './idempotency-key.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { despitePassingFaults } from '../transport/read-retries.ts'
+import { type CommandPlace } from './writer.ts'
+
+export interface KeyedWrite {
+  readonly client: Uint8Array
+  readonly place: CommandPlace
+  readonly keyed: KeyedArguments
+  /** False: nobody is asked if the namespace is in one log. */
+  readonly askFirst: boolean
+}
+
+/**
+ * The proven command under the key, if it is the same. Undefined if the new command must be sent.
+ * @throws RejectedError if another group has a different command under the key; CipherlogError `ERR_UNAVAILABLE` and others
+ *   if such a group does not answer in time. Nothing was sent then.
+ */
+export function knownCommand(context: DoneContext, write: KeyedWrite): Promise<FirstCommand | undefined> {
+  const { view, replicas, proposeMsMax } = context
+  return despitePassingFaults(replicas, { timeoutMs: proposeMsMax, signal: write.place.limits?.signal }, () =>
+    view.logs.unlessEnded(() => askLogs(context, write)),
+  )
+}
+
+async function askLogs(context: DoneContext, write: KeyedWrite): Promise<FirstCommand | undefined> {
+  const { logs, current } = context.view
+  const { namespace, key } = write.place
+  const own = await logs.find(() => placeOf(namespace, key))
+  // Commands without a stored key all go to one group.
+  const others = key === undefined ? [] : (await logs.newestOf(namespace)).filter((log) => log !== own)
+  if (others.length === 0 && !write.askFirst) return undefined
+  // A group that has not followed the newest name key may still take the command of an older client.
+  const since = current.registry.nameKeys.at(-1)?.eventNumber
+  const found = await Promise.all([
+    firstIn(own, context, write).catch(unlessLogDecides),
+    ...others.map((log) => firstIn(log, context, write, since)),
+  ])
+  const same = found.find((first) => first?.same === true)
+  if (same !== undefined || found[0] !== undefined) return same
+  const position = found.find((first) => first !== undefined)?.done.position
+  if (position !== undefined) throw new RejectedError(verdicts.repeated, position, position)
+  return undefined
+}
+
+/** If a replica of the command's own log does not answer or answers wrongly, the command is sent, and that log decides. */
+function unlessLogDecides(error: unknown): undefined {
+  if (!(error instanceof CipherlogError) || error.code === 'ERR_CLOSED' || error.code === logEnded) throw error
+  return undefined
+}
+
+async function firstIn(
+  log: OpenLog,
+  context: DoneContext,
+  { client, place, keyed }: KeyedWrite,
+  since?: number,
+): Promise<FirstCommand | undefined> {
+  const { key } = decode(commandArguments, keyed.args).idempotencyKey!
+  const wanted = { key, contents: keyed.contents }
+  const first = await firstUnder({ ...context, ...log }, client, place.namespace, wanted, { once: true, since })
+  if (first === undefined) return undefined
+  const { leafRecord, lostInRestore } = await first.done.receipt()
+  // A replica may name a command whose key no longer holds. Accepting it would drop the new command. Log time stands still
+  // while nobody writes, and the time of the signatures does not.
+  const { batchRecord, checkpoint } = context.view.current
+  const age = Math.max(batchRecord.logTime, checkpoint.cosignedAtSeconds * 1000) - leafRecord.logTime
+  return lostInRestore === true || age >= idempotencyKeyMs ? undefined : first
+}

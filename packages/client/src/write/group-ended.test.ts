@@ -1,0 +1,67 @@
+/** A group has handed its data over, and the root log does not name those who have them yet. Readers wait. */
+import { placeOf } from '@cipherlog/registry'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { type Cipherlog } from '../cipherlog.ts'
+import { testGenesis } from '../fixtures/test-log.fixture.ts'
+import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+
+let world: TestWorld
+let log: Cipherlog
+beforeEach(async () => {
+  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  log = await world.connect()
+  await world.operator.enableGroups()
+  await log.log('audit').append('before')
+})
+afterEach(() => log.close())
+
+/** Splits the group. The root log records it `ms` later. */
+async function split(ms: number): Promise<void> {
+  const [group] = world.testLog.groups
+  await group!.split(placeOf('orders'))
+  setTimeout(() => void group!.record(), ms)
+}
+
+test('a watch goes on in the next group', async () => {
+  const watching = log.watch({ namespace: 'audit' })
+  expect((await watching.next()).value).toMatchObject({ value: 'before' })
+  const next = watching.next()
+  await split(500)
+  await log.log('audit').append('after')
+  expect((await next).value).toMatchObject({ value: 'after' })
+  await watching.return(undefined)
+})
+
+test.each([false, true])('a page has everything (backwards: %s)', async (backwards) => {
+  await split(300)
+  const { entries } = await log.read({ namespace: 'audit', backwards })
+  expect(entries.map(({ value }) => value)).toEqual(['before'])
+})
+
+test('a value, a list and a history are read', async () => {
+  const orders = log.kv('orders')
+  await orders.put('7', 'paid')
+  await split(300)
+  expect((await orders.get('7'))?.value).toBe('paid')
+})
+
+test('a write ends with an error in its time if no other log takes over', async () => {
+  const hasty = await world.connect({ proposeMsMax: 500 })
+  await world.testLog.groups[0]!.split(placeOf('orders'))
+  await expect(hasty.log('audit').append('too late')).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+  await hasty.close()
+})
+
+test('the logs that go on are asked about an erasure, and each of their replicas counts', async () => {
+  const { position } = await log.kv('orders').put('7', 'paid')
+  const [group] = world.testLog.groups
+  const members = group!.ledger.signers.sets.at(-1)!.set.members.length
+  expect((await log.erasureStatus(position)).replicas).toHaveLength(members)
+  await group!.split(placeOf('orders'))
+  await group!.record()
+  // A handle that knows nothing of groups yet.
+  const other = await world.connect()
+  const { isDone, replicas } = await other.erasureStatus(position)
+  expect([isDone, replicas.length]).toEqual([false, 2 * members])
+  await other.close()
+})

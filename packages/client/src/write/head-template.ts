@@ -1,0 +1,124 @@
+/**
+ * Heads and contexts (docs/PROTOCOL.md "Command head") that differ in stored key, arguments, id and ciphertext only, as
+ * nearly all of a bundle do: encoded once, then copied and filled in.
+ *
+ * Invariant: the bytes are those of the codecs, which write the pattern and so say where its parts stand.
+ */
+import { encode, writeU32, type Codec } from '@cipherlog/core'
+import { commandContext, commandHead } from '@cipherlog/format'
+import { type HeadStart } from '../keys/seal-command.ts'
+
+const digestBytes = 32
+/** The ciphertext's length as CBOR, with 32 bits. */
+const lengthBytesMax = 5
+
+/** What one head has for itself, besides id and ciphertext. */
+export interface HeadParts {
+  readonly key?: Uint8Array | undefined
+  readonly args?: Uint8Array | undefined
+  readonly commandId: Uint8Array
+}
+
+/** An encoding with empty parts, and where they stand; −1 for a part that it does not have. */
+interface Pattern {
+  readonly bytes: Uint8Array
+  readonly key: number
+  readonly args: number
+  readonly commandId: number
+  readonly digest: number
+}
+
+export class HeadPattern {
+  readonly #like: HeadStart
+  readonly #head: Pattern
+  readonly #context: Pattern
+
+  /** @param like - one of the heads. */
+  constructor(cluster: Uint8Array, client: Uint8Array, like: HeadStart) {
+    this.#like = like
+    const head = patternOf(commandHead, like)
+    // The ciphertext's length comes last.
+    this.#head = { ...head, bytes: head.bytes.subarray(0, -1) }
+    this.#context = patternOf(commandContext, { cluster, client, ...like })
+  }
+
+  /** Whether it is the pattern of heads under this envelope with parts of these lengths. */
+  fits({ envelope, key, args }: Pick<HeadStart, 'envelope' | 'key' | 'args'>): boolean {
+    const like = this.#like
+    return envelope === like.envelope && key?.length === like.key?.length && args?.length === like.args?.length
+  }
+
+  get namespace(): string {
+    return this.#like.namespace
+  }
+
+  get envelope(): Uint8Array | undefined {
+    return this.#like.envelope
+  }
+
+  get headBytesMax(): number {
+    return this.#head.bytes.length + lengthBytesMax
+  }
+
+  get contextBytes(): number {
+    return this.#context.bytes.length
+  }
+
+  /** Writes the bytes whose labelled hash is the context H. */
+  writeContext(to: Uint8Array, at: number, parts: HeadParts): void {
+    fill(this.#context, to, at, parts)
+  }
+
+  /**
+   * @param digest - SHA-256 of the ciphertext.
+   * @param bytes - its length, 24 or more.
+   * @returns where the head ends.
+   */
+  writeHead(to: Uint8Array, at: number, parts: HeadParts, digest: Uint8Array, bytes: number): number {
+    const pattern = this.#head
+    fill(pattern, to, at, parts)
+    to.set(digest, at + pattern.digest)
+    let end = at + pattern.bytes.length
+    if (bytes < 0x100) {
+      to[end++] = 0x18
+    } else if (bytes < 0x1_0000) {
+      to[end++] = 0x19
+      to[end++] = bytes >>> 8
+    } else {
+      to[end] = 0x1a
+      writeU32(to, end + 1, bytes)
+      return end + lengthBytesMax
+    }
+    to[end++] = bytes
+    return end
+  }
+}
+
+function fill(pattern: Pattern, to: Uint8Array, at: number, { key, args, commandId }: HeadParts): void {
+  to.set(pattern.bytes, at)
+  to.set(commandId, at + pattern.commandId)
+  if (key !== undefined) to.set(key, at + pattern.key)
+  if (args !== undefined) to.set(args, at + pattern.args)
+}
+
+function patternOf<T extends HeadStart>(codec: Codec<T>, like: T): Pattern {
+  const partsOf = (byte: number) => ({
+    key: like.key && new Uint8Array(like.key.length).fill(byte),
+    args: like.args && new Uint8Array(like.args.length).fill(byte),
+    commandId: new Uint8Array(like.commandId.length).fill(byte),
+    ciphertext: { sha256: new Uint8Array(digestBytes).fill(byte), bytes: 1 },
+  })
+  const [empty, full] = [partsOf(0), partsOf(1)]
+  const bytes = encode(codec, { ...like, ...empty })
+  const placeOf = (part: keyof typeof empty): number => {
+    const other = encode(codec, { ...like, ...empty, [part]: full[part] })
+    return bytes.findIndex((byte, at) => byte !== other[at])
+  }
+  return {
+    bytes,
+    key: placeOf('key'),
+    args: placeOf('args'),
+    commandId: placeOf('commandId'),
+    digest: placeOf('ciphertext'),
+  }
+}

@@ -1,0 +1,100 @@
+/**
+ * Idempotency keys of commands (docs/ARCHITECTURE.md "Idempotency keys"): encodes the caller's key for the command's
+ * head. Servers see two keyed hashes and no text.
+ */
+import { encode, utf8 } from '@cipherlog/core'
+import { blindIdempotencyKey, privateContentHash } from '@cipherlog/crypto/seal'
+import { commandArguments, idempotencyKeyBytesMax, type CommandArguments } from '@cipherlog/format'
+import { idempotencyKeysSince } from '@cipherlog/registry'
+import { type CallOptions } from '../model/deadline.ts'
+import { type ContentSecrets } from '../keys/content-secrets.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { type Names } from '../keys/names.ts'
+import { requireRules } from '../verify/require-rules.ts'
+
+/** Options of every write. */
+export interface WriteOptions extends CallOptions {
+  /**
+   * A name that you choose for this command, such as the id of the event that it records: 1 to 1,024 bytes of UTF-8.
+   * The first applied command under a key counts. If this client writes the same again in this namespace, the result is
+   * that first command, with `duplicate: true`. A key holds for eight days. Servers do not see its text, but other
+   * writers can test guesses of it, so do not derive it from secret content. Writes without a key are never compared: two
+   * equal records are two records.
+   */
+  readonly idempotencyKey?: string | undefined
+}
+
+/** The content of a command under a key. Equal commands have equal bytes. */
+export interface KeyedCommand {
+  readonly namespace: string
+  readonly op: string
+  /** What the stored key hides, if the command has one. */
+  readonly hides?: { readonly name: string; readonly partition?: string | undefined } | undefined
+  readonly content: Uint8Array
+}
+
+export interface KeyedArguments {
+  /** Encoded arguments of the command. */
+  readonly args: Uint8Array
+  /** Every content hash that an earlier, equal command may carry. Computed on demand, because most commands are new. */
+  readonly contents: Iterable<Uint8Array>
+}
+
+interface KeyedContext {
+  readonly names: Names
+  readonly view: LogView
+  readonly cluster: Uint8Array
+  readonly contentSecrets: ContentSecrets
+}
+
+/**
+ * The arguments of a command with a key. The key itself stays hidden as it was when the namespace began, so that a repetition is
+ * recognised whatever happens to name keys.
+ * @param others - its other arguments. The same command with others is still a repetition: a job that runs again has
+ *   read a newer value.
+ * @throws TypeError, RangeError on an invalid key.
+ * @throws PolicyError `ERR_POLICY_RULES` if the log's rules know no keys; CipherlogError `ERR_KEY_MISSING` without a
+ *   name key.
+ */
+export async function argumentsWith(
+  idempotencyKey: string,
+  { namespace, op, hides, content }: KeyedCommand,
+  { names, view, cluster, contentSecrets }: KeyedContext,
+  others: CommandArguments = {},
+): Promise<KeyedArguments> {
+  checkText(idempotencyKey)
+  const { first, current } = names.versionsOf(namespace)
+  await requireRules(view, idempotencyKeysSince, 'idempotency keys')
+  const blinded = Array.from({ length: current - first + 1 }, (_, i) => {
+    const nameKey = names.nameKey(first + i).key
+    const key = hides && names.keyOf(namespace, hides.name, hides.partition, first + i)
+    return blindIdempotencyKey({ nameKey, cluster, namespace, idempotencyKey, op, key, content })
+  })
+  const shown = {
+    key: blinded[0]!.key,
+    content: privateContentHash(contentSecrets.current(), idempotencyKey, blinded.at(-1)!.content),
+  }
+  function* contents(): Generator<Uint8Array> {
+    yield shown.content
+    const secrets = contentSecrets.all()
+    for (const each of blinded) {
+      // Older clients sent this hash as it is.
+      yield each.content
+      for (const secret of secrets) yield privateContentHash(secret, idempotencyKey, each.content)
+    }
+  }
+  return {
+    args: encode(commandArguments, { ...others, idempotencyKey: shown }),
+    contents: { [Symbol.iterator]: contents },
+  }
+}
+
+function checkText(idempotencyKey: string): void {
+  if (typeof idempotencyKey !== 'string' || !idempotencyKey.isWellFormed()) {
+    throw new TypeError('an idempotency key is well-formed text')
+  }
+  const { length } = utf8(idempotencyKey)
+  if (length < 1 || length > idempotencyKeyBytesMax) {
+    throw new RangeError(`an idempotency key has 1 to ${idempotencyKeyBytesMax} bytes, not ${length}`)
+  }
+}

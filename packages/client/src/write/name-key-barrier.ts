@@ -1,0 +1,67 @@
+/** Writes of names while the name key is replaced (docs/PROTOCOL.md "Name keys"). */
+import { errorCode } from '@cipherlog/core'
+import { type LogView } from '../verify/log-view.ts'
+
+/** How often a write begins. Each time that it has to, the name key was replaced. */
+const attemptsMax = 20
+
+/** Writes again under the newest name key if that was replaced on the way. */
+export function underNameKey<T>(writer: { readonly view: LogView }, write: () => Promise<T>, attempt = 1): Promise<T> {
+  const { view } = writer
+  const { length } = view.current.registry.nameKeys
+  return write().catch(async (error: unknown) => {
+    const isOvertaken = errorCode(error) === 'ERR_REJECTED_NAME_KEY' && attempt < attemptsMax
+    const newer = isOvertaken ? await view.find(({ registry }) => registry.nameKeys[length]) : undefined
+    if (newer === undefined) throw error
+    return underNameKey(writer, write, attempt + 1)
+  })
+}
+
+/** Writes that began under the same name key. */
+interface Turn {
+  /** Name keys that the client knew of by then. */
+  readonly nameKeys: number
+  /** Writes without an answer. */
+  open: number
+  /** Settles once all writes of earlier turns have their answers; undefined if they have. */
+  before: Promise<void> | undefined
+  /** Tells the next turn that the last write of this one has its answer. */
+  over?: () => void
+}
+
+/**
+ * Keeps the order of a client's writes. One under an earlier name key may have to be written again. So writes under the next key
+ * begin once all earlier ones have their answers.
+ */
+export class NameKeyTurns {
+  readonly #view: LogView
+  #present: Turn = { nameKeys: 0, open: 0, before: undefined }
+
+  constructor(view: LogView) {
+    this.#view = view
+  }
+
+  /** As {@link underNameKey}. */
+  take<T>(write: () => Promise<T>): Promise<T> {
+    const turn = this.#turnOf(this.#view.current.registry.nameKeys.length)
+    const begin = (): Promise<T> => underNameKey({ view: this.#view }, write)
+    const written = turn.before === undefined ? begin() : turn.before.then(begin)
+    turn.open++
+    const end = (): void => {
+      if (--turn.open === 0) turn.over?.()
+    }
+    written.then(end, end)
+    return written
+  }
+
+  #turnOf(nameKeys: number): Turn {
+    const last = this.#present
+    if (last.nameKeys === nameKeys) return last
+    const turn: Turn = { nameKeys, open: 0, before: undefined }
+    if (last.open > 0) {
+      turn.before = new Promise((resolve) => (last.over = resolve))
+      void turn.before.then(() => (turn.before = undefined))
+    }
+    return (this.#present = turn)
+  }
+}

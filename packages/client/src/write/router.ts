@@ -1,0 +1,162 @@
+/**
+ * Hands commands to the log that serves their place, each log with bundles and a session of its own. In a cluster with
+ * one log that is all.
+ *
+ * Invariants: commands of one log keep the order in which they were handed in. A command of a log that has ended goes on
+ * to the next one as it was sealed, and only once it is certain that the ended log has not applied it.
+ */
+import { decode, DecodeError, toHex } from '@cipherlog/core'
+import { labelledHash, labels } from '@cipherlog/crypto/hash'
+import { keyEnvelope, type CommandHead } from '@cipherlog/format'
+import { placeOf } from '@cipherlog/registry'
+import { Bundles, type CommandOutcome, type HandedIn, type HandInOptions } from './bundler.ts'
+import { type CallLimits } from '../model/deadline.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { despitePassingFaults } from '../transport/read-retries.ts'
+import { type Command } from './seal-bundle.ts'
+import { type SealedCommand, type SessionOptions } from './session.ts'
+
+/** Largest number of envelopes that are kept for further logs. A client has one for each keyset and version. */
+const envelopesMax = 64
+
+export class RoutedBundles {
+  readonly #options: SessionOptions
+  readonly #ofLog = new Map<OpenLog, Bundles>()
+  /** Their log is not known yet. Later ones wait behind them. */
+  readonly #waiting: { readonly handedIn: HandedIn; readonly isOpen: Promise<unknown> }[] = []
+  /** Commands that put an envelope on a log, by hex of its id. Each log needs the envelopes that its commands name. */
+  readonly #envelopes = new Map<string, SealedCommand>()
+  /** Envelopes of {@link #envelopes} that a log was given. */
+  readonly #given = new WeakMap<Bundles, Set<string>>()
+
+  constructor(options: SessionOptions) {
+    this.#options = options
+    this.#bundlesOf(options.view.logs.root)
+  }
+
+  /** As {@link RoutedBundles.handIn}. @returns one outcome each, whatever the verdict. */
+  add(commands: readonly Command[], options?: HandInOptions): Promise<CommandOutcome[]> {
+    return new Promise((resolve, reject) => this.handIn(commands, resolve, reject, options))
+  }
+
+  /** As {@link RoutedBundles.add}, for a bundle that is applied as a whole or not at all. */
+  addAtomic(commands: readonly SealedCommand[], limits?: CallLimits): Promise<CommandOutcome[]> {
+    return new Promise((resolve, reject) => this.handIn(commands, resolve, reject, { isAtomic: true, limits }))
+  }
+
+  /** Hands a command to one log, whatever that serves. */
+  addTo(log: OpenLog, command: SealedCommand, limits?: CallLimits): Promise<CommandOutcome[]> {
+    return new Promise((resolve, reject) => this.#bundlesOf(log).handIn([command], resolve, reject, { limits }))
+  }
+
+  /** As {@link Bundles.handIn}. @param options.log - default: the one that serves the last command. */
+  handIn(
+    commands: readonly Command[],
+    resolve: HandedIn['resolve'],
+    reject: HandedIn['reject'],
+    options?: HandInOptions & { readonly log?: OpenLog | undefined },
+  ): void {
+    const { logs } = this.#options.view
+    const log = options?.log ?? (this.#waiting.length === 0 ? logs.at(() => placeFor(commands)) : undefined)
+    if (log !== undefined) this.#give(log, { commands, resolve, reject, options })
+    else this.#wait([{ commands, resolve, reject, options }])
+  }
+
+  /** Commands that were not sent reject with `ERR_CLOSED`. */
+  close(): void {
+    for (const bundles of this.#ofLog.values()) bundles.close()
+  }
+
+  #wait(handedIn: readonly HandedIn[]): void {
+    const isWaiting = this.#waiting.length > 0
+    const { view, replicas, deadlineMs } = this.#options
+    for (const each of handedIn) {
+      // Logs are opened side by side, so each command's time runs from now. A caller that waits for one gets the error.
+      const limits = { timeoutMs: deadlineMs, signal: each.options?.limits?.signal }
+      const isOpen = despitePassingFaults(replicas, limits, () => view.logs.find(() => placeFor(each.commands)))
+      isOpen.catch(ignore)
+      this.#waiting.push({ handedIn: each, isOpen })
+    }
+    if (!isWaiting && handedIn.length > 0) void this.#findLogs()
+  }
+
+  /** Never rejects: the callers have the errors. */
+  async #findLogs(): Promise<void> {
+    for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
+      const { handedIn, isOpen } = next
+      const { commands, reject } = handedIn
+      try {
+        await isOpen
+        // The directory may have changed while earlier commands waited.
+        this.#give(await this.#options.view.logs.find(() => placeFor(commands)), handedIn)
+      } catch (error) {
+        reject(error)
+      }
+      this.#waiting.shift()
+    }
+  }
+
+  #give(log: OpenLog, { commands, resolve, reject, options }: HandedIn): void {
+    const bundles = this.#bundlesOf(log)
+    if (this.#options.view.logs.areMany) this.#giveEnvelopes(bundles, commands)
+    bundles.handIn(commands, resolve, reject, options)
+  }
+
+  #bundlesOf(log: OpenLog): Bundles {
+    let bundles = this.#ofLog.get(log)
+    if (bundles === undefined) {
+      const { view, replicas } = log
+      bundles = new Bundles({ ...this.#options, view, replicas, moveOn: (handedIn) => this.#wait(handedIn) })
+      this.#ofLog.set(log, bundles)
+    }
+    return bundles
+  }
+
+  /** Puts envelopes on a log before commands that name them. If it has one already, it rejects that, which is no harm. */
+  #giveEnvelopes(bundles: Bundles, commands: readonly Command[]): void {
+    const given = this.#given.get(bundles) ?? new Set<string>()
+    this.#given.set(bundles, given)
+    for (const command of commands) {
+      const own = 'pattern' in command ? undefined : envelopeOf(command.head)
+      if (own !== undefined) {
+        given.add(own)
+        this.#envelopes.set(own, command as SealedCommand)
+        if (this.#envelopes.size > envelopesMax) this.#envelopes.delete(this.#envelopes.keys().next().value!)
+        continue
+      }
+      const named = 'pattern' in command ? command.pattern.envelope : command.head.envelope
+      const name = named && toHex(named)
+      const envelope = name === undefined || given.has(name) ? undefined : this.#envelopes.get(name)
+      if (envelope === undefined) continue
+      given.add(name!)
+      bundles.handIn([envelope], ignore, ignore)
+    }
+  }
+}
+
+/** The commands that name the envelope learn of it. */
+const ignore = (): void => undefined
+
+/** Where commands that stay together belong: an envelope goes with the command that names it. */
+function placeFor(commands: readonly Command[]): Uint8Array {
+  const command = commands.at(-1)!
+  return 'pattern' in command
+    ? placeOf(command.pattern.namespace, command.key)
+    : placeOf(command.head.namespace, command.head.key)
+}
+
+/** Hex of the id of the envelope that a command puts on the log, if other logs may get it too: one with a subject stays in one. */
+function envelopeOf({ op, args }: CommandHead): string | undefined {
+  if (op !== 'envelope' || args === undefined || hasSubject(args)) return undefined
+  return toHex(labelledHash(labels.envelopeId, args))
+}
+
+function hasSubject(args: Uint8Array): boolean {
+  try {
+    return decode(keyEnvelope, args).subject !== undefined
+  } catch (error) {
+    // A rewrap has the same operation.
+    if (error instanceof DecodeError) return false
+    throw error
+  }
+}

@@ -1,0 +1,107 @@
+/**
+ * Heads and bodies of a whole bundle. Contents are sealed here, all in one call, and their digests go straight into the
+ * heads: command by command it takes ten times as long.
+ *
+ * The slow twin is `sealContent` with {@link ClientSession.seal}: the same commands give the same bytes.
+ */
+import { encode, type Random } from '@cipherlog/core'
+import { contentAt, sealedBytes, sealValues } from '@cipherlog/crypto/seal'
+import { commandHead, type CommandHead } from '@cipherlog/format'
+import { type HeadParts, type HeadPattern } from './head-template.ts'
+import { type SealedCommand } from './session.ts'
+
+const idBytes = 16
+const keyBytes = 32
+const digestBytes = 32
+
+/** A command of suite 1 whose content is sealed when its bundle leaves. */
+export interface OpenCommand {
+  readonly pattern: HeadPattern
+  readonly key: Uint8Array | undefined
+  readonly args: Uint8Array | undefined
+  readonly contentKey: Uint8Array
+  readonly content: Uint8Array
+}
+
+export type Command = OpenCommand | SealedCommand
+
+/** What a command takes of its bundle at most: bytes of the encoded head, and of the bodies. */
+export function sizeOf(command: Command): { readonly headBytes: number; readonly bodyBytes: number } {
+  if ('pattern' in command) {
+    return { headBytes: command.pattern.headBytesMax, bodyBytes: sealedBytes(command.content.length) }
+  }
+  const { head } = command
+  const { ciphertext, proof, wraps } = head
+  const bodyBytes = (ciphertext?.bytes ?? 0) + (proof?.bytes ?? 0) + (wraps?.bytes ?? 0)
+  return { headBytes: headBytesMax(head), bodyBytes }
+}
+
+/** No less than the head's encoding has: making that just to measure it takes 2 µs. */
+export function headBytesMax({ namespace, op, key, circuit, args, ciphertext, proof, wraps }: CommandHead): number {
+  const texts = namespace.length + op.length + (key?.length ?? 0) + (circuit?.length ?? 0) + (args?.length ?? 0)
+  const bodies = Number(ciphertext !== undefined) + Number(proof !== undefined) + Number(wraps !== undefined)
+  return 100 + texts + 44 * bodies
+}
+
+/** @returns the encoded heads and the bodies of all commands, one after the other. */
+export function sealTogether(
+  commands: readonly Command[],
+  random: Random,
+): { readonly heads: Uint8Array; readonly body: Uint8Array } {
+  let [headBytes, bodyBytes, contextBytes, count] = [0, 0, 0, 0]
+  for (const command of commands) {
+    const size = sizeOf(command)
+    headBytes += size.headBytes
+    bodyBytes += size.bodyBytes
+    if (!('pattern' in command)) continue
+    contextBytes += command.pattern.contextBytes
+    count++
+  }
+  const body = new Uint8Array(bodyBytes)
+  const contentKeys = new Uint8Array(keyBytes * count)
+  const contexts = new Uint8Array(contextBytes)
+  const places = new Uint32Array(3 * count)
+  const parts: HeadParts[] = []
+  const ids = random.bytes(idBytes * count)
+  let [at, contextEnd] = [0, 0]
+  for (const command of commands) {
+    if (!('pattern' in command)) {
+      const { ciphertext, proof, wraps } = command.bodies
+      for (const part of [ciphertext, proof, wraps]) {
+        if (part === undefined) continue
+        body.set(part, at)
+        at += part.length
+      }
+      continue
+    }
+    const { pattern, content, contentKey, key, args } = command
+    const i = parts.length
+    const own = { key, args, commandId: ids.subarray(idBytes * i, idBytes * (i + 1)) }
+    parts.push(own)
+    pattern.writeContext(contexts, contextEnd, own)
+    contextEnd += pattern.contextBytes
+    contentKeys.set(contentKey, keyBytes * i)
+    places[3 * i] = contextEnd
+    places[3 * i + 1] = at
+    places[3 * i + 2] = content.length
+    body.set(content, at + contentAt)
+    at += sealedBytes(content.length)
+  }
+  const digests = sealValues({ contentKeys, contexts, places, body, random })
+
+  const heads = new Uint8Array(headBytes)
+  let [end, sealed] = [0, 0]
+  for (const command of commands) {
+    if ('pattern' in command) {
+      const digest = digests.subarray(digestBytes * sealed, digestBytes * (sealed + 1))
+      const bytes = sealedBytes(command.content.length)
+      end = command.pattern.writeHead(heads, end, parts[sealed]!, digest, bytes)
+      sealed++
+    } else {
+      const head = encode(commandHead, command.head)
+      heads.set(head, end)
+      end += head.length
+    }
+  }
+  return { heads: heads.subarray(0, end), body }
+}

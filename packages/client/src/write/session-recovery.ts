@@ -1,0 +1,288 @@
+/**
+ * Finds out what happened to a bundle after one replica has claimed that its session is over (docs/ARCHITECTURE.md
+ * "Sessions").
+ *
+ * Nobody signs a refusal. A faulty leader can append a bundle and claim that its session has expired. If the commands
+ * then went into a new session, they would count twice. So the other replicas are asked for the last answer in the
+ * session. Either one of them has signed for these bytes, or enough of them know that the bytes can never be applied,
+ * because the session has ended or other bytes used the sequence. If the session is still open, a bundle that must be
+ * rejected first uses the sequence up.
+ *
+ * Invariant: `unused` means that none of these bytes was applied or ever will be.
+ */
+import {
+  CipherlogError,
+  decode,
+  encode,
+  equalBytes,
+  NotLeaderError,
+  sleep,
+  toHex,
+  type Random,
+  type TimedClock,
+} from '@cipherlog/core'
+import { labels, sha256 } from '@cipherlog/crypto/hash'
+import { signLabelled } from '@cipherlog/crypto/signature'
+import {
+  bundleBytesMax,
+  commandBundle,
+  entryKinds,
+  signedCommandBundle,
+  type Applied,
+  type CommandBundle,
+} from '@cipherlog/format'
+import { type Proposal } from '../transport/connection.ts'
+import { openApplied, type Delivered, type SessionRefusal } from './delivery.ts'
+import { findPresentKey, type Identity } from '../keys/identity.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { leaderIdOf, type Replicas } from '../transport/replicas.ts'
+
+/** Time for which one round waits for replicas that do not answer. */
+const roundMsMax = 2_000
+
+/** One or more signed bundles that were sent under one sequence of one session. */
+export type Sent = readonly [Uint8Array, ...Uint8Array[]]
+
+interface SequenceQuestion extends Pick<CommandBundle, 'client' | 'session' | 'firstSequence'> {
+  readonly sent: Sent
+  /** The log of the bundles, if it has ended. Those who are asked have its sessions as they were at its end. */
+  readonly ended?: LogView | undefined
+}
+
+function questionOf(sent: Sent): SequenceQuestion {
+  return { ...openSent(sent[0]), sent }
+}
+
+/** Decodes a bundle of this client. @throws DecodeError */
+export function openSent(signed: Uint8Array): CommandBundle {
+  return decode(commandBundle, decode(signedCommandBundle, signed, bundleBytesMax + 128)[0])
+}
+
+export interface AskOptions {
+  readonly replicas: Replicas
+  readonly view: LogView
+  readonly clock: TimedClock
+}
+
+interface SigningOptions {
+  readonly identity: Identity
+  readonly random: Random
+}
+
+/** `signed`: the bundle to which the answer belongs. */
+export type SequenceOutcome =
+  | { readonly outcome: 'applied'; readonly signed: Uint8Array; readonly delivered: Delivered }
+  | { readonly outcome: 'unused' }
+  | { readonly outcome: 'unknown' }
+
+/**
+ * One replica's answer. `open`: the sequence can still be used. `forgotten`: it cannot, and the replica no longer knows
+ * the last answer in the session.
+ */
+type Word = Exclude<SequenceOutcome, { outcome: 'unknown' }> | { readonly outcome: 'open' | 'forgotten' } | undefined
+
+/**
+ * Asks until the outcome is certain or the time is over.
+ * @param options.refusal - the refusal to check. If the bytes were sent before without an answer, a replica that is
+ *   alone in its cluster is asked too.
+ */
+export async function settleSequence(
+  sent: Sent,
+  { refusal, ...options }: AskOptions & SigningOptions & { readonly refusal: SessionRefusal },
+): Promise<SequenceOutcome> {
+  const { replicas, view, clock, identity } = options
+  const { address: refusedBy, maybeAppended, deadline } = refusal
+  const question = questionOf(sent)
+  const { members } = view.signers
+  const alone = members.length === 1
+  // No other replica can have seen the bytes, and this one could deny everything.
+  if (alone && !maybeAppended) return { outcome: 'unused' }
+  // Fewer than half of n replicas may lie, and the one that refused may be among them. Then this many answers of others
+  // include an honest one.
+  const wordsNeeded = Math.max(1, Math.floor((members.length - 1) / 2))
+  const notFrom = alone || replicas.closed.aborted ? undefined : replicaAt(refusedBy, replicas)
+  for (let attempt = 0; !replicas.closed.aborted; attempt++) {
+    if (refusal.error.code === 'ERR_SIGNATURE') {
+      await findPresentKey(identity, view).catch((error: unknown) => {
+        // Another process has the key. What was sent before may have been applied, which the others can still say.
+        if (!maybeAppended || !(error instanceof CipherlogError)) throw error
+      })
+    }
+    const asked = alone ? [refusedBy] : replicas.addresses.filter((address) => address !== refusedBy)
+    // Bytes that were sent long ago may have been applied before the session ended.
+    const { settled, open } = await askAll(question, asked, { wordsNeeded, maybeOld: maybeAppended, notFrom }, options)
+    if (settled !== undefined) return settled
+    const pause = replicas.backoff(attempt)
+    if (clock.monotonic() + pause > deadline) break
+    // A replica may call the session open because it lags. The leader then refuses this bundle too.
+    if (open) await Promise.race([propose(blocking(sent[0], options), replicas), sleep(clock, roundMsMax)])
+    await sleep(clock, pause)
+  }
+  return { outcome: 'unknown' }
+}
+
+/**
+ * As {@link settleSequence}, for a log that has ended. Its successor has the sessions as they were at the end, where
+ * nothing can follow any more. So a quorum of the successor's members says what became of the bytes.
+ */
+export async function settleEnded(
+  sent: Sent,
+  { refusal, view, clock, replicas }: AskOptions & { readonly refusal: SessionRefusal },
+): Promise<SequenceOutcome> {
+  const question = { ...questionOf(sent), ended: view }
+  for (let attempt = 0; !replicas.closed.aborted; attempt++) {
+    const heir = await heirOf(view)
+    if (heir !== undefined) {
+      const wordsNeeded = Math.floor(heir.view.signers.members.length / 2) + 1
+      const rules = { wordsNeeded, maybeOld: refusal.maybeAppended }
+      const { settled } = await askAll(question, heir.replicas.addresses, rules, { ...heir, clock })
+      if (settled !== undefined) return settled
+    }
+    const pause = replicas.backoff(attempt)
+    if (clock.monotonic() + pause > refusal.deadline) break
+    await sleep(clock, pause)
+  }
+  return { outcome: 'unknown' }
+}
+
+/** Undefined: no replica could say, or the successor does not answer yet. */
+async function heirOf(view: LogView): Promise<OpenLog | undefined> {
+  try {
+    return await view.logs.heirOf(view)
+  } catch (error) {
+    if (error instanceof CipherlogError) return undefined
+    throw error
+  }
+}
+
+/** The replicas' answer for these bytes, without any change to the log; undefined if none of them knows it. */
+export async function lookUpSent(signed: Uint8Array, options: AskOptions): Promise<Delivered | undefined> {
+  const { view, clock } = options
+  const heir = view.logs.areMany && (await view.logs.hasEnded(view)) ? await view.logs.heirOf(view) : undefined
+  const asked = heir === undefined ? options : { ...heir, clock }
+  const { settled, answered, error } = await askAll(
+    { ...questionOf([signed]), ended: heir && view },
+    asked.replicas.addresses,
+    { wordsNeeded: Infinity, maybeOld: true },
+    asked,
+  )
+  if (settled?.outcome === 'applied') return settled.delivered
+  if (!answered) throw error ?? new CipherlogError('ERR_UNAVAILABLE', 'No replica answered; try again.')
+  return undefined
+}
+
+interface Round {
+  readonly settled: SequenceOutcome | undefined
+  /** A replica says that the sequence can still be used. */
+  readonly open: boolean
+  readonly answered: boolean
+  readonly error: CipherlogError | undefined
+}
+
+interface RoundRules {
+  /** Number of replicas that must say `unused`. A replica counts once, even if it answers at several addresses. */
+  readonly wordsNeeded: number
+  readonly maybeOld: boolean
+  /** The replica whose refusal is checked. */
+  readonly notFrom?: string | undefined
+}
+
+/** Asks all replicas at once, and returns as soon as the outcome is certain. */
+function askAll(
+  question: SequenceQuestion,
+  addresses: readonly string[],
+  { wordsNeeded, maybeOld, notFrom }: RoundRules,
+  { replicas, view, clock }: AskOptions,
+): Promise<Round> {
+  return new Promise((resolve, reject) => {
+    let [open, left, answered] = [false, addresses.length, false]
+    const unused = new Set<string>()
+    let error: CipherlogError | undefined
+    const end = (settled?: SequenceOutcome): void => {
+      cancel()
+      resolve({ settled, open, answered, error })
+    }
+    const cancel = clock.after(roundMsMax, end)
+    if (left === 0) end()
+    for (const address of addresses) {
+      wordOf(question, address, { replicas, view })
+        .then((word) => {
+          if (word !== undefined) answered = true
+          if (word?.outcome === 'applied') end(word)
+          const isUnused = word?.outcome === 'unused' || (word?.outcome === 'forgotten' && !maybeOld)
+          const replica = replicaAt(address, replicas)
+          if (isUnused && replica !== notFrom) unused.add(replica)
+          if (unused.size >= wordsNeeded) end({ outcome: 'unused' })
+          if (word?.outcome === 'open') open = true
+        })
+        .catch((thrown: unknown) => {
+          // The replica cannot be reached, or its answer is not valid. Others are asked too.
+          if (thrown instanceof CipherlogError) error = thrown
+          else reject(thrown as Error)
+        })
+        .finally(() => {
+          if (--left === 0) end()
+        })
+    }
+  })
+}
+
+/** Identifies the replica at an address by its TLS key. With certificates of a CA, by the address. */
+function replicaAt(address: string, replicas: Replicas): string {
+  const { peerKey } = replicas.connection(address)
+  return peerKey === undefined ? address : toHex(peerKey)
+}
+
+/** Undefined: this replica has not reached the session yet, or its version does not say enough. */
+async function wordOf(
+  { client, session, firstSequence, sent, ended }: SequenceQuestion,
+  address: string,
+  { replicas, view }: Pick<AskOptions, 'replicas' | 'view'>,
+): Promise<Word> {
+  const { highWaterMark, open, lastAnswer } = await replicas.connection(address).session(client, session, ended?.group)
+  let last: Applied | undefined
+  if (lastAnswer !== undefined) {
+    last = openApplied(lastAnswer, { signers: view.signers, history: (ended ?? view).history })
+    const signed = sent.find((bytes) => equalBytes(sha256(bytes), last!.digest))
+    if (signed !== undefined) {
+      return { outcome: 'applied', signed, delivered: { ...last, signedAnswer: lastAnswer, duplicate: true } }
+    }
+  }
+  if (open === undefined || highWaterMark < session) return undefined
+  const here = open.find(({ number }) => number === session)
+  if (here !== undefined && here.lastSequence < firstSequence)
+    return { outcome: ended === undefined ? 'open' : 'unused' }
+  // The session is open and has no answer. The replica's version reports none, and it may have applied exactly these
+  // bytes.
+  if (last === undefined) return here === undefined ? { outcome: 'forgotten' } : undefined
+  return { outcome: 'unused' }
+}
+
+/** A bundle for the same sequence that must be rejected, because its `notAfter` has passed. */
+function blocking(signed: Uint8Array, { identity, random }: SigningOptions): Proposal | undefined {
+  const { heads, ...bundle } = openSent(signed)
+  if (!equalBytes(bundle.client, identity.client)) return undefined
+  const { namespace, op, keyset, keyEpoch, suite } = heads[0]!
+  const head = { namespace, op, keyset, keyEpoch, suite, commandId: random.bytes(16) }
+  const bytes = encode(commandBundle, { ...bundle, heads: [head], notAfter: 0 })
+  return {
+    kind: entryKinds.commandBundle,
+    signed: encode(signedCommandBundle, [bytes, signLabelled(identity.secretKey, labels.bundle, bytes)]),
+    body: new Uint8Array(0),
+    receipt: false,
+  }
+}
+
+/** The answer does not matter here, because the other replicas are asked whether it was applied. */
+async function propose(proposal: Proposal | undefined, replicas: Replicas): Promise<void> {
+  if (proposal === undefined) return
+  const address = replicas.preferred
+  try {
+    await replicas.connection(address).propose(proposal)
+  } catch (error) {
+    if (!(error instanceof CipherlogError)) throw error
+    if (error instanceof NotLeaderError) await replicas.follow(leaderIdOf(error), address)
+    else replicas.next(address)
+  }
+}

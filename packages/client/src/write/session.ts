@@ -1,0 +1,194 @@
+/**
+ * A client session on the log (docs/PROTOCOL.md "Client sessions"): a signed leaf opens it, and one bundle follows
+ * another.
+ *
+ * Invariants: a session number is saved before it is sent, and never used twice. `nextSequence` changes only when a
+ * bundle was applied. One sender uses a session.
+ */
+import { CborWriter, encode, errorCode, inPieces, majorType, PolicyError, sleep, type Random } from '@cipherlog/core'
+import { labels } from '@cipherlog/crypto/hash'
+import { signLabelled } from '@cipherlog/crypto/signature'
+import {
+  commandBundle,
+  commandHead,
+  entryKinds,
+  formatVersion,
+  joinBodies,
+  sessionOpening,
+  signedCommandBundle,
+  signedSessionOpening,
+  verdicts,
+  type CommandBodies,
+  type CommandHead,
+} from '@cipherlog/format'
+import { deliver, type DeliveryOptions } from './delivery.ts'
+import { RejectedError } from '../model/errors.ts'
+import { checkMayWrite, findPresentKey, type Identity } from '../keys/identity.ts'
+import { sealTogether, type Command } from './seal-bundle.ts'
+
+/** An opening is applied at once or not at all. */
+const openingMsMax = 600_000
+/** Other processes and handles of the same client take numbers too, many at once if they start together. */
+const attemptsMax = 10
+/** A group follows a key event within about a second. */
+const followMs = 250
+/**
+ * A replica may name any high-water mark. A greater jump than this is a lie that would use the numbers up. An honest
+ * mark rises by at most 256 with each opening.
+ */
+const jumpMax = 2 ** 32
+
+export interface SealedCommand {
+  readonly head: CommandHead
+  readonly bodies: CommandBodies
+}
+
+/** A bundle as it is sent. */
+export interface SignedBundle {
+  /** The signed CBOR array. */
+  readonly signed: Uint8Array
+  /** Bodies of all commands in turn. */
+  readonly body: Uint8Array
+}
+
+export interface SealedBundle extends SignedBundle {
+  readonly heads: readonly CommandHead[]
+}
+
+export interface SessionOptions extends DeliveryOptions {
+  readonly identity: Identity
+  readonly random: Random
+}
+
+export class ClientSession {
+  readonly number: number
+  readonly #options: SessionOptions
+  /** For command ids and salts. */
+  readonly #random: Random
+  nextSequence = 1
+
+  private constructor(number: number, options: SessionOptions) {
+    this.number = number
+    this.#options = options
+    this.#random = inPieces(options.random)
+  }
+
+  /**
+   * Opens a session above every number that this client has used.
+   * @throws PolicyError `ERR_POLICY_CLIENT`, `ERR_POLICY_REVOKED`, `ERR_POLICY_SESSION_NUMBER`; RejectedError
+   *   `ERR_REJECTED_SEEN` if the log does not know a checkpoint that this client has verified; as {@link deliver}.
+   */
+  static async open(options: SessionOptions): Promise<ClientSession> {
+    const { view, replicas, identity, clock, random } = options
+    for (let attempt = 1; ; attempt++) {
+      await checkMayWrite(identity, view)
+      const { highWaterMark } = await replicas.read((connection) => connection.session(identity.client))
+      // Clients that lost a number try again at the same time. The log only takes rising numbers, so each adds a random
+      // number, and the higher its number, the later it is sent.
+      const lot = attempt === 1 ? 0 : random.bytes(1)[0]!
+      if (lot > 0) await sleep(clock, (lot * attempt) / 4)
+      const number = numberAfter(highWaterMark, view.history.session) + lot
+      await view.history.setSession(number)
+      const signed = signOpening(number, options)
+      try {
+        const { verdicts: answer, leaf } = await deliver(
+          { kind: entryKinds.sessionOpening, signed, body: new Uint8Array(0), receipt: false },
+          1,
+          options,
+        )
+        const verdict = answer[0]!
+        if (verdict === verdicts.applied) return new ClientSession(number, options)
+        // The log keeps the newest checkpoints only. It may know a newer one.
+        const again = verdict === verdicts.seen && attempt === 1
+        if (!again) throw new RejectedError(verdict, `${view.history.origin}#${leaf}`)
+        await view.refresh()
+      } catch (error) {
+        const code = errorCode(error)
+        if ((code !== 'ERR_SESSION_EXPIRED' && code !== 'ERR_SIGNATURE') || attempt >= attemptsMax) throw error
+        if (code === 'ERR_SIGNATURE') {
+          // The client has changed its key a moment ago, and a group may hear of it later.
+          await sleep(clock, followMs)
+          await findPresentKey(identity, view)
+        }
+      }
+    }
+  }
+
+  /** Signs commands as the session's next bundle. Sends nothing and uses no sequence up. */
+  seal(commands: readonly SealedCommand[], options: { readonly atomic?: boolean } = {}): SealedBundle {
+    const heads = commands.map(({ head }) => head)
+    const bundle = this.#encode(heads, options.atomic)
+    return { signed: this.#sign(bundle), body: joinBodies(commands.map(({ bodies }) => bodies)), heads }
+  }
+
+  /** As {@link ClientSession.seal}, for commands whose contents are sealed only now. */
+  sealTogether(commands: readonly Command[]): SignedBundle {
+    const { heads, body } = sealTogether(commands, this.#random)
+    // The heads are the last field, so the bytes before them are the same for one head and for many.
+    const single = this.#encode([anyHead])
+    const writer = new CborWriter(single.length + heads.length)
+    writer.raw(single.subarray(0, -1 - anyHeadBytes))
+    writer.head(majorType.array, commands.length)
+    writer.raw(heads)
+    return { signed: this.#sign(writer.finishView()), body }
+  }
+
+  #encode(heads: CommandHead[], atomic?: boolean): Uint8Array {
+    const { identity, view } = this.#options
+    const { registry } = view.current
+    return encode(commandBundle, {
+      version: formatVersion,
+      cluster: registry.cluster,
+      group: view.group,
+      generation: view.generation,
+      registry: registry.head.number,
+      client: identity.client,
+      session: this.number,
+      firstSequence: this.nextSequence,
+      auth: 1,
+      heads,
+      ...(atomic === undefined ? {} : { atomic }),
+    })
+  }
+
+  #sign(bundle: Uint8Array): Uint8Array {
+    const { secretKey } = this.#options.identity
+    return encode(signedCommandBundle, [bundle, signLabelled(secretKey, labels.bundle, bundle)])
+  }
+}
+
+/** The smallest head that a bundle can be encoded with. */
+const anyHead: CommandHead = {
+  ...{ namespace: 'a', op: 'a', keyset: new Uint8Array(16), keyEpoch: 1, suite: 1, commandId: new Uint8Array(16) },
+}
+const anyHeadBytes = encode(commandHead, anyHead).length
+
+function numberAfter(claimed: number, remembered: number): number {
+  if (claimed - remembered > jumpMax) {
+    throw new PolicyError(
+      'ERR_POLICY_SESSION_NUMBER',
+      `The replica says that this client used session ${claimed}, it remembers ${remembered}; ask another replica.`,
+      { details: { claimed, remembered } },
+    )
+  }
+  return Math.max(claimed, remembered) + 1
+}
+
+function signOpening(number: number, { view, identity, clock, random }: SessionOptions): Uint8Array {
+  const { registry, batchRecord } = view.current
+  const { treeSize, rootHash } = view.history.head!
+  // The bytes differ by chance. If two handles signed the same bytes in one millisecond, both would take the session
+  // for their own.
+  const [high = 0, low = 0] = random.bytes(2)
+  const opening = encode(sessionOpening, {
+    version: formatVersion,
+    cluster: registry.cluster,
+    group: view.group,
+    generation: view.generation,
+    client: identity.client,
+    number,
+    seen: { treeSize, rootHash },
+    notAfter: Math.max(clock.now(), batchRecord.logTime) + openingMsMax - (256 * high + low),
+  })
+  return encode(signedSessionOpening, [opening, signLabelled(identity.secretKey, labels.openSession, opening)])
+}
