@@ -4,8 +4,8 @@
  * writes and a namespace that keeps everything.
  */
 import { sleep, systemClock } from '@cipherlog/core'
-import { TestCluster, Writer } from '../../packages/server/src/pipeline/cluster.fixture.ts'
-import { leaderOf, MemoryNode } from '../../packages/server/src/pipeline/many-logs.fixture.ts'
+import { TestCluster, Writer } from '../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
+import { leaderOf, MemoryNode } from '../../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
 import { inTurns, type Bench, type BenchContext } from './bench.ts'
 import { measured, ratio, type Table } from './report.ts'
 

@@ -18,8 +18,8 @@ const program = `
   import { join } from 'node:path'
   import { silentLogger } from '@cipherlog/core'
   import * as storage from '@cipherlog/storage'
-  import { openApplyNotes } from '${fileURLToPath(new URL('../../packages/server/src/host/apply-notes.ts', import.meta.url))}'
-  import { openSignedHead } from '${fileURLToPath(new URL('../../packages/server/src/host/signed-head.ts', import.meta.url))}'
+  import { openApplyNotes } from '${fileURLToPath(new URL('../../packages/server/src/host/data/marker-files.ts', import.meta.url))}'
+  import { openSignedHead } from '${fileURLToPath(new URL('../../packages/server/src/host/data/signed-head.ts', import.meta.url))}'
   const [folder, user] = process.argv.slice(1)
   const identity = { cluster: new Uint8Array(32), peerId: new Uint8Array(16) }
   const at = (name) => join(folder, name)

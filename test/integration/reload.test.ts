@@ -12,7 +12,7 @@ import {
   type NodeProcess,
 } from '@cipherlog/cli/cluster'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { browserTlsIdentity } from '../../packages/server/src/host/tls.ts'
+import { browserTlsIdentity } from '../../packages/server/src/host/net/tls.ts'
 
 let folder: string
 let node: NodeFiles

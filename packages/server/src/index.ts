@@ -1,9 +1,9 @@
 /** Runs a replica inside another process, and exports the parts that tests and tools need. */
 export { startNode, nodeVersion, type NodeOptions, type RunningNode } from './host/node.ts'
-export { isWildcard, loadConfig, parseAddress, ConfigError, type NodeConfig } from './host/config.ts'
+export { isWildcard, loadConfig, parseAddress, ConfigError, type NodeConfig } from './host/config/config.ts'
 export { checkConfig, type ConfigCheck, type Setting } from './host/config-check.ts'
-export { configuredAddresses } from './host/own-addresses.ts'
-export { createLogger, type NodeLogger } from './host/logging.ts'
+export { configuredAddresses } from './host/config/own-addresses.ts'
+export { createLogger, type NodeLogger } from './host/telemetry/logging.ts'
 export {
   cosignerMemberOf,
   describeMember,
@@ -11,16 +11,16 @@ export {
   readNodeKeys,
   writeNodeKeys,
   type MemberDescription,
-} from './host/keys.ts'
+} from './host/config/keys.ts'
 export { type ClusterApi, type NodeApi, type NodeStatus, type RequestedChange } from './node-api.ts'
-export { freePorts, portProblem } from './host/free-ports.ts'
+export { freePorts, portProblem } from './host/net/free-ports.ts'
 export {
   connectCluster,
   type BackupAnswer,
   type ClusterClient,
   type ClusterClientOptions,
-} from './host/cluster-client.ts'
-export { type BackupPlan, type PlannedLog } from './host/backup-source.ts'
+} from './host/admin/cluster-client.ts'
+export { type BackupPlan, type PlannedLog } from './host/backup/backup-source.ts'
 export { type Replicator } from './replicator.ts'
 export {
   addToBackup,
@@ -30,7 +30,7 @@ export {
   type BackedUpReplica,
   type Backup,
   type BackupContents,
-} from './host/backup.ts'
-export { type CopiedGroups } from './host/group-backups.ts'
-export { isDataLost } from './host/used-mark.ts'
-export { addRestoredGroups, writeRestoredData, type RestoredGroup } from './host/restored-data.ts'
+} from './host/backup/backup.ts'
+export { type CopiedGroups } from './host/backup/group-backups.ts'
+export { isDataLost } from './host/data/keys-used-marker.ts'
+export { addRestoredGroups, writeRestoredData, type RestoredGroup } from './host/backup/restored-data.ts'

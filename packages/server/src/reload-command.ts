@@ -1,9 +1,9 @@
 /** `cipherlog-node reload`: SIGHUP for a node, after a look at what it will read. So a service manager learns of a wrong setting. */
 import { CipherlogError } from '@cipherlog/core'
 import { type Command } from 'commander'
-import { apiIdentities } from './host/api-identities.ts'
-import { addConfigFlags, loadConfig } from './host/config.ts'
-import { readNodeKeys } from './host/keys.ts'
+import { apiIdentities } from './host/api/api-identities.ts'
+import { addConfigFlags, loadConfig } from './host/config/config.ts'
+import { readNodeKeys } from './host/config/keys.ts'
 
 export function addReloadCommand(program: Command): void {
   const reload = program

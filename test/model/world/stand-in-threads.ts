@@ -2,7 +2,7 @@
 import { loadBfvEvaluator, type BfvEvaluator, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { createMclVerifier } from '@cipherlog/proof/mcl'
-import type { ThreadedEvaluator } from '../../../packages/server/src/host/vector-evaluator.ts'
+import type { ThreadedEvaluator } from '../../../packages/server/src/host/evaluator/vector-evaluator.ts'
 
 let verifier: Promise<ProofVerifier> | undefined
 const evaluators = new Map<number, Promise<BfvEvaluator>>()

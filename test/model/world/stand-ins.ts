@@ -8,7 +8,7 @@ import { registerHooks } from 'node:module'
 const ofEveryRun = { 'cli/src/cluster/circuits.ts': './stand-in-circuits.ts' }
 const ofVirtualTime = {
   'proof/src/worker/index.ts': './stand-in-threads.ts',
-  'server/src/host/vector-evaluator.ts': './stand-in-threads.ts',
+  'server/src/host/evaluator/vector-evaluator.ts': './stand-in-threads.ts',
 }
 
 /** Call it before the product is imported. */

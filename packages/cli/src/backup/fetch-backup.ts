@@ -1,5 +1,5 @@
 /**
- * Makes a backup of running replicas (packages/server/src/host/backup-source.ts). They go on serving.
+ * Makes a backup of running replicas (packages/server/src/host/backup/backup-source.ts). They go on serving.
  *
  * Trails only grow, so what an earlier backup has is not fetched again, but for bodies of which some were erased.
  *

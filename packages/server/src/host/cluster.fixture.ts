@@ -21,12 +21,12 @@ import {
   type ChainPosition,
 } from '@cipherlog/registry'
 import { type Proposal, type ProposalAnswer } from '../node-api.ts'
-import { appliedOf } from '../pipeline/cluster.fixture.ts'
+import { appliedOf } from '../pipeline/fixtures/cluster.fixture.ts'
 import { until } from '../pipeline/replica.fixture.ts'
-import { connectCluster, type ClusterClient } from './cluster-client.ts'
-import { type NodeConfig } from './config.ts'
-import { freePorts } from './free-ports.ts'
-import { cosignerMemberOf, generateNodeKeys, writeNodeKeys } from './keys.ts'
+import { connectCluster, type ClusterClient } from './admin/cluster-client.ts'
+import { type NodeConfig } from './config/config.ts'
+import { freePorts } from './net/free-ports.ts'
+import { cosignerMemberOf, generateNodeKeys, writeNodeKeys } from './config/keys.ts'
 import { startNode, type NodeOptions, type RunningNode } from './node.ts'
 
 export interface NodePlace {

@@ -13,8 +13,8 @@ import { CipherlogError, toHex } from '@cipherlog/core'
 import { type NodeKeys } from '@cipherlog/format'
 import { openGenesis } from '@cipherlog/registry'
 import { checkOwner, readIdentity } from '@cipherlog/storage'
-import { apiIdentities } from './api-identities.ts'
-import { connectCluster } from './cluster-client.ts'
+import { apiIdentities } from './api/api-identities.ts'
+import { connectCluster } from './admin/cluster-client.ts'
 import {
   ConfigError,
   configKeys,
@@ -25,14 +25,14 @@ import {
   type Address,
   type ConfigSources,
   type NodeConfig,
-} from './config.ts'
+} from './config/config.ts'
 import { withSetting } from './exit-codes.ts'
-import { checkMember, readGenesis } from './genesis-file.ts'
-import { cosignerMemberOf, readNodeKeys } from './keys.ts'
-import { listen } from './listen.ts'
-import { configuredAddresses, missingAddresses } from './own-addresses.ts'
-import { linesOfKeys, valueAt } from './toml-lines.ts'
-import { openUsedMark } from './used-mark.ts'
+import { checkMember, readGenesis } from './config/genesis-file.ts'
+import { cosignerMemberOf, readNodeKeys } from './config/keys.ts'
+import { listen } from './net/listen.ts'
+import { configuredAddresses, missingAddresses } from './config/own-addresses.ts'
+import { linesOfKeys, valueAt } from './config/toml-lines.ts'
+import { openUsedMark } from './data/keys-used-marker.ts'
 
 const answerMsMax = 5_000
 

@@ -2,16 +2,16 @@
 import { join } from 'node:path'
 import { equalBytes, errorCode, InvariantViolation } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
-import { otherMembers } from '../pipeline/members.ts'
+import { otherMembers } from '../pipeline/membership/members.ts'
 import { NodePlacement } from '../pipeline/placement/node-placement.ts'
-import { type GroupRouter } from '../pipeline/group-router.ts'
-import { type NodeGroups } from '../pipeline/node-groups.ts'
-import { BackupAge } from './backup-age.ts'
-import { BackupSource } from './backup-source.ts'
-import { createClusterServer } from './cluster-service.ts'
-import { type Address } from './config.ts'
-import { openDiskUse } from './disk-use.ts'
-import { Introductions } from './introductions.ts'
+import { type GroupRouter } from '../pipeline/groups/group-router.ts'
+import { type NodeGroups } from '../pipeline/groups/node-groups.ts'
+import { BackupAge } from './backup/backup-age.ts'
+import { BackupSource } from './backup/backup-source.ts'
+import { createClusterServer } from './admin/cluster-service.ts'
+import { type Address } from './config/config.ts'
+import { openDiskUse } from './health/disk-use.ts'
+import { Introductions } from './peers/introductions.ts'
 import {
   administratorKeys,
   checkGeneration,
@@ -19,13 +19,13 @@ import {
   knownMembers,
   listedReplicas,
   transportMembers,
-} from './known-replicas.ts'
+} from './peers/known-replicas.ts'
 import { type NodeContext } from './node-context.ts'
-import { type OpenedParts } from './opened-parts.ts'
-import { PeerReach } from './peer-reach.ts'
-import { type PeerMessageHeader, type PeerTransport } from './peers.ts'
-import { placementObserver } from './placement-observer.ts'
-import { ReplicaClocks } from './replica-clocks.ts'
+import { type OpenedParts } from './disposables.ts'
+import { PeerReach } from './health/peer-reach.ts'
+import { type PeerMessageHeader, type PeerTransport } from './peers/peers.ts'
+import { placementObserver } from './telemetry/placement-observer.ts'
+import { ReplicaClocks } from './health/replica-clocks.ts'
 
 export interface ConnectedPeers {
   /** The address on which this replica listens for them. */

@@ -12,7 +12,7 @@ import {
 } from '@cipherlog/format/wal-record'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { until } from '../pipeline/replica.fixture.ts'
-import { type NodeConfig } from './config.ts'
+import { type NodeConfig } from './config/config.ts'
 import { NodeCluster, type NodePlace } from './cluster.fixture.ts'
 
 interface Record {

@@ -5,7 +5,7 @@
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { isTokenOutage } from '@cipherlog/crypto/signature/token'
 import { StorageFailedError } from '@cipherlog/storage'
-import { ConfigError } from './config.ts'
+import { ConfigError } from './config/config.ts'
 
 export const exitCodes = {
   /** A broken invariant, damage, a full or failing disk, or a token that is away. Another start may succeed. */

@@ -5,9 +5,9 @@ import { roles } from '@cipherlog/format'
 import { possessionOf } from '@cipherlog/registry'
 import { afterEach, describe, expect, it } from 'vitest'
 import { until } from '../pipeline/replica.fixture.ts'
-import { connectCluster, type ClusterClient } from './cluster-client.ts'
+import { connectCluster, type ClusterClient } from './admin/cluster-client.ts'
 import { NodeCluster, type NodePlace } from './cluster.fixture.ts'
-import { cosignerMemberOf } from './keys.ts'
+import { cosignerMemberOf } from './config/keys.ts'
 
 const codeOf = (promise: Promise<unknown>): Promise<string | undefined> =>
   promise.then(

@@ -1,17 +1,17 @@
 /** What the parts of a node share. */
 import { type TimedClock } from '@cipherlog/core'
 import { type NodeKeys } from '@cipherlog/format'
-import { type NodeConfig } from './config.ts'
-import { type DiskDamage } from './disk-damage.ts'
-import { type DiskTimes } from './disk-times.ts'
-import { type Findings } from './findings.ts'
-import { type NodeLogger } from './logging.ts'
+import { type NodeConfig } from './config/config.ts'
+import { type DiskDamage } from './health/disk-damage.ts'
+import { type DiskTimes } from './health/disk-latency.ts'
+import { type Findings } from './health/findings.ts'
+import { type NodeLogger } from './telemetry/logging.ts'
 import { type NodeLoad } from '../pipeline/placement/node-load.ts'
 import { type MarksOfNode } from '../pipeline/propose/marks.ts'
 import { type SnapshotPauses } from '../pipeline/snapshots/snapshot-pauses.ts'
-import { type Metrics } from './metrics.ts'
-import { type PeerTraces } from './peer-traces.ts'
-import { type BoundAddresses } from './own-addresses.ts'
+import { type Metrics } from './telemetry/metrics.ts'
+import { type PeerTraces } from './telemetry/peer-traces.ts'
+import { type BoundAddresses } from './config/own-addresses.ts'
 
 export interface NodeContext {
   readonly keys: NodeKeys

@@ -5,12 +5,12 @@ import { type ProofVerifier } from '@cipherlog/proof'
 import { rulesVersionMax } from '@cipherlog/registry'
 import { GroupMember, type GroupMemberOptions } from '../pipeline/group-member.ts'
 import { crossCheckTree } from '../pipeline/publish/cross-check.ts'
-import { type NodeConfig } from './config.ts'
-import { knownMembers } from './known-replicas.ts'
+import { type NodeConfig } from './config/config.ts'
+import { knownMembers } from './peers/known-replicas.ts'
 import { type NodeContext } from './node-context.ts'
-import { countingVerifier, memberObserver, replicaObserver, type MemberMetrics } from './observers.ts'
-import { type NodeData } from './open-data.ts'
-import { type PeerTransport } from './peers.ts'
+import { countingVerifier, memberObserver, replicaObserver, type MemberMetrics } from './telemetry/observers.ts'
+import { type NodeData } from './data/open-data.ts'
+import { type PeerTransport } from './peers/peers.ts'
 
 const pendingProposalsMax = 4096
 /** Ticks without work after which a group sends no heartbeats. */

@@ -2,7 +2,7 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { createLogger } from './logging.ts'
+import { createLogger } from './telemetry/logging.ts'
 import { tellServiceManager } from './service-manager.ts'
 
 const logger = createLogger({ level: 'silent', pretty: false })

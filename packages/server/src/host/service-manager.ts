@@ -4,7 +4,7 @@
  */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
-import type { NodeLogger } from './logging.ts'
+import type { NodeLogger } from './telemetry/logging.ts'
 
 /** States of sd_notify(3). */
 export type ServiceState = 'READY=1' | 'STOPPING=1'

@@ -4,7 +4,7 @@ import { rm } from 'node:fs/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import { until } from '../pipeline/replica.fixture.ts'
 import { NodeCluster } from './cluster.fixture.ts'
-import { writeNodeKeys } from './keys.ts'
+import { writeNodeKeys } from './config/keys.ts'
 
 test('a leader whose token is away gives up leadership, and the cluster goes on publishing', async () => {
   const cluster = await NodeCluster.create(3)

@@ -6,7 +6,7 @@ import { type GroupMember } from '../pipeline/group-member.ts'
 import { Witnessing } from '../pipeline/publish/witnessing.ts'
 import { type NodeContext } from './node-context.ts'
 import { witnessRequests } from './send-to-witness.ts'
-import { witnessSettings } from './witness-settings.ts'
+import { witnessSettings } from './config/witness-settings.ts'
 
 const tickMs = 50
 

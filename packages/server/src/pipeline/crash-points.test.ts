@@ -12,7 +12,7 @@ import { type Proposal } from '@cipherlog/machine'
 import { Prng } from '@cipherlog/testkit'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { afterAll, describe, expect, it } from 'vitest'
-import { TestCluster, Writer } from './cluster.fixture.ts'
+import { TestCluster, Writer } from './fixtures/cluster.fixture.ts'
 import {
   committedEntries,
   Comparison,
@@ -20,7 +20,7 @@ import {
   Machine,
   Witnessed,
   type Unsynced,
-} from './power-loss.fixture.ts'
+} from './fixtures/power-loss.fixture.ts'
 import { RaftCluster } from './consensus/raft-cluster.fixture.ts'
 import { type RaftReplicator } from './consensus/raft-replicator.ts'
 import { CosigningNetwork, startReplica, until, type ReplicaBench } from './replica.fixture.ts'

@@ -2,8 +2,8 @@
 import { type Proposal } from '@cipherlog/machine'
 import { Prng } from '@cipherlog/testkit'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { TestCluster, Writer } from './cluster.fixture.ts'
-import { Comparison, CrashingReplica, Machine, published, Witnessed } from './power-loss.fixture.ts'
+import { TestCluster, Writer } from './fixtures/cluster.fixture.ts'
+import { Comparison, CrashingReplica, Machine, published, Witnessed } from './fixtures/power-loss.fixture.ts'
 import { until } from './replica.fixture.ts'
 
 describe('a replica that loses power at random', () => {

@@ -20,7 +20,7 @@ import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { openPolicyChain, verifyReceipt } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type ProposalAnswer, type WatchedLeaf } from '../node-api.ts'
-import { appliedOf, createdAt, nodeKeysOf, opaque, TestCluster, Writer } from './cluster.fixture.ts'
+import { appliedOf, createdAt, nodeKeysOf, opaque, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from './consensus/memory-replicator.fixture.ts'
 import {
   admitAnything,

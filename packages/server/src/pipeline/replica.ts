@@ -70,7 +70,7 @@ import { type SignatureLines } from './publish/cosignatures.ts'
 import { type TrailsByGeneration } from './read/ended-logs.ts'
 import { Reads, type ReadsOptions } from './read/reads.ts'
 import { WitnessedReads } from './read/witnessed-reads.ts'
-import { type RootLog } from './root-log.ts'
+import { type RootLog } from './root/root-log.ts'
 import { problemsOf, statusOf, type ReplicaMoment, type ReplicaView } from './replica-status.ts'
 import { Signal } from './signal.ts'
 

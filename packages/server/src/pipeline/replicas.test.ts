@@ -5,7 +5,7 @@ import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openPolicyChain, verifyReceipt } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { appliedOf, ledgerOptions, opaque, TestCluster, Writer } from './cluster.fixture.ts'
+import { appliedOf, ledgerOptions, opaque, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
 import { RaftCluster, type RaftNode } from './consensus/raft-cluster.fixture.ts'
 import { type RaftReplicator } from './consensus/raft-replicator.ts'
 import {

@@ -15,7 +15,7 @@ import { batchLeavesMax } from '@cipherlog/registry'
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { forgetfulNotes } from './apply-guard.ts'
 import { ApplyLoop } from './apply-loop.ts'
-import { createdAt, ledgerOptions, TestCluster, Writer } from '../cluster.fixture.ts'
+import { createdAt, ledgerOptions, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from '../consensus/memory-replicator.fixture.ts'
 import { PendingProposals, type ApplyOutcome } from '../propose/proposals.ts'
 

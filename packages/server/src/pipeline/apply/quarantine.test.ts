@@ -4,7 +4,7 @@ import { entryKinds, logEntry, suites, unsignedLeaf, verdicts } from '@cipherlog
 import { builtInMachines, type Proposal, type StateMachine } from '@cipherlog/machine'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { forgetfulNotes, stopsMax, type ApplyNotes } from './apply-guard.ts'
-import { appliedOf, createdAt, ledgerOptions, TestCluster, Writer } from '../cluster.fixture.ts'
+import { appliedOf, createdAt, ledgerOptions, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from '../consensus/memory-replicator.fixture.ts'
 import { createReplicaDisk, startReplica, until, type ReplicaBench, type ReplicaDisk } from '../replica.fixture.ts'
 

@@ -15,7 +15,7 @@ import {
   type WalOptions,
 } from '@cipherlog/storage'
 import { Prng } from '@cipherlog/testkit'
-import { createdAt, idOf } from '../cluster.fixture.ts'
+import { createdAt, idOf } from '../fixtures/cluster.fixture.ts'
 import { RaftReplicator } from './raft-replicator.ts'
 import { readRaftState, type RaftState } from './raft-state.ts'
 import { Rejoining, type RejoiningOptions } from '../repair/rejoining.ts'

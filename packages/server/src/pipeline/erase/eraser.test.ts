@@ -5,8 +5,8 @@ import { createMemoryDisk, createMemoryWal, type MemoryDisk } from '@cipherlog/s
 import { Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { expect, it } from 'vitest'
-import { idOf, TestCluster } from '../cluster.fixture.ts'
-import { createMemberDisk, openMemoryMember } from '../member.fixture.ts'
+import { idOf, TestCluster } from '../fixtures/cluster.fixture.ts'
+import { createMemberDisk, openMemoryMember } from '../fixtures/member.fixture.ts'
 import { until } from '../replica.fixture.ts'
 
 const head = { namespace: 'orders', op: 'erase', keyset: idOf('records'), suite: suites.hpkeXwing }

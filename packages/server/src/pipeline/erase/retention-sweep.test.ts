@@ -3,8 +3,8 @@ import { type Proposal } from '@cipherlog/machine'
 import { bodyPath } from '@cipherlog/merkle/verify'
 import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, expect, it, vi } from 'vitest'
-import { TestCluster, Writer } from '../cluster.fixture.ts'
-import { leaderOf, keyOf, MemoryNode } from '../many-logs.fixture.ts'
+import { TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
+import { leaderOf, keyOf, MemoryNode } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
 
 let node: MemoryNode | undefined

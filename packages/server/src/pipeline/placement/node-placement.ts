@@ -5,7 +5,7 @@
 import { errorCode, fromHex, toHex, type Clock, type Logger } from '@cipherlog/core'
 import { type PeerHeader } from '@cipherlog/format/peer-frame'
 import { type Order } from '@cipherlog/placement'
-import { type NodeGroups } from '../node-groups.ts'
+import { type NodeGroups } from '../groups/node-groups.ts'
 import { limitsOf } from './limits.ts'
 import { type DiskUse, OwnReport } from './own-report.ts'
 import { type NodeLoad } from './node-load.ts'

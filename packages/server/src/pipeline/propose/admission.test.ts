@@ -3,7 +3,7 @@ import { createMemoryState, Ledger } from '@cipherlog/machine'
 import { createInlineVerifier } from '@cipherlog/proof'
 import { expect, test } from 'vitest'
 import { admit } from './admission.ts'
-import { ledgerOptions, TestCluster } from '../cluster.fixture.ts'
+import { ledgerOptions, TestCluster } from '../fixtures/cluster.fixture.ts'
 
 test('the leader admits new rules only once every voter has said that it knows them', async () => {
   const cluster = await TestCluster.build(['r1'])

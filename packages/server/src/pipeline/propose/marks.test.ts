@@ -1,7 +1,7 @@
 import { systemClock, decode } from '@cipherlog/core'
 import { entryKinds, mark, markReasons } from '@cipherlog/format'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { createdAt } from '../cluster.fixture.ts'
+import { createdAt } from '../fixtures/cluster.fixture.ts'
 import { Marks, type MarksOfNode } from './marks.ts'
 import { MemoryReplicator, type MemoryLog } from '../consensus/memory-replicator.fixture.ts'
 

@@ -2,7 +2,7 @@ import { InvariantViolation } from '@cipherlog/core'
 import { type ClosedBatch } from '@cipherlog/machine'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { describe, expect, it } from 'vitest'
-import { opaque } from '../cluster.fixture.ts'
+import { opaque } from '../fixtures/cluster.fixture.ts'
 import { crossCheckTree } from './cross-check.ts'
 
 type Checked = Parameters<typeof crossCheckTree>[0]

@@ -7,7 +7,7 @@ import { policyChain } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { type TrailStore } from '@cipherlog/storage'
-import { type RootLog } from '../root-log.ts'
+import { type RootLog } from '../root/root-log.ts'
 
 /** Number of closed batches for which the time until publication is measured. */
 const timedBatchesMax = 256

@@ -1,7 +1,7 @@
 import { CipherlogError } from '@cipherlog/core'
 import { publicKeyOf, sign, useExternalKey } from '@cipherlog/crypto/signature'
 import { expect, test } from 'vitest'
-import { nodeKeysOf } from '../cluster.fixture.ts'
+import { nodeKeysOf } from '../fixtures/cluster.fixture.ts'
 import { Bench, turns } from './publisher.fixture.ts'
 
 function withToken() {

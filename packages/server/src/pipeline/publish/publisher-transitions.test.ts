@@ -2,7 +2,7 @@ import { type InvariantViolation, toHex } from '@cipherlog/core'
 import { type CosignerSet } from '@cipherlog/format'
 import { cosignerName, parseNote } from '@cipherlog/merkle/verify'
 import { describe, expect, it } from 'vitest'
-import { cosignerSetOf, idOf } from '../cluster.fixture.ts'
+import { cosignerSetOf, idOf } from '../fixtures/cluster.fixture.ts'
 import { noteOf } from './cosignatures.ts'
 
 import { names, rootOf, three, turns, Bench, converse, opened } from './publisher.fixture.ts'

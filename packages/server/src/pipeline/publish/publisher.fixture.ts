@@ -8,7 +8,7 @@ import {
   openCheckpoint,
   type OpenedCheckpoint,
 } from '@cipherlog/merkle/verify'
-import { cosignerSetOf, idOf, nodeKeysOf, opaque } from '../cluster.fixture.ts'
+import { cosignerSetOf, idOf, nodeKeysOf, opaque } from '../fixtures/cluster.fixture.ts'
 import { signLines, type SignatureLines } from './cosignatures.ts'
 import { MemorySignedHead } from './memory-signed-head.fixture.ts'
 import { Publisher, type CosigningMessage, type PublisherStart } from './publisher.ts'

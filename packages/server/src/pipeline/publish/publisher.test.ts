@@ -1,7 +1,7 @@
 import { InvariantViolation, toHex } from '@cipherlog/core'
 import { cosignerName, parseNote } from '@cipherlog/merkle/verify'
 import { describe, expect, it } from 'vitest'
-import { cosignerSetOf, idOf, nodeKeysOf } from '../cluster.fixture.ts'
+import { cosignerSetOf, idOf, nodeKeysOf } from '../fixtures/cluster.fixture.ts'
 import { Cosignatures, noteOf, signLines, sizesPerPeerMax, type SignatureLines } from './cosignatures.ts'
 
 import { names, rootOf, three, turns, Bench, opened } from './publisher.fixture.ts'

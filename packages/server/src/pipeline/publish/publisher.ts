@@ -36,7 +36,7 @@ import {
 } from './cosignatures.ts'
 import { openPublishedNote, type PublishedNote } from './published-note.ts'
 import { SizeWaiters } from './size-waiters.ts'
-import { WrongSignatures } from '../wrong-signatures.ts'
+import { WrongSignatures } from './wrong-signatures.ts'
 
 /** The newest size and root that this replica's keys have signed. It is lost only together with the keys. */
 export interface SignedHead {

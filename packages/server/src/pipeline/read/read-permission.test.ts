@@ -5,7 +5,7 @@ import { readCalls, readRequest, splitBodies, type CommandBundle } from '@cipher
 import { bundleOfLeaf } from '@cipherlog/storage'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Proposal, type SignedReader, type StoredLeaf, type WatchedLeaf } from '../../node-api.ts'
-import { appliedOf, idOf, nodeKeysOf, opaque, seedOf, TestCluster, Writer } from '../cluster.fixture.ts'
+import { appliedOf, idOf, nodeKeysOf, opaque, seedOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { type ReadAsked } from './read-permission.ts'
 import { createReplicaDisk, startAlone, type ReplicaBench } from '../replica.fixture.ts'

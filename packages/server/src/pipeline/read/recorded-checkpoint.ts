@@ -5,7 +5,7 @@
 import { decode, equalBytes, sleep, type TimedClock } from '@cipherlog/core'
 import { groupEntry, type Seen } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import { type RootLog, type RootWord } from '../root-log.ts'
+import { type RootLog, type RootWord } from '../root/root-log.ts'
 
 const lookMs = 500
 

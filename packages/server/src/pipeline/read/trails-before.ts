@@ -3,7 +3,7 @@
  * each read goes to the present one.
  */
 import { type TrailStore } from '@cipherlog/storage'
-import { endOf } from '../log-end.ts'
+import { endOf } from './log-end.ts'
 
 /**
  * Leaves after the end belong to no reader of the earlier log: only the root log has some.

@@ -6,7 +6,7 @@ import { leafHash, parseCheckpoint, parseNote, verifyInclusion } from '@cipherlo
 import { bundleOfLeaf } from '@cipherlog/storage'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type ProvenCommand, type ProvenLeaf, type SignedReader } from '../../node-api.ts'
-import { appliedOf, idOf, opaque, seedOf, TestCluster, Writer } from '../cluster.fixture.ts'
+import { appliedOf, idOf, opaque, seedOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { createReplicaDisk, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
 import { type ReadAsked } from './read-permission.ts'

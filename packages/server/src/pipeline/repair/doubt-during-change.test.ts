@@ -7,7 +7,7 @@ import { walRecordBytes, walRecordHeaderBytes, walSegmentHeaderBytes } from '@ci
 import { type ConfChange, type ConfChangeSingle } from '@cipherlog/raft'
 import { createMemoryDisk, createMemoryWal, type MemoryDisk } from '@cipherlog/storage'
 import { afterEach, describe, expect, it } from 'vitest'
-import { createdAt, idOf } from '../cluster.fixture.ts'
+import { createdAt, idOf } from '../fixtures/cluster.fixture.ts'
 import { RaftCluster } from '../consensus/raft-cluster.fixture.ts'
 
 interface Event {

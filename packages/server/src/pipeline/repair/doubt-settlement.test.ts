@@ -4,7 +4,7 @@ import { entryKinds, group0, toStoredConfState } from '@cipherlog/format'
 import { confStateOf } from '@cipherlog/raft'
 import { type WalAppend } from '@cipherlog/storage'
 import { describe, expect, it } from 'vitest'
-import { idOf } from '../cluster.fixture.ts'
+import { idOf } from '../fixtures/cluster.fixture.ts'
 import {
   DoubtSettlement,
   type DoubtAnswer,

@@ -13,7 +13,7 @@ import { readTrailEdge, type StateReplacement, type StoredSnapshot, type TrailSo
 import { type OfferedSnapshot, type SnapshotOffer, type SnapshotReceiver } from '../../replicator.ts'
 import { type AppliedState } from '../applied-state.ts'
 import { statePairs, type MemberStores } from './installation.ts'
-import { type Members } from '../members.ts'
+import { type Members } from '../membership/members.ts'
 import { SnapshotFetcher, type SnapshotFetcherOptions } from './snapshot-fetcher.ts'
 import { type SnapshotReply } from './snapshot-server.ts'
 import { learnTransitions, resumedWith } from '../publish/transition-notes.ts'

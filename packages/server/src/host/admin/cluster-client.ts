@@ -1,0 +1,239 @@
+/**
+ * Calls the cluster service, for holders of a replica's keys: `cipherlog cluster …` and other tools of operators.
+ *
+ * Both sides show Ed25519 keys and compare them. The client sends nothing before the replica has shown a key that the
+ * caller accepts.
+ */
+import { connect as connectHttp2, type ClientHttp2Session } from 'node:http2'
+import { PassThrough, pipeline } from 'node:stream'
+import { connect as connectTls, type TLSSocket } from 'node:tls'
+import { createClient } from '@connectrpc/connect'
+import { createConnectTransport } from '@connectrpc/connect-node'
+import {
+  ClusterService,
+  fromConnectError,
+  type Configuration,
+  type GetPlacementResponse,
+  type StatusResponse,
+} from '@cipherlog/api'
+import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
+import { type NodeKeys } from '@cipherlog/format'
+import { type RequestedChange } from '../../node-api.ts'
+import { type Address } from '../config/config.ts'
+import { endWhenGone } from '../net/keepalive.ts'
+import { peerTlsKey, peerTlsOptions, pinnedTlsIdentity } from '../net/tls.ts'
+
+const connectMsMax = 5_000
+/** A change waits until a joint configuration is left. */
+const callMsMax = 30_000
+/** Bytes of a backup that may be under way. */
+const windowBytes = 4_194_304
+
+export interface ClusterClientOptions {
+  /** The address at which the replica listens for others. */
+  readonly address: Address
+  /** The keys of a replica that the log lists, as `cipherlog-node keygen` wrote them. */
+  readonly keys: Pick<NodeKeys, 'peerId' | 'tls'>
+  /** TLS keys, 32 bytes each, that the other side may show: those of the cosigner sets. */
+  readonly accept: readonly Uint8Array[]
+}
+
+/** Peer ids, 16 bytes each. */
+export interface ExchangedNodes {
+  readonly comes?: Uint8Array
+  readonly goes?: Uint8Array
+}
+
+/**
+ * Every call throws the error with which the replica refused it, as in packages/api. It throws `ERR_UNAVAILABLE` if the
+ * replica cannot be reached.
+ */
+export interface ClusterClient {
+  status(): Promise<StatusResponse>
+  changeMembership(change: Partial<RequestedChange> & Pick<RequestedChange, 'changes'>): Promise<{
+    readonly index: number
+    readonly configuration: Configuration
+  }>
+  /** @returns the new leader. */
+  transferLeadership(to?: string): Promise<string>
+  stepDown(): Promise<void>
+  /** @param at - first place of the upper half; default: near the middle. @returns the number of the order. */
+  splitGroup(group: Uint8Array, at?: Uint8Array): Promise<number>
+  /** Where to split a group. Undefined if this node has no replica of it, or its keys cannot be divided. */
+  findMiddle(group: Uint8Array): Promise<Uint8Array | undefined>
+  /** Makes one group of two neighbours. @param right - begins where `left` ends. @returns the number of the order. */
+  mergeGroups(left: Uint8Array, right: Uint8Array): Promise<number>
+  /** Exchanges a node of a group. @param change - peer ids, at least one. @returns the number of the order. */
+  moveGroup(group: Uint8Array, change: ExchangedNodes): Promise<number>
+  /** What the placement driver sees and plans. */
+  placement(): Promise<GetPlacementResponse>
+  /**
+   * Asks for a part of a backup (backup-source.ts).
+   * @param path - behind `/backup`.
+   * @param tag - of the file that the caller has: the answer is 304 if it is the same.
+   */
+  backup(path: string, options?: { readonly method?: 'POST'; readonly tag?: string | undefined }): Promise<BackupAnswer>
+  close(): void
+}
+
+export interface BackupAnswer {
+  readonly status: number
+  readonly headers: Readonly<Record<string, string | undefined>>
+  /** To be read to its end. It fails with `ERR_UNAVAILABLE` if the connection breaks. */
+  readonly body: AsyncIterable<Uint8Array>
+}
+
+/**
+ * Connects to one replica. Only the leader accepts changes. Any other replica refuses them with `ERR_NOT_LEADER`, and
+ * its status names the leader with its address.
+ * @throws CipherlogError `ERR_UNAVAILABLE`, `ERR_PEER_KEY`: nothing was sent.
+ */
+export async function connectCluster({ address, keys, accept }: ClusterClientOptions): Promise<ClusterClient> {
+  const socket = await handshake(address, keys, accept)
+  const session = connectHttp2('https://replica', {
+    createConnection: () => socket,
+    settings: { initialWindowSize: windowBytes },
+  })
+  session.once('connect', () => {
+    // The caller may have closed it at once.
+    if (!session.destroyed) session.setLocalWindowSize(windowBytes)
+  })
+  const client = createClient(
+    ClusterService,
+    createConnectTransport({
+      baseUrl: 'https://replica',
+      httpVersion: '2',
+      sessionManager: managerOf(session),
+      acceptCompression: [],
+      defaultTimeoutMs: callMsMax,
+    }),
+  )
+  session.on('error', () => undefined)
+  endWhenGone(session)
+  const call = async <T>(run: () => Promise<T>): Promise<T> => {
+    if (session.closed || session.destroyed) throw unavailable('the connection is closed')
+    try {
+      return await run()
+    } catch (error) {
+      throw fromConnectError(error)
+    }
+  }
+  return {
+    status: () => call(() => client.status({})),
+    changeMembership: ({ changes, transition = 'auto', addresses = [], force = false }) =>
+      call(async () => {
+        const { index, configuration } = await client.changeMembership({
+          transition,
+          force,
+          changes: changes.map(({ type, peer }) => {
+            const known = addresses.find(({ peerId }) => peerId === peer)
+            return { type, peerId: peer, peersAddress: known?.peers ?? '', apiAddress: known?.api ?? '' }
+          }),
+        })
+        return { index: Number(index), configuration: configuration! }
+      }),
+    transferLeadership: (to = '') => call(async () => (await client.transferLeadership({ to })).leaderId),
+    stepDown: () => call(async () => void (await client.stepDown({}))),
+    findMiddle: (group) =>
+      call(async () => {
+        const { at } = await client.findMiddle({ group })
+        return at.length === 0 ? undefined : at
+      }),
+    splitGroup: (group, at = new Uint8Array(0)) =>
+      call(async () => Number((await client.splitGroup({ group, at })).order)),
+    mergeGroups: (left, right) => call(async () => Number((await client.mergeGroups({ left, right })).order)),
+    moveGroup: (group, change) => call(async () => Number((await client.moveGroup({ group, ...change })).order)),
+    placement: () => call(() => client.getPlacement({})),
+    backup: (path, options) => call(() => askBackup(session, path, options)),
+    close() {
+      session.destroy()
+      // A graceful close would wait for a replica that may be gone.
+      socket.destroy()
+    },
+  }
+}
+
+function askBackup(
+  session: ClientHttp2Session,
+  path: string,
+  { method, tag }: Parameters<ClusterClient['backup']>[1] & object = {},
+): Promise<BackupAnswer> {
+  const headers = {
+    ':method': method ?? 'GET',
+    ':path': `/backup${path}`,
+    ...(tag === undefined ? {} : { 'if-none-match': tag }),
+  }
+  const stream = session.request(headers, { endStream: true })
+  // Otherwise a replica that stands still would keep the backup waiting for ever.
+  stream.setTimeout(callMsMax, () => stream.destroy(unavailable('it has stopped sending')))
+  return new Promise((resolve, reject) => {
+    stream.once('error', (error) => reject(unavailable(error.message, error)))
+    stream.once('close', () => reject(unavailable('the connection was cut')))
+    stream.once('response', (answer) => {
+      const status = answer[':status'] ?? 0
+      // Read from here on: a stream that has closed before anybody reads it seems to be cut off.
+      const body = new PassThrough()
+      pipeline(stream, body, () => {
+        // Who reads the body gets the error.
+      })
+      resolve({ status, headers: answer as BackupAnswer['headers'], body: piecesOf(body) })
+    })
+  })
+}
+
+/** @throws CipherlogError `ERR_UNAVAILABLE` if the stream breaks off. */
+async function* piecesOf(body: PassThrough): AsyncGenerator<Uint8Array> {
+  try {
+    for await (const piece of body) yield piece as Uint8Array
+  } catch (error) {
+    throw error instanceof CipherlogError ? error : unavailable((error as Error).message, error)
+  }
+}
+
+/** One connection. It is not opened again after a failure. */
+function managerOf(session: ClientHttp2Session) {
+  return {
+    authority: 'https://replica',
+    request: (method: string, path: string, headers: object, options: object) =>
+      Promise.resolve(session.request({ ...headers, ':method': method, ':path': path }, options)),
+    notifyResponseByteRead(): void {},
+  }
+}
+
+function handshake(
+  { host, port }: Address,
+  keys: ClusterClientOptions['keys'],
+  accept: readonly Uint8Array[],
+): Promise<TLSSocket> {
+  const identity = pinnedTlsIdentity(keys.tls, `cipherlog-admin-${toHex(keys.peerId)}`)
+  return new Promise((resolve, reject) => {
+    const socket = connectTls({ ...peerTlsOptions(identity), ALPNProtocols: ['h2'], host, port })
+    const fail = (error: CipherlogError): void => {
+      clearTimeout(timer)
+      socket.destroy()
+      reject(error)
+    }
+    const timer = setTimeout(() => fail(unavailable('it does not answer')), connectMsMax)
+    const onError = (error: Error): void => fail(unavailable(error.message, error))
+    socket.once('error', onError)
+    socket.once('secureConnect', () => {
+      clearTimeout(timer)
+      socket.off('error', onError)
+      const key = peerTlsKey(socket)
+      if (key === undefined || !accept.some((listed) => equalBytes(listed, key))) {
+        fail(
+          new CipherlogError('ERR_PEER_KEY', 'The address answers with a TLS key that is not listed; check it.', {
+            details: { key: key === undefined ? 'none' : toHex(key) },
+          }),
+        )
+        return
+      }
+      if (socket.alpnProtocol !== 'h2') fail(unavailable('it is no replica of this version'))
+      else resolve(socket)
+    })
+  })
+}
+
+function unavailable(why: string, cause?: unknown): CipherlogError {
+  return new CipherlogError('ERR_UNAVAILABLE', `The replica cannot be reached (${why}); try another one.`, { cause })
+}

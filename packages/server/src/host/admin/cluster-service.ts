@@ -1,0 +1,241 @@
+/**
+ * The cluster service for operators: Connect over HTTP/2, on the port that replicas use for each other.
+ *
+ * A caller must show the TLS key of a replica that the log lists. The holder of such a key can already take part in the
+ * group's Raft, so the service gives it no new power. A connection with any other key ends before a byte of it is read.
+ */
+import { createServer, type Http2ServerRequest, type Http2ServerResponse, type ServerHttp2Session } from 'node:http2'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { type TLSSocket } from 'node:tls'
+import { create } from '@bufbuild/protobuf'
+import { Code, type ServiceImpl } from '@connectrpc/connect'
+import { connectNodeAdapter } from '@connectrpc/connect-node'
+import {
+  ChangeMembershipResponseSchema,
+  ClusterService,
+  MergeGroupsResponseSchema,
+  MoveGroupResponseSchema,
+  SplitGroupResponseSchema,
+  FindMiddleResponseSchema,
+  StepDownResponseSchema,
+  toConnectError,
+  TransferLeadershipResponseSchema,
+  type ChangeMembershipRequest,
+  type MergeGroupsRequest,
+  type MoveGroupRequest,
+  type SplitGroupRequest,
+  type FindMiddleRequest,
+} from '@cipherlog/api'
+import { CipherlogError, equalBytes, NotLeaderError, toHex, type Logger } from '@cipherlog/core'
+import { type ClusterApi, type RequestedChange } from '../../node-api.ts'
+import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
+import { type Placement } from '../../pipeline/placement/placement-driver.ts'
+import { type BackupSource } from '../backup/backup-source.ts'
+import { parseAddress } from '../config/config.ts'
+import { boundDeadlines } from '../api/deadlines.ts'
+import { endWhenGone } from '../net/keepalive.ts'
+import { placementMessage } from './placement-message.ts'
+import { configurationMessage, statusMessage } from '../api/status-message.ts'
+
+/** No request of this service is longer. */
+const messageBytesMax = 65_536
+const callMsMax = 60_000
+const changesMax = 16
+const sessionsMax = 32
+/** A backup fetches several files at once, and a piece of each is in memory. */
+const sessionMbMax = 16
+/** A namespace, 00 and a stored key. */
+const placeBytesMax = 641
+
+export interface ClusterServerOptions {
+  readonly cluster: ClusterApi
+  /** Takes orders to groups. */
+  readonly groups: Pick<NodeGroups, 'split' | 'middleOf' | 'merge' | 'move'>
+  /** What the placement driver sees and plans. Undefined if this node does not run it. */
+  readonly placement: () => Placement | undefined
+  /** Answers requests below `/backup`. */
+  readonly backups: Pick<BackupSource, 'answer'>
+  /** Raw Ed25519 keys that may call. */
+  readonly keys: () => readonly Uint8Array[]
+  readonly logger: Logger
+}
+
+export interface ClusterServer {
+  /** Takes a TLS connection of ALPN `h2` that has shown `key`. */
+  accept(socket: TLSSocket, key: Uint8Array): void
+  close(): Promise<void>
+}
+
+export function createClusterServer({ keys, ...options }: ClusterServerOptions): ClusterServer {
+  const { logger } = options
+  const sessions = new Set<ServerHttp2Session>()
+  const server = createServer({ maxSessionMemory: sessionMbMax })
+  server.on('session', (session) => {
+    endWhenGone(session)
+    sessions.add(session)
+    session.on('close', () => sessions.delete(session))
+    session.on('error', (error) => logger.debug({ error }, 'A connection of an administrator broke off.'))
+  })
+  const answer = connectNodeAdapter({
+    routes: (router) => router.service(ClusterService, serviceOf(options)),
+    readMaxBytes: messageBytesMax,
+    jsonOptions: { ignoreUnknownFields: false },
+    acceptCompression: [],
+  })
+  server.on('request', (request, response) => {
+    if (request.url.startsWith('/backup')) {
+      giveBackup(options.backups, request, response).catch((error: unknown) => {
+        logger.warn({ err: error, path: request.url }, 'could not give an administrator a part of a backup')
+        response.stream.destroy()
+      })
+      return
+    }
+    boundDeadlines(request.headers, callMsMax)
+    answer(request, response)
+  })
+  return {
+    accept(socket, key) {
+      if (sessions.size >= sessionsMax || !keys().some((listed) => equalBytes(listed, key))) {
+        logger.warn(
+          { key: toHex(key), address: socket.remoteAddress },
+          'refused an administrator: its key is not listed',
+        )
+        socket.destroy()
+        return
+      }
+      server.emit('connection', socket)
+    },
+    close() {
+      for (const session of sessions) session.destroy()
+      return Promise.resolve()
+    },
+  }
+}
+
+async function giveBackup(
+  backups: ClusterServerOptions['backups'],
+  request: Http2ServerRequest,
+  response: Http2ServerResponse,
+): Promise<void> {
+  const { status, headers, body } = await backups.answer(request.method, request.url, request.headers['if-none-match'])
+  response.writeHead(status, { ...headers })
+  if (body === undefined) response.end()
+  else await pipeline(Readable.from(body), response)
+}
+
+function serviceOf({
+  cluster,
+  groups,
+  placement,
+  logger,
+}: Omit<ClusterServerOptions, 'keys' | 'backups'>): ServiceImpl<typeof ClusterService> {
+  const unary =
+    <Request, Response>(method: string, handle: (request: Request) => Promise<Response>) =>
+    async (request: Request): Promise<Response> => {
+      try {
+        return await handle(request)
+      } catch (error) {
+        const refused = toConnectError(error)
+        if (refused.code === Code.Internal) logger.error({ method, error }, 'A request failed by a fault of this node.')
+        throw refused
+      }
+    }
+  return {
+    status: unary('Status', () => Promise.resolve(statusMessage(cluster.status()))),
+    changeMembership: unary('ChangeMembership', async (request: ChangeMembershipRequest) => {
+      const change = changeOf(request)
+      logger.info({ change }, 'a change of membership is asked for')
+      const { index, configuration } = await cluster.changeMembership(change)
+      return create(ChangeMembershipResponseSchema, {
+        index: BigInt(index),
+        configuration: configurationMessage(configuration),
+      })
+    }),
+    transferLeadership: unary('TransferLeadership', async ({ to }: { readonly to: string }) => {
+      if (to !== '') checkPeerId('to', to)
+      return create(TransferLeadershipResponseSchema, {
+        leaderId: await cluster.transferLeadership(to === '' ? undefined : to),
+      })
+    }),
+    stepDown: unary('StepDown', async () => {
+      await cluster.stepDown()
+      return create(StepDownResponseSchema, {})
+    }),
+    mergeGroups: unary('MergeGroups', async ({ left, right }: MergeGroupsRequest) => {
+      for (const [field, group] of Object.entries({ left, right })) {
+        if (group.length !== 16) throw badRequest(field, 'has 16 bytes')
+      }
+      logger.info({ left: toHex(left), right: toHex(right) }, 'two groups are to become one')
+      return create(MergeGroupsResponseSchema, { order: BigInt(await groups.merge(left, right)) })
+    }),
+    moveGroup: unary('MoveGroup', async ({ group, comes, goes }: MoveGroupRequest) => {
+      if (group.length !== 16) throw badRequest('group', 'has 16 bytes')
+      for (const [field, peerId] of Object.entries({ comes, goes })) {
+        if (peerId.length !== 0 && peerId.length !== 16) throw badRequest(field, 'has 16 bytes, or none')
+      }
+      logger.info({ group: toHex(group), comes: toHex(comes), goes: toHex(goes) }, 'a group is to exchange a node')
+      const order = await groups.move(group, {
+        ...(comes.length === 0 ? {} : { comes }),
+        ...(goes.length === 0 ? {} : { goes }),
+      })
+      return create(MoveGroupResponseSchema, { order: BigInt(order) })
+    }),
+    splitGroup: unary('SplitGroup', async ({ group, at }: SplitGroupRequest) => {
+      if (group.length !== 16) throw badRequest('group', 'has 16 bytes')
+      if (at.length > placeBytesMax) throw badRequest('at', `has at most ${placeBytesMax} bytes`)
+      logger.info({ group: toHex(group), at: toHex(at) }, 'a group is to be split')
+      return create(SplitGroupResponseSchema, {
+        order: BigInt(await groups.split(group, at.length === 0 ? undefined : at)),
+      })
+    }),
+    findMiddle: unary('FindMiddle', async ({ group }: FindMiddleRequest) => {
+      if (group.length !== 16) throw badRequest('group', 'has 16 bytes')
+      return create(FindMiddleResponseSchema, { at: (await groups.middleOf(group)) ?? new Uint8Array(0) })
+    }),
+    getPlacement: unary('GetPlacement', () => {
+      const found = placement()
+      if (found !== undefined) return Promise.resolve(placementMessage(found))
+      const { role, leaderId } = cluster.status()
+      if (role !== 'leader') throw new NotLeaderError(leaderId)
+      throw new CipherlogError(
+        'ERR_UNAVAILABLE',
+        'The placement driver does not run: the cluster has one log, or this leader has just begun.',
+      )
+    }),
+  }
+}
+
+const transitions = ['auto', 'jointImplicit', 'jointExplicit'] as const
+const changeTypes = ['addVoter', 'addLearner', 'remove'] as const
+
+function changeOf({ transition: named, changes, force }: ChangeMembershipRequest): RequestedChange {
+  const transition = named === '' ? 'auto' : transitions.find((each) => each === named)
+  if (transition === undefined) throw badRequest('transition', `is one of ${transitions.join(', ')}`)
+  if (changes.length > changesMax) throw badRequest('changes', `has at most ${changesMax} items`)
+  return {
+    transition,
+    force,
+    changes: changes.map(({ type: name, peerId }) => {
+      const type = changeTypes.find((each) => each === name)
+      if (type === undefined) throw badRequest('changes.type', `is one of ${changeTypes.join(', ')}`)
+      return { type, peer: checkPeerId('changes.peer_id', peerId) }
+    }),
+    addresses: changes.flatMap(({ peerId, peersAddress: peers, apiAddress: api }) => {
+      if (peers === '' && api === '') return []
+      if (parseAddress(peers) === undefined) throw badRequest('changes.peers_address', 'is host:port')
+      if (api.length > 272 || !/^https:\/\/[^\s/]+$/.test(api)) {
+        throw badRequest('changes.api_address', 'looks like https://host:port')
+      }
+      return [{ peerId, peers, api }]
+    }),
+  }
+}
+
+function checkPeerId(field: string, id: string): string {
+  if (!/^[0-9a-f]{32}$/.test(id)) throw badRequest(field, 'has 32 lowercase hex digits')
+  return id
+}
+
+const badRequest = (field: string, problem: string): CipherlogError =>
+  new CipherlogError('ERR_REQUEST_INVALID', `The field ${field} ${problem}.`, { details: { field } })

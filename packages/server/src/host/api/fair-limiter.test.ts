@@ -1,0 +1,67 @@
+import { describe, expect, it } from 'vitest'
+import { FairBound, networkOf } from './fair-limiter.ts'
+
+class Connection {
+  isOpen = true
+
+  destroy(): void {
+    this.isOpen = false
+  }
+}
+
+describe('FairBound', () => {
+  /** The connections that are still open if at most `max` may be. */
+  function left(max: number, addresses: readonly string[]): string[] {
+    const bound = new FairBound<Connection>(max)
+    const connections = addresses.map(() => new Connection())
+    for (const [i, connection] of connections.entries()) bound.take(connection, addresses[i])
+    return addresses.flatMap((address, i) => (connections[i]!.isOpen ? [`${i} ${address}`] : []))
+  }
+
+  it('keeps nobody out because of one who has opened all there are', () => {
+    expect(left(3, ['10.0.0.1', '10.0.0.1', '10.0.0.1', '10.0.0.2'])).toEqual([
+      '0 10.0.0.1',
+      '1 10.0.0.1',
+      '3 10.0.0.2',
+    ])
+  })
+
+  it('refuses one more of the many', () => {
+    expect(left(3, ['10.0.0.2', '10.0.0.1', '10.0.0.1', '10.0.0.1'])).toEqual([
+      '0 10.0.0.2',
+      '1 10.0.0.1',
+      '2 10.0.0.1',
+    ])
+  })
+
+  it('counts what each connection holds, until it gives it back', () => {
+    const bound = new FairBound<Connection>(4)
+    const [modest, greedy, newcomer] = [new Connection(), new Connection(), new Connection()]
+    bound.take(modest, '10.0.0.2')
+    for (let i = 0; i < 9; i++) {
+      bound.take(greedy, '10.0.0.1')
+      bound.give(greedy)
+    }
+    for (let i = 0; i < 3; i++) bound.take(greedy, '10.0.0.1')
+    expect(greedy.isOpen).toBe(true)
+    bound.take(newcomer, '10.0.0.3')
+    expect([modest.isOpen, greedy.isOpen, newcomer.isOpen]).toEqual([true, false, true])
+    // The places of the cut connection are free at once, and are not given back a second time.
+    for (let i = 0; i < 3; i++) bound.give(greedy)
+    for (let i = 0; i < 2; i++) bound.take(newcomer, '10.0.0.3')
+    expect(newcomer.isOpen).toBe(true)
+    bound.take(modest, '10.0.0.2')
+    expect([modest.isOpen, newcomer.isOpen]).toEqual([true, false])
+  })
+
+  it.each([
+    ['10.0.0.1', '10.0.0.1'],
+    ['::ffff:10.0.0.1', '::ffff:10.0.0.1'],
+    ['2001:db8:1:2:3:4:5:6', '2001:db8:1:2'],
+    ['2001:db8::6', '2001:db8:0:0'],
+    ['2001:db8:1:2::', '2001:db8:1:2'],
+    ['::1', '0:0:0:0'],
+  ])('takes %s for a part of %s', (address, network) => {
+    expect(networkOf(address)).toBe(network)
+  })
+})

@@ -1,0 +1,69 @@
+/**
+ * Bounds the connections or the calls in progress of all clients together. Above the bound, the network that holds the
+ * most loses its newest connection. A client that takes every place therefore keeps out only clients of its own
+ * network.
+ */
+import { isIPv6 } from 'node:net'
+import { ipBytes } from '../net/ip-address.ts'
+
+interface Connection {
+  destroy(): unknown
+}
+
+export class FairBound<Holder extends Connection> {
+  readonly #max: number
+  #total = 0
+  /** Oldest first. */
+  readonly #holders = new Map<Holder, { readonly network: string; count: number }>()
+
+  constructor(max: number) {
+    this.#max = max
+  }
+
+  take(holder: Holder, address: string | undefined): void {
+    const held = this.#holders.get(holder)
+    if (held === undefined) this.#holders.set(holder, { network: networkOf(address ?? ''), count: 1 })
+    else held.count++
+    if (++this.#total > this.#max) this.#cutOff(this.#newestOfTheMost())
+  }
+
+  /** Does nothing if the holder was cut off. */
+  give(holder: Holder): void {
+    const held = this.#holders.get(holder)
+    if (held === undefined) return
+    this.#total--
+    if (--held.count === 0) this.#holders.delete(holder)
+  }
+
+  cutOffAll(): void {
+    for (const holder of this.#holders.keys()) this.#cutOff(holder)
+  }
+
+  #cutOff(holder: Holder): void {
+    this.#total -= this.#holders.get(holder)!.count
+    this.#holders.delete(holder)
+    holder.destroy()
+  }
+
+  #newestOfTheMost(): Holder {
+    const counts = new Map<string, number>()
+    let most = 0
+    let newest: Holder | undefined
+    for (const [holder, { network, count }] of this.#holders) {
+      const soFar = (counts.get(network) ?? 0) + count
+      counts.set(network, soFar)
+      if (soFar < most) continue
+      most = soFar
+      newest = holder
+    }
+    return newest!
+  }
+}
+
+/** An IPv4 address, or the first 64 bits of an IPv6 address: one host can use all addresses that begin with them. */
+export function networkOf(address: string): string {
+  if (!isIPv6(address) || address.startsWith('::ffff:')) return address
+  const { buffer } = ipBytes(address)!
+  const view = new DataView(buffer)
+  return [0, 2, 4, 6].map((at) => view.getUint16(at).toString(16)).join(':')
+}

@@ -1,0 +1,67 @@
+/**
+ * The page of packages/web as static files. It reads what every client can read, and verifies it in the browser.
+ *
+ * `npm run page` builds it, and so does an installation.
+ */
+import { readFile, stat } from 'node:fs/promises'
+import { chunkBytes, type TrailResponse } from './trail-http.ts'
+
+/** Beside the packages, in a checkout and in what is installed. */
+const folder = new URL('../../../../web/dist/', import.meta.url)
+
+const html = 'text/html; charset=utf-8'
+const javascript = 'text/javascript; charset=utf-8'
+const files: Readonly<Record<string, { readonly name: string; readonly type: string }>> = {
+  '/': { name: 'index.html', type: html },
+  '/page.css': { name: 'page.css', type: 'text/css; charset=utf-8' },
+  '/page.js': { name: 'page.js', type: javascript },
+  '/audit-worker.js': { name: 'audit-worker.js', type: javascript },
+  '/icon.svg': { name: 'icon.svg', type: 'image/svg+xml' },
+  // The same page for a disk or another host.
+  '/cipherlog.html': { name: 'cipherlog.html', type: html },
+}
+
+/** Each file once in memory, for all who read it at a time. */
+const kept = new Map<string, { readonly changedAt: number; readonly bytes: Uint8Array }>()
+
+export const isPageFile = (path: string): boolean => Object.hasOwn(files, path)
+
+/** @param path - one for which {@link isPageFile} holds. @param known - the header `if-none-match`. */
+export async function pageResponse(path: string, known: string | undefined): Promise<TrailResponse> {
+  const { name, type } = files[path]!
+  const bytes = await read(name)
+  if (bytes === undefined) {
+    const text = new TextEncoder().encode('the page is not built; run `npm run page` in this checkout\n')
+    return { status: 404, headers: { 'content-type': 'text/plain', 'cache-control': 'no-cache' }, body: pieces(text) }
+  }
+  const headers = {
+    // After an update of the node the browser asks for all files anew.
+    'cache-control': 'no-cache',
+    etag: `"${bytes.length}-${kept.get(name)!.changedAt}"`,
+    // The page has the rest of its policy with it, for hosts that send no headers.
+    'content-security-policy': "frame-ancestors 'none'",
+  }
+  if (known === headers.etag) return { status: 304, headers, body: pieces(new Uint8Array(0)) }
+  return {
+    status: 200,
+    headers: { ...headers, 'content-type': type, 'content-length': String(bytes.length) },
+    body: pieces(bytes),
+  }
+}
+
+/** Undefined if there is no such file. */
+async function read(name: string): Promise<Uint8Array | undefined> {
+  const url = new URL(name, folder)
+  try {
+    const { mtimeMs: changedAt } = await stat(url)
+    if (kept.get(name)?.changedAt !== changedAt) kept.set(name, { changedAt, bytes: await readFile(url) })
+    return kept.get(name)!.bytes
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    throw error
+  }
+}
+
+async function* pieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  for (let at = 0; at < bytes.length; at += chunkBytes) yield bytes.subarray(at, at + chunkBytes)
+}

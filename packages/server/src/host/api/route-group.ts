@@ -1,0 +1,35 @@
+/** Which log a request is about: a node takes part in the root log, and in the logs of any number of groups. */
+import { CipherlogError } from '@cipherlog/core'
+import { type NodeApi } from '../../node-api.ts'
+
+/** @param group - 32 lower-case hex digits; that of the root log too gives a node. Undefined if the node has no such log. */
+export type NodeOfGroup = (group: string) => NodeApi | undefined
+
+/** The node for clients who ask for checkpoints that outside witnesses have signed. */
+export function witnessedNode(node: NodeApi): NodeApi {
+  return {
+    ...node,
+    ...node.witnessed?.(),
+    // It grows while an answer waits for witnesses.
+    get followed() {
+      return node.followed
+    },
+  }
+}
+
+/**
+ * The node for the log that a request names.
+ * @param group - of the header `cipherlog-group`; undefined: the root log.
+ * @throws CipherlogError `ERR_REQUEST_INVALID` if that can be no group; `ERR_UNAVAILABLE`: clients go on with another replica.
+ */
+export function askedNode(group: string | undefined, root: NodeApi, nodeOfGroup?: NodeOfGroup): NodeApi {
+  if (group !== undefined && !/^[0-9a-f]{32}$/.test(group)) {
+    throw new CipherlogError('ERR_REQUEST_INVALID', 'The header cipherlog-group is an id of 32 lower-case hex digits.')
+  }
+  const node = group === undefined ? root : nodeOfGroup?.(group)
+  if (node !== undefined) return node
+  throw new CipherlogError(
+    'ERR_UNAVAILABLE',
+    'This replica takes no part in the group that the request names; ask a member of the group.',
+  )
+}

@@ -1,0 +1,50 @@
+/**
+ * The trails of this replica, by log: the present one, and those of generations before a restore. A log is named by the
+ * end of its origin: `<cluster>/<group>/<generation>`, or the generation alone.
+ */
+import { type TrailStore } from '@cipherlog/storage'
+import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { type NodeApi } from '../../node-api.ts'
+import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
+import { type GroupMember } from '../../pipeline/group-member.ts'
+import { Turns } from '../../pipeline/read/turns.ts'
+
+/** Reads of older trails at one time, over all clients. Each may hold a piece of a file in memory. */
+const readsAtOnceMax = 4
+
+export type TrailFiles = Pick<NodeApi, 'trailFile'>
+
+/** Returns the files of a log; undefined if this replica does not have it. */
+export type TrailOfLog = (log: string) => TrailFiles | undefined
+
+/** The files of a group's log, also if this node has no replica of it. */
+export function trailOfGroup(groups: Pick<NodeGroups, 'trailOf'>, log: string): TrailFiles | undefined {
+  const trail = groups.trailOf(log.split('/').at(-2) ?? '')
+  const note = trail?.checkpoint()
+  if (trail === undefined || note === undefined) return undefined
+  const { origin } = parseCheckpoint(parseNote(note).text)
+  return origin.endsWith(`/${log}`) ? { trailFile: (path) => trail.file(path) } : undefined
+}
+
+/** @param olderTrails - by generation. More may be added later. */
+export function trailOfLog(
+  member: { readonly ledger: Pick<GroupMember['ledger'], 'origin' | 'generation'>; readonly replica: TrailFiles },
+  olderTrails: { get(generation: number): Pick<TrailStore, 'file'> | undefined },
+): TrailOfLog {
+  const turns = new Turns(readsAtOnceMax)
+  return (log) => {
+    const { origin, generation } = member.ledger
+    const asked = Number(log.split('/').at(-1))
+    // The log of another cluster or group.
+    if (!origin.replace(/[^/]*$/, String(asked)).endsWith(`/${log}`)) return undefined
+    if (asked === generation) return member.replica
+    const trail = olderTrails.get(asked)
+    if (trail === undefined) return undefined
+    return {
+      async trailFile(path) {
+        const file = await turns.take(() => trail.file(path))
+        return file && { ...file, read: (start, length) => turns.take(() => file.read(start, length)) }
+      },
+    }
+  }
+}

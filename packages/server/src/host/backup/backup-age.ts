@@ -1,0 +1,61 @@
+/**
+ * When the newest backup was made, as `cipherlog backup --keep` has told this node. If backups come regularly and then stop, that
+ * is a finding.
+ */
+import { utf8, utf8ToString } from '@cipherlog/core'
+import { Gauge, type Registry } from 'prom-client'
+import { type Problem } from '../../problem.ts'
+import { readIfThere, replaceFile } from '../data/replace-file.ts'
+
+/** Backups that are made more often than every day may fail for a day. */
+const lateMsMin = 25 * 3_600_000
+const hourMs = 3_600_000
+
+export class BackupAge {
+  readonly #file: string
+  /** Times of the last two, in milliseconds, the newest last. */
+  #times: readonly number[]
+
+  private constructor(file: string, times: readonly number[]) {
+    this.#file = file
+    this.#times = times
+  }
+
+  /** A damaged file counts as none. */
+  static async open(file: string): Promise<BackupAge> {
+    const text = utf8ToString((await readIfThere(file)) ?? new Uint8Array(0))
+    return new BackupAge(file, /^(\d{1,15}\n){1,2}$/.test(text) ? text.trim().split('\n').map(Number) : [])
+  }
+
+  /** @param told - by the clock of another machine, which may be ahead. Later backups would not count then. */
+  async note(told: number, now: number): Promise<void> {
+    const time = Math.min(told, now)
+    const newest = this.#times.at(-1)
+    if (newest !== undefined && time <= newest) return
+    const times = [...this.#times, time].slice(-2)
+    await replaceFile(this.#file, utf8(times.map((each) => `${each}\n`).join('')))
+    this.#times = times
+  }
+
+  problems(now: number): readonly Problem[] {
+    const [before, newest] = this.#times
+    if (before === undefined || newest === undefined) return []
+    const age = now - newest
+    if (age < Math.max(lateMsMin, 2 * (newest - before))) return []
+    const says = `the newest backup is ${Math.floor(age / hourMs)} hours old, and the one before it came ${Math.ceil((newest - before) / hourMs)} hours earlier`
+    const action = 'look at the log of what runs `cipherlog backup`, such as `journalctl -u cipherlog-backup`'
+    return [{ code: 'backup-late', severity: 'warning', subject: 'cluster', says, action }]
+  }
+
+  observe(registry: Registry): void {
+    const newest = (): number | undefined => this.#times.at(-1)
+    new Gauge({
+      name: 'cipherlog_backup_timestamp_seconds',
+      help: 'When the newest backup was made, in Unix seconds, as this replica was told. 0: never.',
+      registers: [registry],
+      collect() {
+        this.set((newest() ?? 0) / 1000)
+      },
+    })
+  }
+}

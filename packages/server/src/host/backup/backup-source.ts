@@ -1,0 +1,213 @@
+/**
+ * What a running replica gives to `cipherlog backup`, on the port of administrators: the trails with all bodies, and the wrapped
+ * keys, which no trail holds. Who may call could get both as a member of the cluster too.
+ *
+ * | request | answer |
+ * | --- | --- |
+ * | `GET /backup` | {@link BackupPlan} as JSON |
+ * | `GET /backup/FOLDER/PATH` | a file of a trail. The `etag` of bodies changes when some of them are erased |
+ * | `GET /backup/envelopes/GROUP/LEAF` | the wrapped keys of a log, of envelopes from that leaf on: lengths and `backed-up-envelopes` |
+ * | `POST /backup/MILLISECONDS` | notes that a backup of that time is complete |
+ */
+import { stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { concatBytes, encode, errorCode, toBase64, toHex, utf8, writeU32 } from '@cipherlog/core'
+import { backedUpEnvelopes, envelopesPerFile, group0, type BackedUpEnvelope } from '@cipherlog/format'
+import { groupsAtCut, readCut, storedEnvelopes } from '@cipherlog/machine'
+import { type TrailStore } from '@cipherlog/storage'
+import { type GroupMember } from '../../pipeline/group-member.ts'
+import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
+import { isTrailPath } from '../../pipeline/repair/trail-path.ts'
+import { publicationAt, publishedOf, type Publication } from './group-backups.ts'
+import { olderTrailName } from '../data/older-trails.ts'
+import { chunkBytes, type TrailResponse } from '../api/trail-http.ts'
+
+/** A log of a backup. */
+export interface PlannedLog {
+  /** Folder of its trail, in a backup as in a data directory. */
+  readonly folder: string
+  /** Leaves that the backup takes. */
+  readonly size: number
+  readonly checkpoint: string
+  /** In base64. */
+  readonly policyChain: string
+  /** Of a log that serves data: 32 hex digits, by which its wrapped keys are asked for. */
+  readonly group?: string
+}
+
+export interface BackupPlan {
+  /** Peer id of this replica, in hex. */
+  readonly replica: string
+  readonly logs: readonly PlannedLog[]
+  /** Logs that serve data here now, as the wrapped keys are asked for. */
+  readonly serving: readonly string[]
+  /** In a cluster with many logs: the key event `backup` that cuts them. 0: there is none yet. */
+  readonly event?: number
+  /** Groups that another replica must give, in hex. */
+  readonly missing: readonly string[]
+}
+
+export interface BackupSourceOptions {
+  readonly dataDir: string
+  readonly replica: string
+  readonly groups: Pick<NodeGroups, 'root' | 'members' | 'find' | 'trailOf'>
+  /** @param time - of a complete backup, milliseconds. */
+  readonly onDone: (time: number) => Promise<void>
+}
+
+type Answer = Pick<TrailResponse, 'status'> & Partial<TrailResponse>
+
+export class BackupSource {
+  readonly #options: BackupSourceOptions
+
+  constructor(options: BackupSourceOptions) {
+    this.#options = options
+  }
+
+  /**
+   * @param url - begins with `/backup`.
+   * @param tag - the header `if-none-match`.
+   */
+  async answer(method: string | undefined, url: string, tag: string | undefined): Promise<Answer> {
+    const [, path] = /^\/backup(?:\/(.*))?$/s.exec(url) ?? []
+    if (method === 'POST' && path !== undefined && /^[1-9]\d{0,14}$/.test(path)) {
+      await this.#options.onDone(Number(path))
+      return { status: 204 }
+    }
+    if (method !== 'GET') return notFound
+    if (path === undefined) return this.#planned()
+    const [, group, from] = /^envelopes\/([0-9a-f]{32})\/(0|[1-9]\d{0,14})$/.exec(path) ?? []
+    if (group !== undefined) return this.#envelopes(group, Number(from))
+    const [, folder, name] = /^(trail(?:-\d{1,15})?|groups\/[0-9a-f]{32}\/trail)\/(.*)$/s.exec(path) ?? []
+    return folder === undefined || !isTrailPath(name!) ? notFound : this.#file(folder, name!, tag)
+  }
+
+  async #planned(): Promise<Answer> {
+    try {
+      return { status: 200, body: once(utf8(JSON.stringify(await this.#plan()))) }
+    } catch (error) {
+      const code = errorCode(error)
+      if (code === undefined) throw error
+      return { status: 409, body: once(utf8(JSON.stringify({ code, message: (error as Error).message }))) }
+    }
+  }
+
+  async #plan(): Promise<BackupPlan> {
+    const { dataDir, replica, groups } = this.#options
+    const { root } = groups
+    const older = [...root.olderTrails.keys()].map((generation) => olderTrailName(generation))
+    const logs: PlannedLog[] = []
+    const add = (folder: string, publication: Publication, group?: string): void => {
+      const { size, checkpoint, policyChain } = publication
+      logs.push({ folder, size, checkpoint, policyChain: toBase64(policyChain), ...(group && { group }) })
+    }
+    for (const folder of older) add(folder, await publishedOf(join(dataDir, folder)))
+    if (root.ledger.directory === undefined) {
+      add('trail', await publishedOf(join(dataDir, 'trail')), toHex(group0))
+      return { replica, logs, missing: [], serving: [toHex(group0)] }
+    }
+    const serving = groups.members.slice(1).flatMap(({ ledger }) => (ledger.range ? [toHex(ledger.group)] : []))
+    const cut = readCut(root.state)
+    const ofRoot = cut && cut.size > 0 ? await publicationAt(dataDir, cut.size) : undefined
+    if (cut === undefined || ofRoot === undefined) return { replica, logs: [], event: 0, missing: [], serving }
+    add('trail', ofRoot)
+    const missing: string[] = []
+    for (const { group: id, endedSize } of await groupsAtCut(root.state)) {
+      const group = toHex(id)
+      const folder = `groups/${group}/trail`
+      const found =
+        endedSize === undefined
+          ? await this.#cutOf(groups.find(group), group, cut.event)
+          : await this.#endOf(groups.trailOf(group), folder, endedSize)
+      if (found === undefined) missing.push(group)
+      else add(folder, found, endedSize === undefined ? group : undefined)
+    }
+    return { replica, logs, event: cut.event, missing, serving }
+  }
+
+  /** Undefined if the group has not reached the cut here, or is not whole. */
+  async #cutOf(member: GroupMember | undefined, group: string, event: number): Promise<Publication | undefined> {
+    const cut = member && readCut(member.state)
+    if (member?.trail.trailFrom !== 0 || cut?.event !== event || cut.size === 0) return undefined
+    return publicationAt(join(this.#options.dataDir, 'groups', group), cut.size)
+  }
+
+  async #endOf(trail: TrailStore | undefined, folder: string, endedSize: number): Promise<Publication | undefined> {
+    if (trail === undefined || trail.trailFrom > 0 || trail.checkpoint() === undefined) return undefined
+    const found = await publishedOf(join(this.#options.dataDir, folder))
+    return found.size < endedSize ? undefined : found
+  }
+
+  #trailOf(folder: string): TrailStore | undefined {
+    const { groups } = this.#options
+    if (folder === 'trail') return groups.root.trail
+    const [first, group] = folder.split('/')
+    return group === undefined ? groups.root.olderTrails.get(Number(first!.slice(6))) : groups.trailOf(group)
+  }
+
+  async #file(folder: string, path: string, tag: string | undefined): Promise<Answer> {
+    const etag = path.startsWith('tile/body/')
+      ? await this.#tagOf(join(this.#options.dataDir, folder, path))
+      : undefined
+    if (etag !== undefined && etag === tag) return { status: 304 }
+    const file = await this.#trailOf(folder)?.file(path)
+    if (file === undefined) return notFound
+    const headers = { 'content-length': String(file.size), ...(etag && { etag }) }
+    const body = async function* (): AsyncGenerator<Uint8Array> {
+      for (let at = 0; at < file.size; at += chunkBytes) {
+        yield await file.read(at, Math.min(chunkBytes, file.size - at))
+      }
+    }
+    return { status: 200, headers, body: body() }
+  }
+
+  /**
+   * The time of the last change. A file in the archive has the time of its folder here, which changes whenever a file comes back
+   * from the archive or goes there.
+   */
+  async #tagOf(file: string): Promise<string | undefined> {
+    for (const place of [file, dirname(file)]) {
+      try {
+        return String(Math.trunc((await stat(place)).mtimeMs))
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+      }
+    }
+    return undefined
+  }
+
+  #envelopes(group: string, from: number): Answer {
+    const { groups } = this.#options
+    const member = group === toHex(group0) ? groups.root : groups.find(group)
+    if (member === undefined) return notFound
+    const { treeSize } = member.ledger
+    return {
+      status: 200,
+      headers: { 'tree-size': String(treeSize) },
+      body: framed(storedEnvelopes(member.state, from)),
+    }
+  }
+}
+
+const notFound: Answer = { status: 404 }
+
+async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield bytes
+}
+
+/** Each batch of envelopes after its length, a u32. */
+async function* framed(envelopes: AsyncIterable<BackedUpEnvelope>): AsyncGenerator<Uint8Array> {
+  const frame = (batch: BackedUpEnvelope[]): Uint8Array => {
+    const [length, bytes] = [new Uint8Array(4), encode(backedUpEnvelopes, batch)]
+    writeU32(length, 0, bytes.length)
+    return concatBytes(length, bytes)
+  }
+  let batch: BackedUpEnvelope[] = []
+  for await (const { id, wraps } of envelopes) {
+    batch.push({ id, wraps })
+    if (batch.length < envelopesPerFile) continue
+    yield frame(batch)
+    batch = []
+  }
+  if (batch.length > 0) yield frame(batch)
+}

@@ -1,0 +1,245 @@
+/**
+ * Backups of a stopped replica (docs/PROTOCOL.md "Restore"). A backup holds the trail up to the published checkpoint,
+ * the trails of older generations, and the wrapped keys that trails do not hold. In a cluster with many logs it also has
+ * the trails of groups ({@link file://./group-backups.ts}).
+ *
+ * ```
+ * genesis.cbor   trail/   trail-<older generation>/   groups/<group>/trail/   envelopes/<number>
+ * ```
+ *
+ * Invariant: a backup holds neither the replica's keys nor its signed head. A restore makes new ones.
+ */
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { CipherlogError, decode, encode, toHex } from '@cipherlog/core'
+import {
+  backedUpEnvelopes,
+  backedUpEnvelopesBytesMax,
+  envelopesPerFile,
+  policyChain,
+  type BackedUpEnvelope,
+} from '@cipherlog/format'
+import { storedEnvelopes } from '@cipherlog/machine'
+import { createLevelStateStore, openDataDirectory, type DataDirectory, type StateStore } from '@cipherlog/storage'
+import {
+  badTrail,
+  copyCutTrail,
+  copyGroups,
+  copyTrail,
+  groupTrailsIn,
+  isPartial,
+  rootCutOf,
+  type CopiedGroups,
+} from './group-backups.ts'
+import { olderTrailName, olderTrailsIn, publishedSizeOf } from '../data/older-trails.ts'
+import { readIfThere } from '../data/replace-file.ts'
+
+/** The contents of a backup. */
+export interface BackupContents {
+  /** Number of leaves under the trail's checkpoint. */
+  readonly treeSize: number
+  readonly envelopes: number
+  /** Older generations whose trails it has. */
+  readonly olderGenerations: readonly number[]
+  /** Of a cluster with many logs. */
+  readonly groups?: CopiedGroups
+}
+
+/** A stopped replica, and the folder of a backup. */
+export interface BackedUpReplica {
+  readonly dataDir: string
+  readonly cluster: Uint8Array
+  readonly peerId: Uint8Array
+  readonly to: string
+}
+
+/**
+ * Copies everything that a restore needs from the data directory of a stopped replica. In a cluster with many logs, each
+ * trail is copied up to the newest key event `backup`.
+ * @param options.to - a folder that is created, and must be empty.
+ * @throws CipherlogError `ERR_DATA_DIR_*` if a node has the directory open or it belongs to another replica;
+ *   `ERR_BACKUP_TRAIL` if its trail is not whole, nothing was published, or it has groups and no such event;
+ *   `ERR_BACKUP_FOLDER`; `ERR_TRAIL_*`.
+ */
+export function backUp(options: BackedUpReplica): Promise<BackupContents> {
+  const { dataDir, to } = options
+  return withReplica(options, async (directory, state) => {
+    const published = await publishedSizeOf(directory.trail)
+    if (published === undefined) throw badTrail('has no published checkpoint', directory.trail)
+    if (await isPartial(directory.trail)) throw badTrail('does not begin with leaf 0 yet', directory.trail)
+    const cut = await rootCutOf(state)
+    await createEmpty(to)
+    if (cut === undefined) await copyTrail(directory.trail, join(to, 'trail'), published)
+    else if (!(await copyCutTrail(dataDir, join(to, 'trail'), cut.size))) {
+      throw badTrail('has no checkpoint of the newest key event `backup`', directory.trail)
+    }
+    const older = await olderTrailsIn(dataDir)
+    for (const { generation, path } of older) {
+      const size = await publishedSizeOf(path)
+      if (size === undefined) throw badTrail('has no published checkpoint', path)
+      await copyTrail(path, join(to, olderTrailName(generation)), size)
+    }
+    const [signedGenesis] = decode(policyChain, new Uint8Array(await readFile(join(to, 'trail', 'policy-chain'))))
+    await writeFile(join(to, 'genesis.cbor'), signedGenesis)
+    const envelopes = new EnvelopeFiles(join(to, 'envelopes'))
+    await envelopes.add(state)
+    const groups = cut && (await copyGroups(directory, { to, ...cut, onState: (group) => envelopes.add(group) }))
+    return {
+      treeSize: cut?.size ?? published,
+      envelopes: await envelopes.end(),
+      olderGenerations: older.map(({ generation }) => generation),
+      ...(groups === undefined ? {} : { groups }),
+    }
+  })
+}
+
+/**
+ * Adds the groups that a backup lacks from another replica.
+ * @param contents - what the backup has.
+ * @returns what it has now. @throws as {@link backUp}.
+ */
+export function addToBackup(options: BackedUpReplica, contents: BackupContents): Promise<BackupContents> {
+  const { groups: before } = contents
+  if (before === undefined || before.missing.length === 0) return Promise.resolve(contents)
+  const { to } = options
+  return withReplica(options, async (directory, state) => {
+    const envelopes = new EnvelopeFiles(join(to, 'envelopes'), contents.envelopes)
+    const { event, missing } = before
+    const cut = await rootCutOf(state)
+    const wanted = cut?.event === event ? cut.wanted.filter(({ group }) => missing.includes(toHex(group))) : []
+    if (wanted.length < missing.length) {
+      throw badTrail('has another key event `backup` than the copy from the first node', directory.trail)
+    }
+    const found = await copyGroups(directory, { to, event, wanted, onState: (group) => envelopes.add(group) })
+    const groups = { ...found, copied: [...before.copied, ...found.copied] }
+    return { ...contents, envelopes: await envelopes.end(), groups }
+  })
+}
+
+async function withReplica<T>(
+  { dataDir, cluster, peerId }: BackedUpReplica,
+  use: (directory: DataDirectory, state: StateStore) => Promise<T>,
+): Promise<T> {
+  const directory = await openDataDirectory(dataDir, { cluster, peerId })
+  try {
+    const state = await createLevelStateStore(directory.state)
+    try {
+      return await use(directory, state)
+    } finally {
+      await state.close()
+    }
+  } finally {
+    await directory.close()
+  }
+}
+
+/** The files of wrapped keys. A restore reads them until one is missing. */
+class EnvelopeFiles {
+  readonly #folder: string
+  readonly #seen = new Set<string>()
+  #batch: BackedUpEnvelope[] = []
+  #count: number
+
+  /** @param count - envelopes that are there already. */
+  constructor(folder: string, count = 0) {
+    this.#folder = folder
+    this.#count = count
+  }
+
+  /** Adds the envelopes of a state. Groups that came of one have some in common. */
+  async add(state: StateStore): Promise<void> {
+    for await (const { id, wraps } of storedEnvelopes(state)) {
+      const name = toHex(id)
+      if (this.#seen.has(name)) continue
+      this.#seen.add(name)
+      this.#batch.push({ id, wraps })
+      if (this.#batch.length === envelopesPerFile) await this.#write()
+    }
+  }
+
+  /** @returns how many there are. */
+  async end(): Promise<number> {
+    await this.#write()
+    return this.#count
+  }
+
+  async #write(): Promise<void> {
+    await mkdir(this.#folder, { recursive: true })
+    if (this.#batch.length === 0) return
+    const { length: number } = await readdir(this.#folder)
+    await writeFile(join(this.#folder, String(number).padStart(6, '0')), encode(backedUpEnvelopes, this.#batch))
+    this.#count += this.#batch.length
+    this.#batch = []
+  }
+}
+
+/** An opened backup. */
+export interface Backup {
+  readonly signedGenesis: Uint8Array
+  /** Folder of the newest trail. */
+  readonly trail: string
+  /** Folders of older trails, oldest first. */
+  readonly olderTrails: readonly { readonly generation: number; readonly path: string }[]
+  /** Folders of the trails of groups, whose ids are in hex. */
+  readonly groupTrails: readonly { readonly group: string; readonly path: string }[]
+  /** Wrapped keys of an envelope, by its id. They are not checked yet against the trail. */
+  readonly wrapsOf: (envelope: Uint8Array) => Promise<Uint8Array | undefined>
+}
+
+/**
+ * Opens a backup. Its contents are untrusted until an audit. @throws CipherlogError `ERR_BACKUP_FOLDER`; DecodeError.
+ */
+export async function openBackup(directory: string): Promise<Backup> {
+  const signedGenesis = await readIfThere(join(directory, 'genesis.cbor'))
+  if (signedGenesis === undefined) throw badFolder(directory, 'holds no genesis.cbor, so it is no backup')
+  const wraps = new Map<string, Uint8Array>()
+  for (let number = 0; ; number++) {
+    const bytes = await readIfThere(join(directory, 'envelopes', String(number).padStart(6, '0')))
+    if (bytes === undefined) break
+    for (const envelope of decode(backedUpEnvelopes, bytes, backedUpEnvelopesBytesMax)) {
+      wraps.set(toHex(envelope.id), envelope.wraps)
+    }
+  }
+  return {
+    signedGenesis,
+    trail: join(directory, 'trail'),
+    olderTrails: await olderTrailsIn(directory),
+    groupTrails: await groupTrailsIn(directory),
+    wrapsOf: (envelope) => Promise.resolve(wraps.get(toHex(envelope))),
+  }
+}
+
+/**
+ * The trails of a stopped node, as those of a backup.
+ * @param group - 32 hex digits: the wrapped keys are those of this group.
+ */
+export async function copyOnNode(dataDir: string, group: string): Promise<Backup> {
+  const state = await createLevelStateStore(join(dataDir, 'groups', group, 'state'))
+  const wraps = new Map<string, Uint8Array>()
+  try {
+    for await (const { id, wraps: found } of storedEnvelopes(state)) wraps.set(toHex(id), found)
+  } finally {
+    await state.close()
+  }
+  const [signedGenesis] = decode(policyChain, new Uint8Array(await readFile(join(dataDir, 'trail', 'policy-chain'))))
+  return {
+    signedGenesis,
+    trail: join(dataDir, 'trail'),
+    olderTrails: await olderTrailsIn(dataDir),
+    groupTrails: await groupTrailsIn(dataDir),
+    wrapsOf: (envelope) => Promise.resolve(wraps.get(toHex(envelope))),
+  }
+}
+
+async function createEmpty(directory: string): Promise<void> {
+  try {
+    await mkdir(directory)
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code !== 'EEXIST') throw cause
+    throw badFolder(directory, 'is there already; name a new folder', cause)
+  }
+}
+
+function badFolder(directory: string, problem: string, cause?: unknown): CipherlogError {
+  return new CipherlogError('ERR_BACKUP_FOLDER', `${directory} ${problem}.`, { cause, details: { directory } })
+}

@@ -1,0 +1,160 @@
+/**
+ * Creates the data directory of a replica in a generation that goes on from a backup. It holds the state and the trail
+ * as the group start leaves them, an empty log, a signed head without signatures, and the trails of older generations.
+ * In a cluster with many logs, it holds the same for each group.
+ */
+import { existsSync } from 'node:fs'
+import { rename, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { CipherlogError, toHex } from '@cipherlog/core'
+import { type BegunLedger, type ClosedBatch, type Leaf, type State } from '@cipherlog/machine'
+import {
+  copyFolderWithHoles,
+  createFileWal,
+  createLevelStateStore,
+  openDataDirectory,
+  openFileTrail,
+  type DataDirectory,
+  type DataIdentity,
+} from '@cipherlog/storage'
+import { beginWal, writeFirstLeaves } from '../../pipeline/groups/begin-log.ts'
+import { isPartial } from './group-backups.ts'
+import { olderTrailName, publishedSizeOf } from '../data/older-trails.ts'
+import { openSignedHead } from '../data/signed-head.ts'
+
+/** A group of a restored cluster as it begins. */
+export interface RestoredGroup {
+  readonly state: State
+  readonly started: BegunLedger
+}
+
+/** A folder with the trail of a group, whose id is in hex. */
+export interface GroupTrail {
+  readonly group: string
+  readonly path: string
+}
+
+/**
+ * Writes the data directory of one replica. Only the peer id differs between replicas.
+ * @param options.started - the result of `Ledger.startGeneration`, and the state after it.
+ * @param options.olderTrails - folders, copied.
+ * @param options.groups - of a cluster with many logs.
+ * @param options.groupTrails - folders of the trails of the groups before these, copied.
+ * @throws CipherlogError `ERR_DATA_DIR_USED` if the directory already holds a replica; `ERR_DATA_DIR_*`.
+ */
+export async function writeRestoredData(options: {
+  readonly dataDir: string
+  readonly cluster: Uint8Array
+  readonly peerId: Uint8Array
+  readonly started: { readonly state: State; readonly leaf: Leaf; readonly closed: ClosedBatch }
+  readonly olderTrails: readonly { readonly generation: number; readonly path: string }[]
+  readonly groups?: readonly RestoredGroup[]
+  readonly groupTrails?: readonly GroupTrail[]
+}): Promise<void> {
+  const { dataDir, cluster, peerId, started, olderTrails, groups = [], groupTrails = [] } = options
+  const directory = await openDataDirectory(dataDir, { cluster, peerId })
+  try {
+    if (!directory.isNew) {
+      throw new CipherlogError(
+        'ERR_DATA_DIR_USED',
+        `${dataDir} holds a replica's data already; restore into a new directory, with new keys.`,
+        { details: { directory: dataDir } },
+      )
+    }
+    for (const { generation, path } of olderTrails) {
+      await copyFolderWithHoles(path, join(dataDir, olderTrailName(generation)))
+    }
+    for (const { group, path } of groupTrails) {
+      await directory.createGroup(group, (folder) => copyFolderWithHoles(path, join(folder, 'trail')))
+    }
+    await writeLog(dataDir, started, (state) => writeState(directory.state, state))
+    await writeGroups(directory, { cluster, peerId }, groups)
+  } finally {
+    await directory.close()
+  }
+}
+
+/**
+ * Adds groups to the data directory of a stopped replica.
+ * @param trails - of the groups before these, whose values are proven there. What is here already is not copied.
+ * @throws CipherlogError `ERR_DATA_DIR_*`
+ */
+export async function addRestoredGroups(
+  dataDir: string,
+  identity: DataIdentity,
+  groups: readonly RestoredGroup[],
+  trails: readonly GroupTrail[],
+): Promise<void> {
+  const directory = await openDataDirectory(dataDir, identity)
+  try {
+    for (const trail of trails) await addTrail(directory, trail)
+    await writeGroups(directory, identity, groups)
+  } finally {
+    await directory.close()
+  }
+}
+
+async function addTrail(directory: DataDirectory, { group, path }: GroupTrail): Promise<void> {
+  if (!(await directory.groups()).includes(group)) {
+    await directory.createGroup(group, (folder) => copyFolderWithHoles(path, join(folder, 'trail')))
+    return
+  }
+  const folder = directory.groupFolder(group)
+  const place = join(folder, 'trail')
+  const isWhole = !(await isPartial(place)) && ((await publishedSizeOf(place)) ?? 0) >= (await publishedSizeOf(path))!
+  // A replica has the trail that belongs to its state.
+  if (isWhole || existsSync(join(folder, 'state'))) return
+  await rm(`${place}.new`, { recursive: true, force: true })
+  await copyFolderWithHoles(path, `${place}.new`)
+  await rm(place, { recursive: true, force: true })
+  await rename(`${place}.new`, place)
+}
+
+async function writeGroups(
+  directory: DataDirectory,
+  identity: DataIdentity,
+  groups: readonly RestoredGroup[],
+): Promise<void> {
+  if (groups.length === 0) return
+  const wal = await createFileWal(directory.wal, { identity })
+  await wal.open()
+  try {
+    for (const { state, started: begun } of groups) {
+      const group = toHex(begun.ledger.group)
+      await directory.createGroup(group, (folder) =>
+        writeLog(folder, { state, ...begun }, async (pairs) => {
+          // A copy says that a group has begun. An empty store would wait for a snapshot.
+          const first = join(folder, 'first-state')
+          await writeState(first, pairs, join(folder, 'state'))
+          await rm(first, { recursive: true })
+        }),
+      )
+      await beginWal(wal, begun.ledger)
+    }
+  } finally {
+    await wal.close()
+  }
+}
+
+/** Writes state and trail of a log after its first batch record. */
+async function writeLog(
+  folder: string,
+  started: { readonly state: State; readonly leaf: Leaf; readonly closed: ClosedBatch },
+  write: (state: State) => Promise<void>,
+): Promise<void> {
+  const trail = await openFileTrail(join(folder, 'trail'), 0)
+  await writeFirstLeaves(trail, started)
+  await trail.close()
+  // Records that these new keys have signed nothing. No backup holds this file.
+  await openSignedHead(join(folder, 'signed-head'), { isNew: true })
+  await write(started.state)
+}
+
+/** @param copy - also gets the state. */
+async function writeState(place: string, pairs: State, copy?: string): Promise<void> {
+  const state = await createLevelStateStore(place)
+  for await (const [key, value] of pairs.iterate(new Uint8Array(0))) state.put(key, value)
+  await state.persist(state.checkpoint())
+  if (copy !== undefined) await state.copyTo(copy)
+  await state.close()
+}

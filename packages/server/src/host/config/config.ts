@@ -1,0 +1,577 @@
+/**
+ * The configuration of a node: a TOML file, overridden by `CIPHERLOG_*` variables, overridden by flags. It is checked
+ * as a whole, and an error names the place of the wrong key. `packages/server/cipherlog-node.example.toml` explains
+ * every key.
+ *
+ * The configuration holds only settings that may differ between hosts. Settings that decide verdicts (limits, quotas,
+ * rules) are in the log.
+ */
+import { readFile } from 'node:fs/promises'
+import { dirname, isAbsolute, resolve } from 'node:path'
+import { decodeFileText, tomlProblem } from '@cipherlog/core'
+import { type Command } from 'commander'
+import { parse, TomlError } from 'smol-toml'
+import { z } from 'zod'
+import { ConfigError } from './config-error.ts'
+import { logFileBytesMax } from '../telemetry/log-file.ts'
+import { logLevels, type LoggerOptions } from '../telemetry/logging.ts'
+import { nearest } from '../nearest.ts'
+import { enoughWitnesses, witnessList } from './witness-settings.ts'
+
+export { ConfigError } from './config-error.ts'
+
+/** A TCP address. */
+export interface Address {
+  readonly host: string
+  /** 0: any free port. */
+  readonly port: number
+}
+
+/** `host:port`, IPv6 in brackets; undefined if `text` is not that. */
+export function parseAddress(text: string): Address | undefined {
+  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([a-zA-Z0-9._-]+)):(\d{1,5})$/.exec(text)
+  const port = Number(match?.[3])
+  return match === null || port > 65_535 ? undefined : { host: (match[1] ?? match[2])!, port }
+}
+
+/** The host in a URL, without the brackets of IPv6. */
+const hostOf = (url: string): string => new URL(url).hostname.replace(/^\[|\]$/g, '')
+
+export function formatAddress({ host, port }: Address): string {
+  return `${host.includes(':') ? `[${host}]` : host}:${port}`
+}
+
+/**
+ * Whether a host stands for all addresses of a machine (`0.0.0.0`, `::`). A server can listen on it, and no client can
+ * connect to it.
+ */
+export function isWildcard(host: string): boolean {
+  const url = `http://${formatAddress({ host, port: 1 })}`
+  // The parser knows all spellings, such as 0 and ::ffff:0.0.0.0.
+  return URL.canParse(url) && ['0.0.0.0', '[::]', '[::ffff:0:0]'].includes(new URL(url).hostname)
+}
+
+const address = z.string().transform((value, context) => {
+  const parsed = parseAddress(value)
+  if (parsed !== undefined) return parsed
+  context.addIssue({ code: 'custom', message: `${JSON.stringify(value)} is not host:port, such as 127.0.0.1:7443` })
+  return z.NEVER
+})
+/** Others connect to this address, so it needs one host and one port. */
+const reachable = address.refine(({ host, port }) => !isWildcard(host) && port !== 0, {
+  message: 'must be an address that the others can connect to, such as node1.example.org:7444',
+})
+const path = z.string().min(1)
+const count = (min: number, max: number) => z.int().min(min).max(max)
+const apiUrl = z.string().regex(/^https:\/\/[^\s/]+$/, 'the base URL of an API looks like https://host:port')
+
+const peer = z
+  .strictObject({
+    id: z.string().regex(/^[0-9a-f]{32}$/, 'a peer id has 32 lowercase hex digits'),
+    address,
+    api: apiUrl,
+    tls_key: z
+      .string()
+      .regex(/^[0-9a-f]{64}$/, 'a TLS key has 64 lowercase hex digits')
+      .optional(),
+  })
+  .readonly()
+
+const schema = z.strictObject({
+  data_dir: path,
+  keys_file: path,
+  token: z.string().min(1).optional(),
+  genesis_file: path,
+  join: z.boolean().default(false),
+  listen: z.strictObject({ api: address, peers: address }).readonly(),
+  advertise: z
+    .strictObject({
+      api: apiUrl
+        .refine((url) => URL.canParse(url) && !isWildcard(hostOf(url)), {
+          message: 'must be a URL that clients can connect to, such as https://node1.example.org:7443',
+        })
+        .optional(),
+      peers: reachable.optional(),
+    })
+    .readonly()
+    .prefault({}),
+  tls: z.strictObject({ cert_file: path, key_file: path }).readonly().optional(),
+  peers: z
+    .array(peer)
+    .max(64)
+    .refine((peers) => new Set(peers.map(({ id }) => id)).size === peers.length, 'a peer id stands there twice')
+    .default([]),
+  witnesses: witnessList,
+  witnesses_required: count(1, 4).optional(),
+  storage: z
+    .strictObject({
+      on_damage: z.enum(['truncateToLastGood', 'refuseStart', 'alertAndContinue']).default('truncateToLastGood'),
+      log_entries_max: count(1, 1_000_000_000).default(100_000),
+      log_bytes_max: count(1, 1_099_511_627_776).default(268_435_456),
+      snapshot_bytes_per_second: count(65_536, 10_737_418_240).default(67_108_864),
+      scrub_bytes_per_second: count(0, 10_737_418_240).default(1_048_576),
+    })
+    .readonly()
+    .prefault({}),
+  archive: z
+    .strictObject({
+      place: z.string().refine((place) => isAbsolute(place) || /^https?:\/\/[^/]+\/./.test(place), {
+        message: 'must be the absolute path of a folder, or the URL of a bucket, such as https://s3.example.org/bucket',
+      }),
+      keep_leaves: count(4096, Number.MAX_SAFE_INTEGER).default(1_000_000),
+    })
+    .readonly()
+    .optional(),
+  log: z
+    .strictObject({
+      level: z.enum(logLevels).default('info'),
+      pretty: z.boolean().default(false),
+      file: path.optional(),
+      file_bytes_max: count(10_000, 1_099_511_627_776).default(logFileBytesMax),
+    })
+    .readonly()
+    .prefault({}),
+  tuning: z
+    .strictObject({
+      tick_ms: count(1, 10_000).default(100),
+      heartbeat_ticks: count(1, 1000).default(1),
+      election_ticks: count(2, 1000).default(10),
+      priority: count(0, 1000).default(0),
+      lease_ms: count(0, 60_000).default(0),
+      quiesce_ticks: count(0, 1_000_000).default(0),
+      idle_mark_ms: count(10, 60_000).default(1000),
+      proof_threads: count(0, 64).default(1),
+      unapplied_cost_ms_max: count(1, 60_000).default(200),
+    })
+    .refine((tuning) => tuning.election_ticks > tuning.heartbeat_ticks, {
+      path: ['election_ticks'],
+      message: 'must be above heartbeat_ticks, or every follower campaigns before it hears its leader',
+    })
+    .refine((tuning) => tuning.lease_ms < tuning.election_ticks * tuning.tick_ms * 0.9, {
+      path: ['lease_ms'],
+      message: 'must be below nine tenths of an election timeout, or a read may be stale when clocks drift',
+    })
+    .readonly()
+    .prefault({}),
+})
+
+export interface NodeConfig {
+  /** Absolute, as are all paths here. */
+  readonly dataDir: string
+  readonly keysFile: string
+  /** Hardware or a key service that opens the keys, as a PKCS #11 URI. */
+  readonly token?: string | undefined
+  readonly genesisFile: string
+  /** This replica is not in the genesis. It waits until operators add it. */
+  readonly join: boolean
+  readonly listen: { readonly api: Address; readonly peers: Address }
+  /**
+   * The addresses at which clients (a base URL) and other replicas reach this one. Needed if they differ from those on
+   * which it listens: behind NAT, with host names, or if it listens on all addresses.
+   */
+  readonly advertise?: { readonly api?: string | undefined; readonly peers?: Address | undefined } | undefined
+  /** PEM files for the API instead of the node's own certificates. */
+  readonly tls: { readonly certFile: string; readonly keyFile: string } | undefined
+  readonly peers: readonly {
+    /** Lowercase hex. */
+    readonly id: string
+    readonly address: Address
+    /** Base URL. */
+    readonly api: string
+    /** Raw Ed25519 key in hex, for a replica that joins and whose genesis does not list this peer. */
+    readonly tlsKey?: string | undefined
+  }[]
+  /** Outside witnesses that sign checkpoints, and how many of them must; default: a majority. */
+  readonly witnesses?: readonly { readonly vkey: string; readonly url: string }[] | undefined
+  readonly witnessesRequired?: number | undefined
+  readonly storage: {
+    /** The reaction of a start to damage in the log that no second copy on this disk repairs. */
+    readonly onDamage: 'truncateToLastGood' | 'refuseStart' | 'alertAndContinue'
+    /** Entries and payload bytes of the log that are kept for lagging replicas although a snapshot covers them. */
+    readonly logEntriesMax: number
+    readonly logBytesMax: number
+    /** Bound for fetching a snapshot. */
+    readonly snapshotBytesPerSecond: number
+    /** Speed at which the log is read again, so that damage is found while peers can still repair it. 0: never. */
+    readonly scrubBytesPerSecond: number
+  }
+  /** Where old files of the trails move, and how many of the newest leaves stay. */
+  readonly archive?: { readonly place: string; readonly keepLeaves: number } | undefined
+  readonly log: Pick<LoggerOptions, 'level' | 'pretty' | 'file' | 'fileBytesMax'>
+  readonly tuning: {
+    readonly tickMs: number
+    readonly heartbeatTicks: number
+    readonly electionTicks: number
+    /** Replicas with a higher priority are preferred as leaders. */
+    readonly priority: number
+    /** Time for which a leader may answer reads alone after a quorum has answered it. 0: it always asks. */
+    readonly leaseMs: number
+    /** After this many ticks without work a cluster stops its heartbeats until there is work again. 0: never. */
+    readonly quiesceTicks: number
+    readonly idleMarkMs: number
+    /** At least 1: 0 counts as 1. */
+    readonly proofThreads: number
+    readonly unappliedCostMsMax: number
+  }
+}
+
+export interface ConfigKey {
+  /** Place in the TOML file, such as `listen.api`. */
+  readonly path: string
+  readonly variable: string
+  readonly flag: string
+  /** Placeholder of the value in help texts. */
+  readonly value: string
+  readonly about: string
+  readonly type: 'text' | 'path' | 'integer' | 'boolean' | 'json'
+}
+
+const key = (path: string, type: ConfigKey['type'], value: string, about: string): ConfigKey => ({
+  path,
+  variable: `CIPHERLOG_${path.replaceAll('.', '_').toUpperCase()}`,
+  flag: `--${path.replaceAll(/[._]/g, '-')}`,
+  value,
+  about,
+  type,
+})
+
+/** Every key that can be set outside the file, with its purpose. */
+export const configKeys: readonly ConfigKey[] = [
+  key('data_dir', 'path', '<folder>', 'where the node keeps log, state and trail'),
+  key('keys_file', 'path', '<file>', 'the keys of this replica, made by `cipherlog-node keygen`'),
+  key(
+    'token',
+    'text',
+    '<uri>',
+    'hardware or a key service that keeps the keys, as `cipherlog-node keygen --token` had it',
+  ),
+  key('genesis_file', 'path', '<file>', 'the signed genesis of the cluster'),
+  key('join', 'boolean', '<true|false>', 'this replica was not there at genesis: it waits until it is added'),
+  key('listen.api', 'text', '<host:port>', 'where clients connect'),
+  key('listen.peers', 'text', '<host:port>', 'where the other replicas connect'),
+  key('advertise.api', 'text', '<url>', 'base URL by which clients reach this replica; default: where it listens'),
+  key('advertise.peers', 'text', '<host:port>', 'where the other replicas reach it; default: where it listens'),
+  key('tls.cert_file', 'path', '<file>', 'certificate chain of the API (PEM); its own if absent'),
+  key('tls.key_file', 'path', '<file>', 'private key of that certificate (PEM)'),
+  key('peers', 'json', '<json>', 'the other replicas: [{"id", "address", "api"}, …]'),
+  key('witnesses', 'json', '<json>', 'outside witnesses that sign checkpoints: [{"vkey", "url"}, …]'),
+  key('witnesses_required', 'integer', '<n>', 'how many of them must sign one; default: a majority'),
+  key('storage.on_damage', 'text', '<policy>', 'truncateToLastGood, refuseStart or alertAndContinue'),
+  key('storage.log_entries_max', 'integer', '<n>', 'entries of the log kept for replicas that lag'),
+  key('storage.log_bytes_max', 'integer', '<bytes>', 'size near which the write-ahead log stays'),
+  key('storage.snapshot_bytes_per_second', 'integer', '<bytes>', 'how fast a snapshot is fetched, at most'),
+  key('storage.scrub_bytes_per_second', 'integer', '<bytes>', 'how fast the log is reread to find damage; 0: never'),
+  key('archive.place', 'text', '<place>', 'folder or bucket to which old files of the trail move'),
+  key('archive.keep_leaves', 'integer', '<n>', 'newest leaves of each log whose files stay'),
+  key('log.level', 'text', '<level>', `one of ${logLevels.join(', ')}`),
+  key('log.pretty', 'boolean', '<true|false>', 'log text for people instead of JSON'),
+  key('log.file', 'path', '<file>', 'where the log goes; default: standard error'),
+  key('log.file_bytes_max', 'integer', '<bytes>', 'size at which that file is set aside as <file>.1'),
+  key('tuning.tick_ms', 'integer', '<ms>', 'length of a Raft tick'),
+  key('tuning.heartbeat_ticks', 'integer', '<n>', 'ticks between heartbeats of a leader'),
+  key('tuning.election_ticks', 'integer', '<n>', 'ticks without a leader before a follower campaigns'),
+  key('tuning.priority', 'integer', '<n>', 'who should rather lead: higher is preferred'),
+  key('tuning.lease_ms', 'integer', '<ms>', 'how long a leader may answer reads alone; 0: it always asks a quorum'),
+  key(
+    'tuning.quiesce_ticks',
+    'integer',
+    '<n>',
+    'ticks without work after which heartbeats stop; 0: never, but 50 in groups',
+  ),
+  key(
+    'tuning.idle_mark_ms',
+    'integer',
+    '<ms>',
+    'time after which new leaves are closed without a receipt; with many groups up to 10 times as long',
+  ),
+  key('tuning.proof_threads', 'integer', '<n>', 'worker threads that check proofs'),
+  key(
+    'tuning.unapplied_cost_ms_max',
+    'integer',
+    '<ms>',
+    'work waiting to be applied above which proposals are refused',
+  ),
+]
+
+const knownKeys = new Map(configKeys.map((entry) => [entry.path, entry]))
+
+export interface ConfigSources {
+  /** TOML file; paths in it are relative to its folder. */
+  readonly file?: string | undefined
+  /** Usually `process.env`; paths are relative to the working folder. */
+  readonly env: Readonly<Record<string, string | undefined>>
+  /** Values by the path of their key, as {@link addConfigFlags} gives them. */
+  readonly flags: Readonly<Record<string, string>>
+}
+
+/** All sources, merged. */
+export interface ReadConfig {
+  /** Undefined if there are problems. */
+  readonly config: NodeConfig | undefined
+  readonly problems: readonly ConfigError[]
+  /** About unknown `CIPHERLOG_*` variables. They are no errors, since other programs share the prefix. */
+  readonly warnings: string[]
+  /** As the file would have them. With the defaults if there are no problems. */
+  readonly values: Readonly<Record<string, unknown>>
+  /** The variable or flag that set a key, by the path of the key. Absent: the file or the default. */
+  readonly origin: ReadonlyMap<string, string>
+}
+
+/**
+ * Reads, merges and checks all sources.
+ * @returns also warnings about unknown `CIPHERLOG_*` variables.
+ * @throws {@link ConfigError} `ERR_CONFIG`
+ */
+export async function loadConfig(sources: ConfigSources): Promise<{ config: NodeConfig; warnings: string[] }> {
+  const { config, problems, warnings } = await readConfig(sources)
+  if (config === undefined) throw problems[0]!
+  return { config, warnings }
+}
+
+/**
+ * Reads, merges and checks all sources, and names all problems.
+ * @throws {@link ConfigError} `ERR_CONFIG` if a source is not even readable.
+ */
+export async function readConfig(sources: ConfigSources): Promise<ReadConfig> {
+  const { file, env, flags } = sources
+  const fileValues = file === undefined ? {} : parseToml(file, await readConfigFile(file))
+  const origin = new Map<string, string>()
+  const merged = structuredClone(fileValues)
+  if (file !== undefined) resolvePaths(merged, dirname(file))
+  const set = (entry: ConfigKey, text: string, source: string): void => {
+    assign(merged, entry, parseText(entry, text, source), source)
+    origin.set(entry.path, source)
+  }
+  for (const entry of configKeys) {
+    const text = env[entry.variable]
+    if (text !== undefined) set(entry, text, entry.variable)
+  }
+  for (const [path, text] of Object.entries(flags)) {
+    const entry = knownKeys.get(path)
+    if (entry === undefined) throw new ConfigError('flags', path, unknownKey(path, [...knownKeys.keys()]))
+    set(entry, text, entry.flag)
+  }
+  const result = schema.refine(...enoughWitnesses).safeParse(merged, { reportInput: true })
+  const { data, error } = result
+  return {
+    config: data && toNodeConfig(data),
+    problems: error?.issues.flatMap(eachKey).map((issue) => asConfigError(error, issue, origin, file)) ?? [],
+    warnings: unknownVariables(env),
+    values: data ?? merged,
+    origin,
+  }
+}
+
+/** Adds a flag for every key to `command`. The returned function collects the flags that were given. */
+export function addConfigFlags(command: Command): () => Record<string, string> {
+  for (const entry of configKeys) command.option(`${entry.flag} ${entry.value}`, entry.about)
+  return () => {
+    const given = command.opts<Record<string, string | undefined>>()
+    const flags: Record<string, string> = {}
+    for (const entry of configKeys) {
+      const name = entry.flag.slice(2).replaceAll(/-(.)/g, (_match, letter: string) => letter.toUpperCase())
+      if (given[name] !== undefined) flags[entry.path] = given[name]
+    }
+    return flags
+  }
+}
+
+export async function readConfigFile(file: string): Promise<string> {
+  let bytes: Uint8Array
+  try {
+    bytes = await readFile(file)
+  } catch (cause) {
+    throw new ConfigError(file, '', 'cannot be read; check the path given with --config', cause)
+  }
+  try {
+    return decodeFileText(bytes).text
+  } catch (cause) {
+    throw new ConfigError(file, '', (cause as Error).message.replace(/\.$/, ''), cause)
+  }
+}
+
+function parseToml(file: string, text: string): Record<string, unknown> {
+  try {
+    return parse(text)
+  } catch (cause) {
+    if (!(cause instanceof TomlError)) throw cause
+    throw new ConfigError(`${file}:${cause.line}:${cause.column}`, '', tomlProblem(cause, text), cause)
+  }
+}
+
+/** Makes the relative paths in the file absolute. Values of other types are left for the check. */
+function resolvePaths(values: Record<string, unknown>, folder: string): void {
+  for (const { type, path } of configKeys) {
+    if (type !== 'path') continue
+    const names = path.split('.')
+    const last = names.pop()!
+    const table = names.reduce<unknown>((at, name) => (isTable(at) ? at[name] : undefined), values)
+    if (isTable(table) && typeof table[last] === 'string' && table[last] !== '') {
+      table[last] = resolve(folder, table[last])
+    }
+  }
+}
+
+function parseText(entry: ConfigKey, text: string, source: string): unknown {
+  switch (entry.type) {
+    case 'text':
+      return text
+    case 'path':
+      return text === '' ? '' : resolve(text)
+    case 'integer':
+      return /^\d{1,15}$/.test(text) ? Number(text) : text
+    case 'boolean':
+      return text === 'true' ? true : text === 'false' ? false : text
+    case 'json':
+      try {
+        return JSON.parse(text)
+      } catch (cause) {
+        throw new ConfigError(source, entry.path, 'is not valid JSON', cause)
+      }
+  }
+}
+
+function assign(values: Record<string, unknown>, entry: ConfigKey, value: unknown, source: string): void {
+  const names = entry.path.split('.')
+  const last = names.pop()!
+  let table = values
+  for (const name of names) {
+    const inner = (table[name] ??= {})
+    if (!isTable(inner)) throw new ConfigError(source, entry.path, `${name} is not a table in the file`)
+    table = inner
+  }
+  table[last] = value
+}
+
+const isTable = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
+
+/** One issue can name several unknown keys. */
+const eachKey = (issue: z.core.$ZodIssue): z.core.$ZodIssue[] =>
+  issue.code === 'unrecognized_keys' ? issue.keys.map((unknown) => ({ ...issue, keys: [unknown] })) : [issue]
+
+function asConfigError(
+  error: z.ZodError,
+  issue: z.core.$ZodIssue,
+  origin: ReadonlyMap<string, string>,
+  file: string | undefined,
+): ConfigError {
+  const place = issue.path.join('.')
+  const inFile = file ?? 'configuration'
+  if (issue.code === 'unrecognized_keys') {
+    const path = [...issue.path, issue.keys[0]!].join('.')
+    const prefix = place === '' ? '' : `${place}.`
+    const siblings = /^peers\.\d+$/.test(place)
+      ? Object.keys(peer.unwrap().shape).map((name) => prefix + name)
+      : [...new Set([...knownKeys.keys()].flatMap(withTables))].filter((known) => known.startsWith(prefix))
+    return new ConfigError(inFile, path, unknownKey(path, siblings), error)
+  }
+  const entry = knownKeys.get(place)
+  const source = origin.get(place) ?? (place.startsWith('peers.') ? origin.get('peers') : undefined) ?? inFile
+  if (issue.code === 'invalid_type' && issue.input === undefined && isMissing(error, place)) {
+    const how =
+      entry === undefined ? 'set it in the file' : `set it in the file, with ${entry.flag} or ${entry.variable}`
+    return new ConfigError(source, place, `is missing; ${how}`, error)
+  }
+  return new ConfigError(source, place, entry === undefined ? issue.message : problemOf(issue, entry), error)
+}
+
+const typeNames = {
+  text: 'text',
+  path: 'a path',
+  integer: 'a whole number',
+  boolean: 'true or false',
+  json: 'a list',
+} as const
+
+/** By the placeholder of a value. */
+const units: Readonly<Record<string, string>> = { '<ms>': 'milliseconds', '<bytes>': 'bytes' }
+
+/** Names the expected value with its unit, and the value that was given. */
+function problemOf(issue: z.core.$ZodIssue, { type, value }: ConfigKey): string {
+  const unit = units[value]
+  const came = `not ${JSON.stringify(issue.input)}`
+  if (issue.code === 'invalid_type') {
+    return `must be ${typeNames[type]}${unit === undefined ? '' : ` of ${unit}`}, ${came}`
+  }
+  if (issue.input === '') return 'is empty'
+  if (type !== 'integer') return issue.message
+  const suffix = unit === undefined ? '' : ` ${unit}`
+  if (issue.code === 'too_small') return `must be at least ${issue.minimum}${suffix}, ${came}`
+  if (issue.code === 'too_big') return `must be at most ${issue.maximum}${suffix}, ${came}`
+  return issue.message
+}
+
+/** Zod says "received undefined" for a missing key and leaves `input` out. */
+const isMissing = (error: z.ZodError, place: string): boolean =>
+  error.issues.some((issue) => issue.path.join('.') === place && issue.message.endsWith('received undefined'))
+
+/** `a.b` → `a`, `a.b`. */
+const withTables = (path: string): string[] =>
+  path.split('.').map((_name, index, names) => names.slice(0, index + 1).join('.'))
+
+function unknownKey(path: string, known: readonly string[]): string {
+  const guess = nearest(path, known)
+  return guess === undefined ? 'no such key; the example file lists all' : `no such key; did you mean ${guess}?`
+}
+
+/** Variables of the `cipherlog` command, which often runs in the same shell. */
+const othersVariables = [
+  'CIPHERLOG_PASSPHRASE',
+  'CIPHERLOG_PIN',
+  'CIPHERLOG_NEW_PASSPHRASE',
+  'CIPHERLOG_DIR',
+  'CIPHERLOG_NATIVE',
+]
+
+function unknownVariables(env: Readonly<Record<string, string | undefined>>): string[] {
+  const known = configKeys.map((entry) => entry.variable)
+  return Object.keys(env)
+    .filter((name) => name.startsWith('CIPHERLOG_') && ![...known, ...othersVariables].includes(name))
+    .map((name) => {
+      const guess = nearest(name, known)
+      return `${name} is not read by a node${guess === undefined ? '' : `; did you mean ${guess}?`}`
+    })
+}
+
+function toNodeConfig(data: z.infer<typeof schema>): NodeConfig {
+  const { tuning } = data
+  return {
+    dataDir: data.data_dir,
+    keysFile: data.keys_file,
+    token: data.token,
+    genesisFile: data.genesis_file,
+    join: data.join,
+    listen: data.listen,
+    advertise: data.advertise,
+    tls: data.tls === undefined ? undefined : { certFile: data.tls.cert_file, keyFile: data.tls.key_file },
+    peers: data.peers.map(({ tls_key: tlsKey, ...rest }) => ({ ...rest, tlsKey })),
+    witnesses: data.witnesses,
+    witnessesRequired: data.witnesses_required,
+    storage: {
+      onDamage: data.storage.on_damage,
+      logEntriesMax: data.storage.log_entries_max,
+      logBytesMax: data.storage.log_bytes_max,
+      snapshotBytesPerSecond: data.storage.snapshot_bytes_per_second,
+      scrubBytesPerSecond: data.storage.scrub_bytes_per_second,
+    },
+    ...(data.archive && { archive: { place: data.archive.place, keepLeaves: data.archive.keep_leaves } }),
+    log: {
+      level: data.log.level,
+      pretty: data.log.pretty,
+      file: data.log.file,
+      fileBytesMax: data.log.file_bytes_max,
+    },
+    tuning: {
+      tickMs: tuning.tick_ms,
+      heartbeatTicks: tuning.heartbeat_ticks,
+      electionTicks: tuning.election_ticks,
+      priority: tuning.priority,
+      leaseMs: tuning.lease_ms,
+      quiesceTicks: tuning.quiesce_ticks,
+      idleMarkMs: tuning.idle_mark_ms,
+      proofThreads: tuning.proof_threads,
+      unappliedCostMsMax: tuning.unapplied_cost_ms_max,
+    },
+  }
+}

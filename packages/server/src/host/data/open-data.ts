@@ -1,0 +1,155 @@
+/** Opens what is in the data directory of a replica. */
+import { join } from 'node:path'
+import { CipherlogError } from '@cipherlog/core'
+import { group0 } from '@cipherlog/format'
+import { Ledger } from '@cipherlog/machine'
+import {
+  createFileWal,
+  createLevelStateStore,
+  installFileTrail,
+  openDataDirectory,
+  openFileSnapshots,
+  openFileTrail,
+  type DataDirectory,
+  type StateStore,
+  type Wal,
+  type WalContents,
+} from '@cipherlog/storage'
+import { type ApplyNotes } from '../../pipeline/apply/apply-guard.ts'
+import { type OlderTrails } from '../../pipeline/repair/older-trails.ts'
+import { type MemberStores } from '../../pipeline/snapshots/installation.ts'
+import { openApplyNotes } from './marker-files.ts'
+import { observeDiskSpace } from '../health/disk-space.ts'
+import { openErasureNotes } from './erasure-notes.ts'
+import { openJoinNotes } from './join-notes.ts'
+import { type NodeContext } from '../node-context.ts'
+import { openOlderTrails } from './older-trails.ts'
+import { type OpenedParts } from '../disposables.ts'
+import { openSignedHead } from './signed-head.ts'
+import { type UsedMark } from './keys-used-marker.ts'
+
+/** Bounds of one file of the write-ahead log. */
+const [segmentBytesMin, segmentBytesMax] = [1024 * 1024, 64 * 1024 * 1024]
+
+/** Leaf 0 and its batch record. No other leaf is signed before the log has an entry. */
+const genesisTreeSize = 2
+
+export interface NodeData {
+  readonly stores: MemberStores & Required<Pick<MemberStores, 'readOnly'>>
+  readonly applyNotes: ApplyNotes
+}
+
+/** What all groups of a node share on its disk. */
+export interface NodeDisk {
+  readonly directory: DataDirectory
+  readonly wal: Wal
+  readonly contents: WalContents
+}
+
+/**
+ * @param opened - gets what must be closed.
+ * @throws CipherlogError `ERR_DATA_DIR_*`, `ERR_WAL_*`
+ */
+export async function openDisk(
+  { config, cluster, keys: { peerId }, logger, metrics, diskTimes, diskDamage }: NodeContext,
+  opened: OpenedParts,
+): Promise<NodeDisk> {
+  const { dataDir } = config
+  const directory = opened.add(await openDataDirectory(dataDir, { cluster, peerId }))
+  observeDiskSpace(metrics.registry, dataDir)
+  const { onDamage, logBytesMax } = config.storage
+  // Only whole segments are removed, so each is a small part of the log.
+  const segmentBytes = Math.min(Math.max(Math.ceil(logBytesMax / 4), segmentBytesMin), segmentBytesMax)
+  const wal = opened.add(await createFileWal(directory.wal, { identity: { cluster, peerId }, onDamage, segmentBytes }))
+  wal.append = diskTimes.timed('log', wal.append.bind(wal))
+  const contents = await wal.open()
+  for (const damage of contents.damage) logger.warn({ ...damage }, 'the log was not as written')
+  // The rest may come from a crash.
+  diskDamage.found(contents.damage.filter(({ outcome }) => outcome === 'hole' || outcome === 'doubt').length)
+  return { directory, wal, contents }
+}
+
+/**
+ * Opens the data of the root log, which stand in the data directory itself.
+ * @param opened - gets what must be closed.
+ * @throws CipherlogError `ERR_TRAIL_*`, `ERR_SIGNED_HEAD`, `ERR_WAL_LOST`
+ */
+export async function openData(
+  context: NodeContext,
+  disk: NodeDisk,
+  usedMark: UsedMark,
+  opened: OpenedParts,
+): Promise<NodeData> {
+  const { dataDir } = context.config
+  const olderTrails = await openOlderTrails(dataDir)
+  opened.defer(async () => {
+    for (const trail of olderTrails.values()) await trail.close()
+  })
+  const { hardState, refs, baseIndex, doubt } = disk.contents.group(group0)
+  const isEmpty = hardState === undefined && refs.length === 0 && baseIndex === 0 && doubt === undefined
+  const data = await openFolder(context, disk, opened, {
+    folder: dataDir,
+    group: group0,
+    olderTrails,
+    isNew: (state) => !usedMark.isSet && isEmpty && Ledger.isNew(state),
+  })
+  checkWal(isEmpty, data.stores.signedHead.read()?.size ?? 0)
+  return data
+}
+
+/** Opens the files of one group, which have the same names for each. */
+export async function openFolder(
+  { logger, diskTimes }: NodeContext,
+  { wal, contents }: NodeDisk,
+  opened: OpenedParts,
+  parts: {
+    readonly folder: string
+    readonly group: Uint8Array
+    readonly olderTrails?: OlderTrails | undefined
+    /** Whether the replica has never signed anything for this group. */
+    readonly isNew: (state: StateStore) => boolean
+  },
+): Promise<NodeData> {
+  const { folder, group, olderTrails, isNew } = parts
+  const at = (name: string): string => join(folder, name)
+  const snapshots = opened.add(await openFileSnapshots(at('snapshots')))
+  for (const digest of snapshots.damaged) logger.warn({ digest }, 'a snapshot was damaged: it is removed')
+  const state = opened.add(await createLevelStateStore(at('state')))
+  state.persist = diskTimes.timed('state', state.persist.bind(state))
+  return {
+    stores: {
+      wal,
+      contents: contents.group(group),
+      readOnly: contents.readOnly,
+      state,
+      snapshots,
+      trail: {
+        async open(treeSize) {
+          const trail = await openFileTrail(at('trail'), treeSize)
+          trail.flush = diskTimes.timed('trail', trail.flush.bind(trail))
+          return trail
+        },
+        install: (manifest, pairs) => installFileTrail(at('trail'), manifest, pairs),
+      },
+      signedHead: await openSignedHead(at('signed-head'), { isNew: isNew(state) }),
+      ...(olderTrails === undefined ? {} : { olderTrails }),
+      joinNotes: await openJoinNotes(at('join-notes')),
+      erasureNotes: await openErasureNotes(at('erasure-note'), logger),
+    },
+    applyNotes: await openApplyNotes(at('apply-note'), logger),
+  }
+}
+
+/**
+ * A voter that lost its log could vote twice in a term, and has forgotten the entries that it acknowledged. Its peer id
+ * must not be used again.
+ * @throws CipherlogError `ERR_WAL_LOST`
+ */
+function checkWal(isEmpty: boolean, signedSize: number): void {
+  if (!isEmpty || signedSize <= genesisTreeSize) return
+  throw new CipherlogError(
+    'ERR_WAL_LOST',
+    `This replica signed a tree of ${signedSize} leaves, but its log is empty; replace it by one with new keys (\`cipherlog cluster replace\`).`,
+    { details: { signedSize } },
+  )
+}

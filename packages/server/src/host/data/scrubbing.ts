@@ -1,0 +1,22 @@
+/** Rereads the log in the background, so that damage is found while other replicas can still repair it. */
+import { createScrubber, type Scrubber, type Wal } from '@cipherlog/storage'
+import { type NodeContext } from '../node-context.ts'
+
+/** Undefined if the configuration turns it off. */
+export function scrubbingOf(
+  wal: Wal,
+  { config, clock, logger, metrics, diskDamage }: Omit<NodeContext, 'keys'>,
+): Scrubber | undefined {
+  const { scrubBytesPerSecond: bytesPerSecond } = config.storage
+  if (bytesPerSecond === 0) return undefined
+  return createScrubber(wal, {
+    clock,
+    bytesPerSecond,
+    onFound: ({ mended, holes, headersLost }) => {
+      const found = mended + holes.length + headersLost
+      diskDamage.found(found)
+      metrics.scrubFindings.inc(found)
+      logger.warn({ mended, holes: holes.length, headersLost }, 'rereading the log found damage')
+    },
+  })
+}

@@ -1,0 +1,87 @@
+import { mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { DecodeError, toHex, utf8 } from '@cipherlog/core'
+import { CompactRange } from '@cipherlog/merkle/tree'
+import { leafHash } from '@cipherlog/merkle/verify'
+import { openFileTrail, type TrailStore } from '@cipherlog/storage'
+import { afterEach, beforeEach, expect, it } from 'vitest'
+import { unlessArchived } from '../../pipeline/read/trail-leaves.ts'
+import { TrailArchiver } from './trail-archiver.ts'
+
+const group = new Uint8Array(16).fill(7)
+const count = 4096 + 3 * 256
+let folder = ''
+let trail: TrailStore
+
+beforeEach(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'archiver-'))
+  trail = await openFileTrail(join(folder, 'trail'), 0)
+  const tree = new CompactRange()
+  for (let index = 0; index < count; index++) {
+    const entry = utf8(`record ${index}`)
+    const tiles: Parameters<TrailStore['append']>[0]['tiles'][number][] = []
+    tree.append(leafHash(entry), (level, at, hash) => {
+      if (level % 8 === 0) tiles.push({ level: level / 8, index: at, hash })
+    })
+    trail.append({ index, entry, signed: utf8(`signed ${index}`), body: utf8(`body ${index}`), tiles })
+  }
+  await trail.flush({ sync: true })
+})
+afterEach(async () => {
+  await trail.close()
+  await rm(folder, { recursive: true })
+})
+
+it('moves old files to a folder of its own, once the disk with the archive is mounted', async () => {
+  const lines: string[] = []
+  const log = (_fields: object, message: string): void => void lines.push(message)
+  const mount = join(folder, 'mounted')
+  const faults: unknown[] = []
+  let now = 0
+  let failures = 0
+  const archiver = new TrailArchiver({
+    place: join(mount, 'archive'),
+    keepLeaves: 0,
+    selfId: 'aa',
+    trails: () => [{ group, trail }],
+    clock: { monotonic: () => now },
+    logger: { debug: log, info: log, warn: log, error: log },
+    onFailures: (count) => void (failures += count),
+    onFatal: (error) => faults.push(error),
+  })
+  const look = async (): Promise<void> => {
+    now += 60_001
+    archiver.tick()
+    await archiver.idle()
+  }
+  await look()
+  await look()
+  expect(lines).toEqual(['the archive takes no old files of the trail: they stay here'])
+  expect([failures, archiver.problems()]).toMatchObject([2, [{ code: 'archive-fails', subject: 'replica aa' }]])
+  await mkdir(join(mount, 'archive'), { recursive: true })
+  await look()
+  expect(lines.slice(1)).toEqual(['the archive takes old files of the trail again'])
+  expect(archiver.problems()).toEqual([])
+  expect(await readdir(join(mount, 'archive', 'aa', toHex(group), 'tile', 'body'))).toEqual(['000', '001', '002'])
+  expect((await readdir(join(folder, 'trail', 'tile', 'body')))[0]).toBe('003')
+
+  const withZeros = (leaf: number) => () =>
+    unlessArchived(trail, leaf, () => {
+      throw new DecodeError('ERR_DECODE_BODY', 'zeros')
+    })
+  expect(withZeros(767), 'in the archive').toThrow(expect.objectContaining({ code: 'ERR_UNAVAILABLE' }))
+  expect(withZeros(768), 'on this disk').toThrow(DecodeError)
+
+  await rename(mount, join(folder, 'elsewhere'))
+  expect(await trail.readBody(800)).toEqual(utf8('body 800'))
+  await expect(trail.readEntry(700)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+  await rename(join(folder, 'elsewhere'), mount)
+  expect(await trail.readEntry(700)).toEqual(utf8('record 700'))
+  await look()
+  expect(failures).toBe(3)
+  expect(archiver.problems()).toMatchObject([{ says: expect.stringContaining('lacks tile/entries/002') }])
+  now += 120_000
+  expect(archiver.problems()).toEqual([])
+  expect(faults).toEqual([])
+})

@@ -1,0 +1,150 @@
+/**
+ * Moves old files of the trails on this node to a cheaper place, one after the other. Each node has its own folder there, and
+ * each log a folder in that, so no node overwrites another one's files.
+ */
+import { mkdir } from 'node:fs/promises'
+import { isAbsolute, join } from 'node:path'
+import { CipherlogError, errorCode, toHex, type Clock, type Logger } from '@cipherlog/core'
+import { type TrailStore } from '@cipherlog/storage'
+import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
+import { type Problem } from '../../problem.ts'
+import { type NodeContext } from '../node-context.ts'
+
+/** Time until this node looks for further files after it has found none, or after an error. */
+const pauseMs = 60_000
+/** Time for which a failed read or removal is a finding. Nothing may ask the archive again soon, to show that it works. */
+const failureShownMs = 120_000
+
+type ArchivedTrail = Pick<TrailStore, 'moveOldest' | 'takeArchiveFailures'>
+
+export interface TrailArchiverOptions {
+  /** The absolute path of a folder, or the URL of a bucket. */
+  readonly place: string
+  readonly keepLeaves: number
+  /** Peer id of this node, in hex. */
+  readonly selfId: string
+  readonly trails: () => readonly { readonly group: Uint8Array; readonly trail: ArchivedTrail }[]
+  readonly clock: Pick<Clock, 'monotonic'>
+  readonly logger: Logger
+  /** Counts operations on the archive that have failed. */
+  readonly onFailures: (count: number) => void
+  readonly onFatal: (error: unknown) => void
+}
+
+/** Undefined if the settings name no archive. */
+export function trailArchiver(
+  { config, selfId, clock, logger, metrics, findings }: NodeContext,
+  groups: Pick<NodeGroups, 'members'>,
+  onFatal: (error: unknown) => void,
+): TrailArchiver | undefined {
+  if (config.archive === undefined) return undefined
+  const trails = () => groups.members.map(({ ledger, trail }) => ({ group: ledger.group, trail }))
+  const onFailures = (count: number): void => metrics.archiveFailures.inc(count)
+  const archiver = new TrailArchiver({ ...config.archive, selfId, trails, clock, logger, onFailures, onFatal })
+  findings.add(() => archiver.problems())
+  return archiver
+}
+
+export class TrailArchiver {
+  readonly #options: TrailArchiverOptions
+  readonly #made = new Set<string>()
+  #lookAt = 0
+  #working: Promise<void> | undefined
+  /** Why the last move has failed. */
+  #moveError: Error | undefined
+  /** The last read or removal that has failed. */
+  #failure: { readonly error: Error; readonly at: number } | undefined
+  #stopped = false
+
+  constructor(options: TrailArchiverOptions) {
+    this.#options = options
+  }
+
+  /** Moves files if that is due. To be called often; the work goes on in the background. */
+  tick(): void {
+    const { clock, logger, trails, onFailures, onFatal } = this.#options
+    for (const { trail } of trails()) {
+      const failures = trail.takeArchiveFailures?.()
+      if (failures === undefined) continue
+      onFailures(failures.count)
+      this.#failure = { error: failures.last, at: clock.monotonic() }
+    }
+    if (this.#working !== undefined || this.#stopped || clock.monotonic() < this.#lookAt) return
+    this.#working = this.#move()
+      .then(() => {
+        if (this.#moveError !== undefined) logger.info({}, 'the archive takes old files of the trail again')
+        this.#moveError = undefined
+      })
+      .catch((error: unknown) => {
+        if (errorCode(error) !== 'ERR_UNAVAILABLE') return onFatal(error)
+        if (this.#moveError === undefined)
+          logger.warn({ err: error }, 'the archive takes no old files of the trail: they stay here')
+        this.#moveError = error as Error
+        onFailures(1)
+      })
+      .finally(() => {
+        this.#working = undefined
+        this.#lookAt = clock.monotonic() + pauseMs
+      })
+  }
+
+  problems(): readonly Problem[] {
+    const { clock, selfId } = this.#options
+    const isRecent = this.#failure !== undefined && clock.monotonic() - this.#failure.at < failureShownMs
+    const error = this.#moveError ?? (isRecent ? this.#failure?.error : undefined)
+    if (error === undefined) return []
+    const reason = (error.cause instanceof Error ? error.cause : error).message.replace(/\.$/, '')
+    return [
+      {
+        code: 'archive-fails',
+        severity: 'warning',
+        subject: `replica ${selfId}`,
+        says: `the archive of this replica fails (${reason}), so old files stay on its disk, and erasures wait`,
+        action: 'check archive.place, and the credentials and their rights',
+      },
+    ]
+  }
+
+  async #move(): Promise<void> {
+    const { trails, keepLeaves } = this.#options
+    for (const { group, trail } of trails()) {
+      const place = await this.#placeOf(toHex(group))
+      while (!this.#stopped && (await trail.moveOldest(place, keepLeaves))) continue
+    }
+  }
+
+  async #placeOf(group: string): Promise<string> {
+    const { place, selfId } = this.#options
+    if (!isAbsolute(place)) return `${place.replace(/\/+$/, '')}/${selfId}/${group}`
+    const folder = join(place, selfId, group)
+    // The folder itself is not made: it can be on a disk that is not mounted.
+    for (const each of [join(place, selfId), folder]) if (!this.#made.has(each)) await makeFolder(each)
+    this.#made.add(folder)
+    return folder
+  }
+
+  /** Resolves when no file is being moved. */
+  async idle(): Promise<void> {
+    await this.#working
+  }
+
+  /** Moves no further files. A move that is under way ends when its trail is closed, which does not wait for a silent bucket. */
+  stop(): Promise<void> {
+    this.#stopped = true
+    return Promise.resolve()
+  }
+}
+
+async function makeFolder(folder: string): Promise<void> {
+  try {
+    await mkdir(folder)
+  } catch (cause) {
+    const { code } = cause as NodeJS.ErrnoException
+    if (code === 'EEXIST') return
+    throw new CipherlogError(
+      'ERR_UNAVAILABLE',
+      `${folder} cannot be made (${code}); mount its disk, or correct archive.place.`,
+      { cause },
+    )
+  }
+}

@@ -1,0 +1,192 @@
+/**
+ * The data of groups in the data directory of a node. The root log's stand in the directory itself, and those of each
+ * further group in a folder of their own, with the same names.
+ */
+import { rename, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { CipherlogError, equalBytes, fromHex, InvariantViolation, toHex, utf8, utf8ToString } from '@cipherlog/core'
+import {
+  beginFileTrail,
+  createLevelStateStore,
+  joinLevelStates,
+  openFileSnapshots,
+  openFileTrail,
+  StorageFailedError,
+} from '@cipherlog/storage'
+import { group0 } from '@cipherlog/format'
+import { valueKeys } from '@cipherlog/machine'
+import { ArrivingMember } from '../pipeline/groups/joining-member.ts'
+import { beginGroup, isUnused } from '../pipeline/groups/begin-log.ts'
+import { type GroupPlaces, type KeptTrailFiles, type LeftGroup } from '../pipeline/groups/group-stores.ts'
+import { emptyLog, endDoubt, noLaterOrder } from '../pipeline/groups/left-log.ts'
+import { type OlderTrails } from '../pipeline/repair/older-trails.ts'
+import { type NodeContext } from './node-context.ts'
+import { groupLeadershipObserver, metricsOfGroup } from './telemetry/observers.ts'
+import { openOlderTrail } from './data/older-trails.ts'
+import { openFolder, type NodeData, type NodeDisk } from './data/open-data.ts'
+import { memberOptions, openMember, type MemberSource } from './open-member.ts'
+import { type OpenedParts } from './disposables.ts'
+import { readIfThere, removeFile, replaceFile } from './data/replace-file.ts'
+import { openSignedHead } from './data/signed-head.ts'
+
+/** What a replica deletes that has left its group. The signed head and the trail stay. */
+const ownFiles = ['state', 'snapshots', 'join-notes', 'apply-note', 'tidy']
+
+/**
+ * @param source - what the members of this node share.
+ * @param opened - gets what must be closed after the members have stopped.
+ */
+export function groupPlaces(
+  context: NodeContext,
+  disk: NodeDisk,
+  source: Omit<MemberSource, 'data'>,
+  opened: OpenedParts,
+): GroupPlaces {
+  const { directory, wal } = disk
+  const { peerId: self } = context.keys
+  const folderOf = (group: Uint8Array): string => directory.groupFolder(toHex(group))
+  const noteOf = (group: Uint8Array): string => join(folderOf(group), 'left')
+  const tidyNoteOf = (group: Uint8Array): string => join(folderOf(group), 'tidy')
+  const logOf = (group: Uint8Array) => disk.contents.group(group)
+  const dataOf = (group: Uint8Array, olderTrails?: OlderTrails): Promise<NodeData> =>
+    openFolder(context, disk, opened, { folder: folderOf(group), group, olderTrails, isNew: () => false })
+
+  async function isWhole(group: Uint8Array): Promise<boolean> {
+    const folder = folderOf(group)
+    // A replica that has no state yet waits for it. A state store that holds one was replaced at least once.
+    if ((await readIfThere(join(folder, 'state', 'generation'))) !== undefined) return true
+    // An operator has removed a damaged state: it is made anew from a snapshot.
+    return logOf(group).baseIndex > 0 && (await hasSnapshot(join(folder, 'snapshots')))
+  }
+
+  async function clear(group: Uint8Array): Promise<void> {
+    for (const name of ownFiles) await rm(join(folderOf(group), name), { recursive: true, force: true })
+    await emptyLog(wal, group, logOf(group))
+  }
+
+  const places: GroupPlaces = {
+    readOnly: disk.contents.readOnly,
+    trails: keptTrailFiles(folderOf),
+    tidy: {
+      has: async (group) => (await readIfThere(tidyNoteOf(group))) !== undefined,
+      // The root log has no such folder, and so few keys that each run may look through them.
+      async add(group) {
+        if (!equalBytes(group, group0)) await replaceFile(tidyNoteOf(group), new Uint8Array(0))
+      },
+    },
+    async known() {
+      const known = { whole: [] as Uint8Array[], lacking: [] as Uint8Array[], left: [] as LeftGroup[] }
+      for (const name of await directory.groups()) {
+        const group = fromHex(name)
+        const note = await readIfThere(noteOf(group))
+        if (note !== undefined && disk.contents.readOnly) {
+          known.left.push({ group, order: orderIn(noteOf(group), note) })
+        } else if (note !== undefined) {
+          const isInDoubt = logOf(group).doubt !== undefined
+          if (isInDoubt) await places.leave(group, noLaterOrder)
+          await endDoubt(wal, { group, self }, logOf(group))
+          await clear(group)
+          known.left.push({ group, order: isInDoubt ? noLaterOrder : orderIn(noteOf(group), note) })
+        } else known[(await isWhole(group)) ? 'whole' : 'lacking'].push(group)
+      }
+      return known
+    },
+    async begin(successor, [from, right]) {
+      const { group } = successor
+      const contents = logOf(group)
+      if ((await directory.groups()).includes(toHex(group))) throw comesFromOthers(group)
+      await directory.createGroup(toHex(group), async (folder) => {
+        const place = join(folder, 'state')
+        const rightPlace = join(folder, 'right')
+        const copies = [from!.copyStateTo(place), right?.copyStateTo(rightPlace) ?? Promise.resolve()]
+        // If one fails, the other must not go on in a folder that is removed.
+        await Promise.allSettled(copies)
+        await Promise.all(copies)
+        // The successor begins before the values of the right group are copied, however many there are.
+        if (right !== undefined) {
+          await joinLevelStates(place, valueKeys(right.state, from!.state), (target) => rename(rightPlace, target))
+        }
+        const state = await createLevelStateStore(place)
+        const trail = await openFileTrail(join(folder, 'trail'), 0)
+        try {
+          await openSignedHead(join(folder, 'signed-head'), { isNew: isUnused(contents) })
+          const joined = right && { state: right.state, isJoined: true }
+          await beginGroup({ state, trail, wal, contents, self }, successor, source.ledgerOptions, joined)
+        } finally {
+          await trail.close()
+          await state.close()
+        }
+      })
+      context.logger.info({ group: toHex(group), after: from!.ledger.origin }, 'a group begins')
+    },
+    async arrive(coming) {
+      const { group } = coming
+      const name = toHex(group)
+      if (!(await directory.groups()).includes(name)) {
+        // A node takes part in a group only once that has a folder.
+        await endDoubt(wal, { group, self }, logOf(group))
+        const isNew = isUnused(logOf(group))
+        await directory.createGroup(name, async (folder) => {
+          await openSignedHead(join(folder, 'signed-head'), { isNew })
+        })
+      }
+      await removeFile(noteOf(group))
+      context.logger.info({ group: name }, 'this replica takes the data of a group from the others')
+      const data = await dataOf(group)
+      return ArrivingMember.open(memberOptions(context, { ...source, data }, neverAsked), coming)
+    },
+    async open(group, olderTrails) {
+      const metrics = metricsOfGroup(context.metrics, toHex(group))
+      const member = await openMember(context, { ...source, data: await dataOf(group, olderTrails), metrics })
+      member.replicator.onLeadershipChange(groupLeadershipObserver(metrics, context.logger, toHex(group)))
+      return member
+    },
+    leave: (group, order) => replaceFile(noteOf(group), utf8(`${order}\n`)),
+    clear,
+  }
+  return places
+}
+
+/** @param folderOf - the folder of a group. */
+function keptTrailFiles(folderOf: (group: Uint8Array) => string): KeptTrailFiles {
+  const trailOf = (group: Uint8Array): string => join(folderOf(group), 'trail')
+  const goneOf = (group: Uint8Array): string => join(folderOf(group), 'trail.gone')
+  return {
+    async open(group) {
+      await rm(goneOf(group), { recursive: true, force: true })
+      return openOlderTrail(trailOf(group))
+    },
+    begin: (group, tree, source) => beginFileTrail(trailOf(group), tree, source),
+    async remove(group) {
+      // A part of a trail must not look like the whole.
+      await rename(trailOf(group), goneOf(group))
+      await rm(goneOf(group), { recursive: true, force: true })
+    },
+  }
+}
+
+/** Of a group that has a folder already: this node has taken its trail, or begun to take its state. */
+function comesFromOthers(group: Uint8Array): CipherlogError {
+  return new CipherlogError('ERR_GROUP_STATE', `The data of group ${toHex(group)} come from its other members.`)
+}
+
+/** A replica without state answers nobody. */
+function neverAsked(): never {
+  throw new InvariantViolation('A replica that takes its state from others was asked for its members.')
+}
+
+async function hasSnapshot(folder: string): Promise<boolean> {
+  const snapshots = await openFileSnapshots(folder)
+  try {
+    return snapshots.list().length > 0
+  } finally {
+    await snapshots.close()
+  }
+}
+
+/** The number in the note of a group that this replica has left. */
+function orderIn(file: string, note: Uint8Array): number {
+  const [, digits] = /^(\d{1,16})\n$/.exec(utf8ToString(note)) ?? []
+  if (digits === undefined) throw new StorageFailedError(file, new Error('it holds no number of an order'))
+  return Number(digits)
+}

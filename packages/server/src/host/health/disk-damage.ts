@@ -1,0 +1,39 @@
+/**
+ * Remembers that the log was damaged. The node mends it within seconds, but a disk that has lost data once may do so again, and
+ * people have to hear of it.
+ */
+import { type Clock } from '@cipherlog/core'
+import { type Problem } from '../../problem.ts'
+
+const remindMs = 86_400_000
+
+export class DiskDamage {
+  readonly #selfId: string
+  readonly #clock: Pick<Clock, 'monotonic'>
+  #places = 0
+  #lastAt = -Infinity
+
+  /** @param selfId - peer id in hex. */
+  constructor(selfId: string, clock: Pick<Clock, 'monotonic'>) {
+    this.#selfId = selfId
+    this.#clock = clock
+  }
+
+  found(places: number): void {
+    if (places === 0) return
+    this.#places = (this.#isOver ? 0 : this.#places) + places
+    this.#lastAt = this.#clock.monotonic()
+  }
+
+  get #isOver(): boolean {
+    return this.#clock.monotonic() - this.#lastAt > remindMs
+  }
+
+  problems(): readonly Problem[] {
+    if (this.#isOver) return []
+    const places = this.#places === 1 ? 'a damaged place' : `${this.#places} damaged places`
+    const says = `the log of this replica had ${places} within a day; the node mends it`
+    const action = 'exchange the disk if it happens again'
+    return [{ code: 'disk-decays', severity: 'warning', subject: `replica ${this.#selfId}`, says, action }]
+  }
+}

@@ -1,0 +1,133 @@
+/**
+ * How long the disk takes to write: the log, whose writes hold up every command, and trail and state, which follow in the
+ * background. A write that hangs counts before it ends.
+ */
+import { type Clock } from '@cipherlog/core'
+import { Gauge, Histogram, type Registry } from 'prom-client'
+import { type Problem } from '../../problem.ts'
+
+export type WrittenStore = 'log' | 'trail' | 'state'
+
+/**
+ * The mean of a minute above which a disk is slow. Every command waits for the log. Trail and state are written behind, so
+ * only receipts wait for them.
+ */
+const slowMs: Readonly<Record<WrittenStore, number>> = { log: 100, trail: 5_000, state: 5_000 }
+/** A single write that takes so long is a finding by itself. */
+const hangingMs = 10_000
+const windowMs = 30_000
+/** Fewer writes in a minute say little. */
+const writesMin = 5
+
+interface Window {
+  readonly since: number
+  writes: number
+  totalMs: number
+}
+
+export interface DiskTimesOptions {
+  /** Peer id in hex. */
+  readonly selfId: string
+  readonly clock: Pick<Clock, 'monotonic'>
+  readonly registry: Registry
+}
+
+export class DiskTimes {
+  readonly #options: DiskTimesOptions
+  readonly #durations: Histogram<'store'>
+  /** Begin of each write that has not ended. */
+  readonly #open = new Map<symbol, { readonly store: WrittenStore; readonly since: number }>()
+  /** The present window, then the one before. */
+  readonly #windows = new Map<WrittenStore, readonly Window[]>()
+
+  constructor(options: DiskTimesOptions) {
+    this.#options = options
+    const registers = [options.registry]
+    this.#durations = new Histogram({
+      name: 'cipherlog_disk_write_duration_seconds',
+      help: 'Time until a write is durable, by store: log, trail, or state, which is the database.',
+      labelNames: ['store'],
+      buckets: Array.from({ length: 16 }, (_, i) => 0.0001 * 2 ** i),
+      registers,
+    })
+    for (const store of Object.keys(slowMs)) this.#durations.zero({ store })
+    const openMs = () => this.#oldest()?.ms ?? 0
+    new Gauge({
+      name: 'cipherlog_disk_write_open_seconds',
+      help: 'Age of the oldest write that has not ended; 0 if there is none. It grows while a disk hangs.',
+      registers,
+      collect() {
+        this.set(openMs() / 1000)
+      },
+    })
+  }
+
+  /** The same function, whose calls are timed. */
+  timed<Args extends unknown[]>(
+    store: WrittenStore,
+    write: (...args: Args) => Promise<void>,
+  ): (...args: Args) => Promise<void> {
+    const { clock } = this.#options
+    return async (...args) => {
+      const key = Symbol(store)
+      const since = clock.monotonic()
+      this.#open.set(key, { store, since })
+      try {
+        await write(...args)
+        this.#add(store, clock.monotonic() - since)
+      } finally {
+        this.#open.delete(key)
+      }
+    }
+  }
+
+  problems(): readonly Problem[] {
+    const says = this.#hanging() ?? this.#slow()
+    if (says === undefined) return []
+    const subject = `replica ${this.#options.selfId}`
+    const action = 'look for other programs on that disk, and let another replica lead until it is fast again'
+    return [{ code: 'disk-slow', severity: 'warning', subject, says, action }]
+  }
+
+  #hanging(): string | undefined {
+    const { store, ms } = this.#oldest() ?? { ms: 0 }
+    if (ms < hangingMs) return undefined
+    return `the disk of this replica has not finished a write to the ${store} for ${Math.round(ms / 1000)} s`
+  }
+
+  #slow(): string | undefined {
+    for (const store of ['log', 'trail', 'state'] as const) {
+      const windows = this.#recent(store)
+      const writes = windows.reduce((sum, window) => sum + window.writes, 0)
+      const meanMs = windows.reduce((sum, { totalMs }) => sum + totalMs, 0) / writes
+      if (writes < writesMin || meanMs < slowMs[store]) continue
+      return `the disk of this replica needs ${Math.round(meanMs)} ms for a write to the ${store}`
+    }
+    return undefined
+  }
+
+  #oldest(): { readonly store: WrittenStore; readonly ms: number } | undefined {
+    // Insertion order is the order of time.
+    const [first] = this.#open.values()
+    return first && { store: first.store, ms: this.#options.clock.monotonic() - first.since }
+  }
+
+  #add(store: WrittenStore, ms: number): void {
+    this.#durations.observe({ store }, ms / 1000)
+    const now = this.#options.clock.monotonic()
+    const windows = this.#recent(store)
+    const [present] = windows
+    if (present === undefined || now - present.since >= windowMs) {
+      this.#windows.set(store, [{ since: now, writes: 1, totalMs: ms }, ...windows.slice(0, 1)])
+      return
+    }
+    present.writes++
+    present.totalMs += ms
+  }
+
+  /** The writes of about the last minute, the newest first. */
+  #recent(store: WrittenStore): readonly Window[] {
+    const now = this.#options.clock.monotonic()
+    return (this.#windows.get(store) ?? []).filter(({ since }) => now - since < 2 * windowMs)
+  }
+}

@@ -1,0 +1,139 @@
+/** What ends by itself and stops somebody then: certificates of the API, keys of keysets, and grants of clients. */
+import { X509Certificate } from 'node:crypto'
+import { toHex, type Clock } from '@cipherlog/core'
+import { activeVersionOf, dueAt, endsAt, type Registry } from '@cipherlog/registry'
+import { Gauge, type Registry as Metrics } from 'prom-client'
+import { type Problem } from '../../problem.ts'
+import { type TlsIdentity } from '../net/tls.ts'
+
+const dayMs = 86_400_000
+const certificateWarnMs = 14 * dayMs
+const grantWarnMs = 7 * dayMs
+/** A cluster may have many thousand clients, so their grants are looked through once a minute. */
+const lookEveryMs = 60_000
+
+export interface EndingsOptions {
+  /** Peer id in hex. */
+  readonly selfId: string
+  readonly clock: Pick<Clock, 'now' | 'monotonic'>
+  readonly registry: () => Pick<Registry, 'keysets' | 'clients'>
+}
+
+interface Grants {
+  /** The first end in the future. */
+  readonly nextAt: number | undefined
+  /** Clients of which a grant ends soon, the first one first. */
+  readonly soon: readonly { readonly client: string; readonly at: number }[]
+}
+
+export class Endings {
+  readonly #options: EndingsOptions
+  #certificateAt = Infinity
+  #isOwnCertificate = false
+  #grants: Grants = { nextAt: undefined, soon: [] }
+  #lookedAt = -Infinity
+
+  constructor(options: EndingsOptions) {
+    this.#options = options
+  }
+
+  /** The certificates in force. @param isOwn - whether this node has made them itself. @returns `identities`. */
+  certificates(identities: readonly TlsIdentity[], isOwn: boolean): readonly TlsIdentity[] {
+    const ends = identities.map(({ certificate }) => new X509Certificate(certificate).validToDate.getTime())
+    this.#certificateAt = Math.min(...ends)
+    this.#isOwnCertificate = isOwn
+    return identities
+  }
+
+  problems(): readonly Problem[] {
+    return [...this.#certificateProblems(), ...this.#grantProblems()]
+  }
+
+  observe(metrics: Metrics): void {
+    const next = () => this.#next()
+    new Gauge({
+      name: 'cipherlog_next_end_time_seconds',
+      help: 'Unix time at which the next certificate, grant or key of its kind ends, or a key is due to be replaced; NaN if none does.',
+      labelNames: ['what'],
+      registers: [metrics],
+      collect() {
+        for (const [what, at] of Object.entries(next())) this.set({ what }, at === undefined ? NaN : at / 1000)
+      },
+    })
+  }
+
+  #next(): Readonly<Record<string, number | undefined>> {
+    const active = this.#options
+      .registry()
+      .keysets()
+      .flatMap((keyset) => {
+        const version = activeVersionOf(keyset)
+        return version === undefined ? [] : [{ due: dueAt(keyset, version), end: endsAt(keyset, version) }]
+      })
+    return {
+      certificate: this.#certificateAt,
+      grant: this.#look().nextAt,
+      'key-due': earliest(active.map(({ due }) => due)),
+      key: earliest(active.map(({ end }) => end)),
+    }
+  }
+
+  #certificateProblems(): Problem[] {
+    const left = this.#certificateAt - this.#options.clock.now()
+    if (left > certificateWarnMs) return []
+    return [
+      {
+        code: 'certificate-ends',
+        severity: left > 0 ? 'warning' : 'critical',
+        subject: `replica ${this.#options.selfId}`,
+        says: `the certificate of this replica's API ${left > 0 ? 'ends' : 'has ended'} on ${day(this.#certificateAt)}`,
+        action: this.#isOwnCertificate
+          ? 'restart this node: it then makes a new one'
+          : 'replace the files that tls.cert_file and tls.key_file name, and send SIGHUP',
+      },
+    ]
+  }
+
+  #grantProblems(): Problem[] {
+    const { soon } = this.#look()
+    const [first] = soon
+    if (first === undefined) return []
+    const others = soon.length === 1 ? '' : `, and those of ${soon.length - 1} other clients within a week`
+    return [
+      {
+        code: 'grant-ends',
+        severity: 'info',
+        subject: 'cluster',
+        says: `a grant of client ${first.client} ends on ${day(first.at)}${others}`,
+        action: 'run cipherlog clients grant if they should go on',
+      },
+    ]
+  }
+
+  #look(): Grants {
+    const { clock, registry } = this.#options
+    if (clock.monotonic() - this.#lookedAt < lookEveryMs) return this.#grants
+    this.#lookedAt = clock.monotonic()
+    const now = clock.now()
+    const ending = registry()
+      .clients()
+      .flatMap(({ id, label, grants, revoked }) => {
+        if (revoked !== undefined) return []
+        const at = earliest(
+          grants.map(({ notAfter }) => (notAfter !== undefined && notAfter > now ? notAfter : undefined)),
+        )
+        return at === undefined ? [] : [{ client: label === undefined ? toHex(id) : `${toHex(id)} (${label})`, at }]
+      })
+      .sort((a, b) => a.at - b.at)
+    this.#grants = { nextAt: ending[0]?.at, soon: ending.filter(({ at }) => at - now < grantWarnMs) }
+    return this.#grants
+  }
+}
+
+function earliest(times: readonly (number | undefined)[]): number | undefined {
+  const known = times.filter((at) => at !== undefined)
+  // Not by spreading: there may be more than a call can have arguments.
+  return known.length === 0 ? undefined : known.reduce((a, b) => Math.min(a, b))
+}
+
+const day = (ms: number): string => new Date(ms).toISOString().slice(0, 10)

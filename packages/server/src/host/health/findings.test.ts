@@ -1,0 +1,129 @@
+import { readFile } from 'node:fs/promises'
+import { Registry } from 'prom-client'
+import { expect, test } from 'vitest'
+import { type LogFields } from '@cipherlog/core'
+import { type NodeApi } from '../../node-api.ts'
+import { problemCodes, type Problem } from '../../problem.ts'
+import { Findings } from './findings.ts'
+
+const begin = 1_700_000_000_000
+
+function testFindings() {
+  const world = { ms: 0, problems: [] as Problem[], lines: [] as string[] }
+  const say = (_fields: LogFields, message: string) => void world.lines.push(message)
+  const findings = new Findings({
+    clock: { now: () => begin + world.ms, monotonic: () => world.ms },
+    logger: { warn: say, info: say },
+    disk: () => undefined,
+  })
+  findings.add(() => world.problems)
+  const pass = (seconds: number) => {
+    for (let i = 0; i < seconds * 2; i++) {
+      world.ms += 500
+      findings.tick()
+    }
+  }
+  return { world, findings, pass }
+}
+
+const clock: Problem = {
+  code: 'clock-wrong',
+  severity: 'warning',
+  subject: 'replica c3',
+  says: 'the clock of replica c3 is 60 minutes ahead',
+  action: 'set it',
+}
+const leader: Problem = {
+  code: 'no-leader',
+  severity: 'critical',
+  subject: 'cluster',
+  says: 'no leader',
+  isUnready: true,
+}
+
+test('a finding keeps the time at which it began, while its words change', () => {
+  const { world, findings, pass } = testFindings()
+  world.problems = [clock]
+  pass(10)
+  const later = { ...clock, says: 'the clock of replica c3 is 61 minutes ahead' }
+  world.problems = [later]
+  pass(10)
+  expect(findings.list()).toEqual([{ ...later, since: begin + 500 }])
+  world.problems = []
+  expect(findings.list()).toEqual([])
+  // It comes again later: that is another one.
+  pass(10)
+  world.problems = [clock]
+  expect(findings.list()).toEqual([{ ...clock, since: begin + world.ms }])
+})
+
+test('an election is a reason not to be ready, and no finding until it has lasted; the worst comes first', () => {
+  const { world, findings, pass } = testFindings()
+  world.problems = [clock, leader]
+  pass(2)
+  expect(findings.ready()).toEqual({ ok: false, reasons: [`${clock.says}; set it`, 'no leader'] })
+  expect(findings.list().map(({ code }) => code)).toEqual(['clock-wrong'])
+  pass(5)
+  expect(findings.list().map(({ code }) => code)).toEqual(['no-leader', 'clock-wrong'])
+  expect(findings.list()[0]).not.toHaveProperty('isUnready')
+})
+
+test('each finding is logged once, and its end once', () => {
+  const { world, pass } = testFindings()
+  world.problems = [clock, leader]
+  pass(3)
+  expect(world.lines).toEqual([`${clock.says}; set it`])
+  world.problems = [clock]
+  pass(20)
+  world.problems = []
+  pass(20)
+  // The election was over before it was a finding.
+  expect(world.lines.slice(1)).toEqual([`this is over: ${clock.says}`])
+})
+
+test('status has the findings as warnings, without what passes by itself', () => {
+  const { world, findings, pass } = testFindings()
+  const note: Problem = { ...clock, code: 'replaying', severity: 'info', says: 'the log is replayed' }
+  world.problems = [clock, note]
+  pass(1)
+  const node = findings.watched({ status: () => ({ peerId: 'a1' }) } as NodeApi)
+  expect(node.status()).toMatchObject({ peerId: 'a1', clockMs: begin + 1_000, warnings: [`${clock.says}; set it`] })
+  expect(node.findings?.()).toHaveLength(2)
+})
+
+test('what a new leader does not know yet is no finding', () => {
+  const { world, findings, pass } = testFindings()
+  world.problems = [{ ...clock, code: 'follower-behind' }]
+  pass(3)
+  expect(findings.list()).toEqual([])
+  pass(5)
+  expect(findings.list()).toHaveLength(1)
+})
+
+test('clients learn of key events that the log follows later', () => {
+  const log = { followed: 3 }
+  const facade = {
+    get followed() {
+      return log.followed
+    },
+  }
+  const node = testFindings().findings.watched(facade as NodeApi)
+  log.followed = 4
+  expect(node.followed).toBe(4)
+})
+
+test('each finding is a series while it lasts', async () => {
+  const { world, findings } = testFindings()
+  const registry = new Registry()
+  findings.observe(registry)
+  world.problems = [clock, { ...clock, subject: 'replica b2' }]
+  const series = 'cipherlog_finding{code="clock-wrong",severity="warning",subject="replica c3"} 1\n'
+  expect(await registry.metrics()).toContain(series)
+  world.problems = []
+  expect(await registry.metrics()).not.toContain('clock-wrong')
+})
+
+test('the manual explains every code', async () => {
+  const manual = await readFile(new URL('../../../../../docs/MONITORING.md', import.meta.url), 'utf8')
+  for (const code of problemCodes) expect(manual).toMatch(new RegExp(`^\\| [^|]*\`${code}\``, 'm'))
+})

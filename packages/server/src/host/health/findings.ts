@@ -1,0 +1,150 @@
+/**
+ * Everything that is wrong, as this node sees it. The parts of the node name their problems; this module knows since when
+ * each lasts, and is what `/findings`, `/readyz`, the status, the log and the metrics show.
+ */
+import { type Clock, type Logger } from '@cipherlog/core'
+import { Gauge, type Registry } from 'prom-client'
+import { type ClusterApi, type DiskStatus, type NodeApi, type NodeStatus, type Readiness } from '../../node-api.ts'
+import { readinessOf, sentenceOf, type Finding, type Problem, type ProblemCode, type Severity } from '../../problem.ts'
+
+const lookEveryMs = 1_000
+/** What lasts no longer than this is no finding: elections, and connections that are made again. Default: 0. */
+const shortMs: Partial<Record<ProblemCode, number>> = {
+  ...{ 'no-leader': 5_000, 'node-down': 10_000, 'link-cut': 10_000, isolated: 10_000 },
+  // A new leader knows what the others have stored once they have answered it.
+  'follower-behind': 5_000,
+}
+/** Many groups may have the same problem. The worst are first. */
+const seriesMax = 100
+const order: readonly Severity[] = ['critical', 'warning', 'info']
+
+export interface FindingsOptions {
+  readonly clock: Pick<Clock, 'now' | 'monotonic'>
+  readonly logger: Pick<Logger, 'warn' | 'info'>
+  readonly disk: () => DiskStatus | undefined
+}
+
+interface Known {
+  readonly since: number
+  readonly monotonicMs: number
+  readonly problem: Problem
+  isLogged: boolean
+}
+
+export class Findings {
+  readonly #options: FindingsOptions
+  readonly #sources: (() => readonly Problem[])[] = []
+  /** By code and subject. */
+  #known = new Map<string, Known>()
+  #lookedAt = -Infinity
+
+  constructor(options: FindingsOptions) {
+    this.#options = options
+  }
+
+  /** @param source - is called about once a second, and must be fast. */
+  add(source: () => readonly Problem[]): void {
+    this.#sources.push(source)
+  }
+
+  /** To be called often. */
+  tick(): void {
+    const now = this.#options.clock.monotonic()
+    if (now - this.#lookedAt < lookEveryMs) return
+    this.#lookedAt = now
+    this.#look()
+  }
+
+  /** What has lasted, the worst first. */
+  list(): readonly Finding[] {
+    this.#look()
+    return this.#lasting()
+  }
+
+  #lasting(): readonly Finding[] {
+    return [...this.#known.values()]
+      .filter((known) => this.#isFinding(known))
+      .map(({ problem: { isUnready: _, ...problem }, since }) => ({ ...problem, since }))
+      .toSorted((a, b) => order.indexOf(a.severity) - order.indexOf(b.severity) || a.since - b.since)
+  }
+
+  /** As `/readyz` has it: also what has just begun. */
+  ready(): Readiness {
+    this.#look()
+    return readinessOf([...this.#known.values()].map(({ problem }) => problem))
+  }
+
+  /** The same node, with what the host knows about it. */
+  watched(node: NodeApi): NodeApi {
+    return {
+      ...node,
+      // It grows: a copy would stay what it is now.
+      get followed() {
+        return node.followed
+      },
+      status: (query) => this.#inStatus(node.status(query)),
+      ready: () => this.ready(),
+      findings: () => this.list(),
+    }
+  }
+
+  /** The same for administrators. */
+  watchedCluster(cluster: ClusterApi): ClusterApi {
+    return {
+      status: () => this.#inStatus(cluster.status()),
+      changeMembership: (change) => cluster.changeMembership(change),
+      transferLeadership: (to) => cluster.transferLeadership(to),
+      stepDown: () => cluster.stepDown(),
+    }
+  }
+
+  observe(registry: Registry): void {
+    const list = () => this.list().slice(0, seriesMax)
+    new Gauge({
+      name: 'cipherlog_finding',
+      help: '1 while this replica finds that something is wrong; /findings explains it.',
+      labelNames: ['code', 'severity', 'subject'],
+      registers: [registry],
+      collect() {
+        this.reset()
+        for (const { code, severity, subject } of list()) this.set({ code, severity, subject }, 1)
+      },
+    })
+  }
+
+  #inStatus(status: NodeStatus): NodeStatus {
+    const { clock, disk } = this.#options
+    // As of the last tick: clients ask often, and a node may have many groups.
+    const warnings = this.#lasting().filter(({ severity }) => severity !== 'info')
+    return { ...status, clockMs: clock.now(), disk: disk(), warnings: warnings.map(sentenceOf) }
+  }
+
+  #isFinding({ problem, monotonicMs }: Known): boolean {
+    return this.#options.clock.monotonic() - monotonicMs >= (shortMs[problem.code] ?? 0)
+  }
+
+  /** Logged when a problem becomes a finding and when it is over, and not whenever a number in it changes. */
+  #look(): void {
+    const { clock, logger } = this.#options
+    const before = this.#known
+    this.#known = new Map()
+    for (const problem of this.#sources.flatMap((source) => source())) {
+      const key = `${problem.code} ${problem.subject}`
+      const { since, monotonicMs, isLogged } = before.get(key) ?? {
+        since: clock.now(),
+        monotonicMs: clock.monotonic(),
+        isLogged: false,
+      }
+      const known = { since, monotonicMs, isLogged, problem }
+      this.#known.set(key, known)
+      if (isLogged || !this.#isFinding(known)) continue
+      known.isLogged = true
+      const { code, subject, severity, evidence } = problem
+      logger[severity === 'info' ? 'info' : 'warn']({ code, subject, evidence }, sentenceOf(problem))
+    }
+    for (const [key, { problem, isLogged }] of before) {
+      const { code, subject } = problem
+      if (isLogged && !this.#known.has(key)) logger.info({ code, subject }, `this is over: ${problem.says}`)
+    }
+  }
+}

@@ -1,0 +1,64 @@
+import { type Registry } from '@cipherlog/registry'
+import { expect, test } from 'vitest'
+import { sentenceOf } from '../../problem.ts'
+import { keyProblems } from './key-problems.ts'
+
+const day = 86_400_000
+const begun = Date.UTC(2026, 0, 1)
+
+function registryWith(rules: object | undefined, version: object = {}): Pick<Registry, 'keysets'> {
+  const active = { keyEpoch: 1, activatedBy: 2, activatedAt: begun, ...version }
+  const keyset = { id: new Uint8Array(16).fill(1), label: 'orders', rules, versions: new Map([[1, active]]) }
+  return { keysets: () => [keyset as never] }
+}
+
+test('a finding warns from the day on which a key is due, and says when writes end', () => {
+  const rules = { rotateAfterMs: 90 * day, endAfterMs: 30 * day, setBy: 3, since: begun }
+  const warned = (days: number) => keyProblems(registryWith(rules), [], begun + days * day).map(sentenceOf)
+  expect(warned(89)).toEqual([])
+  expect(warned(90)).toEqual([
+    'the key of keyset 01010101010101010101010101010101 (orders) is due to be replaced since 2026-04-01, and takes no more writes from 2026-05-01; run cipherlog keys rotate-due',
+  ])
+  expect(warned(120)[0]).toContain('has taken no writes since 2026-05-01')
+  const soft = { ...rules, endAfterMs: undefined }
+  expect(keyProblems(registryWith(soft), [], begun + 900 * day)[0]?.says).toMatch(/since 2026-04-01$/)
+})
+
+test('a key without rules, or one that was replaced or compromised, needs no warning', () => {
+  const late = begun + 1000 * day
+  const rules = { rotateAfterMs: day, setBy: 3, since: begun }
+  expect(keyProblems(registryWith(undefined), [], late)).toEqual([])
+  expect(keyProblems(registryWith(rules, { compromised: { number: 4, reason: '' } }), [], late)).toEqual([])
+})
+
+test('a key is due by what all groups have written under it, and critical once one of them takes no more', () => {
+  const rules = { rotateAfterEntries: 10, endAfterEntries: 5, setBy: 3, since: begun }
+  const use = (entries: number, hasEnded = false, keyEpoch = 1) => ({
+    ...{ keyset: new Uint8Array(16).fill(1), keyEpoch, entries, bytes: 2e6, hasEnded },
+  })
+  const found = (...uses: ReturnType<typeof use>[]) => keyProblems(registryWith(rules), uses, begun)
+  expect(found(use(4), use(5), use(9, true, 2), { ...use(9), keyset: new Uint8Array(16) })).toEqual([])
+  expect(found(use(4), use(6))).toMatchObject([{ severity: 'warning' }])
+  expect(found(use(4), use(15, true))).toMatchObject([
+    {
+      severity: 'critical',
+      says: 'the key of keyset 01010101010101010101010101010101 (orders) is due to be replaced: 19 entries with 4 MB were written under it, and it takes no more',
+    },
+  ])
+})
+
+test('a look at many keysets takes each use once, because a node looks every second', () => {
+  const version = { keyEpoch: 1, activatedBy: 2, activatedAt: begun }
+  const ids = Array.from({ length: 200 }, (_, i) => new Uint8Array(16).fill(i))
+  const keysets = ids.map((id) => ({ id, versions: new Map([[1, version]]) }))
+  let reads = 0
+  const uses = ids.map((keyset) => ({
+    ...{ keyset, entries: 1, bytes: 1, hasEnded: false },
+    get keyEpoch() {
+      reads++
+      return 1
+    },
+  }))
+  expect(keyProblems({ keysets: () => keysets as never }, uses, begun)).toEqual([])
+  expect(reads).toBe(200)
+})

@@ -1,0 +1,176 @@
+/**
+ * Compares the clocks of the other replicas with this one's. Clients refuse signatures whose time is far from their
+ * own. A replica with a wrong clock therefore does not count for the quorum of a checkpoint, although it votes and
+ * replicates. This module finds it.
+ *
+ * Invariant: the clock time that a peer reports affects only findings and readiness.
+ */
+import { formatDuration, formatOffset, judgeClocks, middleOf, type Clock } from '@cipherlog/core'
+import { type PeerHeader } from '@cipherlog/format/peer-frame'
+import { Gauge } from 'prom-client'
+import { otherMembers } from '../../pipeline/membership/members.ts'
+import { replicaName, subjectOfTwo, type Problem } from '../../problem.ts'
+import { type Configuration } from '../../replicator.ts'
+import { type Metrics } from '../telemetry/metrics.ts'
+
+/** A clock that is further off than this is reported as wrong. Clocks that NTP sets differ by milliseconds. */
+const toleranceMs = 10_000
+/**
+ * Above this offset clients may refuse a replica's signatures: they accept those of the last 60 s, and a replica signs
+ * again every 20 s.
+ */
+const refusedMs = 40_000
+const askEveryMs = 5_000
+/** A slower answer says too little about the clock. */
+const roundTripMsMax = 4_000
+
+export interface ReplicaClocksOptions {
+  readonly selfId: string
+  readonly clock: Clock
+  readonly configuration: () => Configuration
+  readonly connected: (peerId: string) => boolean
+  /** Base URL of a replica's API; empty if unknown. */
+  readonly apiOf: (peerId: string) => string
+  readonly send: (to: string, header: ClockHeader) => void
+  readonly metrics: Pick<Metrics, 'registry'>
+}
+
+type ClockHeader = Extract<PeerHeader, { readonly type: 'clockQuestion' | 'clockAnswer' }>
+
+/**
+ * A peer's clock, compared with the monotonic clock of this host, so that the sample stays valid when this host's clock
+ * is set.
+ */
+interface Sample {
+  readonly clockMs: number
+  readonly monotonicMs: number
+}
+
+export class ReplicaClocks {
+  readonly #options: ReplicaClocksOptions
+  readonly #samples = new Map<string, Sample>()
+  readonly #offsets: Gauge<'peer'>
+  readonly #ownOffset: Gauge
+  #sequence = 0
+  #askedAt = -Infinity
+
+  constructor(options: ReplicaClocksOptions) {
+    this.#options = options
+    const registers = [options.metrics.registry]
+    this.#offsets = new Gauge({
+      name: 'cipherlog_peer_clock_offset_seconds',
+      help: "How far a peer's clock is ahead of this replica's.",
+      labelNames: ['peer'],
+      registers,
+    })
+    this.#ownOffset = new Gauge({
+      name: 'cipherlog_clock_offset_seconds',
+      help: "How far this replica's clock is ahead of the middle of all replicas' clocks, its own included.",
+      registers,
+    })
+  }
+
+  /** To be called often. Asks the others every few seconds. */
+  tick(): void {
+    const { clock, connected, send } = this.#options
+    const now = clock.monotonic()
+    if (now - this.#askedAt < askEveryMs) return
+    this.#askedAt = now
+    this.#sequence++
+    for (const peerId of this.#others()) {
+      if (connected(peerId)) send(peerId, { type: 'clockQuestion', sequence: this.#sequence })
+    }
+    this.#report()
+  }
+
+  receive(from: string, header: ClockHeader): void {
+    const { clock, send } = this.#options
+    if (header.type === 'clockQuestion') {
+      send(from, { type: 'clockAnswer', sequence: header.sequence, clockMs: clock.now() })
+      return
+    }
+    const monotonicMs = clock.monotonic()
+    const roundTripMs = monotonicMs - this.#askedAt
+    if (header.sequence !== this.#sequence || roundTripMs > roundTripMsMax) return
+    this.#samples.set(from, { clockMs: header.clockMs + roundTripMs / 2, monotonicMs })
+    this.#report()
+  }
+
+  /** Milliseconds by which a peer's clock is ahead of this host's; undefined if it is unknown. */
+  offsetMs(peerId: string): number | undefined {
+    const sample = this.#samples.get(peerId)
+    if (sample === undefined) return undefined
+    const { clock } = this.#options
+    return Math.round(sample.clockMs + clock.monotonic() - sample.monotonicMs - clock.now())
+  }
+
+  /** One for each replica whose clock is wrong, with the difference; none if all agree. */
+  problems(): readonly Problem[] {
+    const { selfId, connected } = this.#options
+    const judged = judgeClocks(this.#readings(), toleranceMs)
+    if (judged.kind === 'agree') return []
+    const isUnready = this.#isWithoutQuorum
+    const common = { severity: isUnready ? 'critical' : 'warning', isUnready } as const
+    if (judged.kind === 'wrong') {
+      return judged.clocks
+        .filter(({ id }) => id === selfId || connected(id))
+        .map(({ id, offsetMs }) => ({
+          ...common,
+          code: 'clock-wrong',
+          subject: `replica ${id}`,
+          says: `the clock of ${this.#replica(id)} is ${formatOffset(offsetMs, "the others'")}`,
+          action: 'set it, and keep it by NTP',
+        }))
+    }
+    return judged.clocks
+      .filter(({ id, offsetMs }) => id !== selfId && connected(id) && Math.abs(offsetMs) > toleranceMs)
+      .map(({ id, offsetMs }) => ({
+        ...common,
+        code: 'clocks-differ',
+        subject: subjectOfTwo(selfId, id),
+        says: `the clocks of this replica and of ${this.#replica(id)} are ${formatDuration(offsetMs)} apart`,
+        action: 'set the wrong one, and keep both by NTP',
+      }))
+  }
+
+  /**
+   * Whether enough voters answer for a quorum, but too few of them have a clock that agrees with this one. Clients with
+   * this replica's time then refuse every new checkpoint.
+   */
+  get #isWithoutQuorum(): boolean {
+    const { selfId, configuration, connected } = this.#options
+    const { voters, votersOutgoing } = configuration()
+    return [voters, votersOutgoing].some((group) => {
+      const answering = group.filter((peerId) => peerId === selfId || connected(peerId))
+      const agreeing = answering.filter((peerId) => Math.abs(this.offsetMs(peerId) ?? 0) <= refusedMs)
+      return answering.length * 2 > group.length && agreeing.length * 2 <= group.length
+    })
+  }
+
+  #others(): readonly string[] {
+    return otherMembers(this.#options.configuration(), this.#options.selfId)
+  }
+
+  /** The offsets of all clocks: this replica's, which is 0, and those of the peers, including peers that are gone. */
+  #readings(): { id: string; offsetMs: number }[] {
+    return [
+      { id: this.#options.selfId, offsetMs: 0 },
+      ...this.#others().flatMap((id) => {
+        const offsetMs = this.offsetMs(id)
+        return offsetMs === undefined ? [] : [{ id, offsetMs }]
+      }),
+    ]
+  }
+
+  #replica(peerId: string): string {
+    if (peerId === this.#options.selfId) return 'this replica'
+    return replicaName(peerId, this.#options.apiOf(peerId))
+  }
+
+  #report(): void {
+    const readings = this.#readings()
+    this.#offsets.reset()
+    for (const { id, offsetMs } of readings.slice(1)) this.#offsets.set({ peer: id }, offsetMs / 1000)
+    this.#ownOffset.set(-middleOf(readings.map(({ offsetMs }) => offsetMs)) / 1000 + 0)
+  }
+}

@@ -1,0 +1,226 @@
+/**
+ * The connections that peers dial to this replica. It reads frames from them, and answers with one hello and with
+ * pongs.
+ *
+ * Invariants:
+ * - If the TLS key of a connection is not that of the member which the hello names, only that hello and one short frame
+ *   are read. With that frame the sender may show that it is a member after all.
+ * - There is one connection per peer. A newer connection replaces the older one, which is most likely dead.
+ */
+import { type Socket } from 'node:net'
+import { createServer, type Server, type TLSSocket } from 'node:tls'
+import { CipherlogError, equalBytes, InvariantViolation, toHex, type Logger } from '@cipherlog/core'
+import { encodePeerFrameHead, peerFrameBytesMax, PeerFrameReader, type PeerHeader } from '@cipherlog/format/peer-frame'
+import { type Address } from '../config/config.ts'
+import { listen } from '../net/listen.ts'
+import { type Metrics } from '../telemetry/metrics.ts'
+import {
+  checkHello,
+  shortFrameBytesMax,
+  type Introduction,
+  type NotMember,
+  type PeerMember,
+  type PeerTiming,
+} from './peer-link.ts'
+import { peerTlsKey, peerTlsOptions, type PinnedTlsIdentity } from '../net/tls.ts'
+
+/** Open sockets at one time: one for each of the other nodes, and those of strangers during their handshake. */
+const connectionsMax = 512
+/** Bytes of unread pongs above which the connection ends: the peer does not read. */
+const answerBytesMax = 65_536
+
+/** Longest introduction: a listing and an address. */
+const introductionFrameBytesMax = 8192
+
+/** The headers of frames between peers that do not maintain the connection. */
+export type PeerMessageHeader = Exclude<
+  PeerHeader,
+  { readonly type: 'hello' | 'introduction' | 'ping' | 'pong' | 'notMember' }
+>
+
+export interface PeerListenerOptions {
+  readonly identity: PinnedTlsIdentity
+  readonly hello: PeerHeader & { readonly type: 'hello' }
+  /** Without this replica itself. */
+  readonly members: () => readonly Pick<PeerMember, 'peerId' | 'tlsKey'>[]
+  /** Replicas that the log lists. One that is not a member is told so. The connection of a stranger is cut. */
+  readonly listed: () => readonly Pick<PeerMember, 'peerId' | 'tlsKey'>[]
+  readonly notMember: () => NotMember
+  /**
+   * Called with the introduction of a replica and its TLS key, member or not. Returns whether `members` contains it
+   * now. @throws CipherlogError: its connection ends.
+   */
+  readonly introduced: (peerId: string, tlsKey: Uint8Array, said: Introduction) => boolean
+  /** Called with a connection of ALPN `h2` and its Ed25519 key. It comes from an administrator, and not from a peer. */
+  readonly onAdmin: (socket: TLSSocket, key: Uint8Array) => void
+  readonly listen: Address
+  readonly timing: PeerTiming
+  readonly onFrame: (from: string, header: PeerMessageHeader, bodies: Uint8Array) => void
+  readonly logger: Logger
+  readonly metrics: Metrics | undefined
+}
+
+export class PeerListener {
+  readonly #options: PeerListenerOptions
+  readonly #server: Server
+  /** All open sockets, including those in their handshake: the server closes only when none is left. */
+  readonly #sockets = new Set<Socket>()
+  readonly #byPeer = new Map<string, TLSSocket>()
+
+  constructor(options: PeerListenerOptions) {
+    this.#options = options
+    const { identity, timing, logger } = options
+    this.#server = createServer({
+      ...peerTlsOptions(identity),
+      // Connections between peers use no ALPN.
+      ALPNProtocols: ['h2'],
+      handshakeTimeout: timing.handshakeMsMax,
+    })
+    this.#server.maxConnections = connectionsMax
+    this.#server.on('connection', (socket: Socket) => {
+      this.#sockets.add(socket)
+      socket.on('close', () => this.#sockets.delete(socket))
+    })
+    this.#server.on('secureConnection', (socket) => this.#accept(socket))
+    this.#server.on('tlsClientError', (error) => logger.debug({ error }, 'A TLS handshake with a stranger failed.'))
+  }
+
+  /** @throws CipherlogError `ERR_LISTEN_*` */
+  start(): Promise<Address> {
+    return listen(this.#server, this.#options.listen)
+  }
+
+  /** Ends the connections of peers that are no longer members, or have another key. */
+  membersChanged(): void {
+    const members = this.#options.members()
+    for (const [peerId, socket] of this.#byPeer) {
+      const key = peerTlsKey(socket)
+      const stays = members.some(
+        (member) => member.peerId === peerId && key !== undefined && equalBytes(member.tlsKey, key),
+      )
+      if (!stays) this.#dismiss(socket)
+    }
+  }
+
+  /** Tells the other side that it is not a member, and ends the connection. */
+  #dismiss(socket: TLSSocket): void {
+    socket.removeAllListeners('data')
+    // Frames that still arrive are read and dropped, so that the other side reads this frame before it sees the end.
+    socket.resume()
+    socket.end(encodePeerFrameHead(this.#options.notMember(), 0))
+    setTimeout(() => socket.destroy(), this.#options.timing.silenceMsMax).unref()
+  }
+
+  close(): Promise<void> {
+    for (const socket of this.#sockets) socket.destroy()
+    return new Promise((resolve) => this.#server.close(() => resolve()))
+  }
+
+  #accept(socket: TLSSocket): void {
+    const { members, listed, introduced, hello, timing, logger, onAdmin } = this.#options
+    let peerId: string | undefined
+    const fail = (error: CipherlogError): void => {
+      logger.warn({ peer: peerId, address: socket.remoteAddress, error }, `Closed a connection: ${error.message}`)
+      socket.destroy()
+    }
+    socket.on('error', (error) => logger.debug({ peer: peerId, error }, 'A connection of a peer failed.'))
+    socket.on('close', () => {
+      if (peerId !== undefined && this.#byPeer.get(peerId) === socket) this.#byPeer.delete(peerId)
+    })
+    const key = peerTlsKey(socket)
+    if (socket.alpnProtocol === 'h2' && key !== undefined) {
+      onAdmin(socket, key)
+      return
+    }
+    if (key === undefined) {
+      fail(strangerWith(key))
+      return
+    }
+    const peerIds = [...members(), ...listed()].flatMap((member) =>
+      equalBytes(member.tlsKey, key) ? [member.peerId] : [],
+    )
+    /** Tells the other side why no more frames are read. */
+    const turnAway = (): void => {
+      if (peerIds.length > 0) this.#dismiss(socket)
+      else fail(strangerWith(key))
+    }
+    socket.setNoDelay(true)
+    /** The peer id in the hello, while this replica does not know it as a member. */
+    let claimed: string | undefined
+    const deadline = setTimeout(() => {
+      if (claimed !== undefined) turnAway()
+      else fail(new CipherlogError('ERR_PEER_TIMEOUT', 'The peer did not say hello in time.'))
+    }, timing.handshakeMsMax)
+    socket.on('close', () => clearTimeout(deadline))
+    socket.setTimeout(timing.idleMsMax, () => {
+      fail(new CipherlogError('ERR_PEER_TIMEOUT', 'The peer went silent.'))
+    })
+    const reader = new PeerFrameReader(shortFrameBytesMax)
+    const receive = (chunk: Uint8Array): void => {
+      for (const { header, bodies } of reader.push(chunk)) {
+        if (socket.destroyed) return
+        if (peerId !== undefined) {
+          this.#receive(socket, peerId, header, bodies)
+          continue
+        }
+        const saidId = claimed ?? checkHello(header, hello.cluster, peerIds.length > 0 ? peerIds : undefined).peerId
+        if (!members().some((member) => member.peerId === saidId && equalBytes(member.tlsKey, key))) {
+          if (claimed === undefined) {
+            claimed = saidId
+            reader.frameBytesMax = introductionFrameBytesMax
+            continue
+          }
+          if (header.type !== 'introduction' || !introduced(saidId, key, header)) {
+            clearTimeout(deadline)
+            turnAway()
+            return
+          }
+        }
+        clearTimeout(deadline)
+        peerId = saidId
+        reader.frameBytesMax = peerFrameBytesMax
+        this.#byPeer.get(peerId)?.destroy()
+        this.#byPeer.set(peerId, socket)
+        socket.write(encodePeerFrameHead(hello, 0))
+      }
+      if (peerId !== undefined) this.#options.metrics?.peerReceivedBytes.inc({ peer: peerId }, chunk.length)
+    }
+    socket.on('data', (chunk) => {
+      try {
+        receive(chunk)
+      } catch (error) {
+        // A faulty frame throws a typed error, and ends the connection. A broken invariant or a bug must stop the node.
+        if (!(error instanceof CipherlogError) || error instanceof InvariantViolation) throw error
+        fail(error)
+      }
+    })
+  }
+
+  #receive(
+    socket: TLSSocket,
+    peerId: string,
+    header: PeerHeader | { readonly type: 'unknown'; readonly tag: number },
+    bodies: Uint8Array,
+  ): void {
+    if (header.type === 'unknown') {
+      this.#options.metrics?.peerUnknownFrames.inc({ peer: peerId })
+    } else if (header.type === 'ping') {
+      if (socket.writableLength > answerBytesMax) {
+        throw new CipherlogError('ERR_PEER_TIMEOUT', 'The peer does not read its answers.')
+      }
+      socket.write(encodePeerFrameHead({ type: 'pong', sequence: header.sequence }, 0))
+    } else if (header.type === 'introduction') {
+      this.#options.introduced(peerId, peerTlsKey(socket)!, header)
+    } else if (header.type === 'hello' || header.type === 'pong' || header.type === 'notMember') {
+      throw new CipherlogError('ERR_PEER_PROTOCOL', `The peer sent ${header.type} where it has no place.`)
+    } else {
+      this.#options.onFrame(peerId, header, bodies)
+    }
+  }
+}
+
+function strangerWith(key: Uint8Array | undefined): CipherlogError {
+  return new CipherlogError('ERR_PEER_KEY', 'A stranger connected: its TLS key is not listed for any peer.', {
+    details: { key: key === undefined ? 'none' : toHex(key) },
+  })
+}

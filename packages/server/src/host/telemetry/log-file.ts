@@ -1,0 +1,68 @@
+/**
+ * A log file that does not grow for ever. When it is full it is renamed to `.1`, the older ones move up by one, and the oldest is
+ * deleted. A program such as logrotate may move it away instead, and then calls {@link LogFile.reopen}.
+ */
+import { closeSync, existsSync, fstatSync, openSync, renameSync, writeSync } from 'node:fs'
+import { ConfigError } from '../config/config-error.ts'
+
+/** Default size at which a log file is set aside. */
+export const logFileBytesMax = 67_108_864
+/** Files that stay beside the present one. */
+const olderFilesMax = 4
+
+export class LogFile {
+  readonly #path: string
+  readonly #bytesMax: number
+  #file: number
+  #bytes = 0
+
+  /** @throws ConfigError if the file cannot be written. */
+  constructor(path: string, bytesMax: number = logFileBytesMax) {
+    this.#path = path
+    this.#bytesMax = bytesMax
+    try {
+      this.#file = this.#open()
+    } catch (cause) {
+      const problem = `${path} cannot be written (${(cause as NodeJS.ErrnoException).code})`
+      throw new ConfigError('', 'log.file', problem, cause)
+    }
+  }
+
+  /** Never throws: a node goes on without its log. Lines that the disk does not take go to standard error. */
+  write(line: string): void {
+    const bytes = Buffer.byteLength(line)
+    try {
+      if (this.#bytes > 0 && this.#bytes + bytes > this.#bytesMax) this.#rotate()
+      writeSync(this.#file, line)
+      this.#bytes += bytes
+    } catch {
+      process.stderr.write(line)
+    }
+  }
+
+  /** Goes on in the file that has the name now, or in a new one. */
+  reopen(): void {
+    const before = this.#file
+    this.#file = this.#open()
+    closeSync(before)
+  }
+
+  #open(): number {
+    const file = openSync(this.#path, 'a', 0o600)
+    this.#bytes = fstatSync(file).size
+    return file
+  }
+
+  #rotate(): void {
+    // There is none if it was moved away, or if no new one could be opened after that. Then the older ones stay.
+    for (let number = existsSync(this.#path) ? olderFilesMax : 0; number > 0; number--) {
+      try {
+        renameSync(number === 1 ? this.#path : `${this.#path}.${number - 1}`, `${this.#path}.${number}`)
+      } catch (error) {
+        // There are not so many yet.
+        if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+      }
+    }
+    this.reopen()
+  }
+}

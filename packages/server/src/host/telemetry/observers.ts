@@ -1,0 +1,122 @@
+/** Counts the events of the pipeline as Prometheus series. */
+import { type Gauge } from 'prom-client'
+import { verdictName, verdicts } from '@cipherlog/format'
+import { type ProofVerifier } from '@cipherlog/proof'
+import { type MemberObserver } from '../../pipeline/group-member.ts'
+import { type ReplicaObserver } from '../../pipeline/replica.ts'
+import { type Leadership } from '../../replicator.ts'
+import { type NodeLogger } from './logging.ts'
+import { type Metrics } from './metrics.ts'
+
+/** Where the events of one member are counted. */
+export type MemberMetrics = {
+  readonly [Name in keyof Metrics]: Metrics[Name] extends Gauge ? { set(value: number): void } : Metrics[Name]
+}
+
+/** The series of a group. Counters and durations are those of the node. Gauges without a label are the root log's. */
+export function metricsOfGroup(metrics: Metrics, group: string): MemberMetrics {
+  const none = { set: (): void => {} }
+  return {
+    ...metrics,
+    hasLeader: metrics.groupHasLeader.labels(group),
+    isLeader: metrics.groupIsLeader.labels(group),
+    treeSize: metrics.groupTreeSize.labels(group),
+    publishedSize: metrics.groupPublishedSize.labels(group),
+    trailFrom: metrics.groupTrailFrom.labels(group),
+    proposalsPending: none,
+    snapshotBytes: none,
+    compactedIndex: none,
+    voters: none,
+    learners: none,
+    joint: none,
+  }
+}
+
+export function memberObserver(metrics: MemberMetrics): MemberObserver {
+  return {
+    snapshotTaken: (bytes, durationMs) => {
+      metrics.snapshotBytes.set(bytes)
+      metrics.snapshotDuration.observe(durationMs / 1000)
+    },
+    snapshotInstalled: () => metrics.snapshotsInstalled.inc(),
+    snapshotProblem: (problem) => metrics.snapshotsDiscarded.inc({ problem }),
+    snapshotChunk: (bytes) => metrics.snapshotReceivedBytes.inc(bytes),
+    payloadRepaired: () => metrics.payloadsRepaired.inc(),
+    compacted: (index) => metrics.compactedIndex.set(index),
+    trailFrom: (leaf) => metrics.trailFrom.set(leaf),
+    configuration: ({ voters, learners, votersOutgoing }) => {
+      metrics.voters.set(voters.length)
+      metrics.learners.set(learners.length)
+      metrics.joint.set(votersOutgoing.length > 0 ? 1 : 0)
+    },
+    appended: (bytes, durationMs) => {
+      metrics.walWriteBytes.inc(bytes)
+      metrics.walAppendDuration.observe(durationMs / 1000)
+      metrics.stageDuration.observe({ stage: 'appended' }, durationMs / 1000)
+    },
+  }
+}
+
+export function groupLeadershipObserver(
+  { hasLeader, isLeader }: MemberMetrics,
+  logger: NodeLogger,
+  group: string,
+): (leadership: Leadership) => void {
+  return ({ role, leaderId, term }) => {
+    hasLeader.set(leaderId === undefined ? 0 : 1)
+    isLeader.set(role === 'leader' ? 1 : 0)
+    logger.info({ group, role, leaderId, term }, 'leadership')
+  }
+}
+
+export function leadershipObserver(metrics: Metrics, logger: NodeLogger): (leadership: Leadership) => void {
+  /** The last known leader, also while there is none. */
+  let known: string | undefined
+  let present: string | undefined
+  return ({ role, leaderId, term }) => {
+    metrics.hasLeader.set(leaderId === undefined ? 0 : 1)
+    metrics.isLeader.set(role === 'leader' ? 1 : 0)
+    if (leaderId !== undefined && leaderId !== known) {
+      known = leaderId
+      metrics.leaderChangesSeen.inc()
+    }
+    if (leaderId !== undefined && leaderId !== present) metrics.leadersSeen.inc()
+    present = leaderId
+    logger.info({ role, leaderId, term }, 'leadership')
+  }
+}
+
+export function replicaObserver(metrics: MemberMetrics): ReplicaObserver {
+  // Looked up once: finding a histogram by its labels takes longer than adding a value.
+  const stages = new Map<string, ReturnType<typeof metrics.stageDuration.labels>>()
+  const stageOf = (stage: string): ReturnType<typeof metrics.stageDuration.labels> => {
+    const known = stages.get(stage) ?? metrics.stageDuration.labels(stage)
+    stages.set(stage, known)
+    return known
+  }
+  return {
+    refused: (code) => metrics.proposalsRefused.inc({ code }),
+    applied: ({ verdicts: all, durationMs }) => {
+      metrics.proposalsCommitted.inc()
+      metrics.applyDuration.observe(durationMs / 1000)
+      const rejected = all.filter((verdict) => verdict !== verdicts.applied)
+      metrics.proposalsApplied.inc(all.length - rejected.length)
+      for (const verdict of rejected) metrics.proposalsRejected.inc({ verdict: verdictName(verdict) })
+    },
+    pending: (count) => metrics.proposalsPending.set(count),
+    stage: (stage, durationMs) => stageOf(stage).observe(durationMs / 1000),
+    treeSize: (size) => metrics.treeSize.set(size),
+    published: (size) => metrics.publishedSize.set(size),
+  }
+}
+
+export function countingVerifier(verifier: ProofVerifier, metrics: Metrics): ProofVerifier {
+  return {
+    async verify(checks, options) {
+      const answers = await verifier.verify(checks, options)
+      for (const good of answers) metrics.proofVerifications.inc({ result: good ? 'good' : 'bad' })
+      return answers
+    },
+    close: () => verifier.close(),
+  }
+}

@@ -1,0 +1,65 @@
+import { placeOf } from '@cipherlog/registry'
+import { afterEach, expect, test } from 'vitest'
+import { has, leaderOf, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
+import { until } from '../replica.fixture.ts'
+
+let many: ManyLogs
+afterEach(() => many.stop())
+
+/** The node's disk loses the last records of its log. The others have them, so it soon takes part again. */
+async function loseRecords(node: MemoryNode): Promise<void> {
+  await node.stop()
+  node.loseLastRecords()
+  await node.start()
+  const isCertain = (): boolean =>
+    node.groups.members.length === 2 && node.groups.members.every(({ replicator }) => !replicator.isMuted)
+  await until(isCertain, 'the others have settled the doubt')
+}
+
+test('a group begins although the disks of most nodes have once lost records, which were of no such group', async () => {
+  many = await ManyLogs.start()
+  const writer = await many.writer()
+  const [first, second] = many.nodes as [MemoryNode, MemoryNode]
+  for (const node of [first, second]) {
+    await many.write(writer, 'one more')
+    await loseRecords(node)
+    expect(node.logOf(new Uint8Array(16).fill(1)).doubt, 'of a group that nobody knows').toBeDefined()
+  }
+  const root = await leaderOf(many.nodes, ({ groups }) => groups.root)
+  const { groups } = many.nodes.find((node) => node.groups.root === root)!
+  await groups.split(groups.members[1]!.ledger.group, placeOf('orders', Uint8Array.of(0x80)))
+  await until(
+    () => many.faults.length > 0 || many.nodes.every((node) => node.groups.members.length === 4),
+    'each node has both halves',
+  )
+  expect(many.faults).toEqual([])
+  for (const half of [2, 3]) {
+    const leader = await leaderOf(many.nodes, (node) => node.groups.members[half])
+    await until(() => leader.replica.status().publishedSize >= 2, 'the group publishes')
+  }
+  expect(many.faults).toEqual([])
+})
+
+test('a node that may not write its damaged log stays up although a group is to begin on it', async () => {
+  many = await ManyLogs.start(['r1', 'r2', 'r3'], [2])
+  const writer = await many.writer()
+  const third = many.nodes[2]!
+  third.crashesInBegin = true
+  await third.start()
+  await until(() => third.faults.length > 0, 'it has the end of the root log, and begins the group')
+  await third.stop()
+  third.crashesInBegin = false
+  third.faults.length = 0
+  third.loseLastRecords()
+
+  await third.start('alertAndContinue')
+  expect(third.groups.root.replicator.isMuted).toBe(true)
+  await many.write(writer, 'meanwhile')
+  expect(third.groups.root.ledger.successors, 'it would begin').toHaveLength(1)
+  expect([third.faults, third.begun.length, third.group]).toEqual([[], 1, undefined])
+
+  await third.stop()
+  await third.start()
+  await until(() => has(third, 'meanwhile'), 'it takes part again, and has the group')
+  expect(many.faults).toEqual([])
+})

@@ -1,0 +1,186 @@
+/**
+ * A replica of a group that has no state: it comes to the group, or lacks the data with which the group began. The leader
+ * of the group notices its empty log, and offers a snapshot.
+ *
+ * Invariants:
+ * - It never votes. Two replicas with empty logs could elect each other, and the group would begin anew.
+ * - If its log is in doubt, it confirms nothing at all. It may have voted for a later leader.
+ */
+import { equalBytes, toHex } from '@cipherlog/core'
+import { fromStoredConfState } from '@cipherlog/format'
+import { splitPayloads } from '@cipherlog/format/peer-frame'
+import { confStateOf } from '@cipherlog/raft'
+import { openMemoryTrail } from '@cipherlog/storage'
+import { type OfferedSnapshot, type SnapshotReceiver } from '../../replicator.ts'
+import { type AppliedState } from '../applied-state.ts'
+import { toPeerHeader, toRaftMessage } from '../consensus/peer-messages.ts'
+import { RaftReplicator } from '../consensus/raft-replicator.ts'
+import { readRaftState } from '../consensus/raft-state.ts'
+import { type GroupMemberOptions } from '../group-member.ts'
+import { type ComingGroup } from './group-stores.ts'
+import { type GroupEndpoint, type GroupHeader } from './group-router.ts'
+import { Members } from '../membership/members.ts'
+import { SnapshotInstaller } from '../snapshots/snapshot-installer.ts'
+
+/** What it hears of Raft. It answers none that asks for its vote or its leadership. */
+const heard: ReadonlySet<string> = new Set(['append', 'heartbeat', 'snapshot'])
+
+/** Ticks between questions of a replica in doubt. */
+const askTicks = 10
+
+/** A log that says nothing. */
+const emptyLog = { hardState: undefined, baseIndex: 0, baseTerm: 0, baseTime: 0, refs: [], holes: [] }
+
+interface Parts extends Pick<GroupMemberOptions, 'send' | 'onFatal'> {
+  readonly selfId: string
+  readonly group: Uint8Array
+  readonly members: Members
+  readonly isInDoubt: boolean
+  readonly replicator: RaftReplicator
+  readonly installer: SnapshotInstaller
+  readonly receiver: SnapshotReceiver
+  readonly applied: () => AppliedState
+  readonly arrived: Promise<void>
+}
+
+export class ArrivingMember implements GroupEndpoint {
+  readonly #parts: Parts
+  #installing: Promise<void> | undefined
+  #ticks = 0
+
+  private constructor(parts: Parts) {
+    this.#parts = parts
+  }
+
+  /** Resolves once the state, the trail and the beginning of the log are durable. */
+  get arrived(): Promise<void> {
+    return this.#parts.arrived
+  }
+
+  /** @param options - as for the member that goes on after it. Its stores are empty, but for an earlier attempt. */
+  static async open(
+    options: GroupMemberOptions,
+    { group, members: { members }, addresses, root }: ComingGroup,
+  ): Promise<ArrivingMember> {
+    const { stores, keys, raft, clock, logger, send, connected, memberObserver, onFatal } = options
+    const { wal, contents } = stores
+    const isInDoubt = contents.doubt !== undefined || stores.readOnly === true
+    const selfId = toHex(keys.peerId)
+    const confState = confStateOf(members.map(({ peerId }) => toHex(peerId)))
+    const replicator = new RaftReplicator({
+      config: {
+        ...raft,
+        id: selfId,
+        maxClockErrorMs: root.registry.genesis.limits.maxClockErrorMs,
+        initialTimeMs: root.registry.startedAt,
+      },
+      state: await readRaftState({
+        ...{ group, wal, applied: 0, confState, confIndex: 0 },
+        contents: isInDoubt ? emptyLog : contents,
+      }),
+      group,
+      wal,
+      clock,
+      logger,
+      send: (to, message, payloads) => void send(to, toPeerHeader(message, group), payloads),
+      declineSnapshot: (to, index) => void send(to, { type: 'snapshotStatus', group, index, ok: false }, []),
+      onFatal,
+    })
+    // Files of an earlier trail stay as they are: the new one takes from them what fits.
+    let applied: AppliedState = { state: stores.state, trail: await openMemoryTrail(0), ledger: root }
+    let arrive = (): void => {}
+    const arrived = new Promise<void>((resolve) => (arrive = resolve))
+    const known = new Members({ selfId, replicator, addresses, connected, logger })
+    const installer = new SnapshotInstaller({
+      ...options,
+      group,
+      cluster: root.registry.cluster,
+      members: known,
+      applied: () => applied,
+      send: (to, request) => send(to, request, []),
+      bytesPerSecond: options.snapshotBytesPerSecond,
+      onProblem: (problem) => memberObserver.snapshotProblem(problem),
+      onChunk: (bytes) => memberObserver.snapshotChunk(bytes),
+      // The members of a group never change by a transition, so no note of one is needed.
+      trailOf: () => ({ file: () => Promise.resolve(undefined) }),
+      leave: () => Promise.resolve(),
+      enter: (next) => {
+        applied = next
+      },
+      begin: () => Promise.resolve(arrive()),
+    })
+    /**
+     * The members that the directory names now confirm a snapshot. Those of its own time may all have left: a group without
+     * work keeps its first snapshot.
+     */
+    const confirmed = (offer: OfferedSnapshot): OfferedSnapshot => {
+      const entry = root.directory?.entries.find((each) => equalBytes(each.group, group))
+      const voters = (entry?.members.members ?? members).map(({ peerId }) => toHex(peerId))
+      return { ...offer, configuration: { ...offer.configuration, voters, votersOutgoing: [] } }
+    }
+    const receiver: SnapshotReceiver = {
+      fetch: (offer, from) => installer.fetch(confirmed(offer), from),
+      install: (offer) => installer.install(offer),
+      installed: (offer) => installer.installed(offer),
+    }
+    replicator.onSnapshotOffer(receiver)
+    return new ArrivingMember({
+      ...{ selfId, receiver, group, members: known, isInDoubt, replicator, installer, arrived, send, onFatal },
+      applied: () => applied,
+    })
+  }
+
+  receive(from: string, header: GroupHeader, bodies: Uint8Array): void {
+    const { selfId, isInDoubt, replicator, installer, onFatal } = this.#parts
+    if ('term' in header) {
+      if (isInDoubt || !heard.has(header.type)) return
+      const message = toRaftMessage(header, from, selfId)
+      const payloads = header.type === 'append' ? splitPayloads(header.entries, bodies) : []
+      if (message !== undefined) replicator.receive(message, payloads)
+    } else if (header.type === 'snapshotAnswer' || header.type === 'chunk') {
+      installer.receive(from, header, bodies)
+    } else if (header.type === 'doubtAnswer' && isInDoubt && header.log?.snapshot !== undefined) {
+      const { index, digest, confState } = header.log.snapshot
+      const offer = { index, digest, configuration: fromStoredConfState(confState) }
+      this.#installing ??= this.#install(offer, from)
+        .catch(onFatal)
+        .finally(() => (this.#installing = undefined))
+    }
+  }
+
+  /** Asks the members for their newest snapshot, and installs it. The member that goes on after it settles the doubt. */
+  #askInDoubt(): void {
+    const { group, members, send } = this.#parts
+    if (this.#installing !== undefined || this.#ticks++ % askTicks !== 0) return
+    for (const peer of members.connected()) {
+      send(peer, { type: 'doubtQuestion', group, nonce: this.#ticks, fromIndex: 1, anyLog: true }, [])
+    }
+  }
+
+  async #install(offer: OfferedSnapshot, from: string): Promise<void> {
+    const { receiver } = this.#parts
+    if (!(await receiver.fetch(offer, from))) return
+    await receiver.install(offer)
+    receiver.installed(offer)
+  }
+
+  peerStateChanged(): void {}
+
+  /** Without ticks the core never stands for election. */
+  tick(): void {
+    this.#parts.installer.tick()
+    if (this.#parts.isInDoubt) this.#askInDoubt()
+  }
+
+  /** Resolves when no write is under way. */
+  async stop(): Promise<void> {
+    const { replicator, installer, applied } = this.#parts
+    replicator.stop()
+    installer.stop()
+    await this.#installing
+    await installer.ended()
+    const { trail, state } = applied()
+    await trail.close()
+    await state.close()
+  }
+}

@@ -1,0 +1,126 @@
+/**
+ * The trail of a log that has no replica here: of one before a group that came from other nodes, or of one that this node
+ * has left. It takes missing files from other nodes, and gives them its own.
+ */
+import { errorCode, toHex, type Logger } from '@cipherlog/core'
+import { zeroedInLeaf, type KnownTree, type TrailStore } from '@cipherlog/storage'
+import { type KeptTrailFiles } from './group-stores.ts'
+import { type GroupAnswer } from './group-questions.ts'
+import { type GroupEndpoint, type GroupHeader } from './group-router.ts'
+import { fetchedTrail, type TrailHolders } from '../read/fetched-trail.ts'
+import { TrailExchange, type TrailExchangeOptions } from '../repair/trail-exchange.ts'
+import { TrailFilling } from '../repair/trail-filling.ts'
+
+/** What ends a fetch from one peer, so that another is asked. */
+const faultsOfSource = ['ERR_TRAIL_BACKFILL', 'ERR_SNAPSHOT_TRAIL', 'ERR_UNAVAILABLE']
+
+export interface KeptTrailOptions {
+  readonly group: Uint8Array
+  readonly files: KeptTrailFiles
+  /** What other nodes have of it, by peer id. */
+  readonly answers: () => ReadonlyMap<string, GroupAnswer>
+  readonly send: TrailExchangeOptions['send']
+  readonly logger: Logger
+  readonly onFatal: (error: unknown) => void
+}
+
+export class KeptTrail implements GroupEndpoint {
+  readonly #options: KeptTrailOptions
+  readonly #exchange: TrailExchange
+  readonly #filling: TrailFilling
+  #store: TrailStore | undefined
+  #beginning: Promise<void> | undefined
+  #stopped = false
+  /** Missing leaves are fetched as they are read. */
+  readonly trail: TrailStore
+
+  constructor(options: KeptTrailOptions) {
+    this.#options = options
+    const { answers } = options
+    this.#exchange = new TrailExchange({
+      ...options,
+      trail: (older) => (older === undefined ? this.#store : undefined),
+      // The state that says what was erased may be on other nodes only.
+      erased: (_leaf, bundle, body) => zeroedInLeaf(bundle, body),
+    })
+    const holders: TrailHolders = {
+      peers: () => [...answers().keys()],
+      trailFromOf: (peer) => answers().get(peer)?.trailFrom,
+      source: (peer) => this.#exchange.source(peer),
+    }
+    this.trail = fetchedTrail(() => this.#store!, holders)
+    this.#filling = new TrailFilling({
+      ...options,
+      ...holders,
+      trail: () => this.#store!,
+      olderTrails: undefined,
+      olderTrees: () => [],
+      onFilled: () => {},
+    })
+  }
+
+  /** Leaves up to the end of the trail; 0: nothing can be read here yet. */
+  get size(): number {
+    return this.#store?.size ?? 0
+  }
+
+  get trailFrom(): number {
+    return this.#store?.trailFrom ?? 0
+  }
+
+  /** Opens what is here. */
+  async open(): Promise<void> {
+    this.#store = await this.#options.files.open(this.#options.group)
+  }
+
+  /** Lets the trail reach the end of the log. Its last leaves come from a peer that has them. */
+  reach(tree: KnownTree): void {
+    if (this.size >= tree.treeSize || this.#stopped) return
+    this.#beginning ??= this.#begin(tree)
+      .catch(this.#options.onFatal)
+      .finally(() => {
+        this.#beginning = undefined
+      })
+  }
+
+  async #begin(tree: KnownTree): Promise<void> {
+    const { group, files, answers, logger } = this.#options
+    for (const [peer, { treeSize }] of answers()) {
+      if (treeSize < tree.treeSize || this.#stopped) continue
+      // An earlier end of the log stands in the same files.
+      const earlier = this.#store
+      this.#store = undefined
+      await earlier?.close()
+      try {
+        this.#store = await files.begin(group, tree, this.#exchange.source(peer))
+        logger.info({ group: toHex(group), peer }, 'the trail of an earlier log begins here')
+        return
+      } catch (error) {
+        if (!faultsOfSource.includes(errorCode(error) ?? '')) throw error
+        logger.info({ err: error, group: toHex(group), peer }, 'a node could not give the trail of an earlier log')
+      }
+    }
+  }
+
+  tick(): void {
+    this.#exchange.tick()
+    if (this.#store !== undefined) this.#filling.tick()
+  }
+
+  receive(from: string, header: GroupHeader, bodies: Uint8Array): void {
+    if (header.type === 'trailRequest' || header.type === 'trailPiece') this.#exchange.receive(from, header, bodies)
+  }
+
+  peerStateChanged(): void {}
+
+  /** Resolves when the files are closed. */
+  async stop(): Promise<void> {
+    this.#stopped = true
+    this.#filling.stop()
+    this.#exchange.stop()
+    await this.#beginning
+    if (this.#store === undefined) return
+    await this.#store.close()
+    await this.#filling.idle()
+  }
+}

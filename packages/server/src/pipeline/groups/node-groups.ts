@@ -1,0 +1,196 @@
+/**
+ * The root log and the groups of a node, joined: which of them run here (running-groups.ts), what their leaders do for each
+ * other, and the orders that operators give.
+ */
+import { RefusedError, toHex } from '@cipherlog/core'
+import { type OrderedChange } from '@cipherlog/format'
+import { orderProposal } from '@cipherlog/machine'
+import { type TrailStore } from '@cipherlog/storage'
+import { type Readiness } from '../../node-api.ts'
+import { readinessOf, type Problem } from '../../problem.ts'
+import { type GroupMember } from '../group-member.ts'
+import { type GroupHeader, type GroupRouter } from './group-router.ts'
+import { RootRecording, type CheckpointFrame } from '../root/root-recording.ts'
+import { RetentionSweeps } from '../erase/retention-sweeps.ts'
+import { LogLength, type LogLengthOptions } from '../snapshots/log-length.ts'
+import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './running-groups.ts'
+
+/** Frames between nodes that are for no member of a group. */
+export type NodeFrame = CheckpointFrame | GroupFrame
+
+export interface NodeGroupsOptions
+  extends Omit<RunningGroupsOptions, 'router' | 'send'>, Pick<LogLengthOptions, 'bytesMax'> {
+  readonly wal: RunningGroupsOptions['wal'] & LogLengthOptions['wal']
+  readonly router: Pick<GroupRouter, 'add' | 'receive'>
+  /** @returns false if the frame was dropped. */
+  readonly send: (to: string, header: NodeFrame, bodies?: readonly Uint8Array[]) => boolean
+}
+
+export class NodeGroups {
+  readonly #options: NodeGroupsOptions
+  readonly #running: RunningGroups
+  readonly #recording: RootRecording
+  readonly #logLength: LogLength
+  readonly #sweeps = new Map<GroupMember, RetentionSweeps>()
+
+  constructor(options: NodeGroupsOptions) {
+    this.#options = options
+    this.#running = new RunningGroups(options)
+    this.#recording = new RootRecording({ ...options, find: (group) => this.find(group) })
+    this.#logLength = new LogLength({ ...options, members: () => this.members })
+  }
+
+  get root(): GroupMember {
+    return this.#options.root
+  }
+
+  /** The root log's member first, then the others as they were opened. */
+  get members(): readonly GroupMember[] {
+    return this.#running.members
+  }
+
+  /** @param group - its id in hex. */
+  find(group: string): GroupMember | undefined {
+    return this.#running.find(group)
+  }
+
+  /** The trail of a log, also of one that has no replica here. @param group - its id in hex. */
+  trailOf(group: string): TrailStore | undefined {
+    return this.#running.trailOf(group)
+  }
+
+  /** A frame of an authenticated peer. @throws CipherlogError if the peer is at fault: its connection ends. */
+  receive(from: string, header: GroupHeader | NodeFrame, bodies: Uint8Array): void {
+    const { type } = header
+    if (type === 'checkpointQuestion' || type === 'checkpointAnswer') this.#recording.receive(from, header)
+    else if (type === 'groupQuestion' || type === 'groupAnswer') this.#running.receive(from, header)
+    else if (type === 'erasedBodies' || type === 'bodiesGone') this.#running.receiveErasure(from, header)
+    else this.#options.router.receive(from, header, bodies)
+  }
+
+  /** The problems of all its members. */
+  problems(): readonly Problem[] {
+    const own = this.members.flatMap((member, i) => {
+      if (i === 0) return member.problems()
+      // An order has moved the group elsewhere, and the node leaves it by itself.
+      if (member.membership === 'removed') return []
+      const group = `group ${toHex(member.ledger.group)}`
+      return member.problems().map((problem) => ({
+        ...problem,
+        subject: problem.subject === 'cluster' ? group : `${problem.subject} ${group}`,
+        says: `${group}: ${problem.says}`,
+      }))
+    })
+    const isNew = ({ code, subject }: Problem): boolean =>
+      !own.some((each) => each.code === code && each.subject === subject)
+    return [...own, ...this.#withoutMajority().filter(isNew)]
+  }
+
+  /** A group that sleeps does not notice that it has lost its majority, and all of its members may be down. */
+  #withoutMajority(): Problem[] {
+    const { root, selfId, connected } = this.#options
+    const isDown = (peer: string): boolean => peer !== selfId && !connected(peer)
+    const { voters, learners } = root.replicator.status().configuration
+    if (root.ledger.directory === undefined || ![...voters, ...learners].some(isDown)) return []
+    return root.ledger.directory.entries.flatMap(({ group, successors, members }): Problem[] => {
+      if (successors !== undefined) return []
+      const down = members.members.map(({ peerId }) => toHex(peerId)).filter(isDown)
+      if (members.members.length - down.length >= members.quorum) return []
+      const subject = `group ${toHex(group)}`
+      const action = `start node ${down.join(', ')}, or mend the network`
+      return [{ code: 'no-leader', severity: 'critical', subject, says: `${subject} has no majority`, action }]
+    })
+  }
+
+  ready(): Readiness {
+    return readinessOf(this.problems())
+  }
+
+  /** Advances all timers. */
+  tick(): void {
+    this.#running.tick()
+    this.#recording.tick()
+    this.#logLength.tick()
+    this.#sweep()
+  }
+
+  /** Drops what falls out of namespaces, in each log that runs here. */
+  #sweep(): void {
+    const members = new Set(this.members)
+    for (const member of members) {
+      if (!this.#sweeps.has(member)) this.#sweeps.set(member, new RetentionSweeps(member, this.#options))
+    }
+    for (const [member, sweep] of this.#sweeps) {
+      if (members.has(member)) sweep.tick()
+      else {
+        void sweep.stop()
+        this.#sweeps.delete(member)
+      }
+    }
+  }
+
+  /** Opens the groups that have data here, and those that can begin. A fault goes to `onFatal`. */
+  openAll(): Promise<void> {
+    return this.#running.openAll()
+  }
+
+  /** A place near the middle of a group's keys. Undefined if it has no replica here, or its keys cannot be divided. */
+  async middleOf(group: Uint8Array): Promise<Uint8Array | undefined> {
+    return (await this.find(toHex(group))?.ledger.middle())?.at
+  }
+
+  /**
+   * Orders a group to split. Resolves once the root log has the order.
+   * @param at - first place of the upper half; default: near the middle of its keys.
+   * @returns the number of the order.
+   * @throws NotLeaderError; RefusedError `ERR_GROUP_ORDER`, `ERR_OTHER_GROUP`.
+   */
+  async split(group: Uint8Array, at?: Uint8Array): Promise<number> {
+    const place = at ?? (await this.middleOf(group))
+    if (place === undefined) {
+      throw new RefusedError('ERR_GROUP_ORDER', 'This replica knows no place at which to split the group; name one.')
+    }
+    return this.#order(group, { type: 'split', at: place })
+  }
+
+  /**
+   * Orders a group to exchange a node. Resolves once the root log has the order.
+   * @param change - peer ids, 16 bytes each: at least one.
+   * @returns the number of the order.
+   * @throws as {@link NodeGroups.split}
+   */
+  move(group: Uint8Array, change: { readonly comes?: Uint8Array; readonly goes?: Uint8Array }): Promise<number> {
+    return this.#order(group, { type: 'move', ...change })
+  }
+
+  /**
+   * Orders two neighbours to become one group. They have the same members. Resolves once the root log has the order.
+   * @param right - its range begins where that of `left` ends.
+   * @returns the number of the order.
+   * @throws as {@link NodeGroups.split}
+   */
+  merge(left: Uint8Array, right: Uint8Array): Promise<number> {
+    return this.#order(left, { type: 'merge', with: right })
+  }
+
+  async #order(group: Uint8Array, change: OrderedChange): Promise<number> {
+    const { ledger, replica } = this.#options.root
+    const number = (ledger.lastOrder ?? 0) + 1
+    // The group learns of the order once the batch is closed.
+    await replica.propose({ ...orderProposal({ version: 1, number, group, change }), receipt: true })
+    return number
+  }
+
+  /** Ends everything at once, after a fault in one of them. */
+  halt(): void {
+    this.#running.halt()
+  }
+
+  /** Stops all members but the root log's. Resolves when no write is under way. */
+  async stop(): Promise<void> {
+    await this.#logLength.idle()
+    // An erasure may wait its turn behind a fetch from a peer, which ends with the member. Closing a trail waits for both.
+    for (const sweep of this.#sweeps.values()) void sweep.stop()
+    await this.#running.stop(() => this.#recording.idle())
+  }
+}

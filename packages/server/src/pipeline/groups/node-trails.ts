@@ -1,0 +1,259 @@
+/**
+ * The trails on this node: those of the logs that run here, and those of logs without a replica here.
+ *
+ * Invariant: a trail is deleted only after a quorum of each group that needs it has said that theirs is whole.
+ */
+import { equalBytes, toHex, type Clock } from '@cipherlog/core'
+import { group0, type GroupEntry } from '@cipherlog/format'
+import { type TrailStore, type Wal } from '@cipherlog/storage'
+import { EarlierLogs, type EarlierLogsOptions } from '../erase/earlier-logs.ts'
+import { LeftEntries } from '../erase/left-entries.ts'
+import { type GroupMember } from '../group-member.ts'
+import { type GroupQuestions } from './group-questions.ts'
+import { type GroupRouter } from './group-router.ts'
+import { KeptTrail, type KeptTrailOptions } from './kept-trail.ts'
+import { endOf } from '../read/log-end.ts'
+import { trailBefore } from '../read/trails-before.ts'
+import { type OlderTrails } from '../repair/older-trails.ts'
+
+/** Time until this node looks again which trails are missing here, and which nobody needs from here any more. */
+const lookMs = 1_000
+
+export interface NodeTrailsOptions
+  extends Pick<KeptTrailOptions, 'files' | 'logger' | 'onFatal'>, Pick<EarlierLogsOptions, 'selfId'> {
+  readonly send: KeptTrailOptions['send'] & EarlierLogsOptions['send']
+  readonly questions: GroupQuestions
+  readonly router: Pick<GroupRouter, 'add'>
+  /** The logs that run here, the root log first. */
+  readonly running: () => readonly GroupMember[]
+  /** @param group - its id in hex. */
+  readonly find: (group: string) => GroupMember | undefined
+  /** The directory of the root log. */
+  readonly entries: () => readonly GroupEntry[]
+  /** The other nodes of the cluster. */
+  readonly nodes: () => readonly string[]
+  /** False if the log may not be written, and until all groups are open: a replica could look as if it had left. */
+  readonly canPurge: () => boolean
+  readonly wal: Pick<Wal, 'purge'>
+  readonly clock: Pick<Clock, 'monotonic'>
+}
+
+export class NodeTrails {
+  readonly #options: NodeTrailsOptions
+  /** By the id of the group in hex. */
+  readonly #kept = new Map<string, { readonly trail: KeptTrail; readonly leave: () => void }>()
+  /** The logs before a group in the directory: groups by generation. They never change. */
+  readonly #lineages = new Map<string, ReadonlyMap<number, string>>()
+  readonly #views = new WeakMap<GroupMember, TrailStore>()
+  readonly #rootsBefore = new WeakMap<TrailStore, TrailStore>()
+  /** Removes what groups have erased in the logs before them. */
+  readonly earlier: EarlierLogs
+  readonly leftEntries: LeftEntries
+  #lookAt = 0
+  #removing: Promise<void> | undefined
+
+  constructor(options: NodeTrailsOptions) {
+    this.#options = options
+    const { running } = options
+    this.leftEntries = new LeftEntries(options.wal)
+    this.earlier = new EarlierLogs({
+      ...options,
+      purgeLeft: async () => options.canPurge() && this.leftEntries.purge(),
+      trailOf: (generation) => this.#ofGeneration(generation),
+      needsTrail: (generation) => running().some(({ ledger }) => this.#lineageOf(ledger.group).has(generation)),
+      replicaOf: (generation) => this.#replicaOf(generation),
+    })
+  }
+
+  /**
+   * The replica of the log that has held data under a generation. No two such logs have the same one. A restored root log holds no
+   * data and counts its generations by itself, so a group may have its number: the directory decides.
+   */
+  #replicaOf(generation: number): GroupMember | undefined {
+    const { running, entries } = this.#options
+    const entry = entries().find((each) => each.generation === generation)
+    return running().find(
+      ({ ledger }) =>
+        ledger.generation === generation && (entry === undefined || equalBytes(ledger.group, entry.group)),
+    )
+  }
+
+  /** The trail of that log. */
+  #ofGeneration(generation: number): TrailStore | undefined {
+    const { running, entries } = this.#options
+    const member = this.#replicaOf(generation)
+    if (member !== undefined) return member.wholeTrail
+    const entry = entries().find((each) => each.generation === generation)
+    if (entry !== undefined && !equalBytes(entry.group, group0)) return this.find(toHex(entry.group))?.trail
+    return running()[0]!.olderTrails.get(generation)
+  }
+
+  /** Opens the trail of a log that has no replica here, if there is one. */
+  async keep(group: Uint8Array): Promise<void> {
+    await this.#keptOf(group).open()
+  }
+
+  /** Closes a trail: its log gets a replica here again. */
+  async release(group: Uint8Array): Promise<void> {
+    await this.#removing
+    const kept = this.#kept.get(toHex(group))
+    this.#kept.delete(toHex(group))
+    kept?.leave()
+    await kept?.trail.stop()
+  }
+
+  #keptOf(group: Uint8Array): KeptTrail {
+    const found = this.#kept.get(toHex(group))
+    if (found !== undefined) return found.trail
+    const { questions, router } = this.#options
+    const trail = new KeptTrail({ ...this.#options, group, answers: () => questions.answers(group) })
+    this.#kept.set(toHex(group), { trail, leave: router.add(group, trail) })
+    return trail
+  }
+
+  /** The trail of a log without a replica here. @param group - its id in hex. */
+  find(group: string): KeptTrail | undefined {
+    const kept = this.#kept.get(group)?.trail
+    return kept !== undefined && kept.size > 0 ? kept : undefined
+  }
+
+  /** The trails of the logs before a group. */
+  before(group: Uint8Array): OlderTrails {
+    const trailOf = (generation: number): TrailStore | undefined => {
+      const log = this.#lineageOf(group).get(generation)
+      const [root] = this.#options.running()
+      if (log === toHex(group0) && generation < root!.ledger.generation) return this.#rootBefore(generation)
+      return log === undefined ? root!.olderTrails.get(generation) : this.#trail(log)
+    }
+    return {
+      areWhole: () => [...this.#lineageOf(group).keys()].every((generation) => trailOf(generation)?.trailFrom === 0),
+      forget: (erasures) => this.earlier.forget(erasures),
+      get: trailOf,
+      has: (generation) => trailOf(generation) !== undefined,
+      bring: () => Promise.reject(new TypeError('the node fetches the trails of earlier logs for all its groups')),
+      keys: () => {
+        const generations = [...this.#options.running()[0]!.olderTrails.keys(), ...this.#lineageOf(group).keys()]
+        return [...new Set(generations)].filter((generation) => trailOf(generation) !== undefined)
+      },
+    }
+  }
+
+  /**
+   * The root log of a generation that a restore has ended. It had handed its data over before that, and the directory says
+   * where.
+   */
+  #rootBefore(generation: number): TrailStore | undefined {
+    const [root] = this.#options.running()
+    const wholeTrail = root!.olderTrails.get(generation)
+    if (wholeTrail === undefined) return undefined
+    let view = this.#rootsBefore.get(wholeTrail)
+    if (view === undefined) {
+      const end = (): number => this.#options.entries()[0]?.recorded?.treeSize ?? 0
+      this.#rootsBefore.set(wholeTrail, (view = trailBefore({ ledger: root!.ledger, wholeTrail }, end)))
+    }
+    return view
+  }
+
+  #trail(group: string): TrailStore | undefined {
+    const member = this.#options.find(group)
+    if (member === undefined) return this.find(group)?.trail
+    let view = this.#views.get(member)
+    if (view === undefined) this.#views.set(member, (view = trailBefore(member)))
+    return view
+  }
+
+  #lineageOf(group: Uint8Array): ReadonlyMap<number, string> {
+    const known = this.#lineages.get(toHex(group))
+    if (known !== undefined) return known
+    const { running, entries } = this.#options
+    const logs = [
+      ...entries(),
+      // The directory gets a group right after it has begun.
+      ...running().map(({ ledger }) => ({
+        group: ledger.group,
+        generation: ledger.generation,
+        // A restored root log also names groups that go on from others.
+        successors: endOf(ledger) === undefined ? [] : ledger.successors.map((next) => next.group),
+      })),
+    ]
+    const lineage = new Map<number, string>()
+    const visit = (next: Uint8Array): void => {
+      for (const { group: log, generation, successors = [] } of logs) {
+        if (lineage.has(generation) || !successors.some((each) => equalBytes(each, next))) continue
+        lineage.set(generation, toHex(log))
+        visit(log)
+      }
+    }
+    visit(group)
+    if (entries().some((entry) => equalBytes(entry.group, group))) this.#lineages.set(toHex(group), lineage)
+    return lineage
+  }
+
+  tick(): void {
+    for (const { trail } of this.#kept.values()) trail.tick()
+  }
+
+  /**
+   * Begins the trails that are missing here, and deletes those that only others need. No log may be opened meanwhile.
+   * @param arriving - groups whose replica takes its state and trail from others now, by their ids in hex.
+   */
+  look(arriving: { has(group: string): boolean }): void {
+    const { running, entries, questions, nodes, clock } = this.#options
+    if (clock.monotonic() < this.#lookAt) return
+    this.#lookAt = clock.monotonic() + lookMs
+    for (const { trail, ledger } of running().slice(1)) if (trail.trailFrom > 0) questions.ask(ledger.group, nodes())
+    const here = new Set(running().map(({ ledger }) => toHex(ledger.group)))
+    const needed = new Set(running().flatMap(({ ledger }) => [...this.#lineageOf(ledger.group).values()]))
+    for (const entry of entries()) {
+      const { group, recorded } = entry
+      const name = toHex(group)
+      if (here.has(name) || arriving.has(name) || recorded === undefined) continue
+      if (needed.has(name)) {
+        const kept = this.#keptOf(group)
+        if (kept.size >= recorded.treeSize && kept.trailFrom === 0) continue
+        questions.ask(group, nodes())
+        kept.reach(recorded)
+      } else if (this.find(name) !== undefined && this.#isElsewhere(entry)) {
+        this.#removing ??= this.#remove(group).finally(() => (this.#removing = undefined))
+      }
+    }
+  }
+
+  /** Whether each group that goes on from a log, or is that log, has the trail on a quorum of its members. */
+  #isElsewhere(log: GroupEntry): boolean {
+    const { entries, questions } = this.#options
+    const name = toHex(log.group)
+    const { size } = this.find(name)!
+    return entries().every((entry) => {
+      if (entry.successors !== undefined) return true
+      if (entry !== log && this.#lineageOf(entry.group).get(log.generation) !== name) return true
+      const members = entry.members.members.map(({ peerId }) => toHex(peerId))
+      const answers = questions.ask(log.group, members)
+      const whole = members.filter((peer) => {
+        const answer = answers.get(peer)
+        return answer?.trailFrom === 0 && answer.treeSize >= size
+      })
+      return whole.length >= entry.members.quorum
+    })
+  }
+
+  async #remove(group: Uint8Array): Promise<void> {
+    const { files, logger, onFatal } = this.#options
+    const kept = this.#kept.get(toHex(group))!
+    this.#kept.delete(toHex(group))
+    kept.leave()
+    try {
+      await kept.trail.stop()
+      await files.remove(group)
+      logger.info({ group: toHex(group) }, 'the trail of a log that other nodes have was deleted here')
+    } catch (error) {
+      onFatal(error)
+    }
+  }
+
+  /** Resolves when all files are closed. */
+  async stop(): Promise<void> {
+    await this.#removing
+    for (const { trail } of this.#kept.values()) await trail.stop()
+  }
+}

@@ -1,0 +1,399 @@
+/**
+ * The logs of which this node has a replica: the root log, and each group in which the directory gives the node a part. It
+ * begins the successors of ended logs from a copy of their state, takes other groups from their members (group-steps.ts), and
+ * leaves those that have other members in its place or have ended (ended-replicas.ts).
+ */
+import { emptyBytes, equalBytes, errorCode, fromHex, toHex, Turns, type Clock, type Logger } from '@cipherlog/core'
+import { type GroupEntry } from '@cipherlog/format'
+import { type Successor } from '@cipherlog/machine'
+import { type ArrivingMember } from './joining-member.ts'
+import { mayGo } from './ended-replicas.ts'
+import { type ErasureFrame } from '../erase/earlier-logs.ts'
+import { type GroupMember } from '../group-member.ts'
+import { type GroupPlaces } from './group-stores.ts'
+import { GroupQuestions, type GroupAnswer, type GroupQuestion } from './group-questions.ts'
+import { type GroupRouter } from './group-router.ts'
+import { isExchanged, isToCome, mayBegin, nextStep, type NodeView } from './group-steps.ts'
+import { NodeTrails } from './node-trails.ts'
+import { type TrailStore, type Wal } from '@cipherlog/storage'
+import { type TrailPiece, type TrailRequest } from '../repair/trail-exchange.ts'
+import { StrayDataOfLogs } from './range-cleanup.ts'
+
+/** Time until the node looks again whether it has still its part in each group. */
+const lookMs = 1_000
+/** Groups that are begun or opened side by side. Each waits for its disk most of the time. */
+const opensAtOnceMax = 8
+/** Of a group that sleeps, only every so many ticks count. Its members look for work of other kinds then. */
+const ticksAsleep = 10
+
+export type GroupFrame = GroupQuestion | GroupAnswer | TrailRequest | TrailPiece | ErasureFrame
+
+export interface RunningGroupsOptions {
+  /** Peer id of this replica, in hex. */
+  readonly selfId: string
+  readonly root: GroupMember
+  readonly places: GroupPlaces
+  readonly router: Pick<GroupRouter, 'add'>
+  readonly connected: (peerId: string) => boolean
+  /** @returns false if the frame was dropped. */
+  readonly send: (to: string, header: GroupFrame, bodies?: readonly Uint8Array[]) => boolean
+  readonly wal: Pick<Wal, 'purge'>
+  readonly clock: Pick<Clock, 'monotonic' | 'now'>
+  readonly logger: Logger
+  readonly onFatal: (error: unknown) => void
+}
+
+export class RunningGroups {
+  readonly #options: RunningGroupsOptions
+  /** The root log's comes first, then the others by generation. */
+  #members: ReadonlyMap<string, GroupMember> = new Map()
+  readonly #arriving = new Map<string, ArrivingMember>()
+  /** Groups whose state has come from the others, and that can be opened. */
+  readonly #arrived = new Set<Uint8Array>()
+  readonly #left = new Map<string, number>()
+  readonly #lacking = new Set<string>()
+  /** Ends the frames to a member. */
+  readonly #routes = new Map<string, () => void>()
+  readonly #questions: GroupQuestions
+  readonly #trails: NodeTrails
+  readonly #strayData: StrayDataOfLogs<GroupMember>
+  #work: Promise<void> | undefined
+  #isKnown = false
+  #looked = { changes: '', until: 0 }
+  /** Ticks since the root log had this size. */
+  #ticks = { treeSize: 0, sinceNews: 0 }
+  #stopped = false
+
+  constructor(options: RunningGroupsOptions) {
+    this.#options = options
+    this.#questions = new GroupQuestions(options)
+    this.#strayData = new StrayDataOfLogs({ ...options, notes: options.places.tidy, stopped: () => this.#stopped })
+    this.#trails = new NodeTrails({
+      ...options,
+      files: options.places.trails,
+      questions: this.#questions,
+      running: () => this.members,
+      find: (group) => this.#members.get(group),
+      entries: () => this.#view.entries,
+      nodes: () => this.#nodes(),
+      canPurge: () => this.#isKnown && options.places.readOnly !== true,
+    })
+    this.#add(options.root)
+  }
+
+  /** The root log's member first, then the others in the order in which their logs began. */
+  get members(): readonly GroupMember[] {
+    return [...this.#members.values()]
+  }
+
+  /** @param group - its id in hex. */
+  find(group: string): GroupMember | undefined {
+    return this.#members.get(group)
+  }
+
+  /** The trail of a log, also if this node has no replica of it. @param group - its id in hex. */
+  trailOf(group: string): TrailStore | undefined {
+    return this.#members.get(group)?.trail ?? this.#trails.find(group)?.trail
+  }
+
+  get #view(): NodeView<GroupMember> {
+    const { selfId, root } = this.#options
+    return {
+      selfId,
+      entries: root.ledger.directory?.entries ?? [],
+      running: this.#members,
+      arriving: this.#arriving,
+      left: this.#left,
+      lacking: this.#lacking,
+    }
+  }
+
+  /** The other nodes of the cluster: each has the root log. */
+  #nodes(): string[] {
+    const { root, selfId } = this.#options
+    const { voters, learners, votersOutgoing } = root.replicator.status().configuration
+    return [...new Set([...voters, ...learners, ...votersOutgoing])].filter((peer) => peer !== selfId)
+  }
+
+  #add(member: GroupMember): void {
+    const { group } = member.ledger
+    member.joinNode(() => this.members)
+    const [root, ...others] = [...this.#members.entries(), [toHex(group), member] as const]
+    others.sort(([, a], [, b]) => a.ledger.generation - b.ledger.generation)
+    this.#members = new Map([root!, ...others])
+    this.#routes.set(toHex(group), this.#options.router.add(group, member))
+  }
+
+  /** Advances the timers of all members, and begins, takes and leaves groups. */
+  tick(): void {
+    this.#tickMembers()
+    if (this.#stopped) return
+    this.#trails.tick()
+    // A log that is about to be opened has the same files as a trail without a replica.
+    if (this.#isKnown && this.#work === undefined && this.#arrived.size === 0) this.#trails.look(this.#arriving)
+    const view = this.#view
+    this.#strayData.tick(this.#members.values(), (member) => this.#isNeeded(view, member))
+    if (this.#work === undefined && this.#isDue()) void this.openAll()
+  }
+
+  /** A node may have hundreds of groups that sleep. News of the root log wake them all, because they may be about each. */
+  #tickMembers(): void {
+    const { treeSize } = this.#options.root.ledger
+    if (treeSize !== this.#ticks.treeSize) this.#ticks = { treeSize, sinceNews: 0 }
+    const { sinceNews } = this.#ticks
+    this.#ticks.sinceNews++
+    for (const [i, member] of this.members.entries()) {
+      const isDue = sinceNews < ticksAsleep || (sinceNews + i) % ticksAsleep === 0
+      if (isDue || !member.replicator.isAsleep) member.tick()
+      else member.replicator.tick()
+    }
+    for (const arriving of this.#arriving.values()) arriving.tick()
+  }
+
+  /** Whether a group may still begin here with the data of a log. */
+  #isNeeded(view: NodeView, { ledger }: GroupMember): boolean {
+    // The root log is about to hand its data over.
+    if (ledger.successors.length === 0 && ledger === this.#options.root.ledger && ledger.range === undefined)
+      return true
+    return ledger.successors.some((successor) => mayBegin(view, successor))
+  }
+
+  /** A change of the directory or the end of a log counts at once. */
+  #isDue(): boolean {
+    const { root, clock } = this.#options
+    let changes = `${root.ledger.treeSize}`
+    for (const { ledger } of this.#members.values()) changes += ledger.successors.length
+    const now = clock.monotonic()
+    if (this.#arrived.size === 0 && changes === this.#looked.changes && now < this.#looked.until) return false
+    this.#looked = { changes, until: now + lookMs }
+    return true
+  }
+
+  /** Opens the groups that are here, and does what is due. A fault goes to `onFatal`. */
+  openAll(): Promise<void> {
+    this.#work ??= this.#openAll()
+      .catch((error: unknown) => {
+        if (!this.#stopped) this.#options.onFatal(error)
+      })
+      .finally(() => {
+        this.#work = undefined
+      })
+    return this.#work
+  }
+
+  async #openAll(): Promise<void> {
+    if (!this.#isKnown) await this.#openKnown()
+    if (this.#options.places.readOnly === true) return
+    for (const group of this.#arrived) await this.#open(group)
+    await this.#leaveMoved()
+    while (!this.#stopped) {
+      const beginning = this.#beginAll()
+      await allOf(beginning)
+      if (beginning.length > 0) continue
+      const step = nextStep(this.#view)
+      if (step?.type === 'arrive') await this.#arrive(step.entry)
+      else {
+        if (step !== undefined) this.#looked.until = 0
+        return
+      }
+    }
+  }
+
+  /** Begins the groups that can begin, side by side: writers wait for both halves of one that was split. */
+  #beginAll(): Promise<void>[] {
+    const beginning = new Map<string, Promise<void>>()
+    while (beginning.size < opensAtOnceMax) {
+      const arriving = { has: (group: string) => this.#arriving.has(group) || beginning.has(group) }
+      const step = nextStep({ ...this.#view, arriving })
+      if (step?.type !== 'begin') break
+      beginning.set(toHex(step.successor.group), this.#begin(step.successor, step.before))
+    }
+    return [...beginning.values()]
+  }
+
+  /** Opens what earlier runs have left here. */
+  async #openKnown(): Promise<void> {
+    const { whole, lacking, left } = await this.#options.places.known()
+    for (const group of lacking) this.#lacking.add(toHex(group))
+    for (const { group, order } of left) this.#left.set(toHex(group), order)
+    for (const group of [...lacking, ...left.map((each) => each.group)]) await this.#trails.keep(group)
+    const turns = new Turns(opensAtOnceMax)
+    await allOf(whole.map((group) => turns.take(async () => void (this.#stopped || (await this.#open(group))))))
+    this.#isKnown = true
+  }
+
+  async #open(group: Uint8Array): Promise<void> {
+    const { places, connected } = this.#options
+    const member = await places.open(group, this.#trails.before(group))
+    this.#arrived.delete(group)
+    this.#lacking.delete(toHex(group))
+    this.#add(member)
+    if (this.#stopped) return
+    member.start()
+    const { voters, learners } = member.replicator.status().configuration
+    for (const peer of [...voters, ...learners]) if (connected(peer)) member.peerStateChanged(peer, true)
+  }
+
+  async #begin(successor: Successor, before: readonly GroupMember[]): Promise<void> {
+    try {
+      await this.#options.places.begin(successor, before)
+    } catch (error) {
+      if (errorCode(error) !== 'ERR_GROUP_STATE') throw error
+      this.#lacking.add(toHex(successor.group))
+      return
+    }
+    await this.#open(successor.group)
+  }
+
+  /** Takes the state of a group from its members. */
+  async #arrive({ group, members }: GroupEntry): Promise<void> {
+    const { places, router, root, onFatal } = this.#options
+    const name = toHex(group)
+    await this.#trails.release(group)
+    const arriving = await places.arrive({ group, members, addresses: [...root.addresses.values()], root: root.ledger })
+    this.#left.delete(name)
+    this.#lacking.add(name)
+    const leave = router.add(group, arriving)
+    this.#routes.set(name, leave)
+    this.#arriving.set(name, arriving)
+    const goOn = async (): Promise<void> => {
+      await arriving.arrived
+      leave()
+      if (this.#stopped || this.#arriving.get(name) !== arriving) return
+      await arriving.stop()
+      this.#arriving.delete(name)
+      this.#arrived.add(group)
+    }
+    goOn().catch(onFatal)
+  }
+
+  /** Leaves the groups that the directory gives to other nodes, once their members have this one no more. */
+  async #leaveMoved(): Promise<void> {
+    const { root } = this.#options
+    for (const name of [...this.#members.keys(), ...this.#arriving.keys()].slice(1)) {
+      // The note names the newest order that the directory shows. An open batch can have a later one that brings the node back.
+      if (root.ledger.openLeaves > 0) return
+      const view = this.#view
+      const group = fromHex(name)
+      const entry = view.entries.find((each) => equalBytes(each.group, group))
+      if (entry === undefined) continue
+      // Operators have begun the group anew: no order has ended it.
+      const isLost = entry.successors !== undefined && entry.order === undefined
+      const member = this.#members.get(name)
+      if (member !== undefined && this.#mayGo(view, member, entry)) {
+        await this.#leave(group, member)
+        continue
+      }
+      if (!isLost && !isExchanged(view, group)) continue
+      const arriving = this.#arriving.get(name)
+      if (arriving !== undefined) await this.#leave(group, arriving)
+      else if (member !== undefined && (isLost || this.#isRemoved(member, entry))) {
+        await this.#leave(group, member)
+        // Only its members learn what a group erases in its own log, so this cannot wait for an erasure.
+        await this.#trails.leftEntries.purge()
+      }
+    }
+  }
+
+  /** Whether the group has ended, and nobody needs its replica here any more. */
+  #mayGo(view: NodeView, member: GroupMember, entry: GroupEntry): boolean {
+    if (entry.successors === undefined) return false
+    return mayGo(member, {
+      selfId: view.selfId,
+      entry,
+      entries: view.entries,
+      root: this.#options.root.ledger,
+      now: this.#options.clock.now(),
+      holdsErased: this.#trails.earlier.awaits(entry.generation),
+      isToCome: (group) => isToCome(view, group),
+      ask: (peers) => this.#questions.ask(entry.group, peers),
+    })
+  }
+
+  /**
+   * While the configuration is joint, the group may still need this replica. Members say when it is not. A replica in doubt
+   * first finds out how it may have voted.
+   */
+  #isRemoved(member: GroupMember, { group, members }: GroupEntry): boolean {
+    const peers = members.members.map(({ peerId }) => toHex(peerId))
+    const removals = [...this.#questions.ask(group, peers).values()].flatMap(({ removedAt }) => removedAt ?? [])
+    for (const removedAt of removals) member.notMember(removedAt)
+    const { membership, replicator } = member
+    // A replica that was started again after its removal does not know that it ever was a member.
+    const wasRemoved = membership === 'joining' && removals.some((index) => index >= replicator.status().commitIndex)
+    return (membership === 'removed' || wasRemoved) && !replicator.isMuted
+  }
+
+  async #leave(group: Uint8Array, member: GroupMember | ArrivingMember): Promise<void> {
+    const { places, root, logger } = this.#options
+    const name = toHex(group)
+    const order = root.ledger.lastOrder ?? 0
+    await places.leave(group, order)
+    this.#left.set(name, order)
+    this.#routes.get(name)?.()
+    await this.#trails.leftEntries.during(async () => {
+      this.#members = new Map([...this.#members].filter(([other]) => other !== name))
+      for (const known of [this.#routes, this.#arriving, this.#lacking]) known.delete(name)
+      await member.stop()
+      // First, because nobody can read the trail until then.
+      await this.#trails.keep(group)
+      await places.clear(group)
+    })
+    logger.info({ group: name }, 'this node has left a group')
+  }
+
+  receiveErasure(from: string, frame: ErasureFrame): void {
+    // Until all that is here is open, a trail could look as if it were missing.
+    if (this.#isKnown) this.#trails.earlier.receive(from, frame)
+  }
+
+  receive(from: string, frame: GroupQuestion | GroupAnswer): void {
+    if (frame.type === 'groupAnswer') {
+      this.#questions.receive(from, frame)
+      const { group, trailFrom } = frame
+      this.#members.get(toHex(group))?.receive(from, { type: 'replicaStatus', group, trailFrom }, emptyBytes)
+      return
+    }
+    const answer = this.#answer(from, frame.group)
+    if (answer !== undefined) this.#options.send(from, { type: 'groupAnswer', group: frame.group, ...answer })
+  }
+
+  /** What this node has of a group. */
+  #answer(from: string, group: Uint8Array): Omit<GroupAnswer, 'type' | 'group'> | undefined {
+    const member = this.#members.get(toHex(group))
+    if (member === undefined) {
+      const kept = this.#trails.find(toHex(group))
+      return kept && { trailFrom: kept.trailFrom, treeSize: kept.size }
+    }
+    const { configuration, commitIndex } = member.replicator.status()
+    const { voters, learners, votersOutgoing } = configuration
+    const hasPart = [voters, learners, votersOutgoing].some((peers) => peers.includes(from))
+    const { publishedSize: treeSize } = member.replica.status()
+    return { trailFrom: member.trail.trailFrom, treeSize, ...(hasPart ? {} : { removedAt: commitIndex }) }
+  }
+
+  /** Ends everything at once, after a fault in one of them. */
+  halt(): void {
+    this.#stopped = true
+    for (const member of this.#members.values()) member.halt()
+  }
+
+  /**
+   * Stops all members but the root log's. Resolves when no write is under way. A group reads the trail of the log before
+   * it, so it stops first.
+   * @param idle - resolves when nobody else reads their trails.
+   */
+  async stop(idle: () => Promise<void>): Promise<void> {
+    this.#stopped = true
+    await this.#work
+    await idle()
+    for (const arriving of this.#arriving.values()) await arriving.stop()
+    for (const member of this.members.slice(1).reverse()) await member.stop()
+    await this.#trails.stop()
+  }
+}
+
+/** Waits for all work, also if a part of it fails: then nothing goes on behind the error. */
+async function allOf(works: readonly Promise<void>[]): Promise<void> {
+  for (const result of await Promise.allSettled(works)) if (result.status === 'rejected') throw result.reason
+}

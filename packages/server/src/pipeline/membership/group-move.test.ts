@@ -1,0 +1,116 @@
+import { toHex, utf8 } from '@cipherlog/core'
+import { entryKinds } from '@cipherlog/format'
+import { afterEach, expect, test } from 'vitest'
+import { idOf } from '../fixtures/cluster.fixture.ts'
+import { RaftCluster, type RaftNode } from '../consensus/raft-cluster.fixture.ts'
+import { GroupMove, type MoveOrder } from './group-move.ts'
+
+const peer = (name: string): string => toHex(idOf(name))
+const peers = (...names: string[]): string[] => names.map(peer).sort()
+
+const order = (number: number, { comes, goes }: { comes?: string; goes?: string }): MoveOrder => ({
+  number,
+  change: { type: 'move', ...(comes && { comes: idOf(comes) }), ...(goes && { goes: idOf(goes) }) },
+})
+
+let raft: RaftCluster
+afterEach(() => raft.stop())
+
+const moveOf = ({ replicator }: RaftNode): GroupMove =>
+  new GroupMove({
+    replicator,
+    addressOf: (peerId) => ({ peerId, peers: 'node:7001', api: 'https://node:7000' }),
+    clock: raft.clock,
+  })
+
+/** Lets messages pass, and applies what is committed. */
+async function turn(): Promise<void> {
+  await raft.settle()
+  raft.tick()
+  for (const { replicator } of raft.nodes.values()) replicator.appliedUpTo(replicator.status().commitIndex)
+}
+
+/** Lets messages pass until a step has ended. */
+async function step<T>(taken: Promise<T>): Promise<T> {
+  let isOver = false
+  void taken.finally(() => (isOver = true))
+  for (let n = 0; n < 100 && !isOver; n++) await turn()
+  return taken
+}
+
+/** Makes a node the leader. */
+async function lead(name: string): Promise<RaftNode> {
+  const { replicator, id } = await raft.elect()
+  if (id !== peer(name)) await step(replicator.transferLeadership(peer(name)))
+  return raft.elect([name])
+}
+
+/** Takes steps until the group has an answer. */
+async function answerOf(move: GroupMove, asked: MoveOrder): Promise<boolean> {
+  for (let n = 0; n < 50; n++) {
+    const answer = await step(move.prepare(asked))
+    if (answer !== undefined) return answer
+    await turn()
+  }
+  throw new Error('the group has no answer')
+}
+
+const write = ({ replicator }: RaftNode) => step(replicator.propose(entryKinds.commandBundle, utf8('a')))
+
+test('a node takes the place of another, and both memberships decide until the move is finished', async () => {
+  raft = await RaftCluster.start(['r1', 'r2', 'r3'])
+  const leader = await lead('r1')
+  await write(leader)
+  await raft.startNode('r4')
+  const move = moveOf(leader)
+  expect(await answerOf(move, order(1, { comes: 'r4', goes: 'r2' }))).toBe(true)
+  const { configuration } = leader.replicator.status()
+  expect([configuration.voters, configuration.votersOutgoing].map((names) => [...names].sort())).toEqual([
+    peers('r1', 'r3', 'r4'),
+    peers('r1', 'r2', 'r3'),
+  ])
+  expect(configuration.autoLeave).toBe(false)
+  expect(await write(leader)).toMatchObject({ outcome: 'committed' })
+  await step(move.finish(peers('r1', 'r3', 'r4')))
+  await turn()
+  for (const name of ['r1', 'r3', 'r4']) {
+    const { voters, votersOutgoing } = raft.nodes.get(name)!.replicator.status().configuration
+    expect([[...voters].sort(), votersOutgoing]).toEqual([peers('r1', 'r3', 'r4'), []])
+  }
+})
+
+test('the next order ends the joint configuration of the one before, also under another leader', async () => {
+  raft = await RaftCluster.start(['r1', 'r2', 'r3'])
+  const first = await lead('r1')
+  await raft.startNode('r4')
+  expect(await answerOf(moveOf(first), order(1, { comes: 'r4' }))).toBe(true)
+  const second = await lead('r3')
+  const move = moveOf(second)
+  expect(await answerOf(move, order(2, { goes: 'r1' }))).toBe(true)
+  await step(move.finish(peers('r2', 'r3', 'r4')))
+  const { voters, votersOutgoing } = second.replicator.status().configuration
+  expect([[...voters].sort(), votersOutgoing]).toEqual([peers('r2', 'r3', 'r4'), []])
+})
+
+test('the group says no if the node has not come after ten minutes, and forgets it', async () => {
+  raft = await RaftCluster.start(['r1', 'r2', 'r3'])
+  const leader = await lead('r1')
+  const move = moveOf(leader)
+  const asked = order(3, { comes: 'r4', goes: 'r1' })
+  for (let n = 0; n < 3; n++) expect(await step(move.prepare(asked))).toBeUndefined()
+  expect(leader.replicator.status().configuration).toMatchObject({ learners: [peer('r4')], votersOutgoing: [] })
+  raft.clock.ms += 10 * 60_000
+  expect(await step(move.prepare(asked))).toBe(false)
+  await step(move.finish(peers('r1', 'r2', 'r3')))
+  const { voters, learners } = leader.replicator.status().configuration
+  expect([[...voters].sort(), learners]).toEqual([peers('r1', 'r2', 'r3'), []])
+})
+
+test('only the leader takes steps', async () => {
+  raft = await RaftCluster.start(['r1', 'r2', 'r3'])
+  await lead('r1')
+  const move = moveOf(raft.nodes.get('r2')!)
+  expect(await step(move.prepare(order(1, { goes: 'r3' })))).toBeUndefined()
+  await step(move.finish([]))
+  expect([...raft.nodes.get('r2')!.replicator.status().configuration.voters].sort()).toEqual(peers('r1', 'r2', 'r3'))
+})

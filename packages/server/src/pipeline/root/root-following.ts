@@ -1,0 +1,201 @@
+/**
+ * Lets a group follow the root log, and answer its orders: its leader appends `registry` entries. One comes at once when
+ * there are new key events, and others while clients write, so that the group knows the root log as of less than a minute
+ * ago. Without the root log it soon takes no more commands, so that nobody whose rights have ended goes on for long.
+ */
+import { decode, equalBytes, RefusedError, sleep, toHex, type Logger, type TimedClock } from '@cipherlog/core'
+import { entryKinds, groupEntry } from '@cipherlog/format'
+import { handOverProposal, membersProposal, registryProposal, type Ledger, type Proposal } from '@cipherlog/machine'
+import { isRightOf } from '@cipherlog/registry'
+import { type GroupMove } from '../membership/group-move.ts'
+import { admit } from '../propose/admission.ts'
+import { type RootLog } from './root-log.ts'
+
+/** Age of the newest word at which the next one is due while clients write. The root log is signed anew as often. */
+const renewMs = 20_000
+/** Age at which a command waits for the next word. A group that has not heard for a minute may refuse it. */
+const staleMs = 45_000
+/** Longest wait of a command. The ledger then decides about it. */
+const staleWaitMsMax = 5_000
+/** Entries that the group makes without a client. */
+const ownKinds: readonly number[] = [entryKinds.registry, entryKinds.handOver, entryKinds.members]
+/** Time until the next try after a failure, or while a key event is not published yet. */
+const retryMs = 500
+const pollMs = 50
+/** Longest time for which a merge is put off because the left group still copies values. */
+const copyingMsMax = 10 * 60_000
+
+export interface RootFollowingOptions {
+  readonly ledger: () => Ledger
+  readonly root: RootLog
+  readonly move: Pick<GroupMove, 'prepare' | 'isFinished' | 'finish'>
+  readonly isLeader: () => boolean
+  /** Resolves once the entry is applied. */
+  readonly propose: (proposal: Proposal) => Promise<unknown>
+  /** The checks of a leader before it appends. */
+  readonly admit?: typeof admit | undefined
+  readonly clock: TimedClock
+  readonly logger: Logger
+}
+
+export class RootFollowing {
+  readonly #options: RootFollowingOptions
+  #telling: Promise<void> | undefined
+  /** Whether clients have written since the last word. */
+  #isWritten = false
+  #retryAt = 0
+  /** The newest log time, and the last moment at which this replica did not know it yet. */
+  #newest = { logTime: 0, since: 0 }
+  #lookedAt: number
+  /** The newest order that this leader has told. */
+  #toldOrder = 0
+  /** The entry of the directory that this leader told last. */
+  #toldEntry: Uint8Array = new Uint8Array(0)
+  /** The merge that this leader saw last, and when it saw it first. */
+  #merge = { order: 0, since: 0 }
+
+  constructor(options: RootFollowingOptions) {
+    this.#options = options
+    this.#lookedAt = options.clock.monotonic()
+  }
+
+  /** As `admit`. In a group that has not heard from the root log for long, a command waits for that. */
+  readonly admit: typeof admit = async (ledger, verifier, proposal, reserve, context) => {
+    const { clock } = this.#options
+    if (!ownKinds.includes(proposal.kind)) {
+      this.#isWritten = true
+      const deadline = clock.monotonic() + staleWaitMsMax
+      // A group that has ended hears nothing any more, and refuses at once.
+      while (this.#age > staleMs && !this.#options.ledger().hasEnded && clock.monotonic() < deadline) {
+        // After a pause, the first word may still have the signatures from before it. Then another one is due.
+        this.#isWritten = true
+        this.tick()
+        await (this.#telling ?? sleep(clock, pollMs))
+      }
+    }
+    const decide = this.#options.admit ?? admit
+    try {
+      return await decide(ledger, verifier, proposal, reserve, context)
+    } catch (error) {
+      if (!(error instanceof RefusedError) || !(await this.#follows(error))) throw error
+      return decide(ledger, verifier, proposal, reserve, context)
+    }
+  }
+
+  /**
+   * A client may have read in a group that follows a newer key event, such as a backup. Its bundle names that event, and waits
+   * here until this group follows it too. If the root log has no such event, the client soon tries again, or names a wrong one.
+   * @returns whether that was the reason of the refusal, and is none any more.
+   */
+  async #follows({ code, details }: RefusedError): Promise<boolean> {
+    const { registry: named } = details
+    if (code !== 'ERR_REGISTRY_AHEAD' || typeof named !== 'number') return false
+    const { clock, root, ledger } = this.#options
+    const deadline = clock.monotonic() + staleWaitMsMax
+    const isFollowed = (): boolean => ledger().registry.head.number >= named
+    while (!isFollowed() && named <= root.registryNumber && clock.monotonic() < deadline) {
+      this.tick()
+      await (this.#telling ?? sleep(clock, pollMs))
+    }
+    return isFollowed()
+  }
+
+  /**
+   * Age of the newest word that the group has, in log time as the ledger counts it. The clock of this host may be wrong by
+   * any amount. Each term begins with an entry, so a leader knows the log time.
+   */
+  get #age(): number {
+    const { ledger, clock } = this.#options
+    const { logTime, heardAt = 0 } = ledger()
+    const now = clock.monotonic()
+    if (logTime !== this.#newest.logTime) this.#newest = { logTime, since: this.#lookedAt }
+    this.#lookedAt = now
+    return logTime + now - this.#newest.since - heardAt
+  }
+
+  tick(): void {
+    const { isLeader, clock, logger } = this.#options
+    const age = this.#age
+    if (this.#telling !== undefined || clock.monotonic() < this.#retryAt || !isLeader()) return
+    this.#telling = this.#next(age)
+      ?.catch((error: unknown) => {
+        // The root log may not have published it yet, or this replica may lead no longer.
+        logger.debug({ err: error }, 'the group has not heard from the root log')
+        this.#retryAt = clock.monotonic() + retryMs
+      })
+      .finally(() => {
+        this.#telling = undefined
+      })
+  }
+
+  /** Begins what is due now. @param age - of the newest word. */
+  #next(age: number): Promise<void> | undefined {
+    const { ledger, root, move } = this.#options
+    const { registry, group, hasEnded, openOrder, answeredOrder, isMoving, signers, waitsForNeighbour } = ledger()
+    // Nothing follows the answer that ends a group.
+    if (hasEnded) return undefined
+    const isDue = registry.head.number < root.registryNumber || (this.#isWritten && age >= renewMs)
+    const members = signers.sets.at(-1)!.set.members.map(({ peerId }) => toHex(peerId))
+    if (openOrder !== undefined) {
+      if (isDue || age > staleMs) return this.#tell()
+      if (waitsForNeighbour) return root.hasNeighbourAnswered(group) ? this.#tell() : undefined
+      if (this.#isTooEarly(openOrder)) return undefined
+      // Nobody leaves a joint configuration behind the end of a group, and the node that went would wait for that for ever.
+      const mustFinish = openOrder.change.type !== 'move' && !move.isFinished(members)
+      return mustFinish ? move.finish(members) : this.#answer(openOrder)
+    }
+    const ordered = root.orderOf(group) ?? 0
+    // The directory has the new members once the order is not open there any more.
+    const hasMoved = isMoving && ordered !== answeredOrder?.order
+    if (isDue || hasMoved || ordered > this.#toldOrder) return this.#tell()
+    return isMoving || move.isFinished(members) ? undefined : move.finish(members)
+  }
+
+  /**
+   * The successor of a merge would first have to finish what the left group still copies, and nobody would serve meanwhile.
+   * So the right group, which ends first, serves until that is done.
+   */
+  #isTooEarly({ number, change }: NonNullable<Ledger['openOrder']>): boolean {
+    const { ledger, root, clock } = this.#options
+    if (!isRightOf({ change }, ledger().group)) return false
+    if (this.#merge.order !== number) this.#merge = { order: number, since: clock.monotonic() }
+    return root.isLeftCopying(ledger().group) && clock.monotonic() < this.#merge.since + copyingMsMax
+  }
+
+  /** A group answers only while it hears from the root log, which must record the answer. */
+  async #answer({ number: order, change }: NonNullable<Ledger['openOrder']>): Promise<void> {
+    const { propose, move, clock } = this.#options
+    const accepted = change.type === 'move' ? await move.prepare({ number: order, change }) : true
+    if (accepted === undefined) {
+      this.#retryAt = clock.monotonic() + retryMs
+      return
+    }
+    const proposal = change.type === 'move' ? membersProposal : handOverProposal
+    await propose(proposal({ version: 1, order, accepted }))
+  }
+
+  async #tell(): Promise<void> {
+    const { ledger, root, propose, clock } = this.#options
+    const { group, registry } = ledger()
+    const known = registry.head.number
+    const word = (await root.backupWord(known)) ?? (await root.word(group))
+    const { entry, neighbour } = word
+    const isNewEntry = entry !== undefined && !equalBytes(entry.entry, this.#toldEntry)
+    const entries =
+      entry === undefined || (!isNewEntry && neighbour === undefined) ? [] : [entry, neighbour ?? []].flat()
+    const leaf = {
+      version: 1 as const,
+      rootBatchRecord: word.batchRecord,
+      tlogProof: word.tlogProof,
+      ...(word.cosignersNumber > known ? { policyChain: word.policyChain } : {}),
+      ...(entries.length > 0 ? { entries } : {}),
+    }
+    await propose(registryProposal(leaf, await root.keyEvents(known + 1, word.registryNumber - known)))
+    if (entry !== undefined)
+      this.#toldOrder = Math.max(this.#toldOrder, decode(groupEntry, entry.entry).order?.number ?? 0)
+    if (isNewEntry) this.#toldEntry = entry.entry
+    // The newest directory is not published yet.
+    if (entry === undefined) this.#retryAt = clock.monotonic() + retryMs
+    this.#isWritten = false
+  }
+}

@@ -1,0 +1,168 @@
+/**
+ * What the groups of a node need from the root log: its newest published word, and its key events. The member of the root
+ * log in the same process answers. A node without one could ask others, because each answer proves itself.
+ */
+import { decode, equalBytes, toHex, utf8 } from '@cipherlog/core'
+import {
+  batchRecord,
+  groupCheckpoints,
+  leafKinds,
+  leafRecord,
+  unsignedLeaf,
+  type EntryProof,
+  type GroupEntry,
+  type Seen,
+} from '@cipherlog/format'
+import { formatCheckpoint, formatTlogProof, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { originOfGroup } from '@cipherlog/registry'
+import { type TrailStore } from '@cipherlog/storage'
+import { type ProvenAnswers } from '../../node-api.ts'
+import { type ReplicaAddress } from '../../replicator.ts'
+import { backupWord } from './backup-word.ts'
+import { type GroupMember } from '../group-member.ts'
+
+/** Leaves that the trail searches at once. */
+const packLeaves = 256
+/** Packs that are searched for a group's checkpoint. Waiting clients cause the search, so it must not grow with the log. */
+const searchedPacksMax = 8
+
+/** The answers of a replica of the root log that say what it has published. */
+type ProvenRoot = Required<Pick<ProvenAnswers, 'checkpoint' | 'groups'>>
+
+/** The root log at its newest published checkpoint. */
+export interface RootWord {
+  /** The last leaf of the checkpoint. */
+  readonly batchRecord: Uint8Array
+  /** Proof of that leaf, with the checkpoint. */
+  readonly tlogProof: string
+  readonly policyChain: Uint8Array
+  /** Number of the newest key event. */
+  readonly registryNumber: number
+  /** Number of the key event that named the newest cosigners of the root log. */
+  readonly cosignersNumber: number
+  /** The entry of the group that asks; undefined if the root log has none. */
+  readonly entry: EntryProof | undefined
+  /** The entry of the group that an order merges into that one. */
+  readonly neighbour: EntryProof | undefined
+}
+
+export interface RootLog {
+  /** Number of the newest key event, published or not. */
+  readonly registryNumber: number
+  /** The addresses that the root log has of a node. */
+  addressOf(peerId: string): ReplicaAddress | undefined
+  /** Number of the order that waits for the group's answer, as the directory says. */
+  orderOf(group: Uint8Array): number | undefined
+  /** Whether the right neighbour of a group has answered the order to merge the two. */
+  hasNeighbourAnswered(group: Uint8Array): boolean
+  /** Whether the left neighbour of a group, on this node, still copies the values of an earlier merge. */
+  isLeftCopying(group: Uint8Array): boolean
+  policyChain(): Uint8Array
+  /**
+   * Waits until the newest directory is published.
+   * @param group - 16 bytes. @throws CipherlogError `ERR_NOT_PUBLISHED`, `ERR_UNAVAILABLE`: ask again soon.
+   */
+  word(group: Uint8Array): Promise<RootWord>
+  /** The word at the newest checkpoint that outside witnesses have signed. @throws as {@link RootLog.word} */
+  witnessedWord(group: Uint8Array): Promise<RootWord>
+  /** Has the newest checkpoint of a group recorded within seconds instead of a minute. */
+  recordSoon(group: Uint8Array): void
+  /**
+   * The note of a group's checkpoint that the root log has recorded; undefined if it is not among the newest leaves here. A group
+   * that grows is recorded every minute.
+   */
+  recordedNote(group: Uint8Array, recorded: Seen): Promise<string | undefined>
+  /**
+   * The word at the newest backup, if that comes behind the key events that a group has. The group then has a cut for it.
+   * @param known - number of the newest of these events.
+   * @throws as {@link RootLog.word}
+   */
+  backupWord(known: number): Promise<RootWord | undefined>
+  /** Signed key events from number `from` on, at most `count`. */
+  keyEvents(from: number, count: number): Promise<readonly Uint8Array[]>
+}
+
+/** @param find - the replica of a group on this node, by its id in hex. */
+export function rootLogOf(
+  member: Pick<GroupMember, 'ledger' | 'replica' | 'trail' | 'addresses' | 'wishedRecords'>,
+  find: (group: string) => Pick<GroupMember, 'isCopying'> | undefined = () => undefined,
+): RootLog {
+  const entryOf = (group: Uint8Array | undefined): GroupEntry | undefined =>
+    group && member.ledger.directory?.entries.find((each) => equalBytes(each.group, group))
+  const neighbourOf = (group: Uint8Array): GroupEntry | undefined => {
+    const change = entryOf(group)?.order?.change
+    return change?.type === 'merge' && !equalBytes(change.with, group) ? entryOf(change.with) : undefined
+  }
+  const wordFrom = async (answers: ProvenRoot, group: Uint8Array): Promise<RootWord> => {
+    const { checkpoint, policyChain, lastLeaf, proof } = await answers.checkpoint()
+    const { size } = parseCheckpoint(parseNote(checkpoint).text)
+    const { registryHead, stateRoot } = decode(batchRecord, lastLeaf)
+    const { directory } = member.ledger
+    if (directory !== undefined && !equalBytes(stateRoot?.[1] ?? new Uint8Array(0), directory.root()[1])) {
+      // A newer batch record is published soon, and this waits for it.
+      await answers.groups()
+      return wordFrom(answers, group)
+    }
+    const prove = (entry: GroupEntry | undefined) => entry && directory!.prove(entry.number)
+    return {
+      batchRecord: lastLeaf,
+      tlogProof: formatTlogProof({ index: size - 1, proof, checkpoint }),
+      policyChain,
+      registryNumber: registryHead.number,
+      cosignersNumber: member.ledger.signers.sets.at(-1)!.eventNumber,
+      entry: prove(entryOf(group)),
+      neighbour: prove(neighbourOf(group)),
+    }
+  }
+  return {
+    get registryNumber() {
+      return member.ledger.registry.head.number
+    },
+    addressOf: (peerId) => member.addresses.get(peerId),
+    orderOf(group) {
+      const entry = entryOf(group)
+      return entry?.successors === undefined ? entry?.order?.number : undefined
+    },
+    hasNeighbourAnswered(group) {
+      const neighbour = neighbourOf(group)
+      // The order is gone if it has said no.
+      return neighbour === undefined || neighbour.endedAt !== undefined
+    },
+    isLeftCopying(group) {
+      const { from } = entryOf(group) ?? {}
+      const left = member.ledger.directory?.entries.find(
+        ({ to, successors }) =>
+          successors === undefined && to !== undefined && from !== undefined && equalBytes(to, from),
+      )
+      return left !== undefined && find(toHex(left.group))?.isCopying === true
+    },
+    policyChain: () => member.replica.policyChain(),
+    keyEvents: (from, count) => member.replica.keyEvents(from, count),
+    backupWord: (known) => backupWord(member, known),
+    word: (group) => wordFrom(member.replica, group),
+    // The root log has all of them.
+    witnessedWord: (group) => wordFrom(member.replica.witnessedReads.answers as ProvenRoot, group),
+    recordSoon: (group) => void member.wishedRecords.add(toHex(group)),
+    recordedNote: (group, recorded) =>
+      noteInTrail(member.trail, originOfGroup(member.ledger.registry, entryOf(group)!), recorded),
+  }
+}
+
+async function noteInTrail(
+  trail: TrailStore,
+  origin: string,
+  { treeSize: size, rootHash }: Seen,
+): Promise<string | undefined> {
+  const text = formatCheckpoint({ origin, size, rootHash })
+  const newest = Math.floor((trail.size - 1) / packLeaves)
+  const oldest = Math.max(Math.ceil(trail.trailFrom / packLeaves), newest - searchedPacksMax + 1)
+  for (let pack = newest; pack >= oldest; pack--) {
+    for (const leaf of await trail.searchSigned(pack, utf8(text))) {
+      if (decode(leafRecord, await trail.readEntry(leaf)).kind !== leafKinds.checkpoints) continue
+      const { checkpoints } = decode(groupCheckpoints, decode(unsignedLeaf, await trail.readSigned(leaf))[0])
+      const found = checkpoints.find(({ checkpoint }) => checkpoint.startsWith(text))
+      if (found !== undefined) return found.checkpoint
+    }
+  }
+  return undefined
+}
