@@ -11,9 +11,9 @@ import { storedKeyUse, storedValue } from '@cipherlog/format'
 import { Ledger, valueKeys } from '@cipherlog/machine'
 import { placeOf } from '@cipherlog/registry'
 import { createLevelStateStore, joinLevelStates, type StateStore } from '@cipherlog/storage'
-import { firstGroup, merge, opening, split } from '../../packages/machine/src/groups.fixture.ts'
-import { type LedgerDriver, ledgerOptions } from '../../packages/machine/src/ledger-driver.fixture.ts'
-import { stateKeys } from '../../packages/machine/src/state-keys.ts'
+import { firstGroup, merge, opening, split } from '../../packages/machine/src/fixtures/groups.fixture.ts'
+import { type LedgerDriver, ledgerOptions } from '../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
+import { stateKeys } from '../../packages/machine/src/state/state-keys.ts'
 import { Writer } from '@cipherlog/testkit/paper-cluster'
 
 const [values = 1_000_000] = process.argv.slice(2).map(Number)

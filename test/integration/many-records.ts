@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import { group0 } from '@cipherlog/format'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
-import { LedgerDriver } from '../../packages/machine/src/ledger-driver.fixture.ts'
+import { LedgerDriver } from '../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { firstReplicas, noteOf, plainLeaf, storeTrail } from '../conformance/audit/rich-trail.ts'
 
 export interface WrittenTrail {

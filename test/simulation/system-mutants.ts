@@ -5,7 +5,7 @@
 import { type Mutant } from './mutants.ts'
 
 const pipeline = (name: string): string => `packages/server/src/pipeline/${name}.ts`
-const snapshotPairs = 'packages/machine/src/served-pairs.ts'
+const snapshotPairs = 'packages/machine/src/logs/served-pairs.ts'
 const scan = 'packages/storage/src/wal/scan.ts'
 const segment = 'packages/storage/src/wal/segment.ts'
 
@@ -117,7 +117,7 @@ export const systemMutants: readonly Mutant[] = [
     source: 'docs/PROTOCOL.md "Client sessions"; Raft §6.3',
     patches: [
       {
-        file: 'packages/machine/src/sessions.ts',
+        file: 'packages/machine/src/state/sessions.ts',
         find: '  if (equalBytes(open.digest, digest)) return answerOf(open)\n  if (firstSequence === open.firstSequence) {\n',
         replace:
           '  if (equalBytes(open.digest, digest)) return undefined\n  if (firstSequence === open.firstSequence) {\n',

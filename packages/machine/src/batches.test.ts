@@ -7,11 +7,11 @@ import { batchLeavesMax, signGenesis } from '@cipherlog/registry'
 import { describe, expect, test } from 'vitest'
 import { createdAt, keyEvent, PaperCluster, vector, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque, seedOf } from '@cipherlog/testkit/paper-keys'
-import { LedgerDriver, ledgerOptions } from './ledger-driver.fixture.ts'
+import { LedgerDriver, ledgerOptions } from './fixtures/ledger-driver.fixture.ts'
 import { Ledger } from './ledger.ts'
-import { builtInMachines } from './machines.ts'
-import { createMemoryState } from './state.ts'
-import { stateKeys } from './state-keys.ts'
+import { builtInMachines } from './machines/built-in.ts'
+import { createMemoryState } from './state/state.ts'
+import { stateKeys } from './state/state-keys.ts'
 
 const cluster = await PaperCluster.build()
 

@@ -10,8 +10,8 @@ import {
   LedgerDriver,
   replayLeaves,
   type TestEntry,
-} from './ledger-driver.fixture.ts'
-import { RandomLog } from './random-log.fixture.ts'
+} from './fixtures/ledger-driver.fixture.ts'
+import { RandomLog } from './fixtures/random-log.fixture.ts'
 
 /** Fails with its name, so that `CIPHERLOG_SEED=<seed>` repeats the run. */
 const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))

@@ -4,7 +4,7 @@ import { createMemoryState } from '@cipherlog/machine'
 import { createInlineVerifier } from '@cipherlog/proof'
 import { expect, test } from 'vitest'
 import { createdAt, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
-import { ledgerOptions } from './ledger-driver.fixture.ts'
+import { ledgerOptions } from './fixtures/ledger-driver.fixture.ts'
 import { applyEntry, openLedger } from './one-entry.fixture.ts'
 
 test('the example of the README takes a log from its genesis to a closed batch, and is the one printed there', async () => {

@@ -12,9 +12,9 @@
 import { CipherlogError, decode, equalBytes, readU64, toHex, VerificationError } from '@cipherlog/core'
 import { storedClientSessions, storedSeen, type OpenedSnapshotManifest } from '@cipherlog/format'
 import { Ledger, type LedgerOptions } from './ledger.ts'
-import { stateKeys } from './state-keys.ts'
-import { recordProblem } from './state-records.ts'
-import { type State } from './state.ts'
+import { stateKeys } from './state/state-keys.ts'
+import { recordProblem } from './logs/state-records.ts'
+import { type State } from './state/state.ts'
 
 /** Errors that say that this software lacks something or that its disk fails. They say nothing about the snapshot. */
 const otherFaults: ReadonlySet<string> = new Set([

@@ -4,10 +4,10 @@ import { readPolicies, suites, verdicts, type Circuit, type KeyOperation } from 
 import { describe, expect, test } from 'vitest'
 import { amount, keyed, keyEvent, minuteMs, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
-import { ledgerOptions, LedgerDriver } from './ledger-driver.fixture.ts'
+import { ledgerOptions, LedgerDriver } from './fixtures/ledger-driver.fixture.ts'
 import { Ledger } from './ledger.ts'
-import { builtInMachines } from './machines.ts'
-import { type StateMachine } from './state-machine.ts'
+import { builtInMachines } from './machines/built-in.ts'
+import { type StateMachine } from './machines/state-machine.ts'
 
 /** An application's machine: sealed records that nobody but it names. */
 const auctions: StateMachine = {

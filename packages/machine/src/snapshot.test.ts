@@ -15,7 +15,7 @@ import { Prng } from '@cipherlog/testkit'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { amount, keyed, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf } from '@cipherlog/testkit/paper-keys'
-import { type ClosedBatch } from './entry.ts'
+import { type ClosedBatch } from './state/entry.ts'
 import {
   contentsOf,
   copyOf,
@@ -24,13 +24,13 @@ import {
   ledgerOptions,
   LedgerDriver,
   type TestEntry,
-} from './ledger-driver.fixture.ts'
+} from './fixtures/ledger-driver.fixture.ts'
 import { Ledger } from './ledger.ts'
 import { openSnapshot } from './open-snapshot.ts'
-import { RandomLog } from './random-log.fixture.ts'
-import { createMemoryState, type State } from './state.ts'
-import { stateKeys } from './state-keys.ts'
-import { recordProblem } from './state-records.ts'
+import { RandomLog } from './fixtures/random-log.fixture.ts'
+import { createMemoryState, type State } from './state/state.ts'
+import { stateKeys } from './state/state-keys.ts'
+import { recordProblem } from './logs/state-records.ts'
 
 /** Fails with its name, so that `CIPHERLOG_SEED=<seed>` repeats the run. */
 const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
@@ -353,7 +353,7 @@ describe('a snapshot that somebody made wrong', () => {
   })
 
   test('can hold every kind of record that the ledger writes', () => {
-    const source = readFileSync(join(import.meta.dirname, 'state-keys.ts'), 'utf8')
+    const source = readFileSync(join(import.meta.dirname, 'state/state-keys.ts'), 'utf8')
     const letters = [...source.matchAll(/utf8\('(.)'\)/g)].map(([, found]) => found!)
     expect(letters.length).toBeGreaterThan(10)
     for (const found of letters) {

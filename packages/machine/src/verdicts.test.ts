@@ -13,7 +13,7 @@ import {
   Writer,
 } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
-import { contentsOf, LedgerDriver } from './ledger-driver.fixture.ts'
+import { contentsOf, LedgerDriver } from './fixtures/ledger-driver.fixture.ts'
 
 const shared = await PaperCluster.build()
 /** For tests that continue the chain of key events. */

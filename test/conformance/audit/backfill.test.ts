@@ -20,7 +20,7 @@ import {
 } from '@cipherlog/storage'
 import { expect, test } from 'vitest'
 import { PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
-import { ledgerOptions, LedgerDriver } from '../../../packages/machine/src/ledger-driver.fixture.ts'
+import { ledgerOptions, LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { firstReplicas, noteOf } from './rich-trail.ts'
 
 function appendTo(trail: TrailStore, leaves: readonly Leaf[]): void {

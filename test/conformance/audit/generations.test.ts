@@ -12,7 +12,11 @@ import { leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
 import { encodeReceipt, openPolicyChain, verifyReceipt } from '@cipherlog/registry'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { amount, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
-import { contentsOf, ledgerOptions, LedgerDriver } from '../../../packages/machine/src/ledger-driver.fixture.ts'
+import {
+  contentsOf,
+  ledgerOptions,
+  LedgerDriver,
+} from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { forgeTrail, noteOf, plainLeaf, storeTrail } from './rich-trail.ts'
 
 const oldReplicas = ['r1', 'r2', 'r3']

@@ -7,11 +7,22 @@ import { createMemoryState, Ledger } from '@cipherlog/machine'
 import { encodeTrustPolicy, placeOf } from '@cipherlog/registry'
 import { keyEvent, Writer } from '@cipherlog/testkit/paper-cluster'
 import { beforeAll, expect, test } from 'vitest'
-import { firstGroup, merge, opening, orderedMove, split, wordOf } from '../../../packages/machine/src/groups.fixture.ts'
-import { copyOf, ledgerOptions, type LedgerDriver } from '../../../packages/machine/src/ledger-driver.fixture.ts'
-import { membersProposal } from '../../../packages/machine/src/plan-answer.ts'
-import { registryProposal } from '../../../packages/machine/src/plan-registry.ts'
-import { stateKeys } from '../../../packages/machine/src/state-keys.ts'
+import {
+  firstGroup,
+  merge,
+  opening,
+  orderedMove,
+  split,
+  wordOf,
+} from '../../../packages/machine/src/fixtures/groups.fixture.ts'
+import {
+  copyOf,
+  ledgerOptions,
+  type LedgerDriver,
+} from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
+import { membersProposal } from '../../../packages/machine/src/plan/order-answer.ts'
+import { registryProposal } from '../../../packages/machine/src/plan/root-sync.ts'
+import { stateKeys } from '../../../packages/machine/src/state/state-keys.ts'
 import { Auditor } from '../../../packages/web/src/audit/auditor.ts'
 import { conclude } from '../../../packages/web/src/audit/conclusion.ts'
 import { noteOf, plainLeaf, storeTrail } from './rich-trail.ts'

@@ -8,8 +8,8 @@ import { loggedErasures } from '@cipherlog/storage'
 import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { LedgerDriver } from '../../../packages/machine/src/ledger-driver.fixture.ts'
-import { endOf, newReplicas } from '../../../packages/machine/src/restored.fixture.ts'
+import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
+import { endOf, newReplicas } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
 import { plainLeaf, storeTrail } from './rich-trail.ts'
 
 let folder: string

@@ -17,7 +17,7 @@ import {
 } from '@cipherlog/format'
 import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
-import { LedgerDriver } from '../../../packages/machine/src/ledger-driver.fixture.ts'
+import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { rich, audit, edited, named, cut, codes, places, findings, type Files } from './edited-trail.ts'
 import {
   firstReplicas,

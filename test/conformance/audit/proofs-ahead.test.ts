@@ -6,7 +6,7 @@ import { circuits, createInlineVerifier, type ProofVerifier } from '@cipherlog/p
 import { createTrapdoorKey } from '@cipherlog/proof/trapdoor'
 import { amount, keyEvent, PaperCluster, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
-import { LedgerDriver } from '../../../packages/machine/src/ledger-driver.fixture.ts'
+import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { firstReplicas, noteOf, plainLeaf, storeTrail } from './rich-trail.ts'
 
 /** How many checks each call brought. */

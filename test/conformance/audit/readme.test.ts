@@ -7,7 +7,7 @@ import { afterAll, expect, test } from 'vitest'
 import { group0 } from '@cipherlog/format'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { PaperCluster } from '@cipherlog/testkit/paper-cluster'
-import { LedgerDriver } from '../../../packages/machine/src/ledger-driver.fixture.ts'
+import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { firstReplicas, noteOf, plainLeaf, storeTrail } from './rich-trail.ts'
 
 const root = join(import.meta.dirname, '../../..')

@@ -11,9 +11,9 @@ import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { beforeAll, expect, test } from 'vitest'
 import { groupAnew } from '../../../packages/cli/src/cluster/restore-group.ts'
-import { firstGroup, groups, opening } from '../../../packages/machine/src/groups.fixture.ts'
-import { LedgerDriver } from '../../../packages/machine/src/ledger-driver.fixture.ts'
-import { endOf, newReplicas, restored } from '../../../packages/machine/src/restored.fixture.ts'
+import { firstGroup, groups, opening } from '../../../packages/machine/src/fixtures/groups.fixture.ts'
+import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
+import { endOf, newReplicas, restored } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
 import { noteOf, plainLeaf, storeTrail } from './rich-trail.ts'
 
 type Files = Map<string, Uint8Array>

@@ -24,7 +24,7 @@ import { createTrapdoorKey } from '@cipherlog/proof/trapdoor'
 import { createMemoryDisk, openMemoryTrail } from '@cipherlog/storage'
 import { createdAt, keyEvent, PaperCluster, vector, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
 import { idOf, keyOf, opaque, seedOf } from '@cipherlog/testkit/paper-keys'
-import { LedgerDriver } from '../../../packages/machine/src/ledger-driver.fixture.ts'
+import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 
 export const firstReplicas = ['r1', 'r2', 'r3']
 export const laterReplicas = ['r2', 'r3', 'r4']

@@ -12,8 +12,13 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { tilesOf } from '../../../packages/cli/src/watch/followed-log.ts'
 import { LogWatch, type WatchDepth, type WatchState } from '../../../packages/cli/src/watch/log-watch.ts'
 import { remoteTrail } from '../../../packages/cli/src/watch/remote-trail.ts'
-import { firstGroup, noteOf as noteOfLog, opening, pathOf } from '../../../packages/machine/src/groups.fixture.ts'
-import { type LedgerDriver } from '../../../packages/machine/src/ledger-driver.fixture.ts'
+import {
+  firstGroup,
+  noteOf as noteOfLog,
+  opening,
+  pathOf,
+} from '../../../packages/machine/src/fixtures/groups.fixture.ts'
+import { type LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { rich } from './edited-trail.ts'
 import { noteOf, plainLeaf, storeTrail, type PlainLeaf } from './rich-trail.ts'
 

@@ -11,12 +11,12 @@ import {
   type StoredValue,
 } from '@cipherlog/format'
 import { placeOf as placeOfKey, servesPlace } from '@cipherlog/registry'
-import { hasExactly } from '../head-parts.ts'
-import { mayBeDeleted } from '../lapsed-records.ts'
-import { isGone } from '../newest-value.ts'
-import { stateKeys } from '../state-keys.ts'
-import { type CommandContext, type StateMachine } from '../state-machine.ts'
-import { decodeStored } from '../state.ts'
+import { hasExactly } from '../state/head-parts.ts'
+import { mayBeDeleted } from '../state/lapsed-records.ts'
+import { isGone } from '../state/newest-value.ts'
+import { stateKeys } from '../state/state-keys.ts'
+import { type CommandContext, type StateMachine } from './state-machine.ts'
+import { decodeStored } from '../state/state.ts'
 
 export const kvMachine: StateMachine = {
   name: 'kv',

@@ -9,8 +9,8 @@ import { findCircuit, proofBytes } from '@cipherlog/proof'
 import { elgamalCiphertextBytes, encryptedConstant } from '@cipherlog/crypto/evaluate/elgamal'
 import { suites, verdicts } from '@cipherlog/format'
 import { adjustmentsSince } from '@cipherlog/registry'
-import { hasExactly } from '../head-parts.ts'
-import { type StateMachine } from '../state-machine.ts'
+import { hasExactly } from '../state/head-parts.ts'
+import { type StateMachine } from './state-machine.ts'
 
 function sumMachine(name: string, operations: readonly string[]): StateMachine {
   return {

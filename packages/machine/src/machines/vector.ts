@@ -4,8 +4,8 @@
  */
 import { suites, verdicts } from '@cipherlog/format'
 import { bfvSuites } from '@cipherlog/crypto/evaluate/bfv'
-import { hasExactly } from '../head-parts.ts'
-import { type StateMachine } from '../state-machine.ts'
+import { hasExactly } from '../state/head-parts.ts'
+import { type StateMachine } from './state-machine.ts'
 
 export const vectorMachine: StateMachine = {
   name: 'vector',

@@ -1,6 +1,6 @@
 /**
  * Copies of trails in a cluster with many logs. Each trail is cut where the newest key event `backup` cuts its log
- * (packages/machine/src/cuts.ts).
+ * (packages/machine/src/logs/backup-point.ts).
  *
  * A backup also has the trails of groups that had ended by then, because the state of a group is computed from the logs
  * before it.

@@ -1,5 +1,5 @@
 /**
- * Drops the bodies that fall out of namespaces which do not keep everything (machine/src/retention.ts), in the background.
+ * Drops the bodies that fall out of namespaces which do not keep everything (machine/src/state/retention.ts), in the background.
  *
  * Each pack of 256 leaves is looked at once, soon after it is behind the newest snapshots. Bodies that must stay are counted.
  * Once they are twice as many bytes as after the last round, or enough time has passed, a round looks at the packs that have

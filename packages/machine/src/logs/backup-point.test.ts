@@ -1,0 +1,74 @@
+import { leafKinds, type KeyOperation } from '@cipherlog/format'
+import { placeOf } from '@cipherlog/registry'
+import { keyEvent, PaperCluster } from '@cipherlog/testkit/paper-cluster'
+import { expect, test } from 'vitest'
+import { groupsAtCut, readCut } from './backup-point.ts'
+import { firstGroup, joinedLate, opening, split, wordOf } from '../fixtures/groups.fixture.ts'
+import { LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
+import { orderProposal } from '../plan/order.ts'
+import { registryProposal } from '../plan/root-sync.ts'
+import { backedUp } from '../fixtures/restored.fixture.ts'
+
+const backup: KeyOperation = { type: 'backup' }
+const refused = (code: string) => ({ outcome: 'refused', error: { code } })
+
+test('a backup ends the batch of the root log, and that of each group by which it follows the event', async () => {
+  const { cluster, root, group, writer, envelope } = await firstGroup()
+  await group.apply(opening(writer, group))
+  await group.apply(writer.bundle([writer.put('before', envelope)]))
+  const event = cluster.event(backup)
+  const { number } = root.ledger.registry.head
+  await root.apply(keyEvent(event))
+  expect([root.leaves.at(-2)!.kind, root.leaves.at(-1)!.kind]).toEqual([leafKinds.keyEvent, leafKinds.batchRecord])
+  // The checkpoint of exactly this size must be published.
+  expect(root.closed.at(-1)).toMatchObject({ transition: true, size: root.ledger.treeSize })
+  expect(readCut(root.state)).toEqual({ event: number + 1, size: root.ledger.treeSize, groups: 2 })
+
+  await group.apply(registryProposal(wordOf(root), [event]))
+  const { size } = group.closed.at(-1)!
+  expect(group.ledger).toMatchObject({ openLeaves: 0, treeSize: size, cut: { event: number + 1, size } })
+  expect(group.closed.at(-1)!.transition).toBe(true)
+  // Both go on as before, and a replica from a later snapshot knows the cut.
+  for (const driver of [root, group]) {
+    const later =
+      driver === root ? keyEvent(cluster.event(cluster.addClient('zoe', []))) : writer.bundle([writer.add('x')])
+    await driver.apply(later)
+    expect(driver.ledger.openLeaves).toBe(1)
+    expect((await driver.mark())!.transition).toBe(false)
+    expect((await joinedLate(driver)).ledger.cut).toEqual(driver.ledger.cut)
+    await driver.reopen()
+    expect(driver.ledger.cut).toMatchObject({ event: number + 1 })
+  }
+})
+
+test('a group follows a backup with a leaf of its own, without later events', async () => {
+  const { cluster, root, group } = await firstGroup()
+  const events = [cluster.event(backup), cluster.event(cluster.addClient('zoe', []))]
+  for (const event of events) await root.apply(keyEvent(event))
+  await root.mark()
+  expect(await group.commit(registryProposal(wordOf(root), events))).toMatchObject(refused('ERR_GROUP_WORD'))
+  expect(group.ledger.cut).toBeUndefined()
+})
+
+test('there is no backup while a group is about to end, and none in a cluster with one log', async () => {
+  const { cluster, root, group } = await firstGroup()
+  const { group: id } = group.ledger
+  await root.apply(orderProposal({ version: 1, number: 1, group: id, change: { type: 'split', at: placeOf('p') } }))
+  const event = cluster.event(backup, { keep: false })
+  expect(await root.commit(keyEvent(event))).toMatchObject(refused('ERR_GROUP_ORDER'))
+  const one = await PaperCluster.build({ rulesVersion: 3 })
+  const single = await LedgerDriver.start(one)
+  expect(await single.commit(keyEvent(one.event(backup)))).toMatchObject(refused('ERR_REGISTRY_RULES'))
+})
+
+test('a backup needs the groups that the root log named at its cut, and those that had ended as they ended', async () => {
+  const { root, group, halves } = await backedUp()
+  const needed = [
+    { group: group.ledger.group, endedSize: group.ledger.treeSize },
+    ...halves.map(({ ledger }) => ({ group: ledger.group, endedSize: undefined })),
+  ]
+  expect(await groupsAtCut(root.state)).toEqual(needed)
+  await split(root, halves[0], 2, placeOf('c'))
+  expect(root.ledger.directory!.entries).toHaveLength(6)
+  expect(await groupsAtCut(root.state)).toEqual(needed)
+})

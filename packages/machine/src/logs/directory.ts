@@ -1,0 +1,103 @@
+/**
+ * The directory of a cluster with many logs, as the root log's ledger keeps it (state root algorithm 3).
+ *
+ * Invariants: entry `i` has number `i`. Entries are added and replaced, never removed. {@link Directory.entries}, root and
+ * proofs are those of the newest batch record: a change of the open batch is seen by {@link Directory.present} alone.
+ */
+import { encode, equalBytes, invariant } from '@cipherlog/core'
+import { directoryRootAlgorithm, groupEntry, type EntryProof, type GroupEntry } from '@cipherlog/format'
+import { servesPlace } from '@cipherlog/registry'
+import { CellTree } from '../cells/cell-tree.ts'
+import { groupKeys, groupPrefixes } from '../state/group-keys.ts'
+import { decodeStored, type State } from '../state/state.ts'
+
+export class Directory {
+  readonly #entries: GroupEntry[] = []
+  readonly #encoded: Uint8Array[] = []
+  readonly #tree = new CellTree()
+  /** Entries that the open batch has added or replaced, by number. */
+  readonly #changed = new Map<number, GroupEntry>()
+
+  /** The directory of a state; undefined if the cluster has one log. */
+  static async open(state: Pick<State, 'iterate'>): Promise<Directory | undefined> {
+    const directory = new Directory()
+    for await (const [, value] of state.iterate(groupPrefixes.entries)) {
+      directory.#set(decodeStored(groupEntry, value), value)
+    }
+    return directory.#entries.length === 0 ? undefined : directory
+  }
+
+  /** All entries as of the newest batch record, by number. */
+  get entries(): readonly GroupEntry[] {
+    return this.#entries
+  }
+
+  /** State root algorithm and root over the entries. */
+  root(): [algorithm: number, root: Uint8Array] {
+    const root = this.#tree.root()
+    invariant(root !== undefined, 'A directory has no entries.')
+    return [directoryRootAlgorithm, root]
+  }
+
+  /** An entry with its path to {@link root}; undefined if there is none of this number. */
+  prove(number: number): EntryProof | undefined {
+    const entry = this.#encoded[number]
+    return entry && { entry, entryCount: this.#tree.size, path: this.#tree.path(number) }
+  }
+
+  /** The entry of the group that serves a place, or that served it last and whose successors nobody has recorded. */
+  groupAt(place: Uint8Array): GroupEntry | undefined {
+    return this.#entries.find((entry) => entry.successors === undefined && servesPlace(entry, place))
+  }
+
+  /** All entries with those of the open batch, by number. */
+  get #present(): GroupEntry[] {
+    const entries = [...this.#entries]
+    for (const entry of this.#changed.values()) entries[entry.number] = entry
+    return entries
+  }
+
+  /** The present entry of a group. */
+  present(group: Uint8Array): GroupEntry | undefined {
+    return this.#present.find((entry) => equalBytes(entry.group, group))
+  }
+
+  /** The groups that have this order now: two if it merges them. */
+  withOrder(number: number): GroupEntry[] {
+    return this.#present.filter(({ order }) => order?.number === number)
+  }
+
+  /** Number of entries with those of the open batch: the number of the next one. */
+  get presentSize(): number {
+    return this.#present.length
+  }
+
+  /** A generation that no group has or will get by an open order. */
+  get nextGeneration(): number {
+    // A split takes two.
+    return Math.max(...this.#present.flatMap(({ generation, order }) => [generation, (order?.generation ?? 0) + 1])) + 1
+  }
+
+  /** Adds or replaces an entry in the open batch. */
+  put(entry: GroupEntry): void {
+    invariant(entry.number <= this.presentSize, 'A group was added out of order.', { number: entry.number })
+    this.#changed.set(entry.number, entry)
+  }
+
+  /** Ends the batch: writes what it has changed. In one step with the batch record, which has the new root. */
+  record(state: Pick<State, 'put'>): void {
+    for (const [number, entry] of [...this.#changed].sort(([a], [b]) => a - b)) {
+      const bytes = encode(groupEntry, entry)
+      this.#set(entry, bytes)
+      state.put(groupKeys.entry(number), bytes)
+    }
+    this.#changed.clear()
+  }
+
+  #set(entry: GroupEntry, bytes: Uint8Array): void {
+    invariant(entry.number <= this.#entries.length, 'The state store lacks a group.', { number: entry.number })
+    this.#entries[entry.number] = entry
+    this.#encoded[entry.number] = bytes
+    this.#tree.set(entry.number, bytes)
+  }
+}

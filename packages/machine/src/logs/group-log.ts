@@ -1,0 +1,259 @@
+/**
+ * A group: it serves a range of places, and has the data that the logs before it had there. It follows the key events of
+ * the root log by `registry` leaves.
+ *
+ * Invariant: range, group and generation never change. What the root log says holds from the leaf on that brings it.
+ */
+import { encode, equalBytes, invariant, RefusedError } from '@cipherlog/core'
+import {
+  cosignerSet,
+  stateRootAlgorithm,
+  successorStart,
+  type BatchRecord,
+  type CosignerSet,
+  type GroupEntry,
+  type OrderAnswer,
+  type SuccessorStart,
+} from '@cipherlog/format'
+import { storedFollowedEvent, storedGroup, type StoredGroup } from '@cipherlog/format/group-state'
+import {
+  isRightOf,
+  membersAfter,
+  originOfGroup,
+  placeOf,
+  servesPlace,
+  successorsOf,
+  type CosignerSetEntry,
+  type FollowedRoot,
+  type PlaceRange,
+  type Registry,
+} from '@cipherlog/registry'
+import { type Cells } from '../cells/cells.ts'
+import { type BatchEnd, type LogRole, type LogSigners, type Successor } from './log-role.ts'
+import { groupKeys } from '../state/group-keys.ts'
+import { decodeStored, type State } from '../state/state.ts'
+import { readSuccessors, writeSuccessors } from './successors.ts'
+
+export class GroupLog implements LogRole {
+  readonly group: Uint8Array
+  readonly generation: number
+  readonly origin: string
+  readonly signers: LogSigners
+  readonly directory = undefined
+  readonly #start: SuccessorStart
+  readonly kept: PlaceRange
+  readonly #registry: Registry
+  readonly #state: State
+  #stored: StoredGroup
+  /** Undefined while the log serves. */
+  #successors: readonly Successor[] | undefined
+  /** The group has accepted to end, and the batch record of that is still to come. */
+  #ending = false
+
+  constructor(registry: Registry, state: State, stored: StoredGroup) {
+    this.#start = decodeStored(successorStart, stored.start)
+    const { group, generation, from, to } = this.#start
+    this.group = group
+    this.generation = generation
+    this.origin = originOfGroup(registry, { group, generation })
+    this.signers = new Members(generation, () => this.#stored)
+    this.kept = to === undefined ? { from } : { from, to }
+    this.#registry = registry
+    this.#state = state
+    this.#stored = stored
+    this.#successors = readSuccessors(state)
+  }
+
+  /** The group whose state this is; undefined if it is that of a root log. */
+  static open(registry: Registry, state: State): GroupLog | undefined {
+    const bytes = state.get(groupKeys.group)
+    return bytes === undefined ? undefined : new GroupLog(registry, state, decodeStored(storedGroup, bytes))
+  }
+
+  get range(): PlaceRange | undefined {
+    // Operators may have begun the group anew without this replica (lost-group.ts).
+    const isReplaced = this.#stored.entry?.successors !== undefined
+    return this.#ending || this.hasEnded || isReplaced ? undefined : this.kept
+  }
+
+  get closesBatch(): boolean {
+    return this.#ending
+  }
+
+  get successors(): readonly Successor[] {
+    return this.#successors ?? []
+  }
+
+  get hasEnded(): boolean {
+    return this.#successors !== undefined
+  }
+
+  /** @throws RefusedError `ERR_GROUP_RANGE` if a name belongs to another group. */
+  checkPlace(namespace: string, key?: Uint8Array): void {
+    if (servesPlace(this.kept, placeOf(namespace, key))) return
+    throw new RefusedError(
+      'ERR_GROUP_RANGE',
+      `A name in ${namespace} belongs to another group; read the directory of the root log, and ask the group of the key.`,
+      { details: { namespace } },
+    )
+  }
+
+  /**
+   * Checks that the group has heard from the root log lately, so that nobody whose rights have ended goes on for long.
+   * @throws RefusedError `ERR_GROUP_STALE`.
+   */
+  checkHeard(logTime: number): void {
+    const { groups } = this.#registry
+    invariant(groups !== undefined, 'A group exists in a cluster with one log.')
+    const ageMs = logTime - this.#stored.heardAt
+    if (ageMs <= groups.registryAgeMsMax) return
+    throw new RefusedError(
+      'ERR_GROUP_STALE',
+      `The group has not heard from the root log for ${Math.floor(ageMs / 1000)} s; try again when it has.`,
+      { details: { ageMs, ageMsMax: groups.registryAgeMsMax } },
+    )
+  }
+
+  /** Checks that a word of the root log is newer than the last one. @throws RefusedError `ERR_GROUP_WORD`. */
+  checkNewer({ treeSize, heardAt }: FollowedRoot): void {
+    const { rootSize, heardAt: before } = this.#stored
+    if (treeSize > rootSize || (treeSize === rootSize && heardAt > before)) return
+    throw new RefusedError('ERR_GROUP_WORD', `The group has a newer word of the root log, of size ${rootSize}.`, {
+      details: { treeSize, rootSize },
+    })
+  }
+
+  /** Puts a checked word of the root log in force. */
+  follow({ registry, events, entries, treeSize, heardAt }: FollowedRoot, logTime: number, leafIndex: number): void {
+    for (const { event, signed, transition } of events) {
+      const stored = encode(storedFollowedEvent, { signed, logTime, transition })
+      this.#state.put(groupKeys.followedEvent(event.number), stored)
+    }
+    if (events.length > 0) this.#registry.takeOver(registry)
+    const own = entries.find(({ group }) => equalBytes(group, this.group))
+    const neighbour = entries.find((entry) => entry !== own)
+    const isKnown = this.isMoving && own !== undefined && isSameSet(own.members, this.#stored.members)
+    this.#store({
+      ...this.#stored,
+      heardAt: Math.max(this.#stored.heardAt, heardAt),
+      rootSize: treeSize,
+      entry: own ?? this.#stored.entry,
+      ...(neighbour === undefined ? {} : { neighbour }),
+      ...(isKnown ? { exchange: { ...this.#stored.exchange!, until: leafIndex } } : {}),
+    })
+  }
+
+  get heardAt(): number {
+    return this.#stored.heardAt
+  }
+
+  /** The order that the group has not answered yet. */
+  get openOrder(): GroupEntry['order'] {
+    const { entry, answered } = this.#stored
+    return entry?.order !== undefined && entry.order.number > (answered?.order ?? 0) ? entry.order : undefined
+  }
+
+  /**
+   * Whether the open order merges this group with its right neighbour, and that has not ended yet, as far as this group
+   * knows. Until then it goes on serving.
+   */
+  get waitsForNeighbour(): boolean {
+    const { openOrder } = this
+    if (openOrder?.change.type !== 'merge' || isRightOf(openOrder, this.group)) return false
+    return this.#endedNeighbour(openOrder) === undefined
+  }
+
+  /** The right group of a merge once the directory shows its end. */
+  #endedNeighbour(order: GroupEntry['order']): GroupEntry | undefined {
+    const { neighbour } = this.#stored
+    return neighbour?.endedAt !== undefined && neighbour.order?.number === order?.number ? neighbour : undefined
+  }
+
+  get answeredOrder(): StoredGroup['answered'] {
+    return this.#stored.answered
+  }
+
+  /** Whether the group has new members that the directory does not have yet, as far as the group knows. */
+  get isMoving(): boolean {
+    const { exchange } = this.#stored
+    return exchange !== undefined && exchange.until === undefined
+  }
+
+  /** Answers the open order. */
+  answer({ order, accepted }: OrderAnswer, leaf: number): void {
+    const { openOrder } = this
+    const stored = { ...this.#stored, answered: { order, leaf } }
+    if (accepted && openOrder?.change.type === 'move') {
+      const { members: before } = this.#stored
+      this.#store({ ...stored, members: membersAfter(before, openOrder), exchange: { before, leaf } })
+      return
+    }
+    this.#ending = accepted
+    this.#store(stored)
+  }
+
+  #store(stored: StoredGroup): void {
+    this.#stored = stored
+    this.#state.put(groupKeys.group, encode(storedGroup, stored))
+  }
+
+  recordRoot(cells: Pick<Cells, 'root'>): BatchRecord['stateRoot'] {
+    return this.root(cells)
+  }
+
+  root(cells: Pick<Cells, 'root'>): BatchRecord['stateRoot'] {
+    const root = cells.root()
+    return root && [stateRootAlgorithm, root]
+  }
+
+  batchEnded({ size, rootHash, logTime, cellCount }: BatchEnd): void {
+    if (!this.#ending) return
+    const { cluster, head: registryHead } = this.#registry
+    const { order } = this.#stored.entry!
+    const right = this.#endedNeighbour(order)
+    const ends = [{ origin: this.origin, end: { treeSize: size, rootHash } }]
+    if (right !== undefined) ends.push({ origin: originOfGroup(this.#registry, right), end: right.recorded! })
+    const starts = successorsOf(cluster, { ...this.#start, order }, right).map((parts): SuccessorStart => ({
+      ...{ version: 2, cluster, ...parts, order: order!.number },
+      predecessors: ends,
+      // The word that has shown the end of the right group is newer than any that the right group knew.
+      ...{ registryHead, startedAt: Math.max(logTime, right?.endedAt ?? 0) },
+    }))
+    const { set: members } = this.signers.sets.at(-1)!
+    this.#successors = writeSuccessors(this.#state, starts, { members, cellCount })
+    this.#ending = false
+  }
+}
+
+/** The members of a group. Only the last exchange is known: older sizes count as signed by those before it. */
+class Members implements LogSigners {
+  readonly transitionPending = false
+  readonly #generation: number
+  readonly #stored: () => StoredGroup
+
+  constructor(generation: number, stored: () => StoredGroup) {
+    this.#generation = generation
+    this.#stored = stored
+  }
+
+  get sets(): readonly CosignerSetEntry[] {
+    const { members, exchange } = this.#stored()
+    const common = { generation: this.#generation, eventNumber: 0 }
+    if (exchange === undefined) return [{ ...common, set: members, first: true, eventLeaf: 0 }]
+    return [
+      { ...common, set: exchange.before, first: true, eventLeaf: 0 },
+      { ...common, set: members, first: false, eventLeaf: exchange.leaf },
+    ]
+  }
+
+  /** The old and the new members sign until the directory has the new ones. Clients believe one or the other. */
+  setsFor(size: number): readonly CosignerSet[] {
+    const { members, exchange } = this.#stored()
+    if (exchange === undefined || (exchange.until !== undefined && size > exchange.until)) return [members]
+    return size > exchange.leaf ? [exchange.before, members] : [exchange.before]
+  }
+}
+
+function isSameSet(a: CosignerSet, b: CosignerSet): boolean {
+  return equalBytes(encode(cosignerSet, a), encode(cosignerSet, b))
+}

@@ -1,0 +1,116 @@
+/**
+ * Gives the successor of two neighbours the data of the right one: its state is a copy of the left one's.
+ *
+ * Both may have data outside their ranges, which their replicas delete at different times. So values, names of cells and cells
+ * are taken by range alone. Records of ended logs that both groups go on from
+ * are equal in both.
+ */
+import { concatBytes, emptyBytes, encode, readU64, utf8, writeU64 } from '@cipherlog/core'
+import { storedCell, storedEnvelope, storedErasure, type StoredCell, type StoredErasure } from '@cipherlog/format'
+import { placeOf, servesPlace, type PlaceRange } from '@cipherlog/registry'
+import { isAfter } from '../state/erasures.ts'
+import { groupPrefixes } from '../state/group-keys.ts'
+import { keyUsesMissing } from '../state/idempotency-keys.ts'
+import { dropStrayRewraps } from '../plan/rewrap.ts'
+import { placedPairs } from './served-pairs.ts'
+import { stateKeys, statePrefixes } from '../state/state-keys.ts'
+import { decodeStored, type State } from '../state/state.ts'
+import { joinVersionUses } from '../state/version-uses.ts'
+
+type ReadableState = Pick<State, 'get' | 'iterate'>
+
+/** The right group of a merge. */
+export interface RightGroup {
+  /** The state with which it ended. */
+  readonly state: ReadableState
+  /** The left one's state has its {@link valueKeys} already. There may be any number of them. */
+  readonly isJoined?: boolean
+}
+
+/** A log that has ended. */
+interface JoinedLog {
+  readonly state: ReadableState
+  readonly range: PlaceRange
+}
+
+const letters = {
+  values: utf8('k'),
+  cellNames: utf8('n'),
+  erasures: utf8('z'),
+  subjects: utf8('y'),
+}
+
+/**
+ * @param state - of the left group, at its end. It becomes that of both.
+ * @returns the number of cells.
+ */
+export async function joinStates(
+  state: State,
+  leftRange: PlaceRange,
+  right: JoinedLog & Pick<RightGroup, 'isJoined'>,
+): Promise<number> {
+  const left = { state, range: leftRange }
+  if (right.isJoined !== true) {
+    for (const generation of keyUsesMissing(state, right.state)) {
+      for await (const [key, value] of right.state.iterate(stateKeys.keyUsesOf(generation))) state.put(key, value)
+    }
+  }
+  const cells = [...(await cellsOf(left)), ...(await cellsOf(right))]
+  await renumber(state, statePrefixes.cells, cellValues(cells))
+
+  for (const letter of right.isJoined === true ? [] : [letters.values, letters.cellNames, letters.erasures]) {
+    for await (const [key] of placedPairs(state, letter, emptyBytes, right.range)) state.delete(key)
+    for await (const [key, value] of placedPairs(right.state, letter, emptyBytes, right.range)) state.put(key, value)
+  }
+  const { envelopes, clientSessions, sessions } = statePrefixes
+  const ofEndedLogs = [clientSessions, sessions, groupPrefixes.clientSessions, groupPrefixes.sessions]
+  for (const prefix of [envelopes, letters.subjects, ...ofEndedLogs]) {
+    for await (const [key, value] of right.state.iterate(prefix)) {
+      const own = state.get(key)
+      // What one of the groups has erased stays erased.
+      const isErased = prefix === envelopes && decodeStored(storedEnvelope, value).erased !== undefined
+      if (own === undefined || isErased) state.put(key, value)
+    }
+  }
+  const [own, others] = [state, right.state].map((each) => each.get(stateKeys.newestErasure))
+  if (others !== undefined && (own === undefined || isAfter(erasureIn(others), erasureIn(own)))) {
+    state.put(stateKeys.newestErasure, others)
+  }
+  await joinVersionUses(state, right.state)
+  await dropStrayRewraps(state)
+  return cells.length
+}
+
+const erasureIn = (bytes: Uint8Array): StoredErasure => decodeStored(storedErasure, bytes)
+
+/** Replaces all records of a kind by these, whose keys count from 0. */
+async function renumber(state: State, prefix: Uint8Array, values: Iterable<Uint8Array>): Promise<void> {
+  const before = await pairs(state, prefix)
+  let count = 0
+  for (const value of values) state.put(numbered(prefix, count++), value)
+  for (const [key] of before) if (readU64(key, prefix.length) >= count) state.delete(key)
+}
+
+async function cellsOf({ state, range }: JoinedLog): Promise<StoredCell[]> {
+  const cells = (await pairs(state, statePrefixes.cells)).map(([, value]) => decodeStored(storedCell, value))
+  return cells.filter(({ namespace, key }) => servesPlace(range, placeOf(namespace, key)))
+}
+
+/**
+ * Numbers of cells outside the ranges are given to others. If they stayed, a group that is split and merged again and again
+ * would have twice as many each time.
+ */
+const cellValues = (cells: readonly StoredCell[]): Uint8Array[] =>
+  cells.map((cell, number) => encode(storedCell, { ...cell, number }))
+
+async function pairs(state: ReadableState, prefix: Uint8Array): Promise<[Uint8Array, Uint8Array][]> {
+  const found: [Uint8Array, Uint8Array][] = []
+  for await (const pair of state.iterate(prefix)) found.push(pair)
+  return found
+}
+
+function numbered(prefix: Uint8Array, number: number): Uint8Array {
+  const key = concatBytes(prefix, new Uint8Array(8))
+  writeU64(key, prefix.length, number)
+  return key
+}

@@ -1,0 +1,146 @@
+/**
+ * The pairs of a state that belong to its log. In a cluster with many logs, a state also holds data of other groups for a
+ * while: what the root log has handed over, and what the log before a group had outside its range. Replicas delete these at
+ * different times, so nothing may depend on them.
+ */
+import { compareBytes, concatBytes, emptyBytes, utf8 } from '@cipherlog/core'
+import { storedCell, type SnapshotPair } from '@cipherlog/format'
+import { placeOf, servesPlace, type PlaceRange } from '@cipherlog/registry'
+import { groupKeys } from '../state/group-keys.ts'
+import { withoutLapsed } from '../state/lapsed-records.ts'
+import { type LogRole } from './log-role.ts'
+import { stateLetters } from './state-records.ts'
+import { decodeStored, type State } from '../state/state.ts'
+
+type ReadableState = Pick<State, 'get' | 'iterate'>
+type Pairs = Iterable<SnapshotPair> | AsyncIterable<SnapshotPair>
+
+/** Kinds of records whose keys are places: values, names of cells, erasures. */
+const placedLetters = ['k', 'n', 'z']
+/** Kinds of records that the root log keeps once it has handed its data over. */
+const rootLetters = 'BEGLOadgrtu'
+
+/** What a snapshot holds, in order of key, as of the call. @param logTime - of the batch record. */
+export function snapshotPairs(
+  state: ReadableState,
+  log: Pick<LogRole, 'kept'>,
+  logTime: number,
+): AsyncGenerator<SnapshotPair> {
+  return withoutLapsed(ownPairs(state, log), logTime)
+}
+
+function ownPairs(state: ReadableState, { kept }: Pick<LogRole, 'kept'>): AsyncGenerator<SnapshotPair> {
+  if (kept === undefined) return inTurn([...rootLetters].map((letter) => state.iterate(utf8(letter))))
+  if (isWhole(kept)) return inTurn([state.iterate(emptyBytes)])
+  return inTurn(
+    stateLetters.map((letter): Pairs => {
+      const prefix = utf8(letter)
+      if (placedLetters.includes(letter)) return placedPairs(state, prefix, emptyBytes, kept)
+      const pairs = state.iterate(prefix)
+      return letter === 'c' ? cellsIn(pairs, kept) : pairs
+    }),
+  )
+}
+
+/**
+ * Keys of the data of other groups. A replica deletes them at its leisure, once every log that began with them is durable.
+ * The root log's first one says that the data are complete.
+ */
+export async function* strayKeys(state: ReadableState, { kept }: Pick<LogRole, 'kept'>): AsyncGenerator<Uint8Array> {
+  if (kept !== undefined && isWhole(kept)) return
+  if (kept === undefined) for await (const [key] of state.iterate(groupKeys.handedOver)) yield key
+  if (kept === undefined) {
+    for (const letter of stateLetters.filter((each) => !rootLetters.includes(each))) {
+      for await (const [key] of state.iterate(utf8(letter))) yield key
+    }
+    return
+  }
+  for await (const [key, value] of state.iterate(utf8('c'))) {
+    if (!servesPlace(kept, placeOfPair(key, value))) yield key
+  }
+  // The log's own values may be millions, so they are not read.
+  for (const letter of placedLetters) {
+    for (const range of rangesBeside(kept)) {
+      for await (const [key] of placedPairs(state, utf8(letter), emptyBytes, range)) yield key
+    }
+  }
+}
+
+function rangesBeside({ from, to }: PlaceRange): PlaceRange[] {
+  const before = from.length === 0 ? [] : [{ from: emptyBytes, to: from }]
+  return to === undefined ? before : [...before, { from: to }]
+}
+
+/** The places of the values and cells in a range, in no order, each with the size of its pair. */
+export async function* placesIn(
+  state: ReadableState,
+  range: PlaceRange,
+): AsyncGenerator<{ readonly place: Uint8Array; readonly bytes: number }> {
+  const values = placedPairs(state, utf8('k'), emptyBytes, range)
+  for await (const pair of inTurn([cellsIn(state.iterate(utf8('c')), range), values])) {
+    yield { place: placeOfPair(...pair), bytes: pair[0].length + pair[1].length }
+  }
+}
+
+/** The place of a cell (c), or of a record whose key is its place. */
+function placeOfPair(pairKey: Uint8Array, value: Uint8Array): Uint8Array {
+  if (pairKey[0] !== 0x63) return pairKey.subarray(1)
+  const { namespace, key } = decodeStored(storedCell, value)
+  return placeOf(namespace, key)
+}
+
+/**
+ * Pairs of a kind whose keys are places: those of a range, as of the call.
+ * @param prefix - the letter of the kind, and perhaps the first bytes of the place.
+ * @param after - begins behind this key.
+ */
+export function placedPairs(state: ReadableState, prefix: Uint8Array, after: Uint8Array, range: PlaceRange): Pairs {
+  if (isWhole(range)) return state.iterate(prefix, after)
+  const { from, to } = range
+  const letter = prefix.subarray(0, 1)
+  const first = concatBytes(letter, from)
+  const end = to && concatBytes(letter, to)
+  if (compareBytes(first, after) <= 0) return upTo(end, [], state.iterate(prefix, after))
+  const startsHere = compareBytes(first.subarray(0, prefix.length), prefix) === 0
+  const value = startsHere ? state.get(first) : undefined
+  return upTo(end, value === undefined ? [] : [[first, value]], state.iterate(prefix, first))
+}
+
+function isWhole({ from, to }: PlaceRange): boolean {
+  return from.length === 0 && to === undefined
+}
+
+async function* upTo(
+  end: Uint8Array | undefined,
+  first: readonly SnapshotPair[],
+  rest: Pairs,
+): AsyncGenerator<SnapshotPair> {
+  try {
+    yield* first
+    for await (const pair of rest) {
+      if (end !== undefined && compareBytes(pair[0], end) >= 0) return
+      yield pair
+    }
+  } finally {
+    await release(rest)
+  }
+}
+
+async function* cellsIn(pairs: Pairs, range: PlaceRange): AsyncGenerator<SnapshotPair> {
+  for await (const pair of pairs) {
+    if (servesPlace(range, placeOfPair(...pair))) yield pair
+  }
+}
+
+async function* inTurn(parts: readonly Pairs[]): AsyncGenerator<SnapshotPair> {
+  try {
+    for (const pairs of parts) yield* pairs
+  } finally {
+    for (const pairs of parts) await release(pairs)
+  }
+}
+
+/** Ends an iteration that may not have begun. Until then the store keeps the old values for it, also erased ones. */
+async function release(pairs: Pairs): Promise<void> {
+  for await (const _ of pairs) return
+}

@@ -1,0 +1,56 @@
+import { encode } from '@cipherlog/core'
+import { storedCell, storedValue, type NamespaceDefinition } from '@cipherlog/format'
+import { placeOf, servesPlace, type PlaceRange } from '@cipherlog/registry'
+import { opaque } from '@cipherlog/testkit/paper-keys'
+import { expect, test } from 'vitest'
+import { middleOf } from './split-point.ts'
+import { createMemoryState } from '../state/state.ts'
+import { stateKeys } from '../state/state-keys.ts'
+
+const everything: PlaceRange = { from: new Uint8Array(0) }
+/** `names` is ordered, and all others are hidden. */
+const registry = {
+  namespace: (name: string) => (name === 'names' ? ({ ordered: true } as NamespaceDefinition) : undefined),
+}
+
+function stateOf(values: readonly (readonly [namespace: string, key: Uint8Array])[], cells = 0) {
+  const state = createMemoryState()
+  for (const [namespace, key] of values) {
+    state.put(stateKeys.value(namespace, key), encode(storedValue, { leaf: 2, command: 0 }))
+  }
+  for (let number = 0; number < cells; number++) {
+    const cell = { number, namespace: 'revenue', key: opaque(`cell ${number}`, 33), slices: [] }
+    state.put(stateKeys.cell(number), encode(storedCell, cell))
+  }
+  return state
+}
+const hidden = (count: number, partition: Uint8Array = new Uint8Array(0)) =>
+  Array.from({ length: count }, (_, i) => ['orders', Uint8Array.of(...partition, ...opaque(`${i}`, 33))] as const)
+
+test('the middle has about as many values and cells before it as behind it, however many there are', async () => {
+  for (const count of [2, 100, 9000]) {
+    const values = hidden(count)
+    const { at, bytes } = (await middleOf(stateOf(values, count / 2), everything, registry))!
+    expect(bytes).toBeGreaterThan(count * 1.5 * 33)
+    const before = values.filter(([namespace, key]) =>
+      servesPlace({ from: everything.from, to: at }, placeOf(namespace, key)),
+    )
+    expect(before.length / (count * 1.5)).toBeGreaterThan(0.3)
+    expect(before.length / (count * 1.5)).toBeLessThan(0.67)
+    expect(at.length).toBeLessThanOrEqual('orders'.length + 17)
+  }
+})
+
+test('it lies in the range, and cuts ordered names anywhere but no partition', async () => {
+  const partition = opaque('partition', 16)
+  expect(await middleOf(stateOf([]), everything, registry)).toBeUndefined()
+  expect(await middleOf(stateOf(hidden(1)), everything, registry)).toBeUndefined()
+  expect(await middleOf(stateOf(hidden(50, partition)), everything, registry)).toBeUndefined()
+  const two = [...hidden(5), ...hidden(50, partition)]
+  expect((await middleOf(stateOf(two), everything, registry))?.at).toEqual(placeOf('orders', partition))
+  const long = (end: string) => new TextEncoder().encode(`a name of more than sixteen bytes: ${end}`)
+  const names = ['a', 'b', 'c', 'd'].map((end) => ['names', long(end)] as const)
+  expect((await middleOf(stateOf(names), everything, registry))?.at).toEqual(placeOf('names', long('c')))
+  const range = { from: placeOf('names', long('c')) }
+  expect((await middleOf(stateOf(names), range, registry))?.at).toEqual(placeOf('names', long('d')))
+})

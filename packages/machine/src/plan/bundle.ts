@@ -1,0 +1,532 @@
+/**
+ * Plans a command bundle. All reasons to refuse the bundle are checked before the first command is decided. Then each
+ * command is checked as far as possible without the others. The remaining checks follow in order when the bundle is
+ * applied.
+ *
+ * Order of a command's checks: notAfter, revoked, grant, command (form), epoch, nameKey, limit (quota), gate, proof, repeated
+ * (idempotency key), envelope, machine. The checks up to the gate do not depend on earlier commands of the bundle, so
+ * all needed proofs are known before any is checked.
+ */
+import {
+  decode,
+  DecodeError,
+  encode,
+  equalBytes,
+  invariant,
+  RefusedError,
+  toHex,
+  VerificationError,
+  type CipherlogError,
+} from '@cipherlog/core'
+import { labelledHash, labels } from '@cipherlog/crypto/hash'
+import { decodeElgamalCiphertext } from '@cipherlog/crypto/evaluate/elgamal'
+import { inspectBfvCiphertext, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
+import {
+  contextBytes,
+  joinTrailBodies,
+  keyEnvelope,
+  leafKinds,
+  leafRecord,
+  suites,
+  verdicts,
+  type CommandBodies,
+  type CommandBundle,
+  type CommandHead,
+  type KeyEnvelope,
+  type Verdict,
+} from '@cipherlog/format'
+import { storedSlicesMax } from '@cipherlog/format/cell'
+import { findCircuit } from '@cipherlog/proof'
+import { erasureEndsBatchSince, type Registry } from '@cipherlog/registry'
+import { argumentsOf, headForMachine } from '../state/command-arguments.ts'
+import { keepCellName } from '../cells/cell-names.ts'
+import { acceptsEnvelope, applyEnvelope, envelope, envelopeOperation, indexSubject } from '../state/envelopes.ts'
+import {
+  acceptsErasure,
+  applyErasure,
+  erasuresSince,
+  eraseOperation,
+  isErasure,
+  isOfAny,
+  placeOf,
+  type Subject,
+} from '../state/erasures.ts'
+import { type EntryPlace, type LeafContent, type NeededProof, type Proposal } from '../state/entry.ts'
+import { hasEarlierNames, hasOtherNameKey } from './name-keys.ts'
+import { bodiesOf, isSignedBy, openBundle, type OpenedBundle } from './open-bundle.ts'
+import { GroupLog } from '../logs/group-log.ts'
+import { checkServes, entryCostMs, type PlanContext, type Planned, type PlanMode } from './context.ts'
+import { QuotaUse } from '../state/quotas.ts'
+import { acceptsRekey, applyRekey, checkRekey, isRekey, proofOfRekey, rekeyCostMs } from './rekey.ts'
+import { acceptsRewrap, applyRewrap, rewrapIn } from './rewrap.ts'
+import { Routes, type Route } from './routes.ts'
+import { checkSequence, recordBundle } from '../state/sessions.ts'
+import { knowsOperation, type CommandContext } from '../machines/state-machine.ts'
+import { Transaction } from '../state/state.ts'
+
+/** Cost of a command that no machine handles: an envelope, or a rejected one. */
+const commandCostMs = 0.02
+
+interface PlannedCommand {
+  readonly head: CommandHead
+  readonly bodies: CommandBodies
+  readonly route: Route
+  /** Final, unless it is `applied`. */
+  readonly verdict: Verdict
+  readonly gateError: CipherlogError | undefined
+  /** Index into the needed proofs. */
+  readonly proof: number | undefined
+}
+
+export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanMode): Planned {
+  const { registry, state, machines, versionUses } = context
+  const { logTime, quarantined, admission } = mode
+  const opened = mode.opened ?? openBundle(proposal)
+  const { bundle, digest } = opened
+  checkServes(context.log)
+  checkPlace(context, opened)
+  const { verdictsOnTrust } = proposal
+  const bodies = verdictsOnTrust === undefined ? bodiesOf(opened, proposal) : []
+
+  const client = registry.client(bundle.client)
+  if (client === undefined) {
+    throw new RefusedError('ERR_CLIENT_UNKNOWN', 'The client is not registered; ask an operator to add it.')
+  }
+  if (!isSignedBy(opened, client.publicKey)) {
+    throw new RefusedError(
+      'ERR_SIGNATURE',
+      "The bundle's signature is not the client's; sign it with the registered key.",
+    )
+  }
+  const answer = checkSequence(state, bundle, bundle.session, bundle.firstSequence, digest)
+  if (answer !== undefined) return { outcome: 'duplicate', answer }
+  if (context.log instanceof GroupLog) context.log.checkHeard(logTime)
+  if (verdictsOnTrust !== undefined) {
+    return {
+      outcome: 'accepted',
+      proofs: [],
+      admission: { owner: toHex(bundle.client), costMs: 0, proofsOfRejected: [], inadmissible: undefined },
+      opened,
+      run: (_proofs, place, leaf) =>
+        recordDecided(context, { proposal, bundle, digest, quarantined }, verdictsOnTrust, place, leaf),
+    }
+  }
+
+  const bundleVerdict = quarantined
+    ? verdicts.quarantined
+    : bundle.notAfter !== undefined && logTime > bundle.notAfter
+      ? verdicts.notAfter
+      : client.revoked !== undefined
+        ? verdicts.revoked
+        : verdicts.applied
+  const quota = new QuotaUse(state, bundle.client, logTime)
+  const proofs: NeededProof[] = []
+  const routes = new Routes({ registry, machines, versionUses, client: bundle.client, logTime })
+  const commands = bundle.heads.map((head, i) =>
+    planCommand(context, bundle, head, bodies[i]!, i, bundleVerdict, routes.of(head), quota, proofs),
+  )
+  const rejected = admission ? checkRejected(context, bundle, commands) : { proofs: [], inadmissible: undefined }
+
+  return {
+    outcome: 'accepted',
+    proofs,
+    admission: {
+      owner: toHex(bundle.client),
+      costMs: admission ? commands.reduce((sum, command) => sum + costOf(registry, command), entryCostMs) : 0,
+      proofsOfRejected: rejected.proofs,
+      inadmissible: rejected.inadmissible,
+    },
+    opened,
+    run: (proofsGood, place, leaf) =>
+      applyBundle(context, { proposal, bundle, digest, commands, quota, quarantined }, proofs, proofsGood, place, leaf),
+  }
+}
+
+/**
+ * Verdicts that may change before the bundle is applied: a grant or key version may be under way, or a minute of a
+ * quota may end. All other verdicts are final, because revocations are final, log time never decreases, and namespaces
+ * never change.
+ */
+const passing: ReadonlySet<Verdict> = new Set([verdicts.grant, verdicts.epoch, verdicts.limit])
+
+/**
+ * Checks the bodies of commands that would be rejected now. The leader must check them too: if they are applied after
+ * all, a bad one would make the leader look faulty.
+ */
+function checkRejected(
+  context: PlanContext,
+  bundle: CommandBundle,
+  commands: readonly PlannedCommand[],
+): { proofs: NeededProof[]; inadmissible: { command: number; error: CipherlogError } | undefined } {
+  const proofs: NeededProof[] = []
+  for (const [command, planned] of commands.entries()) {
+    const { head, bodies, route, verdict } = planned
+    if (planned.gateError !== undefined) return { proofs, inadmissible: { command, error: planned.gateError } }
+    if (!passing.has(verdict)) continue
+    // If the form does not fit the known namespace, the verdict is `command`, whatever happens to the grant.
+    if (route.namespace !== undefined && !acceptsForm(context.registry, bundle, head, route)) continue
+    const error = gate(context.registry, head, bodies)
+    if (error !== undefined) return { proofs, inadmissible: { command, error } }
+    if (bodies.proof === undefined || !needsProof(context.registry, head)) continue
+    const proof = neededProof(context.registry, bundle, head, bodies, command)
+    if (proof === undefined) {
+      const error = new RefusedError(
+        'ERR_PROOF_UNCHECKED',
+        `Command ${command} is proven under a circuit or key version that this replica does not know; try again.`,
+        { details: { command } },
+      )
+      return { proofs, inadmissible: { command, error } }
+    }
+    proofs.push(proof)
+  }
+  return { proofs, inadmissible: undefined }
+}
+
+function costOf(registry: Registry, { head, route: { namespace, machine } }: PlannedCommand): number {
+  const { rulesVersion } = registry
+  if (isRekey(registry, head) && acceptsRekey(head)) return rekeyCostMs(head)
+  const counts =
+    machine !== undefined &&
+    knowsOperation(machine, head.op, rulesVersion) &&
+    machine.accepts(headForMachine(head, namespace, rulesVersion), namespace!)
+  return counts ? machine.costOf(head) : commandCostMs
+}
+
+/** Checks that the bundle is for this log and within its limits. */
+function checkPlace(context: PlanContext, { bundle, bytes }: OpenedBundle): void {
+  const { registry } = context
+  if (!equalBytes(bundle.cluster, registry.cluster)) {
+    throw new RefusedError('ERR_OTHER_CLUSTER', 'The bundle is for another cluster; connect to the one it names.')
+  }
+  if (!equalBytes(bundle.group, context.group) || bundle.generation !== context.generation) {
+    throw new RefusedError(
+      'ERR_OTHER_GROUP',
+      'The bundle is for another group or generation; make it anew for this one.',
+    )
+  }
+  if (context.log instanceof GroupLog) checkRange(context.log, bundle)
+  if (bundle.registry > registry.head.number) {
+    throw new RefusedError(
+      'ERR_REGISTRY_AHEAD',
+      `The bundle names key event ${bundle.registry}, this replica has ${registry.head.number}; try again or ask another replica.`,
+      { details: { registry: bundle.registry } },
+    )
+  }
+  const { bundleBytesMax, bodiesBytesMax } = registry.genesis.limits
+  // The lengths come from the heads, because a replay has no wraps and must reach the same result.
+  let bodiesBytes = 0
+  for (const { ciphertext, proof, wraps } of bundle.heads) {
+    bodiesBytes += (ciphertext?.bytes ?? 0) + (proof?.bytes ?? 0) + (wraps?.bytes ?? 0)
+  }
+  if (bytes.length > bundleBytesMax || bodiesBytes > bodiesBytesMax) {
+    throw new RefusedError('ERR_TOO_LARGE', "The bundle is above the cluster's limits; send smaller bundles.", {
+      details: { bundleBytes: bytes.length, bundleBytesMax, bodiesBytes, bodiesBytesMax },
+    })
+  }
+}
+
+/** An envelope is written to each group that uses it, and the erasure of a subject to every group. */
+function checkRange(log: GroupLog, { heads }: CommandBundle): void {
+  for (const { op, namespace, key } of heads) {
+    if (op === envelopeOperation || (op === eraseOperation && key === undefined)) continue
+    log.checkPlace(namespace, key)
+  }
+}
+
+function planCommand(
+  context: PlanContext,
+  bundle: CommandBundle,
+  head: CommandHead,
+  bodies: CommandBodies,
+  command: number,
+  bundleVerdict: Verdict,
+  route: Route,
+  quota: QuotaUse,
+  proofs: NeededProof[],
+): PlannedCommand {
+  const decided = (verdict: Verdict, gateError?: CipherlogError): PlannedCommand => ({
+    head,
+    bodies,
+    route,
+    verdict,
+    gateError,
+    proof: undefined,
+  })
+
+  if (bundleVerdict !== verdicts.applied) return decided(bundleVerdict)
+  if (route.namespace === undefined || route.grant === undefined) return decided(verdicts.grant)
+  if (!acceptsForm(context.registry, bundle, head, route)) return decided(verdicts.command)
+  const erasesSubject = head.key === undefined && isErasure(head, route.namespace, context.registry.rulesVersion)
+  if (erasesSubject && !route.coversKeyset) return decided(verdicts.grant)
+  if (!route.acceptsEpoch) return decided(verdicts.epoch)
+  if (hasOtherNameKey(context.registry, head, route)) return decided(verdicts.nameKey)
+  if (!quota.take(route.grant, head)) return decided(verdicts.limit)
+
+  const gateError = gate(context.registry, head, bodies)
+  if (gateError !== undefined) return decided(verdicts.gate, gateError)
+
+  if (!needsProof(context.registry, head)) return decided(verdicts.applied)
+  const proof = neededProof(context.registry, bundle, head, bodies, command)
+  invariant(proof !== undefined, 'A namespace names a circuit or key that is not there.')
+  proofs.push(proof)
+  return { head, bodies, route, verdict: verdicts.applied, gateError: undefined, proof: proofs.length - 1 }
+}
+
+/** Vectors have no proofs, and two readers attest that they were moved. */
+function needsProof(registry: Registry, head: CommandHead): boolean {
+  return head.circuit !== undefined || (isRekey(registry, head) && head.suite === suites.elgamalBjj)
+}
+
+/** The check that a proven command needs; undefined if its circuit or key does not exist. */
+export function neededProof(
+  registry: Registry,
+  bundle: CommandBundle,
+  head: CommandHead,
+  bodies: CommandBodies,
+  command: number,
+): NeededProof | undefined {
+  if (isRekey(registry, head)) {
+    const check = needsProof(registry, head) ? proofOfRekey(registry, bundle, head, bodies) : undefined
+    return check && { command, ...check }
+  }
+  const accepted = head.circuit === undefined ? undefined : registry.circuit(head.circuit)
+  const keyset = registry.keyset(head.keyset)
+  // Keys of other suites have other lengths, and the head of a rejected command may name any keyset.
+  const publicKey =
+    keyset?.suite === suites.elgamalBjj ? keyset.versions.get(head.keyEpoch)?.version.publicKey : undefined
+  const { ciphertext, proof } = bodies
+  if (accepted === undefined || publicKey === undefined || ciphertext === undefined || proof === undefined) {
+    return undefined
+  }
+  return {
+    command,
+    verificationKey: accepted.verificationKey,
+    statement: findCircuit(accepted.id)!.statement({
+      ciphertext,
+      publicKey,
+      context: labelledHash(labels.context, contextBytes(bundle.cluster, bundle.client, head)),
+    }),
+    proof,
+  }
+}
+
+/** Whether the head fits the namespace and has the parts that its machine needs. Pure. */
+function acceptsForm(
+  registry: Registry,
+  bundle: CommandBundle,
+  head: CommandHead,
+  { namespace, machine }: Route,
+): boolean {
+  if (namespace === undefined || head.suite !== namespace.suite || !equalBytes(head.keyset, namespace.keyset)) {
+    return false
+  }
+  const { rulesVersion } = registry
+  if (head.op === envelopeOperation) {
+    return acceptsEnvelope(bundle.cluster, bundle.client, head) || acceptsRewrap(registry, head)
+  }
+  if (isErasure(head, namespace, rulesVersion)) return acceptsErasure(head, namespace, rulesVersion)
+  if (isRekey(registry, head)) return acceptsRekey(head)
+  invariant(machine !== undefined, 'A namespace names a state machine that this software lacks.', {
+    machine: namespace.machine,
+  })
+  // A command has a proof if and only if its namespace names a circuit. The machine does not decide this.
+  const proven = head.circuit === namespace.circuit && (head.proof === undefined) === (head.circuit === undefined)
+  if (!proven || !knowsOperation(machine, head.op, rulesVersion)) return false
+  return machine.accepts(headForMachine(head, namespace, rulesVersion), namespace)
+}
+
+/** The structural gate of a suite. Nothing computes on ciphertext bytes that have not passed it. */
+function gate(registry: Registry, head: CommandHead, bodies: CommandBodies): CipherlogError | undefined {
+  if (bodies.ciphertext === undefined || head.suite === suites.hpkeXwing) return undefined
+  try {
+    if (isRekey(registry, head)) checkRekey(registry, head, bodies)
+    else if (head.suite === suites.elgamalBjj) decodeElgamalCiphertext(bodies.ciphertext, { allowIdentity: false })
+    else inspectBfvCiphertext(head.suite as BfvSuiteNumber, bodies.ciphertext)
+    return undefined
+  } catch (error) {
+    if (error instanceof DecodeError || error instanceof VerificationError) return error
+    throw error
+  }
+}
+
+interface PlacedBundle {
+  readonly proposal: Proposal
+  readonly bundle: CommandBundle
+  readonly digest: Uint8Array
+  readonly quarantined: boolean
+}
+
+interface PlannedBundle extends PlacedBundle {
+  readonly commands: readonly PlannedCommand[]
+  readonly quota: QuotaUse
+}
+
+function applyBundle(
+  context: PlanContext,
+  planned: PlannedBundle,
+  proofs: readonly NeededProof[],
+  proofsGood: readonly boolean[],
+  place: EntryPlace,
+  leaf: number,
+): LeafContent {
+  const { bundle, commands, quota } = planned
+  const { logTime } = place
+  invariant(proofsGood.length === proofs.length, 'A bundle was applied without the results of its proofs.')
+  const firstBadProof = proofsGood.indexOf(false)
+
+  const transaction = new Transaction(context.state, bundle.atomic === true)
+  const keys = context.idempotencyKeys.ofBundle(bundle.client, logTime)
+  let subjects: Subject[] = []
+  let decided = commands.map(({ head, bodies, route, verdict, proof }, command): Verdict => {
+    if (verdict !== verdicts.applied) return verdict
+    if (proof !== undefined && firstBadProof !== -1 && proof >= firstBadProof) {
+      return proof === firstBadProof ? verdicts.proof : verdicts.notVerified
+    }
+    const args = argumentsOf(head, route.namespace, context.registry.rulesVersion)
+    const key = args?.idempotencyKey?.key
+    if (key !== undefined && keys.has(head.namespace, key)) return verdicts.repeated
+    const changes = transaction.writes + context.cells.uncommitted
+    const result = applyCommand(context, bundle, head, bodies, route, transaction, {
+      leaf,
+      command,
+      logTime,
+      args,
+      subjects,
+    })
+    if (key !== undefined && result === verdicts.applied) keys.add({ namespace: head.namespace, key, command })
+    invariant(
+      result === verdicts.applied || transaction.writes + context.cells.uncommitted === changes,
+      'A rejected command changed the state.',
+      { leaf, command },
+    )
+    return result
+  })
+
+  if (bundle.atomic === true && decided.some((verdict) => verdict !== verdicts.applied)) {
+    decided = decided.map((verdict) => (verdict === verdicts.applied ? verdicts.atomic : verdict))
+    context.cells.rollback()
+    subjects = []
+  } else {
+    transaction.commit()
+    context.cells.commit()
+    keys.record({ leaf, generation: context.generation })
+  }
+  context.erasures.applied(subjects)
+
+  // An entry that was set aside has no other effect.
+  if (!planned.quarantined) quota.save(context.state)
+  const content = recordDecided(context, planned, decided, place, leaf)
+  return commands.some(({ bodies }) => bodies.wraps !== undefined)
+    ? { ...content, trailBody: joinTrailBodies(commands.map((command) => command.bodies)) }
+    : content
+}
+
+/** Records the bundle as the last of its session, and makes its leaf. */
+function recordDecided(
+  context: PlanContext,
+  { proposal, bundle, digest, quarantined }: PlacedBundle,
+  decided: readonly number[],
+  place: EntryPlace,
+  leaf: number,
+): LeafContent {
+  if (quarantined) context.quarantines.setAside({ index: place.logIndex, digest }, leaf)
+  context.versionUses.add(bundle.heads, decided)
+  context.erasures.decided(bundle.heads, decided)
+  const answer = { leaf, digest, verdicts: decided }
+  recordBundle(context.state, bundle, bundle.session, bundle.firstSequence, bundle.heads.length, answer)
+  return {
+    record: encode(leafRecord, {
+      kind: leafKinds.commandBundle,
+      group: context.group,
+      logIndex: place.logIndex,
+      logTime: place.logTime,
+      digest,
+      client: bundle.client,
+      session: bundle.session,
+      firstSequence: bundle.firstSequence,
+      sequenceCount: bundle.heads.length,
+      epochs: bundle.heads.map((head) => head.keyEpoch),
+      verdicts: [...decided],
+    }),
+    signed: proposal.signed,
+    trailBody: proposal.body,
+    digest,
+    verdicts: decided,
+  }
+}
+
+/**
+ * Key epochs under which a cell takes contributions. Where readers come and go, each one who leaves costs an epoch. So
+ * sums of amounts, whose slices are small, then have as many as a stored cell has room for.
+ */
+function slicesPerCellMax({ readersChange, genesis }: Registry, suite: number): number {
+  return readersChange && suite === suites.elgamalBjj ? storedSlicesMax : genesis.limits.slicesPerCellMax
+}
+
+/** The envelope that a well-formed command adds or names. */
+function envelopeOf(state: Transaction, head: CommandHead): KeyEnvelope | undefined {
+  if (head.op !== envelopeOperation) return head.envelope && envelope(state, head.envelope)?.envelope
+  return rewrapIn(head) === undefined ? decode(keyEnvelope, head.args!) : undefined
+}
+
+function applyCommand(
+  context: PlanContext,
+  bundle: CommandBundle,
+  head: CommandHead,
+  bodies: CommandBodies,
+  route: Route,
+  state: Transaction,
+  {
+    subjects,
+    ...of
+  }: Pick<CommandContext, 'leaf' | 'command' | 'logTime' | 'args'> & {
+    readonly subjects: Subject[]
+  },
+): Verdict {
+  const { rulesVersion } = context.registry
+  const knowsErasures = rulesVersion >= erasuresSince
+  // The end of the batch erases all envelopes of these subjects, and would take this command's value with them.
+  if (subjects.length > 0 && rulesVersion >= erasureEndsBatchSince && isOfAny(subjects, envelopeOf(state, head))) {
+    return verdicts.envelope
+  }
+  if (head.op === envelopeOperation) {
+    const rewrap = rewrapIn(head)
+    if (rewrap !== undefined) return applyRewrap(state, context.registry, rewrap, { head, bodies, leaf: of.leaf })
+    const verdict = applyEnvelope(state, head, bodies, of.leaf)
+    if (verdict === verdicts.applied && knowsErasures) indexSubject(state, head)
+    return verdict
+  }
+  if (isErasure(head, route.namespace, rulesVersion)) {
+    const leavesRecord = hasEarlierNames(context.registry, route.namespace)
+    return applyErasure(state, head, {
+      place: placeOf(context, of.leaf, of.command),
+      args: of.args,
+      subjects,
+      leavesRecord,
+    })
+  }
+  if (isRekey(context.registry, head)) {
+    const maxCount = route.namespace!.vector?.maxCount
+    return applyRekey({ cells: context.cells, state, maxCount }, { ...of, client: bundle.client }, head, bodies)
+  }
+  if (head.suite === suites.hpkeXwing && !context.envelopes.mayUse(state, bundle.client, head)) return verdicts.envelope
+  const verdict = route.machine!.apply(
+    {
+      namespace: route.namespace!,
+      state,
+      cells: context.cells,
+      generation: context.generation,
+      envelopes: knowsErasures ? context.envelopes : undefined,
+      hasEarlierNames: hasEarlierNames(context.registry, route.namespace),
+      kept: context.log.kept,
+      slicesPerCellMax: slicesPerCellMax(context.registry, head.suite),
+      ...of,
+    },
+    head,
+    bodies,
+  )
+  if (verdict === verdicts.applied && of.args?.cellName !== undefined) {
+    keepCellName(state, head, { client: bundle.client, sealed: of.args.cellName })
+  }
+  return verdict
+}

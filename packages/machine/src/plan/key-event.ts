@@ -1,0 +1,81 @@
+/**
+ * Plans a key event. The registry checks it against the chain of events. This software must also know the circuits and
+ * state machines that it names.
+ */
+import { encode, RefusedError } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { leafKinds, storedKeyEvent, verdicts, type KeyOperation } from '@cipherlog/format'
+import { checkCircuits } from '../state/circuits.ts'
+import { checkMayCut } from '../logs/backup-point.ts'
+import { type Proposal } from '../state/entry.ts'
+import { afterRestore } from '../logs/lost-group.ts'
+import { type Machines } from '../machines/built-in.ts'
+import { RootLog } from '../logs/root-log.ts'
+import {
+  checkNoBody,
+  leafWithoutBody,
+  operatorsWork,
+  type PlanContext,
+  type Planned,
+  type PlanMode,
+} from './context.ts'
+import { stateKeys } from '../state/state-keys.ts'
+
+export function planKeyEvent(
+  context: PlanContext,
+  proposal: Proposal,
+  { logTime, quarantined, admission: isEarly }: PlanMode,
+): Planned {
+  const { registry, state, seen, machines, quarantines, log, group, generation } = context
+  checkNoBody(proposal)
+  if (!(log instanceof RootLog)) {
+    throw new RefusedError('ERR_OTHER_GROUP', 'Key events stand in the root log; send the event there.')
+  }
+  const { signed } = proposal
+  const checked = registry.check(signed, { logTime, isEarly, knowsSeen: (checkpoint) => seen.knows(checkpoint) })
+  if (checked.kind === 'duplicate') {
+    const known = registry.event(checked.number)!
+    if (known.generation < generation) {
+      throw new RefusedError(
+        'ERR_OTHER_GROUP',
+        `The key event stands at leaf ${known.leafIndex} of generation ${known.generation}, which ended; it is in force.`,
+        { details: { leaf: known.leafIndex, generation: known.generation } },
+      )
+    }
+    return { outcome: 'duplicate', answer: { leaf: known.leafIndex, digest: sha256(known.signed), verdicts: [] } }
+  }
+  const { operation, number } = checked.event
+  if (operation.type === 'backup') checkMayCut(log.directory)
+  const changed = operation.type === 'restoreGroup' ? afterRestore(log.directory, registry, operation, logTime) : []
+  const digest = sha256(signed)
+  if (!quarantined) checkKnown(operation, machines)
+  return {
+    outcome: 'accepted',
+    proofs: [],
+    admission:
+      operation.type === 'setRules' ? { ...operatorsWork, rulesVersion: operation.rulesVersion } : operatorsWork,
+    run: (_proofs, place, leafIndex) => {
+      const record = { kind: leafKinds.keyEvent, group, ...place, digest }
+      // The chain does not change, so operators can sign another event with the same number.
+      if (quarantined) {
+        quarantines.setAside({ index: place.logIndex, digest }, leafIndex)
+        return leafWithoutBody(signed, { ...record, verdicts: [verdicts.quarantined] })
+      }
+      for (const entry of changed) log.directory!.put(entry)
+      const applied = { leafIndex, logTime: place.logTime }
+      registry.apply(checked, applied)
+      const stored = { signed, ...applied, ...(generation === 0 ? {} : { generation }) }
+      state.put(stateKeys.keyEvent(number), encode(storedKeyEvent, stored))
+      return { ...leafWithoutBody(signed, record), keyEventNumber: number }
+    },
+  }
+}
+
+/**
+ * Checks that this software has what an operation names.
+ * @throws CipherlogError `ERR_RULES_UNKNOWN`, `ERR_MACHINE_UNKNOWN`.
+ */
+export function checkKnown(operation: KeyOperation, machines: Machines): void {
+  if (operation.type === 'setRules') checkCircuits(operation.circuits ?? [])
+  if (operation.type === 'createNamespace') machines.require(operation)
+}

@@ -1,0 +1,66 @@
+/**
+ * Plans the answer of a group to the order that is open for it: a `handOver` leaf to a split or merge, a `members` leaf to
+ * a move. If the group hands over, the answer is its last leaf but one: its batch record follows at once, and then nothing.
+ *
+ * In a merge the right group answers first, and only it may say no. The left one hands over once the directory shows the
+ * end of the right one. Otherwise one of them could have ended for a successor that never begins.
+ */
+import { decode, emptyBytes, encode, RefusedError } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { leafKinds, orderAnswer, unsignedLeaf, type OrderAnswer } from '@cipherlog/format'
+import { answerKind, isRightOf } from '@cipherlog/registry'
+import { type Proposal } from '../state/entry.ts'
+import { GroupLog } from '../logs/group-log.ts'
+import { checkNoBody, leafWithoutBody, operatorsWork, type PlanContext, type Planned } from './context.ts'
+
+/** The proposal of a `handOver` entry. */
+export function handOverProposal(answer: OrderAnswer): Proposal {
+  return answerProposal(leafKinds.handOver, answer)
+}
+
+/**
+ * The proposal of a `members` entry. A leader accepts a move once the joint configuration of the old and the new members
+ * is in force.
+ */
+export function membersProposal(answer: OrderAnswer): Proposal {
+  return answerProposal(leafKinds.members, answer)
+}
+
+function answerProposal(kind: number, answer: OrderAnswer): Proposal {
+  return { kind, signed: encode(unsignedLeaf, [encode(orderAnswer, answer)]), body: emptyBytes }
+}
+
+export function planAnswer({ log, group }: PlanContext, proposal: Proposal): Planned {
+  checkNoBody(proposal)
+  if (!(log instanceof GroupLog)) throw new RefusedError('ERR_OTHER_GROUP', 'The root log gets no orders.')
+  const { kind, signed } = proposal
+  const answer = decode(orderAnswer, decode(unsignedLeaf, signed)[0])
+  const { openOrder } = log
+  if (openOrder === undefined || answer.order !== openOrder.number || kind !== answerKind(openOrder)) {
+    throw new RefusedError(
+      'ERR_GROUP_ORDER',
+      `Order ${answer.order} is not open for this group, or its answer is of another kind; follow the root log, and answer the order that is.`,
+      { details: { order: answer.order, open: openOrder?.number } },
+    )
+  }
+  if (
+    openOrder.change.type === 'merge' &&
+    !isRightOf(openOrder, group) &&
+    (log.waitsForNeighbour || !answer.accepted)
+  ) {
+    throw new RefusedError(
+      'ERR_GROUP_ORDER',
+      `Order ${answer.order} merges this group with its right neighbour, which answers first; hand over once the root log has recorded the end of that one.`,
+      { details: { order: answer.order } },
+    )
+  }
+  return {
+    outcome: 'accepted',
+    proofs: [],
+    admission: operatorsWork,
+    run: (_proofs, place, leafIndex) => {
+      log.answer(answer, leafIndex)
+      return leafWithoutBody(signed, { kind, group, ...place, digest: sha256(signed) })
+    },
+  }
+}

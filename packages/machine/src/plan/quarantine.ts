@@ -1,0 +1,43 @@
+/** Plans a quarantine, with which operators set aside an earlier entry of the log. */
+import { RefusedError } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { leafKinds } from '@cipherlog/format'
+import { openQuarantine } from '@cipherlog/registry'
+import { type EntryPlace, type Proposal } from '../state/entry.ts'
+import { checkNoBody, leafWithoutBody, operatorsWork, type PlanContext, type Planned } from './context.ts'
+import { type NamedEntry } from '../state/quarantines.ts'
+
+/** @param closedIndex - log index of the last batch record. */
+export function planQuarantine(
+  context: PlanContext,
+  proposal: Proposal,
+  { place, closedIndex }: { readonly place: EntryPlace | undefined; readonly closedIndex: number },
+): Planned {
+  const { quarantines, group } = context
+  checkNoBody(proposal)
+  const { signed } = proposal
+  const entry = entryNamedBy(signed, context)
+  if (place !== undefined && entry.index >= place.logIndex) {
+    throw new RefusedError('ERR_QUARANTINE_ENTRY', `Entry ${entry.index} does not stand before its quarantine.`)
+  }
+  // A restart applies the entries after the last batch record again, so they can still be set aside.
+  const answer = quarantines.reached(entry, place !== undefined || entry.index <= closedIndex)
+  if (answer !== undefined) return { outcome: 'duplicate', answer }
+  return {
+    outcome: 'accepted',
+    proofs: [],
+    admission: operatorsWork,
+    run: (_proofs, at, leaf) => {
+      const digest = sha256(signed)
+      quarantines.record(entry, { leaf, digest })
+      return leafWithoutBody(signed, { kind: leafKinds.quarantine, group, ...at, digest })
+    },
+  }
+}
+
+/** The entry that a signed quarantine names. @throws RefusedError, DecodeError as the quarantine would be refused. */
+export function entryNamedBy(signed: Uint8Array, { registry, group, generation }: PlanContext): NamedEntry {
+  const { cluster, operatorSetVersion, operators } = registry
+  const { index, digest } = openQuarantine(signed, { cluster, operatorSetVersion, operators, group, generation })
+  return { index, digest }
+}

@@ -1,0 +1,68 @@
+/**
+ * Finds grant, namespace, machine and key version for a command in the registry. Nearly all commands need the same, so
+ * the last result is kept.
+ */
+import { equalBytes } from '@cipherlog/core'
+import { type CommandHead, type Grant, type NamespaceDefinition } from '@cipherlog/format'
+import { type Registry } from '@cipherlog/registry'
+import { eraseOperation } from '../state/erasures.ts'
+import { type Machines } from '../machines/built-in.ts'
+import { type StateMachine } from '../machines/state-machine.ts'
+import { type VersionUses } from '../state/version-uses.ts'
+
+export interface Route {
+  readonly namespace: NamespaceDefinition | undefined
+  /** The client's grant for this operation. */
+  readonly grant: Grant | undefined
+  /** Undefined if there is no such namespace, or if this software lacks its machine. */
+  readonly machine: StateMachine | undefined
+  /**
+   * Whether the client holds such a grant in every namespace of the keyset. The erasure of a subject concerns all of them.
+   * False for other operations.
+   */
+  readonly coversKeyset: boolean
+  /** Whether commands under the head's key version may be applied. */
+  readonly acceptsEpoch: boolean
+}
+
+interface RouteOptions {
+  readonly registry: Registry
+  readonly machines: Machines
+  readonly versionUses: VersionUses
+  readonly client: Uint8Array
+  readonly logTime: number
+}
+
+export class Routes {
+  readonly #options: RouteOptions
+  #last: { readonly head: CommandHead; readonly route: Route } | undefined
+
+  constructor(options: RouteOptions) {
+    this.#options = options
+  }
+
+  of(head: CommandHead): Route {
+    if (this.#last !== undefined && goTogether(this.#last.head, head)) return this.#last.route
+    const { registry, machines, versionUses, client, logTime } = this.#options
+    const namespace = registry.namespace(head.namespace)
+    const route = {
+      namespace,
+      grant: registry.grantFor(client, head.namespace, head.op, logTime),
+      coversKeyset:
+        head.op === eraseOperation &&
+        registry
+          .namespaces()
+          .filter(({ keyset }) => equalBytes(keyset, head.keyset))
+          .every(({ name }) => registry.grantFor(client, name, head.op, logTime) !== undefined),
+      machine: namespace && machines.find(namespace),
+      acceptsEpoch:
+        registry.acceptsEpoch(head.keyset, head.keyEpoch, logTime) && !versionUses.hasEnded(head.keyset, head.keyEpoch),
+    }
+    this.#last = { head, route }
+    return route
+  }
+}
+
+function goTogether(a: CommandHead, b: CommandHead): boolean {
+  return a.namespace === b.namespace && a.op === b.op && a.keyEpoch === b.keyEpoch && equalBytes(a.keyset, b.keyset)
+}

@@ -1,0 +1,100 @@
+/**
+ * What falls out of namespaces that do not keep everything (rules 3). A value falls out once it was replaced or deleted, or has
+ * expired, and the namespace's time has passed since it was written, and a record of the machine `log` after that time.
+ * Replicas then drop the body, each when it gets to it. No verdict depends on that, so the state says nothing about it.
+ *
+ * Invariant: the newest value of a name never falls out.
+ */
+import { storedValue, type CommandBundle, type CommandHead, type NamespaceDefinition } from '@cipherlog/format'
+import { placeOf, servesPlace, type Registry } from '@cipherlog/registry'
+import { type Erasures } from './erasures.ts'
+import { type LogRole } from '../logs/log-role.ts'
+import { isGone } from './newest-value.ts'
+import { stateKeys } from './state-keys.ts'
+import { decodeStored, type State } from './state.ts'
+
+interface Place {
+  readonly generation: number
+  readonly leaf: number
+  readonly command: number
+}
+
+interface RetentionContext {
+  readonly state: State
+  readonly registry: Pick<Registry, 'namespace' | 'namespaces'>
+  readonly erasures: Pick<Erasures, 'canErase'>
+  readonly log: Pick<LogRole, 'kept'>
+  /** Of this log. */
+  readonly generation: number
+  readonly logTime: number
+}
+
+export class Retention {
+  readonly #context: RetentionContext
+
+  constructor(context: RetentionContext) {
+    this.#context = context
+  }
+
+  /** Shortest time of a namespace; undefined: everything is kept. */
+  get keepMsMin(): number | undefined {
+    const times = this.#context.registry.namespaces().flatMap(({ retention }) => retention?.keepMs ?? [])
+    return times.length === 0 ? undefined : Math.min(...times)
+  }
+
+  /** Names of the namespaces that do not keep everything. */
+  get forgetting(): readonly string[] {
+    return this.#context.registry
+      .namespaces()
+      .flatMap(({ name, retention }) => (retention?.keepMs === undefined ? [] : name))
+  }
+
+  /**
+   * Commands of this log, or of one before it, whose bodies fall out now.
+   * @param ageMs - log time since the bundle was applied.
+   */
+  outdated(leaf: number, { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>, ageMs: number): number[] {
+    return [...heads.keys()].filter((command) => {
+      const head = heads[command]!
+      const keepMs = this.keepMs(head)
+      if (keepMs === undefined || ageMs < keepMs) return false
+      return this.#knows(head, generation) && this.#isReplaced(head, { generation, leaf, command })
+    })
+  }
+
+  /** Whether the newest value of a command's key stands in this state. That of an earlier log may be in another group's. */
+  #knows({ namespace, key }: CommandHead, generation: number): boolean {
+    const { kept } = this.#context.log
+    if (key === undefined || generation === this.#context.generation) return true
+    return kept !== undefined && servesPlace(kept, placeOf(namespace, key))
+  }
+
+  /** Time after which the body of a command can fall out; undefined: it stays for ever. */
+  keepMs(head: CommandHead): number | undefined {
+    return this.#definition(head)?.retention?.keepMs
+  }
+
+  /** Whether a replica may lack the body of a command, because it has fallen out at some time. */
+  mayLack(leaf: number, { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>, command: number): boolean {
+    const head = heads[command]!
+    if (this.#definition(head)?.retention === undefined) return false
+    return generation !== this.#context.generation || this.#isReplaced(head, { generation, leaf, command })
+  }
+
+  /** Undefined if the bodies of such a command never fall out. */
+  #definition(head: CommandHead): NamespaceDefinition | undefined {
+    const { registry, erasures } = this.#context
+    return erasures.canErase(head) ? registry.namespace(head.namespace) : undefined
+  }
+
+  /** Also true for a command that was rejected. */
+  #isReplaced({ namespace, key }: CommandHead, at: Place): boolean {
+    const bytes = key && this.#context.state.get(stateKeys.value(namespace, key))
+    if (bytes === undefined) return true
+    const value = decodeStored(storedValue, bytes)
+    // Where an older value of the name would come back, the record stays.
+    if (isGone(value, this.#context.logTime, undefined)) return true
+    const { generation = 0, leaf, command } = value
+    return generation !== at.generation || leaf !== at.leaf || command !== at.command
+  }
+}
