@@ -88,7 +88,7 @@ export const groupsMutants: readonly Mutant[] = [
         replace: 'log.waitsForNeighbour',
       },
       {
-        file: 'packages/registry/src/group-orders.ts',
+        file: 'packages/registry/src/verify/group-orders.ts',
         find: '(!accepted || neighbour?.endedAt === undefined)',
         replace: 'neighbour?.endedAt === undefined',
       },

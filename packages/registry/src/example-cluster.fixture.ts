@@ -38,9 +38,9 @@ import {
   type VerifierKey,
 } from '@cipherlog/merkle/verify'
 import { cosignerSetOf, idOf, keyOf, opaque, seedOf } from '@cipherlog/testkit/paper-keys'
-import { endorseSignature, possessionOf, readySignature } from './claims.ts'
-import { clusterOf, defaultLimits, signGenesis } from './genesis.ts'
-import { buildKeyEvent, type ChainPosition, signKeyEvent } from './key-event.ts'
+import { endorseSignature, possessionOf, readySignature } from './model/claims.ts'
+import { clusterOf, defaultLimits, signGenesis } from './model/genesis.ts'
+import { buildKeyEvent, type ChainPosition, signKeyEvent } from './events/key-event.ts'
 import { Registry } from './registry.ts'
 
 export { cosignerSetOf, idOf, keyOf, opaque, seedOf }

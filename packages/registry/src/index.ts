@@ -18,8 +18,8 @@ export {
   type StaleCause,
   type UnprovenReason,
 } from './registry-proof.ts'
-export { encodeReceipt, openReceipt, receiptBytesMax, verifyReceipt } from './receipt.ts'
-export { type VerifiedReceipt } from './receipt-leaf.ts'
+export { encodeReceipt, openReceipt, receiptBytesMax, verifyReceipt } from './verify/receipt.ts'
+export { type VerifiedReceipt } from './verify/receipt-leaf.ts'
 export {
   openEntry,
   openRootWord,
@@ -30,8 +30,8 @@ export {
   verifyGroupCheckpoint,
   type PlaceRange,
   type RootWord,
-} from './group-directory.ts'
-export { followRoot, type FollowedEvent, type FollowedRoot } from './root-word.ts'
+} from './verify/group-directory.ts'
+export { followRoot, type FollowedEvent, type FollowedRoot } from './verify/root-attestation.ts'
 export {
   afterAnswer,
   answerKind,
@@ -46,9 +46,9 @@ export {
   type CheckedCheckpoint,
   type GroupsAfter,
   type SuccessorParts,
-} from './group-orders.ts'
-export { type GroupSettings, type NodeEntry } from './check-groups.ts'
-export { openPolicyChain, PolicyView, type PolicySet } from './policy.ts'
+} from './verify/group-orders.ts'
+export { type GroupSettings, type NodeEntry } from './events/check-groups.ts'
+export { openPolicyChain, PolicyView, type PolicySet } from './verify/policy-chain.ts'
 export { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 export {
   noteKeysOf,
@@ -56,7 +56,7 @@ export {
   type CheckpointDemand,
   type SetCosignatures,
   type VerifiedCheckpoint,
-} from './checkpoint-policy.ts'
+} from './verify/checkpoint-policy.ts'
 export {
   describeSplitView,
   formatSplitView,
@@ -65,8 +65,8 @@ export {
   type ExpectedSigners,
   type SignedView,
   type SplitView,
-} from './split-view.ts'
-export { decodeTrustPolicy, encodeTrustPolicy, trustPolicyBytesMax } from './trust-policy.ts'
+} from './verify/split-view.ts'
+export { decodeTrustPolicy, encodeTrustPolicy, trustPolicyBytesMax } from './verify/trust-policy.ts'
 export {
   assembleGenesis,
   clusterOf,
@@ -76,7 +76,7 @@ export {
   signGenesis,
   type OpenedGenesis,
   type Possession,
-} from './genesis.ts'
+} from './model/genesis.ts'
 export {
   assembleKeyEvent,
   buildKeyEvent,
@@ -87,12 +87,17 @@ export {
   signKeyEvent,
   type ChainPosition,
   type OpenedKeyEvent,
-} from './key-event.ts'
-export { clientKeySignature, hasSigned } from './client-keys.ts'
-export { signAsClient, signAsNode } from './signed-alone.ts'
-export { openListing } from './listing.ts'
-export { signersOf, type OperatorSignature, type OperatorSigner, type SigningRole } from './operator-signatures.ts'
-export { isSameOperators, type OperatorSet } from './operator-sets.ts'
+} from './events/key-event.ts'
+export { clientKeySignature, hasSigned } from './events/client-keys.ts'
+export { signAsClient, signAsNode } from './events/signed-alone.ts'
+export { openListing } from './events/listing.ts'
+export {
+  signersOf,
+  type OperatorSignature,
+  type OperatorSigner,
+  type SigningRole,
+} from './model/operator-signatures.ts'
+export { isSameOperators, type OperatorSet } from './events/operator-sets.ts'
 export {
   assembleQuarantine,
   buildQuarantine,
@@ -100,7 +105,7 @@ export {
   quarantineSignature,
   signQuarantine,
   type QuarantineContext,
-} from './quarantine.ts'
+} from './events/quarantine.ts'
 export {
   applicationMachinesSince,
   idempotencyKeyMs,
@@ -115,7 +120,7 @@ export {
   retentionSince,
   snapshotsByBytesSince,
   unknownRules,
-} from './rules.ts'
+} from './model/rules.ts'
 export {
   assembleGroupStart,
   buildGroupStart,
@@ -124,11 +129,17 @@ export {
   signGroupStart,
   type ContinuedLog,
   type OpenedGroupStart,
-} from './group-start.ts'
-export { endorseSignature, keyVersionDigest, possessionOf, readySignature, type KeyVersionClaim } from './claims.ts'
+} from './events/group-start.ts'
+export {
+  endorseSignature,
+  keyVersionDigest,
+  possessionOf,
+  readySignature,
+  type KeyVersionClaim,
+} from './model/claims.ts'
 export { type ClientEntry } from './registry-state.ts'
-export { dueAt, endOfUse, endsAt, isDueByUse, type VersionUse } from './key-life.ts'
-export { type NameKeyVersions } from './name-keys.ts'
+export { dueAt, endOfUse, endsAt, isDueByUse, type VersionUse } from './model/key-life.ts'
+export { type NameKeyVersions } from './events/name-keys.ts'
 export {
   activeVersion as activeVersionOf,
   keyStateAt,
@@ -136,14 +147,14 @@ export {
   type Ending,
   type KeysetEntry,
   type KeyVersionEntry,
-} from './key-versions.ts'
+} from './model/key-versions.ts'
 export {
   batchLeavesMax,
   cosignerMemberOf,
   majorityOf,
   transitionCosignersMax,
   type CosignerSetEntry,
-} from './cosigner-sets.ts'
-export { checkVector, vectorMargin } from './check-namespace.ts'
-export { covers } from './grants.ts'
-export { type RegistryRefusalCode } from './refusal.ts'
+} from './model/cosigner-sets.ts'
+export { checkVector, vectorMargin } from './events/check-namespace.ts'
+export { covers } from './model/grants.ts'
+export { type RegistryRefusalCode } from './model/refusal.ts'

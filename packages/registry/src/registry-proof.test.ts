@@ -26,8 +26,8 @@ import {
   signedGenesis,
   trustPolicyOf,
 } from './example-cluster.fixture.ts'
-import { signGenesis } from './genesis.ts'
-import { decodeKeyEvent, signKeyEvent } from './key-event.ts'
+import { signGenesis } from './model/genesis.ts'
+import { decodeKeyEvent, signKeyEvent } from './events/key-event.ts'
 import { type RegistryProof, type UnprovenReason, verifyRegistryProof } from './registry-proof.ts'
 
 const replicas = ['r1', 'r2', 'r3']

@@ -24,14 +24,14 @@ import {
   type TrustPolicy,
 } from '@cipherlog/format'
 import { leafHash, verifyConsistency, verifyInclusion } from '@cipherlog/merkle/verify'
-import { type VerifiedCheckpoint } from './checkpoint-policy.ts'
-import { clusterOfSigned } from './genesis.ts'
-import { type ChainPosition, checkFollows, decodeKeyEvent, positionAfter } from './key-event.ts'
-import { changesPolicy, checkEventSignatures, operatorsAfter } from './operator-sets.ts'
-import { ownCopy } from './own-copy.ts'
-import { openPolicyChain, type PolicyView, splitView } from './policy.ts'
+import { type VerifiedCheckpoint } from './verify/checkpoint-policy.ts'
+import { clusterOfSigned } from './model/genesis.ts'
+import { type ChainPosition, checkFollows, decodeKeyEvent, positionAfter } from './events/key-event.ts'
+import { changesPolicy, checkEventSignatures, operatorsAfter } from './events/operator-sets.ts'
+import { ownCopy } from './model/own-copy.ts'
+import { openPolicyChain, type PolicyView, splitView } from './verify/policy-chain.ts'
 import { Registry } from './registry.ts'
-import { knowsRules } from './rules.ts'
+import { knowsRules } from './model/rules.ts'
 
 /** Bytes of an encoded batch record. */
 const batchRecordBytesMax = 1024

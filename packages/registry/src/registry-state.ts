@@ -18,12 +18,12 @@ import {
   type NamespaceDefinition,
   type Suite,
 } from '@cipherlog/format'
-import { type GroupSettings, type NodeEntry } from './check-groups.ts'
-import { type CosignerSetEntry } from './cosigner-sets.ts'
-import { withKey } from './client-keys.ts'
-import { type NameKeyEntry } from './name-keys.ts'
-import { operatorsAfter, operatorsOfGenesis, addedKeys, type OperatorSet } from './operator-sets.ts'
-import { type KeyUse, useOfClient, useOfReader, usesOfCosignerSet, usesOfGenesis } from './key-uses.ts'
+import { type GroupSettings, type NodeEntry } from './events/check-groups.ts'
+import { type CosignerSetEntry } from './model/cosigner-sets.ts'
+import { withKey } from './events/client-keys.ts'
+import { type NameKeyEntry } from './events/name-keys.ts'
+import { operatorsAfter, operatorsOfGenesis, addedKeys, type OperatorSet } from './events/operator-sets.ts'
+import { type KeyUse, useOfClient, useOfReader, usesOfCosignerSet, usesOfGenesis } from './model/key-uses.ts'
 import {
   type Ending,
   createdKeyset,
@@ -35,7 +35,7 @@ import {
   withReader,
   withRules,
   withVersion,
-} from './key-versions.ts'
+} from './model/key-versions.ts'
 
 export interface ClientEntry {
   /** 16 bytes. */

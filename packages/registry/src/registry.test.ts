@@ -2,7 +2,7 @@ import { concatBytes, encode } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { keyOperation, roles, signedKeyEvent, suites, type KeyOperation } from '@cipherlog/format'
 import { describe, expect, test } from 'vitest'
-import { possessionOf } from './claims.ts'
+import { possessionOf } from './model/claims.ts'
 import {
   addClient,
   addKeyVersion,
@@ -22,7 +22,7 @@ import {
   signedEvent,
   signedGenesis,
 } from './example-cluster.fixture.ts'
-import { signGenesis } from './genesis.ts'
+import { signGenesis } from './model/genesis.ts'
 import {
   assembleKeyEvent,
   buildKeyEvent,
@@ -30,7 +30,7 @@ import {
   operatorSignature,
   positionAfter,
   signKeyEvent,
-} from './key-event.ts'
+} from './events/key-event.ts'
 import { type CheckContext, Registry } from './registry.ts'
 
 const at: CheckContext = { logTime: createdAt + 10, knowsSeen: () => true, transitionPending: false }

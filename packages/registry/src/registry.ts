@@ -27,19 +27,25 @@ import {
 } from '@cipherlog/format'
 import { type TransitionEnd } from '@cipherlog/format/policy-chain'
 import { origin } from '@cipherlog/merkle/verify'
-import { findAnswerPossession } from './answer-possession.ts'
-import { type GroupSettings, type NodeEntry } from './check-groups.ts'
-import { checkNotChangedLately } from './client-keys.ts'
-import { checkOperation } from './check-operation.ts'
-import { type CosignerSetEntry, isTransitionSize, setsFor } from './cosigner-sets.ts'
-import { openGenesis, type OpenedGenesis } from './genesis.ts'
-import { findGrant } from './grants.ts'
-import { badStart, checkGroupStart, openGroupStart, type OpenedGroupStart } from './group-start.ts'
-import { checkCluster, checkFollows, decodeKeyEvent, type OpenedKeyEvent } from './key-event.ts'
-import { activeVersion, type KeysetEntry, keyStateAt } from './key-versions.ts'
-import { type NameKeyEntry, type NameKeyVersions, nameKeyVersions } from './name-keys.ts'
-import { changesPolicy, checkEventSignatures, checkRecovery, isByRecovery, type OperatorSet } from './operator-sets.ts'
-import { refuse } from './refusal.ts'
+import { findAnswerPossession } from './events/answer-possession.ts'
+import { type GroupSettings, type NodeEntry } from './events/check-groups.ts'
+import { checkNotChangedLately } from './events/client-keys.ts'
+import { checkOperation } from './events/check-operation.ts'
+import { type CosignerSetEntry, isTransitionSize, setsFor } from './model/cosigner-sets.ts'
+import { openGenesis, type OpenedGenesis } from './model/genesis.ts'
+import { findGrant } from './model/grants.ts'
+import { badStart, checkGroupStart, openGroupStart, type OpenedGroupStart } from './events/group-start.ts'
+import { checkCluster, checkFollows, decodeKeyEvent, type OpenedKeyEvent } from './events/key-event.ts'
+import { activeVersion, type KeysetEntry, keyStateAt } from './model/key-versions.ts'
+import { type NameKeyEntry, type NameKeyVersions, nameKeyVersions } from './events/name-keys.ts'
+import {
+  changesPolicy,
+  checkEventSignatures,
+  checkRecovery,
+  isByRecovery,
+  type OperatorSet,
+} from './events/operator-sets.ts'
+import { refuse } from './model/refusal.ts'
 import {
   applyGroupStart,
   applyOperation,
@@ -49,8 +55,8 @@ import {
   nodeWithId,
   stateOfGenesis,
 } from './registry-state.ts'
-import { erasuresSince, readersChangeSince } from './rules.ts'
-import { checkBackupDue, isByClient } from './signed-alone.ts'
+import { erasuresSince, readersChangeSince } from './model/rules.ts'
+import { checkBackupDue, isByClient } from './events/signed-alone.ts'
 
 /** The log's state at the moment of the check. */
 export interface CheckContext {

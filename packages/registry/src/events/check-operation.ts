@@ -1,0 +1,74 @@
+/**
+ * Checks whether an operation is allowed in a state. Clients, keysets, namespaces, cosigners and rules have a file
+ * each.
+ */
+import { type KeyOperation } from '@cipherlog/format'
+import { checkAddClient, checkRevokeClient, checkSetGrants } from './check-client.ts'
+import { checkChangeClientKey } from './client-keys.ts'
+import { checkCosignerSet } from './check-cosigner-set.ts'
+import { checkBackup, checkGroups, checkRestoreGroup, checkNodes } from './check-groups.ts'
+import {
+  checkActivate,
+  checkAddKeyVersion,
+  checkAddReader,
+  checkCompromise,
+  checkCreateKeyset,
+} from './check-keyset.ts'
+import { checkCreateNamespace, checkSetRetention } from './check-namespace.ts'
+import { checkEndKeyVersion, checkSetKeyRules } from '../model/key-life.ts'
+import { checkReplaceNameKey } from './name-keys.ts'
+import { checkNewOperators, checkRefusal } from './operator-sets.ts'
+import { type RegistryState } from '../registry-state.ts'
+import { checkSetRules } from '../model/rules.ts'
+
+/** @throws {@link RefusedError} `ERR_REGISTRY_*` naming the rule that the operation breaks. */
+export function checkOperation(state: RegistryState, operation: KeyOperation): void {
+  switch (operation.type) {
+    case 'addClient':
+      return checkAddClient(state, operation)
+    case 'setGrants':
+      return checkSetGrants(state, operation)
+    case 'changeClientKey':
+      return checkChangeClientKey(state, operation)
+    case 'revokeClient':
+      return checkRevokeClient(state, operation)
+    case 'createKeyset':
+      return checkCreateKeyset(state, operation)
+    case 'addKeyVersion':
+      return checkAddKeyVersion(state, operation)
+    case 'addReader':
+      return checkAddReader(state, operation)
+    case 'activateKeyVersion':
+      return checkActivate(state, operation)
+    case 'compromiseKeyVersion':
+      return checkCompromise(state, operation)
+    case 'setKeyRules':
+      return checkSetKeyRules(state, operation)
+    case 'endKeyVersion':
+      return checkEndKeyVersion(state, operation)
+    case 'replaceNameKey':
+      return checkReplaceNameKey(state, operation)
+    case 'createNamespace':
+      return checkCreateNamespace(state, operation)
+    case 'setRetention':
+      return checkSetRetention(state, operation)
+    case 'cosignerSet':
+      return checkCosignerSet(state, operation)
+    case 'setOperators':
+    case 'announceOperators':
+      return checkNewOperators(state, operation)
+    case 'refuseOperators':
+      return checkRefusal(state.operators)
+    case 'setRules':
+      return checkSetRules(state, operation)
+    case 'nodes':
+      return checkNodes(state, operation)
+    case 'groups':
+      return checkGroups(state, operation)
+    case 'backup':
+      return checkBackup(state)
+    case 'listErasures':
+    case 'restoreGroup':
+      return checkRestoreGroup(state)
+  }
+}

@@ -1,0 +1,58 @@
+/**
+ * Name keys (docs/PROTOCOL.md "Name keys"). All writers and readers share one, and a new one hides names from those who have
+ * left.
+ *
+ * Invariant: versions follow each other without gaps. The log does not know the first key: it is the one before the first event.
+ */
+import { type ReplaceNameKey } from '@cipherlog/format/name-key'
+import { refuse } from '../model/refusal.ts'
+import { nameKeysSince } from '../model/rules.ts'
+
+/** A name key that an event has made the one in force. */
+export interface NameKeyEntry extends ReplaceNameKey {
+  /** Number of the event. */
+  readonly eventNumber: number
+}
+
+/** The versions under which names of a namespace may be hidden. */
+export interface NameKeyVersions {
+  /** In force when the namespace was created. */
+  readonly first: number
+  readonly current: number
+}
+
+interface NameKeyState {
+  readonly rulesVersion: number
+  /** In order of version. */
+  readonly nameKeys: readonly NameKeyEntry[]
+  /** Of namespaces that were created after the first event. */
+  readonly firstNameKeys: ReadonlyMap<string, number>
+}
+
+export function checkReplaceNameKey(
+  { rulesVersion, nameKeys }: NameKeyState,
+  { version, check }: ReplaceNameKey,
+): void {
+  if (rulesVersion < nameKeysSince) {
+    refuse(
+      'ERR_REGISTRY_RULES',
+      `Rules ${rulesVersion} keep the first name key; raise them with \`cipherlog cluster rules ${nameKeysSince}\`.`,
+    )
+  }
+  const last = nameKeys.at(-1)?.version
+  if (last !== undefined && version !== last + 1) {
+    refuse('ERR_REGISTRY_KEY_STATE', `Version ${last} of the name key is in force; the next one is ${last + 1}.`)
+  }
+  if (check[0] !== version) refuse('ERR_REGISTRY_KEY_STATE', 'The check value of the name key is of another version.')
+}
+
+/** Undefined while no name key was ever replaced. */
+export function nameKeyVersions(
+  { nameKeys, firstNameKeys }: NameKeyState,
+  namespace: string,
+): NameKeyVersions | undefined {
+  const current = nameKeys.at(-1)?.version
+  return current === undefined
+    ? undefined
+    : { first: firstNameKeys.get(namespace) ?? nameKeys[0]!.version - 1, current }
+}

@@ -1,0 +1,67 @@
+/**
+ * Key events that a client or a node signs by itself: the client's next key, and the moment of a backup.
+ *
+ * This holds where one operator may sign key events alone. Elsewhere operators sign these too, because each event ends the
+ * requests that several of them are signing.
+ */
+import { labels } from '@cipherlog/crypto/hash'
+import { signLabelled, verifyLabelled } from '@cipherlog/crypto/signature'
+import { roles, type KeyOperation, type KeyQuorum } from '@cipherlog/format'
+import { assembleKeyEvent, type OpenedKeyEvent } from './key-event.ts'
+import { refuse } from '../model/refusal.ts'
+
+type Backup = Extract<KeyOperation, { type: 'backup' }>
+
+/** Public keys of those who may sign alone, by client id or peer id. */
+export interface SoleSigners {
+  readonly client: (id: Uint8Array) => Uint8Array | undefined
+  readonly node: (id: Uint8Array) => Uint8Array | undefined
+}
+
+/** A node marks a backup only so long after the last one, in log time: a stolen key must not hold up operators for long. */
+export const nodeBackupMsMin = 600_000
+
+/** The signed event of a client that sends it by itself. @param secretKey - its present one. */
+export function signAsClient(eventBytes: Uint8Array, secretKey: Uint8Array): Uint8Array {
+  return assembleKeyEvent(eventBytes, [[roles.client, 0, signLabelled(secretKey, labels.keyEvent, eventBytes)]])
+}
+
+/** The signed event `backup` of a node, which it names. @param secretKey - the node's answer key. */
+export function signAsNode(eventBytes: Uint8Array, secretKey: Uint8Array): Uint8Array {
+  return assembleKeyEvent(eventBytes, [[roles.answer, 0, signLabelled(secretKey, labels.keyEvent, eventBytes)]])
+}
+
+/** Whether a client has signed an event, and no operator. */
+export function isByClient({ signatures }: Pick<OpenedKeyEvent, 'signatures'>): boolean {
+  return signatures[0]![0] === roles.client
+}
+
+/** @param publicKey - present key of the signer; undefined if there is no such client or node. */
+export function checkSignedAlone(
+  { eventBytes, signatures }: OpenedKeyEvent,
+  { threshold }: KeyQuorum,
+  role: typeof roles.client | typeof roles.answer,
+  publicKey: Uint8Array | undefined,
+): void {
+  if (threshold > 1) {
+    refuse('ERR_REGISTRY_SIGNATURES', `${threshold} operators must sign in this cluster; have them sign the event.`)
+  }
+  const [first, ...others] = signatures
+  const isSigned = publicKey !== undefined && verifyLabelled(publicKey, labels.keyEvent, eventBytes, first![2])
+  if (!isSigned || first![0] !== role || first![1] !== 0 || others.length > 0) {
+    const signer = role === roles.client ? 'client' : 'node'
+    refuse('ERR_REGISTRY_SIGNATURES', `Only the present key of the ${signer} signs the event; sign with that one.`)
+  }
+}
+
+/**
+ * @param lastAt - log time of the last backup; undefined: there was none.
+ * @param logTime - undefined in a client. The replicas have checked the time for it.
+ */
+export function checkBackupDue({ node }: Backup, lastAt: number | undefined, logTime: number | undefined): void {
+  if (node === undefined || lastAt === undefined || logTime === undefined || logTime >= lastAt + nodeBackupMsMin) return
+  refuse(
+    'ERR_REGISTRY_BACKUP',
+    'The moment of the last backup is less than ten minutes ago; copy the logs up to there.',
+  )
+}

@@ -1,0 +1,123 @@
+/**
+ * The life of key versions (docs/PROTOCOL.md "Key versions"): the active one is due to be replaced by rule, and old ones are
+ * retired and destroyed.
+ *
+ * Invariant: no rule replaces a version by itself, because only a reader can make the next one.
+ */
+import { suites, type KeyOperation } from '@cipherlog/format'
+import { keyEnds } from '@cipherlog/format/key-rules'
+import { keysetOf, versionOf } from '../events/check-keyset.ts'
+import { type KeysetEntry, type KeyVersionEntry } from './key-versions.ts'
+import { refuse } from './refusal.ts'
+import { type RegistryState } from '../registry-state.ts'
+import { keyLifeSince } from './rules.ts'
+
+type Operation<T extends KeyOperation['type']> = Extract<KeyOperation, { type: T }>
+
+export function checkSetKeyRules(state: RegistryState, operation: Operation<'setKeyRules'>): void {
+  requireKeyLife(state)
+  keysetOf(state, operation.keyset)
+  const { rotateAfterMs, rotateAfterEntries, rotateAfterBytes } = operation
+  const { endAfterMs, endAfterEntries, endAfterBytes } = operation
+  const pairs = [
+    [endAfterMs, rotateAfterMs],
+    [endAfterEntries, rotateAfterEntries],
+    [endAfterBytes, rotateAfterBytes],
+  ]
+  if (pairs.some(([end, due]) => end !== undefined && due === undefined)) {
+    refuse('ERR_REGISTRY_KEY_STATE', 'A version ends some time after it is due to be replaced; say when that is.')
+  }
+}
+
+export function checkEndKeyVersion(
+  state: RegistryState,
+  { keyset: id, keyEpoch, to }: Operation<'endKeyVersion'>,
+): void {
+  requireKeyLife(state)
+  const keyset = keysetOf(state, id)
+  const entry = versionOf(keyset, keyEpoch)
+  if (entry.replacedBy === undefined && entry.compromised === undefined) {
+    refuse('ERR_REGISTRY_KEY_STATE', `Version ${keyEpoch} has no successor that is in use; rotate the key first.`)
+  }
+  if (entry.end === keyEnds.destroyed) {
+    refuse('ERR_REGISTRY_KEY_STATE', `Version ${keyEpoch} is destroyed for ever; nothing is to be done.`)
+  }
+  if ((entry.end ?? keyEnds.decryptOnly) === to) {
+    refuse('ERR_REGISTRY_KEY_STATE', `Version ${keyEpoch} is in this state already; nothing is to be done.`)
+  }
+  if (to !== keyEnds.destroyed) return
+  if (entry.end !== keyEnds.retired) {
+    refuse('ERR_REGISTRY_KEY_STATE', `Version ${keyEpoch} is still in use for reading; retire it first.`)
+  }
+  if ((entry.version.shares ?? []).length > 0) {
+    refuse(
+      'ERR_REGISTRY_KEY_STATE',
+      `The secret of version ${keyEpoch} is on the log, sealed to each reader, so it ends only with their own keys; leave the version retired.`,
+    )
+  }
+  // What moves BFV sums to a new key is public, and gives the old secret to everybody who has the new one.
+  const heir = [...keyset.versions.values()].find(
+    (later) => later.keyEpoch > keyEpoch && later.end !== keyEnds.destroyed,
+  )
+  if (heir !== undefined && keyset.suite >= suites.bfv2048) {
+    refuse(
+      'ERR_REGISTRY_KEY_STATE',
+      `Readers of version ${heir.keyEpoch} can derive version ${keyEpoch}; destroy the later ones first.`,
+    )
+  }
+}
+
+function requireKeyLife({ rulesVersion }: RegistryState): void {
+  if (rulesVersion >= keyLifeSince) return
+  refuse(
+    'ERR_REGISTRY_RULES',
+    `Rules ${rulesVersion} keep old key versions for ever; raise them with \`cipherlog cluster rules ${keyLifeSince}\`.`,
+  )
+}
+
+/** What was written under a key version. */
+export interface VersionUse {
+  readonly entries: number
+  /** Of ciphertext. */
+  readonly bytes: number
+}
+
+/** Whether a version is due to be replaced because of what was written under it. */
+export function isDueByUse({ rules }: Pick<KeysetEntry, 'rules'>, { entries, bytes }: VersionUse): boolean {
+  const { rotateAfterEntries = Infinity, rotateAfterBytes = Infinity } = rules ?? {}
+  return entries >= rotateAfterEntries || bytes >= rotateAfterBytes
+}
+
+/**
+ * What can be written under a version until it takes no more commands.
+ * @param before - what had been written when the rules came. They leave as much as if the version were due then.
+ */
+export function endOfUse({ rules }: Pick<KeysetEntry, 'rules'>, before: VersionUse): VersionUse {
+  const {
+    rotateAfterEntries = 0,
+    endAfterEntries = Infinity,
+    rotateAfterBytes = 0,
+    endAfterBytes = Infinity,
+  } = rules ?? {}
+  return {
+    entries: Math.max(rotateAfterEntries, before.entries) + endAfterEntries,
+    bytes: Math.max(rotateAfterBytes, before.bytes) + endAfterBytes,
+  }
+}
+
+/** Log time at which a version is due to be replaced by its age; undefined if no rule says so, or if it is not active. */
+export function dueAt({ rules }: Pick<KeysetEntry, 'rules'>, entry: KeyVersionEntry): number | undefined {
+  const { activatedAt, replacedBy, compromised } = entry
+  if (rules?.rotateAfterMs === undefined || activatedAt === undefined) return undefined
+  return replacedBy === undefined && compromised === undefined ? activatedAt + rules.rotateAfterMs : undefined
+}
+
+/**
+ * Log time from which on an active version takes no more commands, by the rules of its keyset. Rules that come late leave as
+ * much time as if it were due when they came.
+ */
+export function endsAt(keyset: Pick<KeysetEntry, 'rules'>, entry: KeyVersionEntry): number | undefined {
+  const due = dueAt(keyset, entry)
+  const { endAfterMs, since = 0 } = keyset.rules ?? {}
+  return due === undefined || endAfterMs === undefined ? undefined : Math.max(due, since) + endAfterMs
+}

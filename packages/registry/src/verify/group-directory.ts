@@ -1,0 +1,132 @@
+/**
+ * What the root log says about a group: its range, its members, and whether it has ended.
+ * It holds under a checkpoint of the root log, whose last leaf names the root over the directory.
+ */
+import { compareBytes, concatBytes, decode, encode, fromBase64, utf8, VerificationError } from '@cipherlog/core'
+import { labelledHash, labels } from '@cipherlog/crypto/hash'
+import {
+  batchRecord as batchRecordCodec,
+  directoryRootAlgorithm,
+  entryProof,
+  groupEntry,
+  successorIdInput,
+  type BatchRecord,
+  type CosignerSet,
+  type EntryProof,
+  type GroupEntry,
+} from '@cipherlog/format'
+import { leafHash, origin, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
+import { type VerifiedCheckpoint, verifyCheckpoint } from './checkpoint-policy.ts'
+import { type PolicyView } from './policy-chain.ts'
+
+/** The places that a group serves. */
+export type PlaceRange = Pick<GroupEntry, 'from' | 'to'>
+
+/** Where a command belongs. Commands without a key belong to the empty key. */
+export function placeOf(namespace: string, key: Uint8Array = new Uint8Array(0)): Uint8Array {
+  return concatBytes(utf8(namespace), Uint8Array.of(0), key)
+}
+
+/** Whether a place lies in a range. */
+export function servesPlace({ from, to }: PlaceRange, place: Uint8Array): boolean {
+  return compareBytes(from, place) <= 0 && (to === undefined || compareBytes(place, to) < 0)
+}
+
+/** Id of a successor. @param which - 0, or 1 for the upper half of a split. */
+export function successorId(cluster: Uint8Array, order: number, which: 0 | 1): Uint8Array {
+  return labelledHash(labels.successor, encode(successorIdInput, [cluster, order, which])).slice(0, 16)
+}
+
+/** The word of the root log at one checkpoint. */
+export interface RootWord {
+  readonly batchRecord: BatchRecord
+  readonly checkpoint: VerifiedCheckpoint
+}
+
+/**
+ * Verifies a checkpoint of the root log and the batch record that is its last leaf.
+ * @throws as {@link PolicyView.verifyCheckpoint}; VerificationError `ERR_VERIFY_INCLUSION`; DecodeError.
+ */
+export function openRootWord(
+  policy: Pick<PolicyView, 'verifyCheckpoint'>,
+  batchRecord: Uint8Array,
+  tlogProof: string,
+): RootWord {
+  const { index, proof, checkpoint: note } = parseTlogProof(tlogProof)
+  const checkpoint = policy.verifyCheckpoint(note)
+  const { size: treeSize, rootHash } = checkpoint
+  if (index !== treeSize - 1) throw wrongEntry('The batch record is not the last leaf of its checkpoint')
+  verifyInclusion({ leafIndex: index, treeSize, rootHash, leafHash: leafHash(batchRecord), proof })
+  return { batchRecord: decode(batchRecordCodec, batchRecord), checkpoint }
+}
+
+/**
+ * The entry of a group under a batch record of the root log.
+ * @throws VerificationError `ERR_VERIFY_GROUP`, `ERR_VERIFY_INCLUSION`; DecodeError.
+ */
+export function openEntry(
+  { entry: bytes, entryCount, path }: EntryProof,
+  { stateRoot }: Pick<BatchRecord, 'stateRoot'>,
+): GroupEntry {
+  if (stateRoot?.[0] !== directoryRootAlgorithm) throw wrongEntry('The root log has no directory at this checkpoint')
+  const entry = decode(groupEntry, bytes)
+  verifyInclusion({
+    leafIndex: entry.number,
+    treeSize: entryCount,
+    rootHash: stateRoot[1],
+    leafHash: leafHash(bytes),
+    proof: path,
+  })
+  return entry
+}
+
+/** Who signs for a group, with all that proves it under a policy chain. Base64, because JSON files keep it. */
+export interface GroupWord {
+  /** The encoded {@link EntryProof}. */
+  readonly entry: string
+  /** The last leaf of the checkpoint in `rootTlogProof`. */
+  readonly rootBatchRecord: string
+  /** Plain text. */
+  readonly rootTlogProof: string
+}
+
+/** @throws as {@link openRootWord} and {@link openEntry}. */
+export function openGroupWord(
+  policy: Pick<PolicyView, 'verifyCheckpoint'>,
+  { entry, rootBatchRecord, rootTlogProof }: GroupWord,
+): GroupEntry {
+  const { batchRecord } = openRootWord(policy, fromBase64(rootBatchRecord), rootTlogProof)
+  return openEntry(decode(entryProof, fromBase64(entry)), batchRecord)
+}
+
+/** The origin of a group's checkpoints. */
+export function originOfGroup(
+  { cluster, genesis: { name } }: Pick<PolicyView, 'cluster' | 'genesis'>,
+  { group, generation }: Pick<GroupEntry, 'group' | 'generation'>,
+): string {
+  return origin({ name, cluster, group, generation })
+}
+
+/**
+ * Verifies a checkpoint of a group by the members of its entry.
+ * @param sets - every one of them must have signed it.
+ * @throws as {@link verifyCheckpoint}.
+ */
+export function verifyGroupCheckpoint(
+  log: Pick<PolicyView, 'cluster' | 'genesis'>,
+  entry: GroupEntry,
+  note: string,
+  sets: readonly CosignerSet[] = [entry.members],
+): VerifiedCheckpoint {
+  return verifyCheckpoint(note, {
+    origin: originOfGroup(log, entry),
+    clusterName: log.genesis.name,
+    sets,
+    witnesses: [],
+    witnessesRequired: 0,
+  })
+}
+
+function wrongEntry(what: string): VerificationError {
+  return new VerificationError('ERR_VERIFY_GROUP', `${what}; what a replica says of the group is not believed.`)
+}

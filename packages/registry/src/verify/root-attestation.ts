@@ -1,0 +1,125 @@
+/**
+ * How a group follows the root log. A `registry` leaf brings a batch record of the root log under a checkpoint, and
+ * the key events since the leaf before. A replica believes them only together: the batch record names the newest event,
+ * each event names the one before it, and the cosigners of the root log have signed the batch record's tree.
+ *
+ * Expiry and `seen` of an event were checked by the root log, which alone can.
+ */
+import { decode, equalBytes } from '@cipherlog/core'
+import {
+  batchRecord as batchRecordCodec,
+  formatVersion,
+  group0,
+  type BatchRecord,
+  type GroupEntry,
+  type RegistryLeaf,
+} from '@cipherlog/format'
+import { leafHash, parseCheckpoint, parseNote, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
+import { type VerifiedCheckpoint, verifyCheckpoint } from './checkpoint-policy.ts'
+import { openEntry } from './group-directory.ts'
+import { changesPolicy } from '../events/operator-sets.ts'
+import { type CheckedKeyEvent, type Registry } from '../registry.ts'
+import { openPolicyChain, type PolicyView } from './policy-chain.ts'
+import { refuse } from '../model/refusal.ts'
+
+/** A registry that has followed the root log. */
+export interface FollowedRoot extends Word {
+  /** The registry after the events: a copy, if there are any. */
+  readonly registry: Registry
+  readonly events: readonly FollowedEvent[]
+  /** The entries of the directory that came with the word. */
+  readonly entries: readonly GroupEntry[]
+}
+
+/** What the root log says at one of its batch records. */
+interface Word {
+  readonly batchRecord: BatchRecord
+  /** Leaves of the root log up to the batch record, itself included. */
+  readonly treeSize: number
+  /** Until when this is known to hold, in milliseconds. */
+  readonly heardAt: number
+}
+
+/** A key event that now holds in a group. */
+export interface FollowedEvent extends Pick<CheckedKeyEvent, 'event' | 'signed'> {
+  /** Of a cosigner set: the leaf of its event in the root log, and the size that the old and the new set signed. */
+  readonly transition?: { readonly eventLeaf: number; readonly transitionSize: number }
+}
+
+/**
+ * Checks the word of the root log, and applies its key events to a copy of the registry.
+ * @param signed - the key events since the registry's head, in order.
+ * @param logTime - of the group: the events hold there from this time on.
+ * @throws RefusedError `ERR_REGISTRY_*`; VerificationError, PolicyError, DecodeError.
+ */
+export function followRoot(
+  registry: Registry,
+  { rootBatchRecord, tlogProof, policyChain, entries = [] }: RegistryLeaf,
+  signed: readonly Uint8Array[],
+  logTime: number,
+): FollowedRoot {
+  const next = signed.length === 0 ? registry : registry.copy()
+  const policy = policyChain === undefined ? undefined : openedPolicy(policyChain, registry)
+  const events = signed.map((event) => follow(next, event, policy, logTime))
+  const word = openWord(rootBatchRecord, tlogProof, policy ?? { verifyCheckpoint: (note) => checkpointOf(next, note) })
+  const { number, digest } = word.batchRecord.registryHead
+  if (number !== next.head.number || !equalBytes(digest, next.head.digest)) {
+    refuse('ERR_REGISTRY_NUMBER', `The root log is at key event ${number}, and the events lead to ${next.head.number}.`)
+  }
+  return { ...word, registry: next, events, entries: entries.map((entry) => openEntry(entry, word.batchRecord)) }
+}
+
+/**
+ * The batch record may be an older one than the last under its checkpoint. A group that was away for long then catches up
+ * in steps, because a log entry holds so many key events and no more.
+ */
+function openWord(batchRecord: Uint8Array, tlogProof: string, cosigners: Pick<PolicyView, 'verifyCheckpoint'>): Word {
+  const { index, proof, checkpoint: note } = parseTlogProof(tlogProof)
+  const { size, rootHash, cosignedAtSeconds } = cosigners.verifyCheckpoint(note)
+  verifyInclusion({ leafIndex: index, treeSize: size, rootHash, leafHash: leafHash(batchRecord), proof })
+  const record = decode(batchRecordCodec, batchRecord)
+  const heardAt = index === size - 1 ? cosignedAtSeconds * 1000 : record.logTime
+  return { batchRecord: record, treeSize: index + 1, heardAt }
+}
+
+function openedPolicy(policyChain: Uint8Array, { cluster, generation }: Registry): PolicyView {
+  const trust = { version: formatVersion, cluster, group: group0, generation } as const
+  return openPolicyChain(policyChain, { ...trust, witnesses: [], witnessesRequired: 0 })
+}
+
+function follow(
+  registry: Registry,
+  signed: Uint8Array,
+  policy: PolicyView | undefined,
+  logTime: number,
+): FollowedEvent {
+  const checked = registry.checkUnplaced(signed)
+  if (checked.kind === 'duplicate') refuse('ERR_REGISTRY_NUMBER', `The group has key event ${checked.number} already.`)
+  const { event, digest } = checked
+  if (!changesPolicy(event.operation)) {
+    registry.applyUnplaced(checked, undefined, logTime)
+    return { event, signed: checked.signed }
+  }
+  const set = policy?.cosignerSets.find((each) => equalBytes(each.digest, digest))
+  if (set?.transitionSize === undefined) {
+    refuse('ERR_REGISTRY_COSIGNERS', `The policy chain lacks the cosigner set of key event ${event.number}.`)
+  }
+  const { eventLeaf, transitionSize } = set
+  registry.applyUnplaced(checked, eventLeaf, logTime)
+  registry.noteTransition(transitionSize)
+  return { event, signed: checked.signed, transition: { eventLeaf, transitionSize } }
+}
+
+/** A checkpoint of the root log, by the cosigner sets that the group knows. */
+function checkpointOf(registry: Registry, note: string): VerifiedCheckpoint {
+  const { origin, genesis } = registry
+  // Attacker-controlled until it is verified below. Here it only selects the sets.
+  const { size } = parseCheckpoint(parseNote(note).text)
+  return verifyCheckpoint(note, {
+    origin,
+    clusterName: genesis.name,
+    sets: registry.setsFor(size),
+    witnesses: [],
+    witnessesRequired: 0,
+  })
+}
