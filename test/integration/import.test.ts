@@ -14,7 +14,7 @@ import type { Value } from '@cipherlog/client'
 import { longTest } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { quickenKeyring } from './quick-keyring.ts'
-import { toExactJson } from '../../packages/cli/src/exact-json.ts'
+import { toExactJson } from '../../packages/cli/src/arguments/exact-json.ts'
 
 const bin = fileURLToPath(new URL('../../packages/cli/bin/cipherlog.js', import.meta.url))
 const env = { CIPHERLOG_PASSPHRASE: 'of the tests' }

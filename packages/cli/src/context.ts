@@ -2,8 +2,8 @@
 import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
-import { createOutput, type Output, type Streams } from './output.ts'
-import { readPassphrase } from './passphrase.ts'
+import { createOutput, type Output, type Streams } from './terminal/output.ts'
+import { readPassphrase } from './terminal/passphrase.ts'
 
 /** Streams and environment of a process. Tests pass their own. */
 export interface Io extends Streams {

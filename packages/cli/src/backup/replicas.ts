@@ -13,8 +13,8 @@ import {
   type ClusterClient,
   type ClusterClientOptions,
 } from '@cipherlog/server'
-import { ClusterAdmin } from '../cluster/admin.ts'
-import { listedMembers } from '../cluster/local-members.ts'
+import { ClusterAdmin } from '../cluster/members/admin.ts'
+import { listedMembers } from '../cluster/members/local-members.ts'
 import { peersAddress } from '../cluster/node-files.ts'
 import { readBytes } from '../files.ts'
 

@@ -10,7 +10,7 @@ import { CipherlogError, systemRandom, toHex, type Random } from '@cipherlog/cor
 import { cosignersMax, type modes, roles, type Circuit } from '@cipherlog/format'
 import { encodeTrustPolicy, possessionOf } from '@cipherlog/registry'
 import { cosignerMemberOf, freePorts, generateNodeKeys, portProblem } from '@cipherlog/server'
-import type { Host } from '../hosts.ts'
+import type { Host } from '../arguments/hosts.ts'
 import { bundledCircuits, isDevelopment } from './circuits.ts'
 import { ignoreInGit } from '../git-ignore.ts'
 import { clusterFiles, hostDirectory } from './layout.ts'

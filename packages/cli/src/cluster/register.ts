@@ -9,7 +9,7 @@ import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles } from '@cipherlog/format'
 import { possessionOf } from '@cipherlog/registry'
 import { readText } from '../files.ts'
-import { everything } from '../grants.ts'
+import { everything } from '../arguments/grants.ts'
 import { clusterFiles } from './layout.ts'
 
 /** Adds the log's own identity as a client, unless it is one already. @returns whether it was added now. */

@@ -3,7 +3,7 @@
  * before its first character, as OWASP recommends, and an import of the file takes the tab away.
  */
 import type { Value } from '@cipherlog/client'
-import { toStrictJson } from '../exact-json.ts'
+import { toStrictJson } from '../arguments/exact-json.ts'
 
 /**
  * Where a spreadsheet may see the begin of a formula: at the begin of a text, and behind what separates cells where

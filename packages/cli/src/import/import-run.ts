@@ -14,7 +14,7 @@ import { UsageError } from '../exit-codes.ts'
 import { openStream } from '../files.ts'
 import { importRecords, type ImportOutcome, type ImportRecord } from './import-records.ts'
 import { emptyChain, ImportStateFile, type ImportState } from './import-state.ts'
-import { progressBar } from '../progress-bar.ts'
+import { progressBar } from '../terminal/progress-bar.ts'
 import { withLog } from '../session.ts'
 
 export interface SourceRecord extends ImportRecord {

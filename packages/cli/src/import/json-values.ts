@@ -5,7 +5,7 @@
  * It only finds where a record begins and ends. Whether that text is JSON is found out when it is parsed.
  */
 import { CipherlogError } from '@cipherlog/core'
-import type { Place } from '../exact-json.ts'
+import type { Place } from '../arguments/exact-json.ts'
 import { UsageError } from '../exit-codes.ts'
 
 export interface JsonText {

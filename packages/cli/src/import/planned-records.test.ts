@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream'
 import { expect, test } from 'vitest'
-import { toStrictJson } from '../exact-json.ts'
+import { toStrictJson } from '../arguments/exact-json.ts'
 import { exportedFields } from '../export/exported-fields.ts'
 import { plannedRecords, type ImportPlan, type PlannedRecord } from './planned-records.ts'
 

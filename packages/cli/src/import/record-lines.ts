@@ -3,7 +3,7 @@
  * mixes both is refused, and so is JSON that goes on in the next line.
  */
 import type { SubjectOptions, Value } from '@cipherlog/client'
-import { beginsLikeJson, jsonOf } from '../arguments.ts'
+import { beginsLikeJson, jsonOf } from '../arguments/arguments.ts'
 import { UsageError } from '../exit-codes.ts'
 import type { SourceRecord } from './import-run.ts'
 import { emptyChain, nextChain } from './import-state.ts'

@@ -1,6 +1,6 @@
 /** The records of a file or of standard input, in CSV, JSON Lines or JSON. */
 import type { Value } from '@cipherlog/client'
-import { parseExactJson, syntaxProblem, type Place } from '../exact-json.ts'
+import { parseExactJson, syntaxProblem, type Place } from '../arguments/exact-json.ts'
 import { UsageError } from '../exit-codes.ts'
 import { csvRows } from './csv-rows.ts'
 import { jsonValues } from './json-values.ts'

@@ -1,0 +1,91 @@
+/** Checks arguments of commands while they are read. A wrong one is a usage error that says what is expected. */
+import { fromHex } from '@cipherlog/core'
+import { parseExactJson, syntaxProblem, type Place } from './exact-json.ts'
+import { UsageError } from '../exit-codes.ts'
+
+/** @returns a parser for commander: a whole number from `min` to `max`. */
+export function integer(min: number, max: number): (text: string) => number {
+  return (text) => {
+    const value = Number(text)
+    if (/^\d{1,15}$/.test(text) && value >= min && value <= max) return value
+    throw new UsageError(`${JSON.stringify(text)} is not a whole number from ${min} to ${max}.`)
+  }
+}
+
+/** 16 bytes as 32 lowercase hex digits. @param what - such as `client`. */
+export function id(text: string, what: string): Uint8Array {
+  if (/^[0-9a-f]{32}$/.test(text)) return fromHex(text)
+  throw new UsageError(`${JSON.stringify(text)} is not a ${what} id, which has 32 lowercase hex digits.`)
+}
+
+/** Bytes of a fixed length as lowercase hex. */
+export function hexBytes(text: string, length: number, what: string): Uint8Array {
+  if (text.length === 2 * length && /^[0-9a-f]*$/.test(text)) return fromHex(text)
+  throw new UsageError(`${what} has ${2 * length} lowercase hex digits.`)
+}
+
+/** @param known - the possible values. */
+export function oneOf<T extends string>(text: string, known: readonly T[], what: string): T {
+  const found = known.find((name) => name === text)
+  if (found !== undefined) return found
+  throw new UsageError(`${JSON.stringify(text)} is not a ${what}; choose one of ${known.join(', ')}.`)
+}
+
+/** A whole number of a counter, of any size. */
+export function amount(text: string): bigint {
+  if (/^-?\d{1,20}$/.test(text)) return BigInt(text)
+  throw new UsageError(`${JSON.stringify(text)} is not an amount; give a whole number such as 1999.`)
+}
+
+/** A vector as JSON: `[1,2,3]`. */
+export function numbers(text: string): number[] {
+  let parsed: unknown
+  try {
+    parsed = JSON.parse(text)
+  } catch (cause) {
+    throw new UsageError(
+      `${JSON.stringify(text)} is not a vector; write it like [1,2,3] (${(cause as Error).message}).`,
+    )
+  }
+  if (Array.isArray(parsed) && parsed.length > 0 && parsed.every((item) => Number.isSafeInteger(item))) {
+    return parsed as number[]
+  }
+  throw new UsageError('A vector is a list of whole numbers, such as [1,2,3].')
+}
+
+/**
+ * A value from the command line: JSON if it is valid JSON, else the text itself.
+ * @throws UsageError, with line and column, if it begins like JSON and is not valid, or if it would not come back as it
+ *   was written: JSON drops some digits and names, and half a character cannot be stored.
+ */
+export function textOrJson(text: string): unknown {
+  const value = jsonOf(text, beginsLikeJson(text))
+  return value === undefined ? text : value
+}
+
+/**
+ * The value of `text` if it is JSON. Otherwise undefined, or an error if it must be JSON.
+ * @param where - stands before the place of a fault, such as `orders.json, `.
+ * @param begin - of the text in its file.
+ * @throws UsageError as {@link textOrJson}
+ */
+export function jsonOf(text: string, mustBeJson: boolean, where = '', begin?: Place): unknown {
+  const value = parseExactJson(text, where, begin)
+  if (value === undefined && mustBeJson) {
+    throw new UsageError(
+      `This looks like JSON and is none (${where}${syntaxProblem(text, begin)}). Correct it, or give --text to seal it as text.`,
+    )
+  }
+  return value
+}
+
+/**
+ * Whether the text looks like an object or a list, even with a fault. `[INFO] started`, `[x] done` and `{name} has
+ * left` do not.
+ */
+export function beginsLikeJson(text: string): boolean {
+  return jsonBegin.test(text) && !/^\s*\[[^[\]{}",]*\]\s*\S/.test(text)
+}
+
+const jsonBegin =
+  /^\s*(?:\{\s*(?:["'},]|\/[/*]|[\w$]+\s*:|$)|\[\s*(?:["'[\]{},]|\/[/*]|[-.]?\d|(?:true|false|null|NaN|-?Infinity)\b|$))/

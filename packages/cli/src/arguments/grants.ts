@@ -1,0 +1,66 @@
+/**
+ * Grants on the command line: `orders:put,delete`. `orders/*` stands for everything below `orders`, but not for
+ * `orders` itself.
+ */
+import type { Cipherlog } from '@cipherlog/client'
+import type { Grant } from '@cipherlog/format'
+import type { Context } from '../context.ts'
+import { UsageError } from '../exit-codes.ts'
+import { withGuest } from '../session.ts'
+
+/**
+ * Of the built-in state machines; `envelope`, which every writer of sealed values needs; and `read`, without which a
+ * namespace that is not public cannot be read, not even by who writes it.
+ */
+const allOperations: readonly string[] = ['envelope', 'put', 'delete', 'append', 'add', 'adjust', 'rekey', 'read']
+const writesNoEnvelope: readonly string[] = ['add', 'adjust', 'rekey', 'read', 'erase']
+
+/** Nothing brings back what is erased, so this is granted only by name, and to the client of the cluster's owner. */
+const eraseOperation = 'erase'
+
+export const everything: Grant = { namespaces: '*', operations: [...allOperations, eraseOperation] }
+
+/** @throws UsageError `ERR_USAGE`. Without operations, all of the built-in machines are granted. */
+export function parseGrant(text: string): Grant {
+  const [pattern, operations, ...rest] = text.split(':')
+  const chosen = operations?.split(',') ?? allOperations
+  const isWellFormed = chosen.every((name) => /^[a-z][a-z0-9-]{0,31}$/.test(name))
+  if (!/^(\*|[a-z0-9][a-z0-9._/-]*(\/\*)?)$/.test(pattern!) || rest.length > 0 || !isWellFormed) {
+    throw new UsageError(
+      `${JSON.stringify(text)} is not a grant; write it like orders:put,delete, or * for everything.`,
+    )
+  }
+  // A writer of sealed values also needs the envelope of their key.
+  const sealed = chosen.some((operation) => !writesNoEnvelope.includes(operation))
+  return { namespaces: pattern!, operations: [...new Set(sealed ? ['envelope', ...chosen] : chosen)] }
+}
+
+export const isBuiltIn = ({ operations }: Grant): boolean =>
+  operations.every((name) => name === eraseOperation || allOperations.includes(name))
+
+/**
+ * An application's own state machines have operations of their own. So any operation may be granted if such a machine
+ * runs. Otherwise an unknown operation is misspelt, and the useless grant would stay for ever.
+ * @throws UsageError `ERR_USAGE`
+ */
+export async function requireOperations(grants: readonly Grant[], { view }: Pick<Cipherlog, 'view'>): Promise<void> {
+  const { covers } = await import('@cipherlog/registry')
+  const own = view.current.registry.namespaces().filter(({ application }) => application !== undefined)
+  const misspelt = grants.find((grant) => !isBuiltIn(grant) && !own.some(({ name }) => covers(grant.namespaces, name)))
+  if (misspelt === undefined) return
+  throw new UsageError(
+    `${formatGrant(misspelt)}: choose from ${everything.operations.join(', ')}; others have a meaning only where an application's own state machine runs.`,
+  )
+}
+
+/** Checked before a command asks for a passphrase. */
+export async function checkGrants(context: Context, grants: readonly Grant[]): Promise<void> {
+  if (!grants.every(isBuiltIn)) await withGuest(context, (log) => requireOperations(grants, log))
+}
+
+/** For an option that may be repeated. */
+export function collectGrants(text: string, before: readonly Grant[] = []): Grant[] {
+  return [...before, parseGrant(text)]
+}
+
+export const formatGrant = ({ namespaces, operations }: Grant): string => `${namespaces}: ${operations.join(', ')}`

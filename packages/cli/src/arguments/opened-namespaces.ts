@@ -1,0 +1,50 @@
+/** Namespaces whose values a reader can open, as far as the log knows it. */
+import type { Cipherlog } from '@cipherlog/client'
+import { keysetsOf } from '@cipherlog/client/operator'
+import { equalBytes, toHex } from '@cipherlog/core'
+import { publicKeyOf } from '@cipherlog/crypto/signature'
+import type { KeysetMember } from '@cipherlog/format'
+import type { Registry } from '@cipherlog/registry'
+import { UsageError } from '../exit-codes.ts'
+
+export function namespacesOpenedBy(registry: Registry, reader: KeysetMember): string[] {
+  return keysetsOf(registry, reader).flatMap(({ id }) => namespacesOf(registry, id))
+}
+
+/** Names of the namespaces that are sealed for a keyset. */
+export function namespacesOf(registry: Registry, keyset: Uint8Array): string[] {
+  return registry
+    .namespaces()
+    .filter((namespace) => equalBytes(namespace.keyset, keyset))
+    .map(({ name }) => name)
+}
+
+/** Present readers of keysets whom no client names, so that revoking a client does not remove them. */
+export function readersWithoutClient(registry: Registry): { readonly reader: string; readonly opens: string[] }[] {
+  const named = new Set(registry.clients().map(({ reader }) => reader && toHex(reader.signingKey)))
+  const present = registry.keysets().flatMap(({ readers }) => [...readers.values()])
+  return [...new Map(present.map((member) => [toHex(member.signingKey), member]))]
+    .filter(([reader]) => !named.has(reader))
+    .map(([reader, member]) => ({ reader, opens: namespacesOpenedBy(registry, member) }))
+}
+
+/**
+ * The readers that a keyset keeps without one of them. Revoked clients leave too, as in every rotation.
+ * @param reader - its signing key in hex.
+ * @throws UsageError if it is no reader of the keyset, or the one of this keyring.
+ */
+export function membersWithout({ view, keyring }: Cipherlog, keyset: Uint8Array, reader: string): KeysetMember[] {
+  const { registry } = view.current
+  const present = [...registry.keyset(keyset)!.readers.values()]
+  const leaving = present.find(({ signingKey }) => toHex(signingKey) === reader.toLowerCase())
+  if (leaving === undefined) {
+    throw new UsageError(`${reader} is not a reader of this keyset. \`cipherlog clients list\` shows the readers.`)
+  }
+  const own = keyring.of('reader', registry.cluster).map(({ signingKey }) => toHex(publicKeyOf(signingKey)))
+  if (own.includes(toHex(leaving.signingKey))) {
+    throw new UsageError(`${reader} is the reader of this keyring. Only another reader can remove it.`)
+  }
+  const revoked = registry.clients().flatMap((client) => (client.revoked === undefined ? [] : (client.reader ?? [])))
+  const gone = new Set([leaving, ...revoked].map(({ signingKey }) => toHex(signingKey)))
+  return present.filter(({ signingKey }) => own.includes(toHex(signingKey)) || !gone.has(toHex(signingKey)))
+}

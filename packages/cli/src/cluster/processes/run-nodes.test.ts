@@ -1,0 +1,88 @@
+import { spawn, spawnSync } from 'node:child_process'
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { nodeFiles } from '../layout.ts'
+import { forgetEnded, removeNote, runningPid, stopRunning } from './pid-file.ts'
+import { startNodes } from './run-nodes.ts'
+
+let directory: string
+beforeAll(async () => (directory = await mkdtemp(join(tmpdir(), 'cipherlog-run-'))))
+afterAll(() => rm(directory, { recursive: true }))
+
+/** A process in the place of a node that never serves. */
+const startWith = () => [process.execPath, '-e', 'setTimeout(() => {}, 20_000)', '--']
+
+test('startNodes() notes a node before it serves, so that `down` finds it if the command is interrupted', async () => {
+  const node = nodeFiles(directory, 1)
+  await mkdir(node.directory, { recursive: true })
+  const started = expect(startNodes([node], { startWith })).rejects.toMatchObject({ code: 'ERR_NODE_START' })
+  await expect.poll(() => runningPid(node)).toBeDefined()
+  await expect(startNodes([node], { startWith })).rejects.toMatchObject({ code: 'ERR_ALREADY_RUNNING' })
+  expect(await stopRunning(node)).toBe(true)
+  await started
+  expect(await readdir(node.directory)).toEqual(['node.log'])
+})
+
+test('the end of a process does not hide the one that runs the node by then', async () => {
+  const node = nodeFiles(directory, 3)
+  await mkdir(node.directory, { recursive: true })
+  const started = expect(startNodes([node], { startWith })).rejects.toMatchObject({ code: 'ERR_NODE_START' })
+  await expect.poll(() => runningPid(node)).toBeDefined()
+  await forgetEnded(node)
+  expect(await stopRunning(node)).toBe(true)
+  await started
+  await forgetEnded(node)
+  expect(await readdir(node.directory)).toEqual(['node.log'])
+})
+
+test('of two commands that start a node at the same moment, one is refused, and the node is still found', async () => {
+  const node = nodeFiles(directory, 2)
+  await mkdir(node.directory, { recursive: true })
+  const both = Promise.allSettled([startNodes([node], { startWith }), startNodes([node], { startWith })])
+  await expect.poll(() => runningPid(node)).toBeDefined()
+  expect(await stopRunning(node)).toBe(true)
+  const codes = (await both).map(
+    (outcome) => outcome.status === 'rejected' && (outcome.reason as { code: string }).code,
+  )
+  expect(codes.toSorted()).toEqual(['ERR_ALREADY_RUNNING', 'ERR_NODE_START'])
+})
+
+test('`down` finds a node that is started again while it looks whether the one before has ended', async () => {
+  const node = nodeFiles(directory, 4)
+  const tools = join(directory, 'tools')
+  await mkdir(node.directory, { recursive: true })
+  await mkdir(tools)
+  const again = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', node.configFile])
+  const ended = new Promise((resolve) => again.once('exit', (_code, signal) => resolve(signal)))
+  // The question about the ended process is answered after the node runs again.
+  const { pid } = spawnSync('true')
+  await writeFile(node.pidFile, `${pid}\n`)
+  const script = `#!/bin/sh
+case "$*" in *" ${pid}") echo ${again.pid} > '${node.pidFile}'; exit 1;; esac
+PATH="$REAL_PATH" exec ps "$@"
+`
+  await writeFile(join(tools, 'ps'), script, { mode: 0o755 })
+  vi.stubEnv('REAL_PATH', process.env['PATH'])
+  vi.stubEnv('PATH', `${tools}:${process.env['PATH']}`)
+  try {
+    expect(await stopRunning(node)).toBe(true)
+    expect(await ended).toBe('SIGTERM')
+    expect(await readdir(node.directory)).toEqual([])
+  } finally {
+    vi.unstubAllEnvs()
+    again.kill('SIGKILL')
+  }
+})
+
+test('the note of a process is removed only if it still names that process', async () => {
+  const node = nodeFiles(directory, 5)
+  await mkdir(node.directory, { recursive: true })
+  await writeFile(node.pidFile, '12\n')
+  removeNote(node, '11\n')
+  expect([await readdir(node.directory), await readFile(node.pidFile, 'utf8')]).toEqual([['node.pid'], '12\n'])
+  removeNote(node, '12\n')
+  removeNote(node, '12\n')
+  expect(await readdir(node.directory)).toEqual([])
+})

@@ -1,0 +1,72 @@
+/** `cipherlog audit policy`: prints the keys with which other tools can verify the log, in C2SP's formats. */
+import { join } from 'node:path'
+import { encode, errorCode, toHex } from '@cipherlog/core'
+import type { TrustPolicy } from '@cipherlog/format'
+import type { PolicyView } from '@cipherlog/registry'
+import type { Command } from 'commander'
+import { clusterFiles } from '../../cluster/layout.ts'
+import { readProfile } from '../../cluster/profile.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { readBytes } from '../../files.ts'
+import { whateverThereIs, withGuest } from '../../session.ts'
+
+export function addAuditPolicy(audit: Command, io: Io): void {
+  audit
+    .command('policy')
+    .description('print the tlog-policy of the log, with its vkeys, for other C2SP tools and for witnesses')
+    .action(async (_options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const [{ noteKeysOf, PolicyView }, { formatVkey, parseVkey }, { readTrustPolicy }] = await Promise.all([
+        import('@cipherlog/registry'),
+        import('@cipherlog/merkle/verify'),
+        import('../../cluster/trust-policy.ts'),
+      ])
+      const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
+      const { found, size } = await currentPolicy(context, trustPolicy)
+      const policy = new PolicyView({ ...found, trustPolicy, witnesses: trustPolicy.witnesses.map(parseVkey) })
+      const { origin } = policy
+      const names = { origin, clusterName: policy.genesis.name }
+      const sets = policy.setsFor(size)
+      const keys = new Map(
+        sets.flatMap((set) => {
+          const { log } = noteKeysOf(set, names)
+          return set.members.map(({ peerId }, i) => [toHex(peerId), formatVkey(log[i]!)] as const)
+        }),
+      )
+      const policies = policy.tlogPolicies(size)
+      const logKeys = [...keys].map(([peerId, vkey]) => ({ peerId, vkey }))
+      context.output.result({ origin, size, policies, logKeys }, policies.join('\n').trimEnd())
+      context.output.note(
+        [
+          ...(policies.length > 1 ? ['Replicas are being replaced: both policies must hold for this size.'] : []),
+          'A tool that takes one key takes that of the replica whose checkpoint it reads:',
+          ...logKeys.map(({ peerId, vkey }) => `  ${peerId}  ${vkey}`),
+        ].join('\n'),
+      )
+    })
+}
+
+/** As the replicas have published it, also if no witness has signed yet. Before the first start, that of the genesis. */
+async function currentPolicy(
+  context: Context,
+  trustPolicy: TrustPolicy,
+): Promise<{ readonly found: Pick<PolicyView, 'openedGenesis' | 'cosignerSets'>; readonly size: number }> {
+  try {
+    return await withGuest(
+      context,
+      ({ view: { current } }) => Promise.resolve({ found: current.policy, size: current.checkpoint.size }),
+      whateverThereIs,
+    )
+  } catch (error) {
+    if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
+    const [{ openPolicyChain }, { policyChain }] = await Promise.all([
+      import('@cipherlog/registry'),
+      import('@cipherlog/format'),
+    ])
+    const signedGenesis = await readBytes(join(context.directory, clusterFiles.genesis))
+    context.output.note(
+      'No replica answers: these are the keys of the genesis. If replicas were added since, ask again later.',
+    )
+    return { found: openPolicyChain(encode(policyChain, [signedGenesis, []]), trustPolicy), size: 2 }
+  }
+}

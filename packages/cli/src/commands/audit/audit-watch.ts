@@ -1,0 +1,177 @@
+/** `cipherlog audit watch` follows a log as a service, and `cipherlog audit evidence` checks what that has found. */
+import { readFile } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { CipherlogError, formatDuration, toHex, utf8, VerificationError } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { oneOf } from '../../arguments/arguments.ts'
+import { clusterFiles } from '../../cluster/layout.ts'
+import { readProfile } from '../../cluster/profile.ts'
+import { contextOf, type Io } from '../../context.ts'
+import { parseDuration } from '../../arguments/duration.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { readText, replaceContent } from '../../files.ts'
+import type { GroupReport, ReplicaReport, WatchReport, WatchState } from '../../monitor/log-watch.ts'
+
+interface WatchOptions {
+  readonly policy?: string
+  readonly state?: string
+  readonly every: number
+  readonly depth: string
+  readonly once?: boolean
+}
+
+const depths = ['checkpoints', 'records'] as const
+/** Replicas sign an unchanged checkpoint every 20 s. */
+const silentMsMax = 600_000
+
+export function addAuditWatch(audit: Command, io: Io): void {
+  audit
+    .command('watch')
+    .description(
+      'follow a cluster from outside with all its logs, and end with exit code 1 and a file of evidence if one shows two histories',
+    )
+    .argument('[url...]', 'replicas or copies of the trail; default: the endpoints of --dir')
+    .option('--policy <file>', 'trust policy; default: that of --dir')
+    .option('--state <file>', 'what was seen so far; default: audit-watch.json beside the policy')
+    .option('--every <time>', 'time between two looks', parseDuration, 10_000)
+    .option('--depth <depth>', 'checkpoints; or records, which also hashes every record', 'records')
+    .option('--once', 'look once and end')
+    .action(async (urls: readonly string[], options: WatchOptions, command: Command) => {
+      const { output, directory } = contextOf(command, io)
+      const depth = oneOf(options.depth, depths, 'depth')
+      const policyFile = options.policy ?? join(directory, clusterFiles.trustPolicy)
+      const stateFile = resolve(options.state ?? join(dirname(policyFile), 'audit-watch.json'))
+      const endpoints = urls.length > 0 ? urls : (await readProfile(directory)).endpoints
+      const wrong = endpoints.find((url) => !/^https?:$/.test(URL.canParse(url) ? new URL(url).protocol : ''))
+      if (wrong !== undefined) throw new UsageError(`${wrong} is no URL such as https://10.0.0.1:7443.`)
+      const [{ LogWatch }, { remoteTrail }, { readTrustPolicy }] = await Promise.all([
+        import('../../monitor/log-watch.ts'),
+        import('../../monitor/remote-trail.ts'),
+        import('../../cluster/trust-policy.ts'),
+      ])
+      const stop = io.stopSignal()
+      const watch = new LogWatch({
+        trails: endpoints.map(remoteTrail),
+        trustPolicy: await readTrustPolicy(policyFile),
+        depth,
+        state: await readState(stateFile),
+      })
+      let said = ''
+      while (!stop.aborted) {
+        let report: WatchReport
+        try {
+          report = await watch.look()
+        } catch (error) {
+          throw await withEvidence(error, dirname(stateFile))
+        }
+        const { state, replicas, groups } = report
+        if (state !== undefined) await replaceContent(stateFile, JSON.stringify(state))
+        const silence = silenceOf(report)
+        const lines = [...replicas.map(formatReplica), ...formatGroups(report)]
+        const text = [...lines, ...(silence === undefined ? [] : [silence.message])].join('\n')
+        if (text !== said) {
+          const { origin, size } = state ?? {}
+          output.result({ time: new Date(), origin, size, replicas, groups, silent: silence !== undefined }, text)
+        }
+        said = text
+        if (options.once === true) {
+          if (silence !== undefined) throw silence
+          return
+        }
+        await sleep(options.every, undefined, { signal: stop }).catch(() => undefined)
+      }
+    })
+  audit
+    .command('evidence')
+    .description('check a file that shows a split view, offline; exit code 1 if it shows none')
+    .argument('<file>')
+    .option('--policy <file>', 'trust policy of the log; without it, compare the cluster that is printed')
+    .action(async (file: string, { policy }: { readonly policy?: string }, command: Command) => {
+      const { output } = contextOf(command, io)
+      const [{ describeSplitView, verifySplitView }, { readTrustPolicy }] = await Promise.all([
+        import('@cipherlog/registry'),
+        import('../../cluster/trust-policy.ts'),
+      ])
+      const trustPolicy = policy === undefined ? undefined : await readTrustPolicy(policy)
+      const found = verifySplitView(await readText(file), { trustPolicy })
+      const { origin, cluster, logKeys, checkpoints } = found
+      const signers = cluster === undefined ? `signed by ${logKeys.join(', ')}` : `cluster ${toHex(cluster)}`
+      output.result(
+        { origin, cluster, logKeys, checkpoints: checkpoints.map(({ size, rootHash }) => ({ size, rootHash })) },
+        `${describeSplitView(found)}\n${signers}`,
+      )
+      if (trustPolicy === undefined)
+        output.note('Compare this with the log that you know, or name its trust policy with --policy.')
+    })
+}
+
+/** Writes the evidence in an error to a file, which the new error names. */
+async function withEvidence(error: unknown, folder: string): Promise<unknown> {
+  const text = error instanceof VerificationError ? error.details['evidence'] : undefined
+  if (typeof text !== 'string') return error
+  const { sha256 } = await import('@cipherlog/crypto/hash')
+  const evidence = join(folder, `split-view-${toHex(sha256(utf8(text))).slice(0, 16)}.json`)
+  await replaceContent(evidence, text)
+  const message = `${(error as Error).message} It is in ${evidence}; \`cipherlog audit evidence\` checks it.`
+  return new VerificationError('ERR_VERIFY_SPLIT_VIEW', message, { details: { evidence } })
+}
+
+/** The error if nobody shows anything new of a log; undefined if somebody does. */
+function silenceOf({ replicas, groups, lacksGroups }: WatchReport): CipherlogError | undefined {
+  const newest = Math.max(...replicas.map(({ cosignedAt, problem }) => (problem === undefined ? (cosignedAt ?? 0) : 0)))
+  if (newest === 0) return new CipherlogError('ERR_UNAVAILABLE', 'No replica shows a checkpoint that can be accepted.')
+  const ageMs = Date.now() - newest
+  if (ageMs >= silentMsMax) {
+    return new CipherlogError('ERR_NOT_PUBLISHED', `The replicas have signed nothing for ${formatDuration(ageMs)}.`)
+  }
+  if (lacksGroups) {
+    const what = 'The cluster has groups, and no replica shows their list, so their logs are not followed'
+    return new CipherlogError('ERR_UNAVAILABLE', `${what}; name a node, such as https://10.0.0.1:7443.`)
+  }
+  const silent = groups.find(({ size, ended }) => size === undefined && !ended)
+  if (silent === undefined) return undefined
+  return new CipherlogError(
+    'ERR_UNAVAILABLE',
+    `No replica shows a checkpoint of group ${silent.group} that can be accepted.`,
+  )
+}
+
+function formatReplica({ url, size, witnessedSize, problem }: ReplicaReport): string {
+  const witnessed = witnessedSize === undefined ? '' : `, ${witnessedSize} of them witnessed`
+  return `${url}  ${size === undefined ? '' : `${size} leaves${witnessed}`}${problem === undefined ? '' : `  PROBLEM: ${problem}`}`
+}
+
+/**
+ * One line for all groups with which nothing is wrong. An ended group that nobody has any more has none. What is wrong with a
+ * whole node stands in its own line.
+ */
+export function formatGroups({ replicas, groups }: Pick<WatchReport, 'replicas' | 'groups'>): string[] {
+  const faulty = new Set(replicas.flatMap(({ url, problem }) => (problem === undefined ? [] : [new URL(url).origin])))
+  const problemsOf = ({ problems }: GroupReport): (readonly [string, string])[] =>
+    Object.entries(problems).filter(([url]) => !faulty.has(new URL(url).origin))
+  const isSound = (group: GroupReport): boolean => group.size !== undefined && problemsOf(group).length === 0
+  const sound = groups.filter(isSound)
+  const leaves = sound.reduce((sum, { size }) => sum + size!, 0)
+  const others = groups.filter((each) => !isSound(each) && !(each.ended && each.size === undefined))
+  return [
+    ...(sound.length === 0 ? [] : [`${sound.length} ${sound.length === 1 ? 'group' : 'groups'}  ${leaves} leaves`]),
+    ...others.flatMap((each) => [
+      `group ${each.group}  ${each.size === undefined ? 'no log' : `${each.size} leaves`}`,
+      ...problemsOf(each).map(([url, problem]) => `  ${url}  PROBLEM: ${problem}`),
+    ]),
+  ]
+}
+
+async function readState(file: string): Promise<WatchState | undefined> {
+  try {
+    return JSON.parse(await readFile(file, 'utf8')) as WatchState
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    if (!(error instanceof SyntaxError)) throw error
+    throw new CipherlogError(
+      'ERR_FILE',
+      `${file} is not what \`cipherlog audit watch\` writes; name another with --state.`,
+    )
+  }
+}

@@ -1,0 +1,95 @@
+/** `cipherlog witness`: runs a witness for other logs, and lets the log of this folder ask witnesses. */
+import { once } from 'node:events'
+import { join } from 'node:path'
+import { systemClock, systemRandom } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { contextOf, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+
+const listenDefault = '127.0.0.1:7300'
+
+export function addWitness(program: Command, io: Io): void {
+  const witness = program.command('witness').description('sign checkpoints of other logs, or have yours signed')
+  witness
+    .command('init')
+    .description('make a witness in a new folder, and print the line that logs need')
+    .argument('<folder>')
+    .requiredOption('--name <name>', 'its name, for ever, such as witness.example/w1')
+    .option('--url <url>', 'where logs will reach it', `http://${listenDefault}`)
+    .action(
+      async (folder: string, { name, url }: { readonly name: string; readonly url: string }, command: Command) => {
+        const { output } = contextOf(command, io)
+        if (!/^[^\s+]+$/.test(name) || !URL.canParse(url))
+          throw new UsageError(
+            'A name is not empty, and has no spaces and no plus; a URL is like https://witness.example.',
+          )
+        const { createWitness, vkeyOf } = await import('../../witness/witness-folder.ts')
+        const vkey = vkeyOf(await createWitness(folder, name, systemRandom))
+        output.result({ name, vkey, url }, `witness ${name} ${vkey} ${url}`)
+        output.note(
+          `Put the logs to sign for into ${folder}/logs: \`cipherlog audit policy\` prints the lines of a log.`,
+        )
+        output.note(`Then \`cipherlog witness run ${folder}\`. Never bring back an older copy of the folder.`)
+      },
+    )
+  witness
+    .command('run')
+    .description('sign for the logs that the folder names, until Ctrl-C')
+    .argument('<folder>')
+    .option('--listen <host:port>', 'plain HTTP; a proxy in front adds TLS', listenDefault)
+    .action(async (folder: string, { listen }: { readonly listen: string }, command: Command) => {
+      const { output } = contextOf(command, io)
+      const [{ parseAddress }, { runWitness }, { withLock }] = await Promise.all([
+        import('@cipherlog/server'),
+        import('../../witness/run-witness.ts'),
+        import('@cipherlog/client/lock'),
+      ])
+      const address = parseAddress(listen)
+      if (address === undefined) throw new UsageError(`${listen} is not host:port, such as ${listenDefault}.`)
+      const stop = io.stopSignal()
+      // Two processes could sign two histories.
+      await withLock(join(folder, 'lock'), async () => {
+        const { vkey, url, origins, server } = await runWitness(folder, address, {
+          clock: systemClock,
+          warn: (text) => output.note(text),
+          onSplitView: (origin, evidence) =>
+            output.result(
+              { alarm: 'split view', origin, evidence },
+              `SPLIT VIEW of ${origin}: the evidence is in ${evidence}`,
+            ),
+        })
+        output.result({ vkey, url, logs: origins() }, `${vkey}\nsigns for ${origins().length} logs at ${url}`)
+        if (!stop.aborted) await once(stop, 'abort')
+        server.close()
+        server.closeAllConnections()
+      })
+    })
+  witness
+    .command('ask')
+    .description('let the nodes of this folder ask outside witnesses, and this client demand their signatures')
+    .argument('<file>', 'a tlog-policy with `witness` lines, and a quorum if it is not a majority')
+    .action(async (file: string, _options: unknown, command: Command) => {
+      const { output, directory } = contextOf(command, io)
+      const [{ linesForHosts, useWitnesses }, { listNodes }, { runningPid }, { readProfile }] = await Promise.all([
+        import('../../cluster/witnesses.ts'),
+        import('../../cluster/layout.ts'),
+        import('../../cluster/processes/pid-file.ts'),
+        import('../../cluster/profile.ts'),
+      ])
+      const { settings, changed } = await useWitnesses(directory, file)
+      for (const node of await listNodes(directory)) {
+        const pid = await runningPid(node)
+        if (pid !== undefined) process.kill(pid, 'SIGHUP')
+      }
+      const { witnesses, witnesses_required: required } = settings
+      output.result(
+        { ...settings, changed },
+        `${required} of ${witnesses.length} witnesses must sign; ${changed.length} nodes of this folder ask them.`,
+      )
+      output.note('Give each witness what `cipherlog audit policy` prints.')
+      if ((await readProfile(directory)).endpoints.length <= changed.length) return
+      output.note(
+        `Until the nodes on other hosts ask them too, you cannot write. Add this to node.toml there, and reload each node. ${linesForHosts(settings)}`,
+      )
+    })
+}

@@ -1,0 +1,257 @@
+/**
+ * `cipherlog clients add`: a client that makes its keys elsewhere and sends a request (`cipherlog join`), one whose
+ * folder is made here, or one that sends its public key only.
+ */
+import { rm, writeFile } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import type { Cipherlog } from '@cipherlog/client'
+import type { Invited, LackingKeyset, Operator } from '@cipherlog/client/operator'
+import { toHex } from '@cipherlog/core'
+import type { Grant } from '@cipherlog/format'
+import type { Command } from 'commander'
+import { hexBytes } from '../../arguments/arguments.ts'
+import { clusterFiles } from '../../cluster/layout.ts'
+import { formatProfile, readProfile } from '../../cluster/profile.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { readBytes, requireAbsent, writeNew } from '../../files.ts'
+import { makeSecretFolder } from '../../git-ignore.ts'
+import { checkGrants, collectGrants, everything } from '../../arguments/grants.ts'
+import { readPassphrase } from '../../terminal/passphrase.ts'
+import { withOperator } from '../../session.ts'
+import { shown } from '../cluster/init.ts'
+
+interface AddOptions {
+  readonly read?: boolean
+  readonly label?: string
+  readonly grant: readonly Grant[]
+  readonly out?: string
+  readonly newPassphraseFile?: string
+  readonly publicKey?: string
+  readonly possession?: string
+}
+
+interface Registration {
+  readonly grants: Grant[]
+  readonly label?: string
+  /** Whether the client gets keys, and not only ciphertext. */
+  readonly reads: boolean
+}
+
+interface AddedClient {
+  readonly client: Uint8Array
+  readonly number?: number
+  readonly leaf?: number
+  readonly directory?: string
+  readonly invitation?: string
+  /** Holds the invitation, if it is too long to paste. */
+  readonly file?: string
+  readonly keysets?: Invited['keysets']
+  readonly lacking?: Invited['lacking']
+}
+
+const requestPrefix = 'cipherlog-request:'
+/** Longer lines go to a file: Linux passes no argument above 128 KiB. The secret of a key for vectors has 98 KB. */
+const lineLengthMax = 100_000
+
+const aboutAdding = `
+A colleague or a service runs \`cipherlog join https://host:port\` where it will work, and sends you the line that this prints:
+  cipherlog clients add alice --read LINE                  reads everything, from the first record on
+  cipherlog clients add shop --read --grant orders LINE    reads and writes orders
+Send back the line that comes out. Only the one who asked can open it.
+`
+
+export function addAddClient(clients: Command, io: Io): void {
+  clients
+    .command('add')
+    .description('add a client: one that sends a request, one whose folder is made here (--out), or a public key')
+    .argument('[name]', 'for people; public')
+    .argument('[request...]', 'the line that `cipherlog join` printed for the client')
+    .option('--read', 'let it open values too: those that are there, and those to come')
+    .option('--label <text>', 'the name, if the client has no request')
+    .option(
+      '--grant <pattern[:operations]>',
+      'such as orders:put,delete or orders:read; orders/* is what lies below orders; may be repeated; default: everything, or to read everything with --read',
+      collectGrants,
+      [],
+    )
+    .option('--out <folder>', 'make keys, and a folder with which the client connects (cipherlog --dir <folder>)')
+    .option(
+      '--new-passphrase-file <file>',
+      'passphrase of the new keyring; else CIPHERLOG_NEW_PASSPHRASE, else you are asked',
+    )
+    .option('--public-key <hex>', 'Ed25519 key of a client elsewhere, 32 bytes')
+    .option('--possession <hex>', 'its proof of possession for this cluster, 64 bytes')
+    .addHelpText('after', aboutAdding)
+    .action(async (name: string | undefined, rest: readonly string[], options: AddOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const words = [...(name === undefined ? [] : [name]), ...rest]
+      const at = words.findIndex((word) => word.includes(requestPrefix))
+      const request = at === -1 ? undefined : words.slice(at).join('')
+      const label = options.label ?? (words.slice(0, at === -1 ? words.length : at).join(' ') || undefined)
+      const { read: reads = false } = options
+      const grants = grantsOf(options.grant, reads)
+      await checkGrants(context, grants)
+      const registration = { grants, reads, ...(label === undefined ? {} : { label }) }
+      const added = await withFile(await addClient(context, request, options, registration), context.output.json)
+      const { reads: _, ...registered } = registration
+      context.output.result({ ...added, ...registered }, describe(added, registration))
+      explain(context, added, registration)
+    })
+}
+
+/** With `--read` alone a client reads everything and writes nothing. */
+function grantsOf(given: readonly Grant[], reads: boolean): Grant[] {
+  if (!reads) return given.length === 0 ? [everything] : [...given]
+  if (given.length === 0) return [{ namespaces: '*', operations: ['read'] }]
+  return given.map(({ operations, ...rest }) => ({ ...rest, operations: [...new Set([...operations, 'read'])] }))
+}
+
+async function addClient(
+  context: Context,
+  request: string | undefined,
+  { out, publicKey, possession, newPassphraseFile, read }: AddOptions,
+  registration: Registration,
+): Promise<AddedClient> {
+  if (request !== undefined) {
+    if (out !== undefined || publicKey !== undefined || possession !== undefined) {
+      throw new UsageError('A request brings its own keys; leave out --out, --public-key and --possession.')
+    }
+    return withOperator(context, (operator, log) => invite(context, operator, log, request, registration))
+  }
+  if (publicKey === undefined && possession === undefined) {
+    if (out !== undefined) return addLocalClient(context, resolve(out), newPassphraseFile, registration)
+    throw new UsageError(
+      'Have the client run `cipherlog join https://host:port` with the address of a replica, and add the line that it prints. Or make its folder here with --out <folder>.',
+    )
+  }
+  if (publicKey === undefined || possession === undefined) {
+    throw new UsageError('--public-key and --possession come together, from the client.')
+  }
+  if (out !== undefined) throw new UsageError('--out makes a key of its own; leave it out with --public-key.')
+  if (read === true) throw new UsageError('--read needs a request from the client, which `cipherlog join` prints.')
+  const keys = {
+    publicKey: hexBytes(publicKey, 32, '--public-key'),
+    possession: hexBytes(possession, 64, '--possession'),
+  }
+  const { reads: _, ...registered } = registration
+  return withOperator(context, async (operator, log) => {
+    const client = log.random.bytes(16)
+    const { number, leaf } = await operator.submit({ type: 'addClient', client, ...keys, ...registered })
+    return { client, number, leaf }
+  })
+}
+
+/** Writes an invitation that nobody can paste to a file. Programs get the text itself. */
+async function withFile(added: AddedClient, isForProgram: boolean): Promise<AddedClient> {
+  const { invitation, client } = added
+  if (isForProgram || invitation === undefined || invitation.length <= lineLengthMax) return added
+  const file = resolve(`${toHex(client)}.invitation`)
+  await writeNew(file, `${invitation}\n`)
+  return { ...added, file }
+}
+
+async function invite(
+  { output }: Context,
+  operator: Operator,
+  { view }: Cipherlog,
+  request: string,
+  registration: Registration,
+): Promise<AddedClient> {
+  const { event, ...invited } = await operator.invite(request, registration)
+  const { rulesVersion, readersChange } = view.current.registry
+  if (registration.reads && !readersChange) {
+    output.note(
+      `The log follows rules ${rulesVersion}: after each \`cipherlog keys rotate\` it needs a new invitation, by the same command. Once you have run \`cipherlog cluster rules 3\`, one more is enough.`,
+    )
+  }
+  return event === undefined ? invited : { ...invited, number: event.number, leaf: event.leaf }
+}
+
+/** Creates a folder like that of `init`, without nodes and without an operator's key. */
+async function addLocalClient(
+  context: Context,
+  directory: string,
+  newPassphraseFile: string | undefined,
+  registration: Registration,
+): Promise<AddedClient> {
+  const profile = await readProfile(context.directory)
+  const file = (name: keyof typeof clusterFiles): string => join(directory, clusterFiles[name])
+  const made = ['profile', 'keyring', 'trustPolicy'] as const
+  for (const name of made) await requireAbsent(file(name))
+  await context.passphrase()
+  const passphrase = await readPassphrase(
+    { ...context, file: newPassphraseFile, option: '--new-passphrase-file', variable: 'CIPHERLOG_NEW_PASSPHRASE' },
+    { confirm: true, question: "Passphrase for the new client's keyring: " },
+  )
+  return withOperator(context, async (operator, log) => {
+    await makeSecretFolder(directory)
+    try {
+      const added = await inviteHere(context, operator, log, { ...registration, path: file('keyring'), passphrase })
+      await writeFile(file('trustPolicy'), await readBytes(profile.trustPolicyFile))
+      const own = {
+        ...profile,
+        directory,
+        client: added.client,
+        trustPolicyFile: file('trustPolicy'),
+        keyringFile: file('keyring'),
+        memoryFile: file('memory'),
+      }
+      await writeFile(file('profile'), formatProfile(own))
+      return { ...added, directory }
+    } catch (error) {
+      // An incomplete client is useless and would block the next attempt.
+      for (const name of made) await rm(file(name), { force: true })
+      throw error
+    }
+  })
+}
+
+/** Makes a keyring here, and has it join as one elsewhere would. */
+async function inviteHere(
+  context: Context,
+  operator: Operator,
+  log: Cipherlog,
+  { path, passphrase, ...registration }: Registration & { readonly path: string; readonly passphrase: string },
+): Promise<AddedClient> {
+  const { createKeyringFile } = await import('@cipherlog/client')
+  const { acceptInvitation, requestToJoin } = await import('@cipherlog/client/operator')
+  const keyring = await createKeyringFile(path, { passphrase, label: registration.label ?? '' })
+  const request = await requestToJoin(keyring, log.cluster, log.random)
+  await keyring.save()
+  const { invitation, ...added } = await invite(context, operator, log, request, registration)
+  await acceptInvitation(keyring, invitation!)
+  await keyring.save()
+  return added
+}
+
+function describe({ client, leaf, directory, invitation, file }: AddedClient, { label, reads }: Registration): string {
+  const who = label === undefined ? toHex(client) : `${label} (${toHex(client)})`
+  if (file !== undefined) return shown(file)
+  if (invitation !== undefined) return `cipherlog join ${invitation}`
+  if (directory === undefined) return `Added client ${who} at leaf ${leaf}.`
+  const connects = `Added client ${who} at leaf ${leaf}. It connects with: cipherlog --dir ${shown(directory)} …`
+  return reads ? connects : `${connects}\nTo let it open values too: cipherlog keys share KEYSET ${shown(directory)}`
+}
+
+const reasons: Readonly<Record<LackingKeyset['why'], string>> = {
+  notReader: 'this keyring does not read it either; one of its readers can run the same command',
+  full: 'its key is too large for another reader',
+}
+
+/** Hints beside the line that is to be sent. */
+function explain(
+  { output }: Context,
+  { client, leaf, invitation, file, lacking = [] }: AddedClient,
+  { label, reads }: Registration,
+): void {
+  if (invitation !== undefined) {
+    const done = leaf === undefined ? 'was there already, with these rights' : `has its rights from leaf ${leaf} on`
+    const what =
+      file === undefined ? 'the line above' : 'the file above, which holds keys for vectors, for `cipherlog join FILE`'
+    output.note(`${label ?? toHex(client)} ${done}. Send back ${what}; only the one who asked can open it.`)
+  }
+  for (const { keyset, why } of lacking) output.note(`It cannot open keyset ${toHex(keyset)}: ${reasons[why]}.`)
+  if (reads)
+    output.note('What it has read, and the keys that it has, nobody can take back: `cipherlog clients revoke`.')
+}

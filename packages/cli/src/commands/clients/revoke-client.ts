@@ -1,0 +1,88 @@
+/** `cipherlog clients revoke`: ends a client, says what it can still read, and replaces the keys that it has. */
+import type { Cipherlog } from '@cipherlog/client'
+import type { AppliedEvent, FollowingGroup } from '@cipherlog/client/operator'
+import { toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { clientNamed } from '../../arguments/lookups.ts'
+import { confirm } from '../../terminal/confirm.ts'
+import { contextOf, type Io } from '../../context.ts'
+import { withOperator } from '../../session.ts'
+
+const aboutRevoking = `
+A revoked client writes nothing more, and replicas give it nothing that is not public. What it could read until now it can
+read for ever: it has the keys, and may have copies. With --yes, or if you agree, these keys are replaced at once, so that it
+opens nothing that is written from then on. With --json nothing is asked.
+`
+
+export function addRevokeClient(clients: Command, io: Io): void {
+  clients
+    .command('revoke')
+    .description('end a client for ever, from the position of this event on')
+    .argument('<client>', 'its id, or its label if no other client has it')
+    .requiredOption('--reason <text>', 'public, and for ever')
+    .option('--yes', 'replace the keys that it has, without a question')
+    .addHelpText('after', aboutRevoking)
+    .action(async (name: string, { reason, yes = false }: { reason: string; yes?: boolean }, command: Command) => {
+      const context = contextOf(command, io)
+      const { output } = context
+      const client = await clientNamed(context, name)
+      const { event, groups, opens, rotated } = await withOperator(context, async (operator, log) => {
+        const groups: FollowingGroup[] = []
+        const onGroup = (group: FollowingGroup): void => {
+          groups.push(group)
+          output.note(groupText(group, log.view.current.registry.groups?.registryAgeMsMax ?? 0))
+        }
+        const event = await operator.revokeClient(client, reason, { onGroup })
+        const opens = await openedBy(log, client)
+        if (opens.length > 0) {
+          const names = opens.flatMap(({ namespaces }) => namespaces).join(', ')
+          output.note(`${name} still opens all that was written until now in ${names}. Nobody can take that back.`)
+        }
+        const replace = opens.length > 0 && (yes || (await confirm(context, 'Replace the keys that it has?')))
+        return { event, groups, opens, rotated: replace ? (await operator.removeReader(client)).rotated : [] }
+      })
+      const replaced = rotated.length === 0 ? '' : ` It opens nothing that is written from now on.`
+      const left = opens.filter(({ keyset }) => !rotated.some((other) => toHex(other.keyset) === toHex(keyset)))
+      output.result(
+        { client, ...event, ...(groups.length === 0 ? {} : { groups }), opens, rotated },
+        `Revoked ${name}: nothing it signs is applied ${whereEnded(event, groups)}.${left.length === 0 ? replaced : ''}`,
+      )
+      if (opens.length === 0) {
+        output.note(
+          'If it was given keys, they still open what is sealed for them. `cipherlog keys rotate KEYSET` gives new values another key.',
+        )
+      }
+      for (const { keyset, namespaces } of left) {
+        output.note(
+          `It opens new values of ${namespaces.join(', ')} too, until a reader replaces the key: \`cipherlog keys rotate ${toHex(keyset)} --grace 0s\``,
+        )
+      }
+    })
+}
+
+/** Says of each group whether the client has ended there. */
+function groupText({ group, follows }: FollowingGroup, registryAgeMsMax: number): string {
+  if (follows) return `Group ${group} follows.`
+  return `Group ${group} is open: too few of its nodes answer, or they do not reach the root log. Once they do, it can take commands of this client for at most ${registryAgeMsMax / 1000} s more.`
+}
+
+function whereEnded({ leaf }: AppliedEvent, groups: readonly FollowingGroup[]): string {
+  if (groups.length === 0) return `after leaf ${leaf}`
+  const open = groups.filter(({ follows }) => !follows).length
+  return open === 0
+    ? `any more, in any of ${groups.length} groups`
+    : `any more in ${groups.length - open} of ${groups.length} groups`
+}
+
+/** Keysets that the log knows the client to open, with their namespaces. */
+async function openedBy(
+  { view }: Cipherlog,
+  client: Uint8Array,
+): Promise<{ readonly keyset: Uint8Array; readonly namespaces: readonly string[] }[]> {
+  const { keysetsOf } = await import('@cipherlog/client/operator')
+  const { namespacesOf } = await import('../../arguments/opened-namespaces.ts')
+  const { registry } = view.current
+  const reader = registry.client(client)?.reader
+  if (reader === undefined) return []
+  return keysetsOf(registry, reader).map(({ id }) => ({ keyset: id, namespaces: namespacesOf(registry, id) }))
+}

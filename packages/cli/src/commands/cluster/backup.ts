@@ -1,0 +1,323 @@
+/** `cipherlog backup`: a copy of what a restore needs, without keys. `cipherlog backup test` proves that it is enough. */
+import { mkdir, mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { CipherlogError } from '@cipherlog/core'
+import type { Cipherlog } from '@cipherlog/client'
+import type { BackupContents, ClusterClient } from '@cipherlog/server'
+import type { Command } from 'commander'
+import { integer } from '../../arguments/arguments.ts'
+import type { Checked } from '../../backup/checked-backup.ts'
+import type { FetchedBackup } from '../../backup/fetch-backup.ts'
+import { listNodes, nodeNumbered, type NodeFiles } from '../../cluster/layout.ts'
+import { stopRunning } from '../../cluster/processes/pid-file.ts'
+import { readProfile } from '../../cluster/profile.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { readBytes, requireWritable } from '../../files.ts'
+import { progressBar } from '../../terminal/progress-bar.ts'
+import { withOperator, withReadOnlyLog } from '../../session.ts'
+import { showAuditProgress } from '../audit/audit.ts'
+import { shown } from './init.ts'
+
+interface BackupOptions {
+  readonly node?: string
+  readonly keep?: number
+  readonly encryptTo?: readonly string[]
+}
+
+interface TestOptions {
+  readonly identity?: string
+  readonly scratch?: string
+}
+
+export function addBackup(program: Command, io: Io): void {
+  const backup = program
+    .command('backup')
+    .description('copy what a restore needs, while the nodes serve, and check it; no key is in it')
+    .argument('<folder>', 'new folder; with --keep, one with a backup for each run')
+    .option(
+      '--node <n>',
+      'number of a node here, or on a host of its own the folder with its node.toml; default: one that does not lead',
+    )
+    .option('--keep <n>', 'add a backup to the folder, and keep the newest n', integer(1, 10_000))
+    .option('--encrypt-to <recipient...>', 'public keys of age, such as age1…')
+    .action(async (folder: string, options: BackupOptions, command: Command) => {
+      await backUp(contextOf(command, io), resolve(folder), options)
+    })
+  backup
+    .command('test')
+    .description('restore a backup into a scratch folder, start it there, and read: says what that has proven')
+    .argument('[folder]', 'a backup, or a folder with several: then the newest one')
+    .option('--identity <file>', 'secret key of age, if it is encrypted')
+    .option('--scratch <folder>', 'where there is room for twice the backup; default: that of the system')
+    // A new folder may have the name `test`.
+    .addOption(backup.createOption('--node <n>').hideHelp())
+    .action(async (folder: string | undefined, options: TestOptions & BackupOptions, command: Command) => {
+      const context = contextOf(command, io)
+      if (folder !== undefined) await test(context, resolve(folder), options)
+      else if (options.node !== undefined) await backUp(context, resolve('test'), options)
+      else throw new UsageError('Name the folder of the backup that is to be tested.')
+    })
+  backup
+    .command('open')
+    .description('decrypt a backup into a new folder')
+    .argument('[backup]', 'an encrypted backup, or a folder with several: then the newest one')
+    .argument('[folder]', 'new folder')
+    .option('--identity <file>', 'secret key of age')
+    .addOption(backup.createOption('--node <n>').hideHelp())
+    .action(
+      async (
+        from: string | undefined,
+        to: string | undefined,
+        options: TestOptions & BackupOptions,
+        command: Command,
+      ) => {
+        const context = contextOf(command, io)
+        const { identity } = options
+        if (from === undefined && options.node !== undefined) {
+          await backUp(context, resolve('open'), options)
+          return
+        }
+        if (from === undefined || to === undefined || identity === undefined)
+          throw new UsageError('Name the backup, a new folder, and by --identity the file with the key.')
+        await requireWritable(resolve(to))
+        const { backupAt, makeBackup } = await import('../../backup/kept-backups.ts')
+        const { decryptTo } = await import('../../backup/decrypted-backup.ts')
+        const backup = await backupAt(resolve(from))
+        await makeBackup(resolve(to), (folder) => decryptTo(folder, backup, identity))
+        context.output.result({ backup, folder: resolve(to) }, `Decrypted ${shown(backup)} into ${shown(resolve(to))}.`)
+      },
+    )
+}
+
+async function backUp(context: Context, folder: string, options: BackupOptions): Promise<void> {
+  const { node: chosen, keep, encryptTo: recipients = [] } = options
+  if (keep === undefined) await requireWritable(folder)
+  if (recipients.length > 0) {
+    const { encrypterTo } = await import('../../backup/age-keys.ts')
+    await encrypterTo(recipients)
+  }
+  const node = chosen === undefined ? undefined : await nodeAt(context, chosen)
+  const replicas = await openReplicas(context, node)
+  if (replicas === undefined) {
+    if (keep !== undefined || recipients.length > 0) {
+      const message = `Node ${chosen} does not run. Start it, or copy its disk into a new folder, without --keep and --encrypt-to.`
+      throw new CipherlogError('ERR_UNAVAILABLE', message)
+    }
+    await copyStopped(context, folder, node!)
+    return
+  }
+  const { fetchBackup } = await import('../../backup/fetch-backup.ts')
+  const { addBackupTo, makeBackup } = await import('../../backup/kept-backups.ts')
+  const { checkedBackup, requireAllGroups } = await import('../../backup/checked-backup.ts')
+  const fetch = (to: string, earlier: readonly string[]): Promise<FetchedBackup> => {
+    const start = performance.now()
+    return fetchBackup(replicas.first, {
+      ...{ to, earlier, others: () => replicas.others() },
+      mark: () => replicas.mark(),
+      onProgress: (done, total) => context.output.progress(progressBar(done, total, performance.now() - start)),
+    })
+  }
+  const make = (to: string, earlier: readonly string[]) =>
+    checkedBackup({ target: folder, to, earlier, recipients, fetch, onProgress: showAuditProgress(context.output) })
+  try {
+    if (keep === undefined) {
+      const made = await makeBackup(folder, make)
+      requireAllGroups(made, howToComplete(folder))
+      showBackup(context, folder, made)
+      return
+    }
+    const { made, path, removed } = await addBackupTo(folder, keep, async (to, earlier) => {
+      const contents = await make(to, earlier)
+      requireAllGroups(contents, 'No older backup was removed. Start a node that has the group, and try again.')
+      return contents
+    })
+    await replicas.tell(made.time)
+    showBackup(context, path, { ...made, removed })
+  } finally {
+    await replicas.close()
+  }
+}
+
+/** Replicas that run. */
+interface Replicas {
+  readonly first: ClusterClient
+  readonly others: () => Promise<readonly ClusterClient[]>
+  /** For a cluster with many logs: sets the moment at which they are copied, and waits until all have reached it. */
+  readonly mark: () => Promise<void>
+  /** Says when the newest backup was made, so that a node can warn if none follows. */
+  readonly tell: (time: number) => Promise<void>
+  readonly close: () => Promise<void>
+}
+
+/** @param node - undefined: any that does not lead. @returns undefined if that node does not run. */
+async function openReplicas(context: Context, node: ChosenNode | undefined): Promise<Replicas | undefined> {
+  const { keysOf, listedIn, logOf, othersOf, replicaOf } = await import('../../backup/replicas.ts')
+  const opened: ClusterClient[] = []
+  let ownLog: Promise<Cipherlog> | undefined
+  const logBy = ({ configFile }: ChosenNode): Promise<Cipherlog> => (ownLog ??= logOf(configFile))
+  const all = async (): Promise<readonly ClusterClient[]> => {
+    const { openAdmin } = await import('../../cluster/members/local-members.ts')
+    const found =
+      node === undefined
+        ? await (await withReadOnlyLog(context, (log) => openAdmin(context.directory, log))).replicas()
+        : await listedIn(await logBy(node), node.configFile)
+    opened.push(...found)
+    return found
+  }
+  const first = node === undefined ? (await all())[0] : await replicaOf(node.configFile)
+  if (first === undefined) {
+    if (node !== undefined) return undefined
+    throw new CipherlogError(
+      'ERR_UNAVAILABLE',
+      'No replica answers; look whether they run, with `cipherlog cluster status`.',
+    )
+  }
+  if (node !== undefined) opened.push(first)
+  const others = async (): Promise<readonly ClusterClient[]> =>
+    (node === undefined ? opened : await all()).filter((client) => client !== first)
+  return {
+    first,
+    others,
+    async tell(time) {
+      if (node !== undefined && opened.length === 1) opened.push(...(await othersOf(node.configFile)))
+      // One that does not answer now is told the next time.
+      await Promise.allSettled(opened.map((client) => client.backup(`/${time}`, { method: 'POST' })))
+    },
+    async mark() {
+      const { markBackup } = await import('../../backup/mark-backup.ts')
+      context.output.progress('Waiting for all groups …')
+      const byOperator = async (): Promise<void> => void (await withOperator(context, markBackup))
+      if (node === undefined) return byOperator()
+      const log = await logBy(node)
+      const { threshold } = log.view.current.registry.operators
+      if (threshold > 1) {
+        const message = `${threshold} operators have to sign the moment at which many logs are copied; run this command where their keys are, without --node.`
+        throw new CipherlogError('ERR_KEY_MISSING', message)
+      }
+      const { Operator } = await import('@cipherlog/client/operator')
+      if (await markBackup(new Operator(log, { signers: [] }), log, await keysOf(node.configFile))) return
+      // The folder of the cluster has an operator's key.
+      if (node.files !== undefined) return byOperator()
+      context.output.note(
+        'Another backup was made in the last ten minutes. This one is as of the same moment, and has nothing that was written later.',
+      )
+    },
+    async close() {
+      for (const client of opened) client.close()
+      await (await ownLog)?.close()
+    },
+  }
+}
+
+interface ChosenNode {
+  readonly configFile: string
+  /** Undefined for a folder outside the cluster directory. */
+  readonly files: NodeFiles | undefined
+}
+
+async function nodeAt({ directory }: Context, chosen: string): Promise<ChosenNode> {
+  if (!/^\d+$/.test(chosen)) return { configFile: join(chosen, 'node.toml'), files: undefined }
+  const files = await nodeNumbered(directory, integer(1, 99)(chosen))
+  return { configFile: files.configFile, files }
+}
+
+function showBackup(
+  { output }: Context,
+  folder: string,
+  contents: BackupContents &
+    Partial<FetchedBackup> & { readonly checked: Checked; readonly removed?: readonly string[] },
+): void {
+  output.progress(undefined)
+  const { treeSize, envelopes, groups, newFiles, checked, removed = [] } = contents
+  const fetched = newFiles === undefined ? '' : ` ${newFiles} files are new.`
+  output.result(
+    { folder, ...contents },
+    `Backed up ${treeSize} leaves and the wraps of ${envelopes} envelopes to ${shown(folder)}.${fetched}`,
+  )
+  if (groups !== undefined) output.note(`It has ${groups.copied.length} groups.`)
+  if (removed.length > 0) output.note(`Removed ${removed.map(shown).join(', ')}.`)
+  if (checked !== 'files') return
+  output.note(
+    "Its files are whole. The log has an application's own state machine, so verdicts and wrapped keys were not checked: `rebuildState` of the audit package does that with the machine.",
+  )
+}
+
+const howToComplete = (folder: string): string =>
+  `The rest is in ${shown(folder)}. Start a node that has the group, and make another backup. Or run this command on its host before the next backup, and put the folders below \`groups\` and \`envelopes\` together.`
+
+/** Copies the disk of a node that does not run. A node has only some of the groups, so others may have to rest. */
+async function copyStopped(context: Context, folder: string, node: ChosenNode): Promise<void> {
+  const { addToBackup, backUp } = await import('@cipherlog/server')
+  const { makeBackup } = await import('../../backup/kept-backups.ts')
+  const { checkBackup, requireAllGroups } = await import('../../backup/checked-backup.ts')
+  const data = await dataOf(node.configFile)
+  context.output.progress('Copying …')
+  const made = await makeBackup(folder, async (to) => {
+    let contents = await backUp({ ...data, to })
+    for (const other of node.files === undefined ? [] : await listNodes(context.directory)) {
+      if (other.number === node.files?.number || (contents.groups?.missing.length ?? 0) === 0) continue
+      const options = { ...(await dataOf(other.configFile)), to }
+      contents = await resting(other, () => addToBackup(options, contents))
+    }
+    return { ...contents, checked: await checkBackup(to, contents, showAuditProgress(context.output)) }
+  })
+  requireAllGroups(made, howToComplete(folder))
+  showBackup(context, folder, made)
+}
+
+async function test(context: Context, folder: string, { identity, scratch = tmpdir() }: TestOptions): Promise<void> {
+  const { output } = context
+  const profile = await readProfile(context.directory)
+  const passphrase = await context.passphrase()
+  const { backupAt } = await import('../../backup/kept-backups.ts')
+  const { withDecrypted } = await import('../../backup/decrypted-backup.ts')
+  const { testBackup } = await import('../../restore/test-restore.ts')
+  const backup = await backupAt(folder)
+  await mkdir(resolve(scratch), { recursive: true })
+  // Nobody else can have made it, or look into it.
+  const place = await mkdtemp(join(resolve(scratch), 'cipherlog-test-'))
+  const tested = await withDecrypted(backup, { identity, scratch: place }, (plain) =>
+    testBackup(profile, {
+      ...{ backup: plain, scratch: place, passphrase },
+      onProgress: showAuditProgress(output),
+      onStep: (step) => output.progress(step),
+    }),
+  ).finally(() => rm(place, { recursive: true, force: true }))
+  output.progress(undefined)
+  const lines = tested.namespaces.map(
+    ({ namespace, machine, read, unreadable }) =>
+      `read      ${namespace} (${machine}): ${read} opened${unreadable === 0 ? '' : `, ${unreadable} for which this keyring has no key`}`,
+  )
+  output.result(
+    { backup, ...tested },
+    [
+      `backup    ${shown(backup)}`,
+      `audited   ${tested.treeSize} leaves, from the first one on: every signature, verdict and sum`,
+      'started   one node on this machine, as the next generation',
+      ...lines,
+      'A cluster can go on from this backup.',
+    ].join('\n'),
+  )
+}
+
+/** Runs `work` while a node is stopped, and starts the node again if it ran. */
+export async function resting<T>(node: NodeFiles | undefined, work: () => Promise<T>): Promise<T> {
+  const { startNodes } = await import('../../cluster/processes/run-nodes.ts')
+  const ran = node !== undefined && (await stopRunning(node))
+  try {
+    return await work()
+  } finally {
+    if (ran) await startNodes([node], { detached: true })
+  }
+}
+
+/** Paths and identity of a node, from its configuration. */
+export async function dataOf(configFile: string) {
+  const { loadConfig, readNodeKeys } = await import('@cipherlog/server')
+  const { clusterOfSigned } = await import('@cipherlog/registry')
+  const { config } = await loadConfig({ file: configFile, env: {}, flags: {} })
+  const { peerId } = await readNodeKeys(config.keysFile)
+  return { dataDir: config.dataDir, cluster: clusterOfSigned(await readBytes(config.genesisFile)), peerId }
+}

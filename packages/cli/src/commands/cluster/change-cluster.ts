@@ -1,0 +1,41 @@
+/** Runs a change of who takes part in a cluster, and shows its steps. */
+import type { Cipherlog } from '@cipherlog/client'
+import type { ClusterAdmin } from '../../cluster/members/admin.ts'
+import type { Progress } from '../../cluster/members/change-members.ts'
+import { withAdmin } from '../../cluster/members/replica-rows.ts'
+import type { Context } from '../../context.ts'
+import { progressBar } from '../../terminal/progress-bar.ts'
+import { ofAnyAge, withLog } from '../../session.ts'
+
+/**
+ * Changes need the operators' signature on the log and the leader. Until a new cosigner has signed, there may be no new
+ * checkpoint, and the command that starts this cosigner must still connect. An event that was signed with an outdated
+ * view is refused.
+ */
+export function changeCluster<T>(
+  context: Context,
+  use: (log: Cipherlog, admin: ClusterAdmin, progress: Progress) => Promise<T>,
+): Promise<T> {
+  return withLog(context, (log) => withAdmin(context, log, (admin) => use(log, admin, showProgress(context))), ofAnyAge)
+}
+
+const steps = {
+  list: 'Listing the replica among the cosigners …',
+  learn: 'Making it a learner …',
+  'catch-up': 'It catches up',
+  trail: 'It fetches the older part of the log',
+  vote: 'Making it a voter …',
+  publish: 'It publishes',
+  unlist: 'Taking it from the list of cosigners …',
+  leave: 'Ending its part …',
+} as const
+
+function showProgress({ output }: Context): Progress {
+  const start = performance.now()
+  return (step, done, total) =>
+    output.progress(
+      done === undefined || total === undefined
+        ? steps[step]
+        : `${steps[step]} ${progressBar(done, total, performance.now() - start)}`,
+    )
+}

@@ -1,0 +1,97 @@
+/** `cipherlog cluster nodes`: the nodes of a cluster with their zones, and those that retire. */
+import type { NodeInfo } from '@cipherlog/client/operator'
+import { fromHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { confirm } from '../../terminal/confirm.ts'
+import { contextOf, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { zoneArgument } from '../../arguments/hosts.ts'
+import { withOperator, withReadOnlyLog } from '../../session.ts'
+import { table } from '../../terminal/table.ts'
+import { changeCluster } from './change-cluster.ts'
+import { peerIdNamed } from '../../arguments/named-node.ts'
+
+export function addClusterNodes(cluster: Command, io: Io): void {
+  const nodes = cluster
+    .command('nodes')
+    .description('the nodes of a cluster: zones, groups, and who has retired')
+    .action(async (_options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const { listNodes } = await import('@cipherlog/client/operator')
+      const found = await withReadOnlyLog(context, listNodes)
+      context.output.result(found, nodeRows(found))
+    })
+
+  nodes
+    .command('zone')
+    .description('say where a node is: groups are spread over zones, which fail one at a time')
+    .argument('<node>', 'its number here, or its peer id')
+    .argument('<zone>', 'such as a room, a data centre or a provider; public', zoneArgument)
+    .action(async (name: string, zone: string, _options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const peerId = await peerIdNamed(context, name)
+      const { number } = await withOperator(context, (operator) => operator.setZone(fromHex(peerId), zone))
+      context.output.result({ peerId, zone, event: number }, `${peerId} is in zone ${zone}.`)
+    })
+
+  nodes
+    .command('promote')
+    .description('have a node that follows the root log sign for it and vote')
+    .argument('<node>', 'its number here, or its peer id')
+    .action(async (name: string, _options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const peerId = await peerIdNamed(context, name)
+      await changeCluster(context, async (log, admin, progress) => {
+        const { promoteNode } = await import('../../cluster/members/change-part.ts')
+        await promoteNode(log, admin, peerId, progress)
+      })
+      context.output.result({ peerId, isCosigner: true }, `${peerId} signs for the root log, and votes.`)
+    })
+
+  nodes
+    .command('demote')
+    .description('have a node only follow the root log, without a vote; it keeps its groups')
+    .argument('<node>', 'its number here, or its peer id')
+    .action(async (name: string, _options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const peerId = await peerIdNamed(context, name)
+      await changeCluster(context, async (log, admin, progress) => {
+        const { demoteNode } = await import('../../cluster/members/change-part.ts')
+        await demoteNode(log, admin, peerId, progress)
+      })
+      context.output.result({ peerId, isCosigner: false }, `${peerId} follows the root log, and has no vote in it.`)
+    })
+
+  nodes
+    .command('retire')
+    .description('take all groups from a node, and give it none any more, for ever')
+    .argument('<node>', 'its number here, or its peer id')
+    .option('--yes', 'do not ask')
+    .action(async (name: string, { yes = false }: { readonly yes?: boolean }, command: Command) => {
+      const context = contextOf(command, io)
+      const peerId = await peerIdNamed(context, name)
+      if (!yes && !(await confirm(context, `Retire ${peerId} for ever?`))) {
+        throw new UsageError('The node has not retired. To retire it without a question, add --yes.')
+      }
+      const { number } = await withOperator(context, (operator) => operator.retireNode(fromHex(peerId)))
+      context.output.result(
+        { peerId, event: number },
+        `${peerId} retires. When \`cipherlog cluster nodes\` shows no groups for it, \`cipherlog cluster remove\` ends its part.`,
+      )
+    })
+}
+
+/** Without the nodes that have left: they stay listed for ever. */
+export function nodeRows(nodes: readonly NodeInfo[]): string {
+  const present = nodes.filter(({ isCosigner, isRetired, groups }) => isCosigner || !isRetired || groups.length > 0)
+  return table(
+    ['node', 'zone', 'root log', 'groups', ''],
+    present.map(({ peerId, zone = '', isCosigner, isRetired, groups }) => [
+      peerId,
+      zone,
+      isCosigner ? 'signs' : 'follows',
+      String(groups.length),
+      isRetired ? 'retired' : '',
+    ]),
+  )
+}

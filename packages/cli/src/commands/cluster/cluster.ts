@@ -1,0 +1,231 @@
+/** `cipherlog cluster`: shows and changes the members of a running cluster. */
+import { toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { integer } from '../../arguments/arguments.ts'
+import type { ClusterAdmin, ClusterStatus } from '../../cluster/members/admin.ts'
+import type { NewMember } from '../../cluster/members/change-members.ts'
+import type { HostOptions } from '../../cluster/members/host-members.ts'
+import type { AddedNode } from '../../cluster/members/local-members.ts'
+import type { NodeAddress } from '../../cluster/node-files.ts'
+import { readStatus, type ReplicaRow } from '../../cluster/members/replica-rows.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { hostArgument, requireHosts } from '../../arguments/hosts.ts'
+import { table } from '../../terminal/table.ts'
+import { warningLines } from '../../terminal/warnings.ts'
+import { asGuest } from './as-guest.ts'
+import { changeCluster } from './change-cluster.ts'
+import { addClusterGroups } from '../groups/groups.ts'
+import { addClusterNodes } from './cluster-nodes.ts'
+import { addClusterRules } from './cluster-rules.ts'
+import { movingSteps, shown } from './init.ts'
+import { nodeHere, peerIdNamed } from '../../arguments/named-node.ts'
+
+/** A replica on another machine: its host, or the output of `cipherlog-node member` there and its addresses. */
+interface RemoteOptions {
+  readonly host?: string
+  readonly basePort?: number
+  readonly member?: string
+  readonly peersAddress?: string
+  readonly api?: string
+  /** Folder of the backup from which the cluster was restored. */
+  readonly backup?: string
+  readonly forGroups?: boolean
+}
+
+export function addCluster(program: Command, io: Io): void {
+  const cluster = program.command('cluster').description('who takes part, and how that is changed')
+
+  cluster
+    .command('status')
+    .description('each replica: its part, its log, its disk')
+    .action(async (_options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const status = await asGuest(context, readStatus)
+      context.output.result(status, formatClusterStatus(status))
+    })
+
+  remote(cluster.command('add'))
+    .option(
+      '--for-groups',
+      'in a cluster with many logs: it does not sign for the root log; so it is by default once 5 others do',
+    )
+    .description('add a replica: made and started here, or for a host of its own (--host, --member)')
+    .action(async (options: RemoteOptions, command: Command) => {
+      const context = contextOf(command, io)
+      if (options.host !== undefined) return fromHost(context, { ...options, host: options.host })
+      const elsewhere = await readMember(options)
+      const added = await changeCluster(context, async (log, admin, progress) => {
+        const { addLocal, addRemote } = await import('../../cluster/members/local-members.ts')
+        if (elsewhere !== undefined) return addRemote(context.directory, log, admin, elsewhere, progress)
+        return addLocal(context.directory, log, admin, progress, options)
+      })
+      context.output.result(added, `${described(added)} ${partOf(added)}.`)
+    })
+
+  remote(cluster.command('replace'))
+    .description('replace a replica that lost its disk by its next incarnation, in one change')
+    .argument('<replica>', 'number of the node here, or peer id of what is replaced')
+    .action(async (replica: string, options: RemoteOptions, command: Command) => {
+      const context = contextOf(command, io)
+      if (options.host !== undefined) {
+        return fromHost(context, { ...options, host: options.host, instead: await peerIdNamed(context, replica) })
+      }
+      const elsewhere = await readMember(options)
+      const added = await changeCluster(context, async (log, admin, progress) => {
+        const { replaceLocal, replaceRemote } = await import('../../cluster/members/local-members.ts')
+        if (elsewhere !== undefined) {
+          const instead = await peerIdNamed(context, replica)
+          return replaceRemote(context.directory, log, admin, instead, elsewhere, progress)
+        }
+        return replaceLocal(await nodeHere(context, replica), context.directory, log, admin, progress, options.backup)
+      })
+      context.output.result(added, `${described(added)} ${partOf(added)} in the place of ${replica}.`)
+    })
+
+  cluster
+    .command('remove')
+    .description('end the part of a replica in the cluster, for ever')
+    .argument('<replica>', 'number of the node here, or peer id')
+    .option('--force', 'even if too few of the others have the whole trail')
+    .action(async (replica: string, { force = false }: { force?: boolean }, command: Command) => {
+      const context = contextOf(command, io)
+      const peerId = await peerIdNamed(context, replica)
+      const files = await changeCluster(context, async (log, admin, progress) => {
+        const { removeReplica } = await import('../../cluster/members/local-members.ts')
+        return removeReplica(context.directory, log, admin, peerId, { force, progress })
+      })
+      const where = files === undefined ? 'still where it ran' : `now in ${shown(files)}`
+      context.output.result({ removed: peerId, files }, `${peerId} takes no part any more. Its files are ${where}.`)
+    })
+
+  cluster
+    .command('transfer')
+    .description('hand leadership to another replica, such as before the leader is stopped')
+    .argument('[replica]', 'number of the node here, or peer id; default: the voter that is furthest')
+    .action(async (replica: string | undefined, _options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const to = replica === undefined ? undefined : await peerIdNamed(context, replica)
+      const { leaderId, before } = await asGuest(context, (admin) => transfer(admin, to))
+      context.output.result({ leaderId }, `${leaderId} leads${before ? ' already' : ''}.`)
+    })
+
+  addClusterGroups(cluster, io)
+  addClusterNodes(cluster, io)
+  addClusterRules(cluster, io)
+}
+
+/** Adds or replaces a replica on a host of its own: the first call makes its folder, the second one brings it in. */
+async function fromHost(context: Context, options: HostOptions): Promise<void> {
+  await requireHosts([{ name: options.host }], undefined)
+  const { output, directory } = context
+  const node = await changeCluster(context, async (log, admin, progress) => {
+    const { bringInFromHost } = await import('../../cluster/members/host-members.ts')
+    return bringInFromHost(directory, log, admin, options, progress)
+  })
+  if (!('folder' in node)) {
+    const place = options.instead === undefined ? '' : ` in the place of ${options.instead}`
+    output.result(node, `${described(node)} ${partOf(node)}${place}.`)
+    return
+  }
+  const steps = movingSteps(node.folder, options.host)
+  output.result(
+    node,
+    [`Made a replica for ${options.host}. Move it there, start it, and repeat this command:`, '', ...steps].join('\n'),
+  )
+}
+
+/** @returns the new leader, and whether it is the old one although another was requested. */
+export async function transfer(
+  admin: Pick<ClusterAdmin, 'status' | 'transferLeadership'>,
+  to: string | undefined,
+): Promise<{ leaderId: string; before: boolean }> {
+  const { role, peerId } = await admin.status()
+  if (role === 'leader' && peerId === to) return { leaderId: peerId, before: true }
+  return { leaderId: await admin.transferLeadership(to), before: false }
+}
+
+function remote(command: Command): Command {
+  return command
+    .option(
+      '--host <address>',
+      'name or IP address of the host where it will run; makes a folder for that first',
+      hostArgument,
+    )
+    .option('--base-port <port>', 'with --host: its API port; the others connect 100 above', integer(1, 65_000))
+    .option('--member <file>', 'what `cipherlog-node member` printed where the replica will run')
+    .option('--peers-address <host:port>', 'where it listens for the other replicas')
+    .option('--api <url>', 'base URL of its API, such as https://10.0.0.4:7001')
+    .option('--backup <folder>', 'of a cluster that was restored: the backup it goes on from')
+}
+
+async function readMember(options: RemoteOptions): Promise<NewMember | undefined> {
+  const { member: file, peersAddress, api, forGroups } = options
+  if (file === undefined) return undefined
+  if (peersAddress === undefined || api === undefined) {
+    throw new UsageError('--member needs --peers-address and --api: the others must know where the replica listens.')
+  }
+  await requireReachable(peersAddress, api)
+  const { readMemberFile } = await import('../../cluster/members/member-file.ts')
+  const described = await readMemberFile(file)
+  return { ...described, address: { peerId: toHex(described.member.peerId), peers: peersAddress, api }, forGroups }
+}
+
+/** The addresses are checked before they stand on the log, because the other replicas will use them. */
+async function requireReachable(peers: string, api: string): Promise<void> {
+  const { isWildcard, parseAddress } = await import('@cipherlog/server')
+  const address = parseAddress(peers)
+  if (address === undefined || address.port === 0 || isWildcard(address.host)) {
+    throw new UsageError(
+      `--peers-address ${peers} is not where others can connect; give host:port, such as 10.0.0.4:7444.`,
+    )
+  }
+  const url = URL.canParse(api) ? new URL(api) : undefined
+  if (url?.protocol !== 'https:' || isWildcard(url.hostname.replace(/^\[|\]$/g, ''))) {
+    throw new UsageError(
+      `--api ${api} is not where clients can connect; give https://host:port, such as https://10.0.0.4:7443.`,
+    )
+  }
+}
+
+const partOf = ({ votes }: AddedNode): string =>
+  votes ? 'takes part and votes' : 'follows the root log, and can have groups'
+const described = ({ peerId, api }: NodeAddress): string => `Replica ${peerId} (${api})`
+
+export function formatClusterStatus({ leader, replicas }: { leader: ClusterStatus; replicas: ReplicaRow[] }): string {
+  const { configuration, term, commitIndex } = leader
+  const joint = configuration.votersOutgoing.length > 0 ? ', in a joint configuration' : ''
+  const rows = replicas.map(({ own, ...peer }) => [
+    peer.peerId,
+    peer.api,
+    peer.voter ? 'voter' : 'learner',
+    own?.role ?? 'no answer',
+    peer.peerId === leader.peerId ? '' : peer.state,
+    String(peer.matchIndex ?? ''),
+    own === undefined ? '' : String(own.appliedIndex),
+    own === undefined ? '' : String(own.snapshotIndex),
+    own === undefined ? '' : String(own.trailFrom),
+    diskOf(own),
+    own === undefined ? '' : `${own.version}, rules ${own.rulesVersionMax}`,
+  ])
+  const warnings = warningLines(
+    replicas.flatMap(({ own, api }) =>
+      own === undefined ? [] : [{ peerId: own.peerId, api, warnings: own.warnings ?? [] }],
+    ),
+  )
+  return [
+    `term ${term}, ${commitIndex} entries committed, ${configuration.voters.length} voters and ${configuration.learners.length} learners${joint}`,
+    '',
+    table(
+      ['replica', 'api', 'part', 'role', 'state', 'match', 'applied', 'snapshot', 'trail from', 'disk', 'software'],
+      rows,
+    ),
+    ...(warnings.length === 0 ? [] : ['', ...warnings]),
+  ].join('\n')
+}
+
+function diskOf(own: ClusterStatus | undefined): string {
+  if (own === undefined) return ''
+  if (own.inDoubt) return 'in doubt'
+  return own.damagedEntries > 0 ? `${own.damagedEntries} damaged` : 'good'
+}

@@ -1,0 +1,183 @@
+/** `cipherlog doctor`: looks at everything an operator should know, from outside or on a host, and says what to do. */
+import { readdir, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { errorCode } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { listNodes } from '../../cluster/layout.ts'
+import { readProfile, type Profile } from '../../cluster/profile.ts'
+import { CommandEnded, contextOf, type Context, type Io } from '../../context.ts'
+import { merged, type Finding } from '../../doctor/finding.ts'
+import type { Probe } from '../../doctor/probe.ts'
+import { exitCodes } from '../../exit-codes.ts'
+import { style } from '../../terminal/output.ts'
+import { withGuest } from '../../session.ts'
+import { shown } from './init.ts'
+
+export function addDoctor(program: Command, io: Io): void {
+  program
+    .command('doctor')
+    .description('look at the whole cluster and at this machine, and say what is wrong and what to do')
+    .option('--node <folder>', 'look at the node of this host instead: the folder with its node.toml')
+    .action(async ({ node }: { node?: string }, command: Command) => {
+      const context = contextOf(command, io)
+      const findings = merged(await (node === undefined ? examineCluster(context) : examineNode(context, node)))
+      context.output.progress(undefined)
+      context.output.result({ findings }, formatFindings(context, findings))
+      throw new CommandEnded(exitCodeOf(findings))
+    })
+}
+
+/** For scripts: whether somebody has to act, and whether the cluster may not work. */
+function exitCodeOf(findings: readonly Finding[]) {
+  if (findings.some(({ severity }) => severity === 'critical')) return exitCodes.unavailable
+  return findings.some(({ severity }) => severity === 'warning') ? exitCodes.refused : exitCodes.done
+}
+
+async function examineCluster(context: Context): Promise<Finding[]> {
+  const profile = await readProfile(context.directory)
+  const { judge, peerPorts, unasked } = await import('../../doctor/judge.ts')
+  const { closedAmong, probe } = await import('../../doctor/probe.ts')
+  context.output.progress('Asking the replicas …')
+  const probes: Probe[] = await Promise.all(profile.endpoints.map(probe))
+  probes.push(...(await Promise.all(unasked(probes).map(probe))))
+  const closedPorts = await closedAmong(peerPorts(probes))
+  const nodes = (await listNodes(context.directory)).map(({ directory }) => examineFiles(directory))
+  return [
+    ...judge({ probes, closedPorts, endpoints: profile.endpoints }),
+    ...(await unproven(context, probes)),
+    ...(await examineFolder(profile)),
+    ...(await Promise.all(nodes)).flat(),
+  ]
+}
+
+/** Whether a client can prove the log from here: the replicas may all answer, and yet have no quorum of right signatures. */
+async function unproven(context: Context, probes: readonly Probe[]): Promise<Finding[]> {
+  if (probes.every(({ status }) => status === undefined)) return []
+  context.output.progress('Proving the log …')
+  try {
+    await withGuest(context, (log) => log.status(), { readMsMax: 10_000 })
+    return []
+  } catch (error) {
+    const code = errorCode(error)
+    if (code === undefined) throw error
+    const sentence = (error as Error).message.replace(/\.$/, '')
+    return [
+      {
+        code: 'log-unproven',
+        severity: 'critical',
+        subject: 'cluster',
+        says: `clients on this machine cannot use the log (${code}: ${sentence})`,
+        action: 'do what this error says; docs/ERRORS.md has more',
+      },
+    ]
+  }
+}
+
+/** Files of the administrator that others must not have. */
+async function examineFolder({ directory, keyringFile }: Profile): Promise<Finding[]> {
+  const findings: Finding[] = []
+  if (isOpen((await stat(keyringFile)).mode)) {
+    findings.push({
+      code: 'keyring-readable',
+      severity: 'warning',
+      subject: 'this machine',
+      says: `other users of this machine can read ${shown(keyringFile)}, which only its passphrase protects then`,
+      action: `chmod 600 ${shown(keyringFile)}`,
+    })
+  }
+  const hosts = join(directory, 'hosts')
+  for (const name of await namesIn(hosts)) {
+    if (!(await namesIn(join(hosts, name))).includes('node.keys')) continue
+    findings.push({
+      code: 'keys-left-here',
+      severity: 'warning',
+      subject: 'this machine',
+      says: `${shown(join(hosts, name))} still has the keys of a replica, which must run only once`,
+      action: 'move this folder to its host, or delete it if it is there',
+    })
+  }
+  return findings
+}
+
+/** Whether users other than the owner may read a file. Windows has no such modes. */
+const isOpen = (mode: number): boolean => process.platform !== 'win32' && (mode & 0o044) !== 0
+
+/** None if it is no folder. */
+async function namesIn(folder: string): Promise<string[]> {
+  try {
+    return await readdir(folder)
+  } catch (error) {
+    if (['ENOENT', 'ENOTDIR'].includes((error as NodeJS.ErrnoException).code ?? '')) return []
+    throw error
+  }
+}
+
+/** Settings and files of a node on this machine, whether it runs or not. */
+async function examineFiles(folder: string): Promise<Finding[]> {
+  const { checkConfig } = await import('@cipherlog/server')
+  const { problems, warnings, isRunning } = await checkConfig({ file: join(folder, 'node.toml'), env: {}, flags: {} })
+  const subject = `node in ${shown(folder)}`
+  return [
+    ...problems.map(({ code, message }): Finding => ({
+      code: 'start-fails',
+      // The others may do without it.
+      severity: 'warning',
+      subject: `${subject}: ${code}`,
+      says: `${subject} ${isRunning ? 'will not start again' : 'does not start'} (${code}: ${message.replace(/\.$/, '')})`,
+      action: 'do what this error says',
+    })),
+    ...warnings.map((warning): Finding => ({
+      code: 'setting-incomplete',
+      severity: 'warning',
+      subject: `${subject}: ${warning}`,
+      says: warning,
+      action: `correct ${shown(join(folder, 'node.toml'))}, and reload the node`,
+    })),
+  ]
+}
+
+/** The node of this host: its files, what it says itself, and whether it reaches the others. */
+async function examineNode({ output }: Context, folder: string): Promise<Finding[]> {
+  const findings = await examineFiles(folder)
+  const { configuredAddresses, loadConfig } = await import('@cipherlog/server')
+  const { closedAmong, probe } = await import('../../doctor/probe.ts')
+  const loaded = await loadConfig({ file: join(folder, 'node.toml'), env: {}, flags: {} }).catch(() => undefined)
+  // The wrong setting is among the findings.
+  if (loaded === undefined) return findings
+  output.progress('Asking the node …')
+  const { localApi } = configuredAddresses(loaded.config)
+  const { failure, findings: said = [] } = await probe(localApi)
+  if (failure !== undefined) {
+    findings.push({
+      code: 'node-down',
+      severity: 'warning',
+      subject: `node in ${shown(folder)}`,
+      says: `the node of this host ${failure} (${localApi})`,
+      action: 'start it, and look into its log',
+    })
+  }
+  const closed = await closedAmong(loaded.config.peers.map(({ address }) => formatted(address)))
+  const unreached = [...closed].map(([address, why]): Finding => ({
+    code: 'link-cut',
+    severity: 'warning',
+    subject: address,
+    says: `from this host, the replica at ${address} ${why}`,
+    action: 'see whether it runs, and look at the network and firewalls between the two',
+  }))
+  return [...findings, ...said, ...unreached]
+}
+
+const formatted = ({ host, port }: { readonly host: string; readonly port: number }): string =>
+  `${host.includes(':') ? `[${host}]` : host}:${port}`
+
+function formatFindings({ stdout }: Context, findings: readonly Finding[]): string {
+  if (findings.length === 0) return 'Nothing is wrong.'
+  const colours = { critical: 'red', warning: 'yellow', info: 'dim' } as const
+  return findings
+    .map(({ severity, says, action }) => {
+      const title = style(stdout, colours[severity], severity.padEnd(9))
+      const todo = action === undefined ? '' : `\n${' '.repeat(10)}${action}`
+      return `${title} ${says.charAt(0).toUpperCase()}${says.slice(1)}.${todo}`
+    })
+    .join('\n')
+}

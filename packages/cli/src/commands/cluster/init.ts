@@ -1,0 +1,199 @@
+/** `cipherlog init`: creates the keys and the genesis of a new cluster. */
+import { relative } from 'node:path'
+import { isIP } from 'node:net'
+import { modes } from '@cipherlog/format'
+import type { Command } from 'commander'
+import { integer, oneOf } from '../../arguments/arguments.ts'
+import { hostDirectory } from '../../cluster/layout.ts'
+import type { Profile } from '../../cluster/profile.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { hostArgument, parseHosts, requireHosts, type Host } from '../../arguments/hosts.ts'
+import { table } from '../../terminal/table.ts'
+
+export interface InitOptions {
+  readonly name: string
+  readonly nodes: number
+  /** 0: any free ports. */
+  readonly basePort: number
+  readonly mode: string
+  readonly token?: string
+  /** Default: the newest. */
+  readonly rules?: number
+  /** Hosts of the replicas, one for each; absent: this machine. */
+  readonly hosts?: readonly Host[]
+  /** File with outside witnesses. */
+  readonly witnesses?: string
+}
+
+interface InitArguments extends Omit<InitOptions, 'hosts'> {
+  readonly host?: readonly string[]
+  readonly hosts?: string
+}
+
+const modeNames = Object.keys(modes) as (keyof typeof modes)[]
+
+export const initDefaults: InitOptions = { name: 'example.test/dev', nodes: 3, basePort: 7101, mode: 'development' }
+
+/** Option of the commands that create nodes: the hosts on which they will run. */
+export const hostOption = [
+  '--host <address>',
+  'where a replica will run, by name or IP address; once for each replica, instead of --nodes',
+  (text: string, before: readonly string[] = []): readonly string[] => [...before, hostArgument(text)],
+] as const
+
+export function addInit(program: Command, io: Io): void {
+  program
+    .command('init')
+    .description('make a new cluster: keys of nodes, operator, client and reader, genesis, trust policy')
+    .option('--name <name>', 'public name of the log, for ever', initDefaults.name)
+    .option('--nodes <n>', 'replicas, 1 to 7', integer(1, 7), initDefaults.nodes)
+    .option(
+      '--base-port <port>',
+      'first API port; peers listen 100 above; 0 for any free ports',
+      integer(0, 65_000),
+      initDefaults.basePort,
+    )
+    .option('--mode <mode>', modeNames.join(' or '), initDefaults.mode)
+    .option(
+      '--rules <n>',
+      'begin with older rules, for clients of an earlier version; default: the newest',
+      integer(1, 99),
+    )
+    .option('--token <uri>', 'hardware or a key service that keeps your signing keys (PKCS #11)')
+    .option(...hostOption)
+    .option(
+      '--hosts <list>',
+      'the same hosts at once, separated by commas; or @FILE, whose lines are HOST [zone=ZONE] [address=ADDRESS]',
+    )
+    .option('--witnesses <file>', 'outside witnesses that must sign: lines of `cipherlog witness init`')
+    .action(async ({ host, hosts: list, ...options }: InitArguments, command: Command) => {
+      const context = contextOf(command, io)
+      if (host !== undefined && list !== undefined) throw new UsageError('Give --host or --hosts, not both.')
+      const hosts = list === undefined ? host?.map((name) => ({ name })) : await parseHosts(list)
+      if (hosts !== undefined) {
+        await initOnHosts(context, { ...options, hosts }, command.getOptionValueSource('nodes') === 'cli')
+        return
+      }
+      const profile = await initCluster(context, options)
+      const folder = shown(context.directory)
+      context.output.result(
+        { directory: context.directory, name: profile.name, endpoints: profile.endpoints, client: profile.client },
+        [`Made a cluster of ${countOf(options.nodes)} in ${folder}.`, '', 'Next:', ...nextSteps(context)].join('\n'),
+      )
+    })
+}
+
+/** Creates a cluster on other hosts, and says how to move the nodes there. */
+async function initOnHosts(
+  context: Context,
+  options: InitOptions & { readonly hosts: readonly Host[] },
+  nodesGiven: boolean,
+): Promise<void> {
+  const { hosts, basePort } = options
+  await requireHosts(hosts, nodesGiven ? options.nodes : undefined)
+  if (basePort === 0) throw new UsageError('Which ports are free on other hosts is not known here; give --base-port.')
+  const profile = await initCluster(context, { ...options, nodes: hosts.length })
+  const places = hosts.map(({ name, zone }, i) => ({
+    host: name,
+    folder: hostDirectory(context.directory, i + 1),
+    ...(zone === undefined ? {} : { zone }),
+  }))
+  context.output.result(
+    {
+      directory: context.directory,
+      name: profile.name,
+      endpoints: profile.endpoints,
+      client: profile.client,
+      hosts: places,
+    },
+    [
+      `Made a cluster of ${countOf(hosts.length)} in ${shown(context.directory)}. Move each folder to its host, do not copy it:`,
+      '',
+      table(
+        ['folder', 'host', 'api', 'zone'],
+        places.map(({ folder, host, zone = '' }, i) => [shown(folder), host, profile.endpoints[i]!, zone]),
+      ),
+      '',
+      'Next:',
+      ...places.flatMap(({ folder, host: to }) => movingSteps(folder, to)),
+      ...nextSteps(context),
+    ].join('\n'),
+  )
+}
+
+/** What brings a folder to its host, and starts the node there. */
+export function movingSteps(folder: string, host: string): string[] {
+  const to = isIP(host) === 6 ? `[${host}]` : host
+  return [
+    `  scp -r ${shown(folder)} ${to}:cipherlog && rm -r ${shown(folder)}   # here`,
+    `  cipherlog-node run --config cipherlog/node.toml   # on ${host}`,
+  ]
+}
+
+/** Creates the cluster and prints the facts that its owner should know. */
+export async function initCluster(context: Context, options: InitOptions): Promise<Profile> {
+  const mode = oneOf(options.mode, modeNames, 'mode')
+  const { isClusterName } = await import('@cipherlog/merkle/verify')
+  if (!isClusterName(options.name)) {
+    throw new UsageError(
+      `${JSON.stringify(options.name)} is not a name such as example.com/ledger: lower case, digits, dots, dashes, slashes.`,
+    )
+  }
+  const { name, nodes, basePort, rules } = options
+  const { rulesVersionMax } = await import('@cipherlog/registry')
+  if (rules !== undefined && rules > rulesVersionMax)
+    throw new UsageError(`This version knows rules 1 to ${rulesVersionMax}.`)
+  const passphrase = await context.passphrase(true)
+  const { createCluster } = await import('../../cluster/create-cluster.ts')
+  const profile = await createCluster(context.directory, {
+    name,
+    nodes,
+    passphrase,
+    mode,
+    basePort,
+    token: options.token,
+    ...(rules === undefined ? {} : { rulesVersion: rules }),
+    ...(options.hosts === undefined ? {} : { hosts: options.hosts }),
+  })
+  const { output } = context
+  if (mode === 'development') {
+    output.note('Development proving keys: whoever made them can forge the proofs of counters. Never for production.')
+  } else {
+    output.note('Counters need proving keys that nobody can forge proofs with: see `cipherlog ceremony --help`.')
+  }
+  if (options.witnesses !== undefined) {
+    const { useWitnesses } = await import('../../cluster/witnesses.ts')
+    await useWitnesses(context.directory, options.witnesses)
+    output.note(
+      'Give each witness what `cipherlog audit policy` prints, before `cipherlog up`: nobody can write without them.',
+    )
+    return profile
+  }
+  output.note(
+    'No outside witness: whoever runs all nodes could show another history to somebody who has seen none before.',
+  )
+  output.note(
+    'Keep receipts and copies of checkpoints where that party cannot reach them; `audit verify --earlier` compares.',
+  )
+  return profile
+}
+
+function nextSteps(context: Context): string[] {
+  const dir = shown(context.directory) === '.cipherlog' ? '' : ` --dir ${shown(context.directory)}`
+  return [
+    `  cipherlog up${dir}`,
+    `  cipherlog namespaces create orders --machine kv${dir}`,
+    `  cipherlog put orders order-42 '{"total":1999}'${dir}`,
+  ]
+}
+
+export const countOf = (nodes: number): string => (nodes === 1 ? 'one node' : `${nodes} nodes`)
+
+/** The path in the form that a person would type into a shell. */
+export function shown(path: string): string {
+  const short = relative(process.cwd(), path)
+  // A service works in the root folder, and its journal is read elsewhere.
+  const typed = short !== '' && !short.startsWith('..') && process.cwd() !== '/' ? short : path
+  return /[\s'"`$&|;()<>*?]/.test(typed) ? `'${typed.replaceAll("'", `'\\''`)}'` : typed
+}

@@ -1,0 +1,110 @@
+/** `cipherlog node`: checks the files of one node. */
+import { stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { CipherlogError, toHex } from '@cipherlog/core'
+import type { FsckReport } from '@cipherlog/storage'
+import type { Command } from 'commander'
+import { nodeNumbered } from '../../cluster/layout.ts'
+import { contextOf, type Io } from '../../context.ts'
+import type { Output } from '../../terminal/output.ts'
+import { progressBar } from '../../terminal/progress-bar.ts'
+import { table } from '../../terminal/table.ts'
+
+export function addNode(program: Command, io: Io): void {
+  program
+    .command('node')
+    .description('the files of one node')
+    .command('fsck')
+    .description('check the disk of a node that is stopped; changes nothing; exit code 1 if it found damage')
+    .argument('<node>', 'its number here, or its folder')
+    .action(async (node: string, _options: unknown, command: Command) => {
+      const { output, directory } = contextOf(command, io)
+      const folder = /^\d{1,2}$/.test(node)
+        ? (await nodeNumbered(directory, Number(node))).dataDirectory
+        : await dataFolderOf(node)
+      const { fsck } = await import('@cipherlog/storage')
+      const report = await fsck(folder, { onProgress: showProgress(output) })
+      output.progress(undefined)
+      const problems = report.problems.filter(({ remedy }) => remedy !== 'none').length
+      output.result({ ...report, good: problems === 0 }, formatFsck(report))
+      if (problems > 0) {
+        const message = `The disk has ${problems} damaged ${problems === 1 ? 'place' : 'places'}. ${advice(report)}`
+        throw new CipherlogError('ERR_FSCK', message, { details: { problems } })
+      }
+    })
+}
+
+/** If the path is a node's folder, its data folder is meant. @throws CipherlogError `ERR_FILE` */
+async function dataFolderOf(path: string): Promise<string> {
+  const candidates = [path, join(path, 'data')]
+  for (const folder of candidates) if (await exists(join(folder, 'identity.json'))) return folder
+  const problem = (await exists(path)) ? 'holds no data of a node' : 'is no folder'
+  throw new CipherlogError('ERR_FILE', `${path} ${problem}; name a node of this cluster, or its data folder.`)
+}
+
+async function exists(path: string): Promise<boolean> {
+  try {
+    await stat(path)
+    return true
+  } catch (error) {
+    if (['ENOENT', 'ENOTDIR'].includes((error as NodeJS.ErrnoException).code ?? '')) return false
+    throw error
+  }
+}
+
+function showProgress(output: Output) {
+  const start = performance.now()
+  return ({ store, done, of }: { readonly store: string; readonly done: number; readonly of: number }): void =>
+    output.progress(`${store.padEnd(6)} ${progressBar(done, of, performance.now() - start)}`)
+}
+
+export function formatFsck({ identity, wal, problems, groups: others, ...ofRoot }: FsckReport): string {
+  const logs = wal?.groups.map(
+    ({ group, firstIndex, lastIndex, term, holes, doubt }) =>
+      `log       group ${group}: entries ${firstIndex} to ${lastIndex}, term ${term}, ${holes.length} damaged${doubt === undefined ? '' : ', IN DOUBT'}`,
+  )
+  const rows = problems.map(({ store, group, path, offset, problem, remedy }) => [
+    store,
+    group === undefined ? path : join('groups', group, store, path),
+    offset === undefined ? '' : String(offset),
+    remedies[remedy],
+    problem,
+  ])
+  return [
+    `replica   ${toHex(identity.peerId)}`,
+    ...(logs ?? ['log       none']),
+    ...formatFolder(ofRoot),
+    ...others.flatMap(({ group, ...folder }) => ['', `group     ${group}`, ...formatFolder(folder)]),
+    '',
+    problems.length === 0 ? 'No damage found.' : table(['store', 'file', 'offset', 'remedy', 'problem'], rows, 60),
+  ].join('\n')
+}
+
+function formatFolder({ state, trail }: Pick<FsckReport, 'state' | 'trail'>): string[] {
+  return [
+    `state     ${state === undefined ? 'none' : `${state.pairs} records`}`,
+    trail === undefined
+      ? 'trail     none'
+      : `trail     leaves ${trail.trailFrom} to ${trail.treeSize}, published up to ${trail.publishedSize ?? 0}`,
+  ]
+}
+
+const remedies = {
+  start: 'start it',
+  peers: 'start it',
+  remake: 'make it anew',
+  replace: 'replace the node',
+  none: 'not needed',
+} as const
+
+function advice({ problems }: FsckReport): string {
+  if (problems.some(({ remedy }) => remedy === 'replace')) {
+    return 'What the others cannot give back is among them: replace the node with `cipherlog cluster replace`.'
+  }
+  const folders = problems.flatMap(({ store, group, remedy }) =>
+    remedy === 'remake' ? [`\`${join('data', ...(group === undefined ? [] : ['groups', group]), store)}\``] : [],
+  )
+  return folders.length === 0
+    ? 'Start it: it mends itself, with the help of the others.'
+    : `Move ${[...new Set(folders)].join(' and ')} away, then start it: it makes that anew, with the help of the others.`
+}

@@ -1,0 +1,138 @@
+/** `cipherlog restore`: a cluster goes on from a backup, as its next generation. */
+import { access } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import { CipherlogError } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { integer } from '../../arguments/arguments.ts'
+import type { DecryptOptions } from '../../backup/decrypted-backup.ts'
+import { clusterFiles, listNodes } from '../../cluster/layout.ts'
+import { runningPid } from '../../cluster/processes/pid-file.ts'
+import { readProfile } from '../../cluster/profile.ts'
+import type { Restored } from '../../restore/restore-cluster.ts'
+import { confirm } from '../../terminal/confirm.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { ignoreInGit } from '../../git-ignore.ts'
+import { requireHosts } from '../../arguments/hosts.ts'
+import { showAuditProgress } from '../audit/audit.ts'
+import { hostOption, shown } from './init.ts'
+
+export function addRestore(program: Command, io: Io): void {
+  program
+    .command('restore')
+    .description('go on from a backup, as the next generation, with nodes made anew; what came after it is lost')
+    .argument('<backup>', 'folder that `cipherlog backup` made, or one with several: then the newest')
+    .option('--identity <file>', 'secret key of age, if the backup is encrypted')
+    .option('-n, --nodes <n>', 'replicas of the new generation', integer(1, 7), 3)
+    .option(...hostOption)
+    .option('--base-port <port>', 'with --host: first API port there, as for init', integer(1, 65_000))
+    .option(
+      '--erasures <path...>',
+      'what was erased after the backup: a list of `cipherlog erase --export`, a newer backup, or the folder of an old node',
+    )
+    .action(async (backup: string, options: RestoreArguments, command: Command) => {
+      const context = contextOf(command, io)
+      const profile = await readProfile(context.directory)
+      const { host: hosts, basePort } = options
+      const nodes = hosts?.length ?? options.nodes
+      const nodesGiven = command.getOptionValueSource('nodes') === 'cli'
+      if (hosts !== undefined) {
+        const named = hosts.map((name) => ({ name }))
+        await requireHosts(named, nodesGiven ? options.nodes : undefined)
+      } else if (basePort !== undefined) {
+        throw new UsageError('--base-port is for --host; nodes here go on at the ports that clients know.')
+      }
+      await requireStopped(context.directory)
+      await ignoreInGit(context.directory)
+      // Before a long audit.
+      for (const path of options.erasures ?? []) await access(path)
+      const { restoreCluster } = await import('../../restore/restore-cluster.ts')
+      const passphrase = await context.passphrase()
+      const onProgress = showAuditProgress(context.output)
+      const { backupAt, newerThan } = await import('../../backup/kept-backups.ts')
+      const { withDecrypted } = await import('../../backup/decrypted-backup.ts')
+      const chosen = await backupAt(resolve(backup))
+      const newer = options.erasures === undefined ? await newerThan(chosen) : undefined
+      const sources = options.erasures?.map((path) => resolve(path)) ?? (newer === undefined ? [] : [newer])
+      const open = { identity: options.identity, scratch: context.directory }
+      const restore = (folder: string, erasures: readonly string[]): Promise<Restored> =>
+        restoreCluster(profile, {
+          ...{ backup: folder, nodes, passphrase, onProgress, erasures },
+          // A newer backup that nobody has named may be damaged, which may be why this one is restored.
+          areErasuresCertain: newer === undefined,
+          onUnknownErasures: (groups) => acceptReturning(context, groups),
+          ...(hosts === undefined ? {} : { hosts }),
+          ...(basePort === undefined ? {} : { basePort }),
+        })
+      const restored = await withDecrypted(chosen, open, (folder) =>
+        allDecrypted(sources, { ...open, wanted: isForErasures, mayBeDamaged: newer !== undefined }, (erasures) =>
+          restore(folder, erasures),
+        ),
+      )
+      context.output.progress(undefined)
+      const aside = restored.setAside === undefined ? '' : ` The nodes from before are in ${shown(restored.setAside)}.`
+      const how =
+        hosts === undefined
+          ? 'start it with `cipherlog up`'
+          : `move each folder below ${shown(join(context.directory, 'hosts'))} to its host, start the node there, then run \`cipherlog up\` here`
+      context.output.result(
+        restored,
+        `Generation ${restored.generation} goes on after ${restored.treeSize} leaves; ${how}.${aside}`,
+      )
+      if (restored.erased > 0) {
+        context.output.note(`${restored.erased} names and subjects that were erased after the backup stay erased.`)
+      }
+      if (restored.erasures !== undefined) {
+        const file = shown(restored.erasures)
+        context.output.note(
+          `These were too many for one list. The others are back: erase them before anybody writes, with \`cipherlog erase --list ${file}\``,
+        )
+      }
+      context.output.note(
+        `Another client that saw more than the backup held stops with ERR_POLICY_RESTORED; to accept the loss, move its ${clusterFiles.memory} away.`,
+      )
+    })
+}
+
+/** Opens several backups at once. Other files stay as they are. */
+async function allDecrypted<T>(
+  [first, ...rest]: readonly string[],
+  options: DecryptOptions,
+  use: (folders: readonly string[]) => Promise<T>,
+): Promise<T> {
+  if (first === undefined) return use([])
+  const { withDecrypted } = await import('../../backup/decrypted-backup.ts')
+  return withDecrypted(first, options, (folder) => allDecrypted(rest, options, (folders) => use([folder, ...folders])))
+}
+
+/** Erasures stand in the signed parts of a trail. */
+const isForErasures = (path: string): boolean => /(^|\/)(checkpoint|tile\/(entries|bundle)\/.*)$/.test(path)
+
+/** A person at a terminal is asked. A program goes on with a warning. @throws UsageError if the person says no. */
+async function acceptReturning(context: Context, groups: readonly string[]): Promise<void> {
+  context.output.progress(undefined)
+  const where = groups.length === 0 ? '' : ` in ${groups.join(', ')}`
+  context.output.note(
+    `No node here can say what was erased after the backup${where}. Such records come back, unless --erasures names a newer backup or a list.`,
+  )
+  if (context.output.json || context.stdin.isTTY !== true) return
+  if (!(await confirm(context, 'Restore all the same?'))) throw new UsageError('Nothing was restored.')
+}
+
+interface RestoreArguments {
+  readonly identity?: string
+  readonly nodes: number
+  readonly host?: readonly string[]
+  readonly basePort?: number
+  readonly erasures?: readonly string[]
+}
+
+/** A running node could continue with entries that the restore removes. */
+async function requireStopped(directory: string): Promise<void> {
+  for (const node of await listNodes(directory)) {
+    const pid = await runningPid(node)
+    if (pid === undefined) continue
+    const message = `Node ${node.number} runs (process ${pid}); stop all nodes with \`cipherlog down\` before a restore.`
+    throw new CipherlogError('ERR_ALREADY_RUNNING', message, { details: { node: node.number, pid } })
+  }
+}

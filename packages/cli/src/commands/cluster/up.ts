@@ -1,0 +1,259 @@
+/** `cipherlog up`: runs the nodes of a cluster, each in its own process, until Ctrl-C or in the background. */
+import { stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Cipherlog } from '@cipherlog/client'
+import { CipherlogError, errorCode, NotLeaderError, toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { integer } from '../../arguments/arguments.ts'
+import { clusterFiles, listNodes, nodeFiles, type NodeFiles } from '../../cluster/layout.ts'
+import { lastWords, type NodeProcess } from '../../cluster/processes/node-process.ts'
+import { runningPid } from '../../cluster/processes/pid-file.ts'
+import { readProfile, type Profile } from '../../cluster/profile.ts'
+import { startWhatCan, stopNodes } from '../../cluster/processes/run-nodes.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { ignoreInGit } from '../../git-ignore.ts'
+import { whateverThereIs, withGuest, withLog } from '../../session.ts'
+import { table } from '../../terminal/table.ts'
+import { countOf, initCluster, initDefaults, shown } from './init.ts'
+
+/** An election and a first checkpoint take seconds. Other replicas that start at the same time need a few more. */
+const quorumMsMax = 30_000
+const pollMs = 500
+/** Time limit for one look at the cluster. The next one begins anew. */
+const lookMsMax = 3_000
+/** Errors that a client gets from replicas without a quorum. */
+const withoutQuorum: ReadonlySet<string | undefined> = new Set([
+  ...['ERR_KEY_UNPROVEN', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER'],
+  ...['ERR_TIMEOUT', 'ERR_OUTCOME_UNKNOWN', 'ERR_NOT_PUBLISHED'],
+])
+
+interface UpOptions {
+  readonly nodes?: number
+  readonly basePort: number
+  readonly detach?: boolean
+}
+
+export function addUp(program: Command, io: Io): void {
+  program
+    .command('up')
+    .description('run the nodes that are here and do not run, and register you; makes a cluster first if there is none')
+    .option('-n, --nodes <n>', 'replicas of a cluster that is made now', integer(1, 7))
+    .option(
+      '--base-port <port>',
+      'ports of a cluster that is made now, as for init',
+      integer(0, 65_000),
+      initDefaults.basePort,
+    )
+    .option('--detach', 'leave the nodes running; `cipherlog down` stops them')
+    .action(async (options: UpOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const isNew = !(await exists(join(context.directory, clusterFiles.profile)))
+      const profile = isNew ? await init(context, options) : await readProfile(context.directory)
+      await ignoreInGit(context.directory)
+      const here = await nodesOf(context, options)
+      const stopSignal = io.stopSignal()
+      if (here.length === 0) {
+        await joinThose(context, profile, stopSignal)
+        return
+      }
+      const nodes = await stoppedNodes(here)
+      context.output.progress(`Starting ${countOf(nodes.length)} …`)
+      const { running, failures } = await startWhatCan(nodes, { detached: options.detach === true })
+      if (running.length === 0 || (isNew && failures.length > 0)) {
+        await stopNodes(running)
+        throw togetherOf(failures)
+      }
+      context.output.progress('Waiting for a quorum …')
+      const problem = await problemOf(() => registerIfNew(context), stopSignal)
+      if (stopSignal.aborted || (isNew && problem !== undefined)) {
+        await stopNodes(running)
+        throw problem ?? new CipherlogError('ERR_CANCELED', 'Interrupted; the nodes that were started have stopped.')
+      }
+      // Running nodes are needed for a quorum, so they stay, whatever else is wrong.
+      showNodes(context, profile, running, problem === undefined ? 'is up' : 'has started')
+      const problems = [...failures, ...(problem === undefined ? [] : [problem])]
+      if (options.detach === true) {
+        context.output.note('They go on running; stop them with `cipherlog down`.')
+        if (problems.length > 0) throw togetherOf(problems)
+        return
+      }
+      if (problems.length > 0) context.output.note(togetherOf(problems).message)
+      context.output.note('Ctrl-C stops them all.')
+      await watchNodes(context, running, stopSignal)
+    })
+}
+
+function init(context: Context, { nodes, basePort }: UpOptions): Promise<Profile> {
+  context.output.note(`There is no cluster in ${shown(context.directory)}; making one.`)
+  return initCluster(context, { ...initDefaults, basePort, ...(nodes === undefined ? {} : { nodes }) })
+}
+
+async function nodesOf({ directory }: Context, { nodes: wanted }: UpOptions): Promise<NodeFiles[]> {
+  const nodes = await listNodes(directory)
+  if (wanted !== undefined && wanted !== nodes.length) {
+    const message = `The cluster in ${shown(directory)} has ${nodes.length} nodes, not ${wanted}; leave out -n, or name another folder with --dir.`
+    throw new CipherlogError('ERR_DIRECTORY', message)
+  }
+  return nodes
+}
+
+/** All nodes run on other hosts. This command only waits for them and registers the client of this folder. */
+async function joinThose(context: Context, { name, endpoints }: Profile, stopSignal: AbortSignal): Promise<void> {
+  context.output.note(`No node runs on this machine; looking for those at ${endpoints.join(', ')}.`)
+  const problem = await problemOf(() => registerIfNew(context), stopSignal)
+  if (problem !== undefined) throw problem
+  if (stopSignal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted; nothing was started.')
+  context.output.result({ name, nodes: [] }, `${name} is up.`)
+}
+
+/** The nodes to start: all of them, or those that have ended. @throws CipherlogError `ERR_ALREADY_RUNNING` */
+async function stoppedNodes(nodes: readonly NodeFiles[]): Promise<NodeFiles[]> {
+  const pids = await Promise.all(nodes.map(runningPid))
+  const stopped = nodes.filter((_node, i) => pids[i] === undefined)
+  if (stopped.length === 0) {
+    const message = 'All nodes run already; look at `cipherlog status`, or stop them with `cipherlog down`.'
+    throw new CipherlogError('ERR_ALREADY_RUNNING', message, { details: { pids } })
+  }
+  return stopped
+}
+
+/**
+ * The error that keeps `register` from succeeding; undefined if it succeeded or was asked to stop. Without a quorum it
+ * is repeated for a while, because the other replicas may be starting too.
+ */
+export async function problemOf(register: () => Promise<void>, stopSignal: AbortSignal): Promise<Error | undefined> {
+  const deadline = performance.now() + quorumMsMax
+  const attempts = async (): Promise<Error | undefined> => {
+    while (!stopSignal.aborted) {
+      try {
+        await register()
+        return undefined
+      } catch (error) {
+        if (!(error instanceof Error)) throw error
+        if (!withoutQuorum.has(errorCode(error))) return error
+        if (performance.now() > deadline) return noQuorum(error)
+      }
+      await sleep(pollMs)
+    }
+    return undefined
+  }
+  return Promise.race([attempts(), aborted(stopSignal)])
+}
+
+function noQuorum(cause: Error): Error {
+  if (cause instanceof CipherlogError && cause.details['because'] === 'no-witnesses') return cause
+  const message =
+    'There is no quorum yet: start the other replicas, and see in `cipherlog cluster status` which do not answer.'
+  return new CipherlogError('ERR_UNAVAILABLE', message, { cause })
+}
+
+function aborted(signal: AbortSignal): Promise<undefined> {
+  return new Promise((resolve) => {
+    if (signal.aborted) resolve(undefined)
+    else signal.addEventListener('abort', () => resolve(undefined), { once: true })
+  })
+}
+
+/** One error for all nodes that did not start, and for the consequences. */
+function togetherOf(problems: readonly Error[]): Error {
+  if (problems.length === 1) return problems[0]!
+  return new CipherlogError('ERR_NODE_START', problems.map(({ message }) => message).join('\n'))
+}
+
+/**
+ * Rejects unless the cluster can commit. Without a passphrase the nodes run all the same, and the first `up` with a
+ * passphrase registers the client.
+ */
+export async function registerIfNew(context: Context): Promise<void> {
+  const { client } = await readProfile(context.directory)
+  const [{ hasNewZones, registerOwnClient, setNewZones }, { Operator }] = await Promise.all([
+    import('../../cluster/register.ts'),
+    import('@cipherlog/client/operator'),
+  ])
+  if ((await isKnown(context, client)) && !hasNewZones(context.directory)) return
+  try {
+    await context.passphrase()
+  } catch (error) {
+    if (!(error instanceof CipherlogError) || error.code !== 'ERR_PASSPHRASE') throw error
+    context.output.note(`Your client is not on the log yet, since the keyring stays closed. ${error.message}`)
+    return
+  }
+  const isNew = await withLog(context, async (log) => {
+    const isAdded = await registerOwnClient(log)
+    await setNewZones(context.directory, new Operator(log))
+    return isAdded
+  })
+  if (isNew) context.output.note(`Registered your client ${toHex(client)} for all operations.`)
+}
+
+async function isKnown(context: Context, client: Uint8Array): Promise<boolean> {
+  const look = async ({ replicas, view: { current } }: Cipherlog) => {
+    // Published data may be old, but a leader has a quorum now.
+    await replicas.read(async (replica) => {
+      const { role, leaderId } = await replica.status()
+      if (role !== 'leader') throw new NotLeaderError(leaderId)
+    })
+    return {
+      known: current.registry.client(client) !== undefined,
+      waits: current.laterEvents.cosignerSet !== undefined,
+    }
+  }
+  try {
+    return (await withGuest(context, look, { readMsMax: lookMsMax })).known
+  } catch (error) {
+    if (errorCode(error) !== 'ERR_KEY_UNPROVEN') throw error
+    // There may be no new checkpoint until a new cosigner signs. The command that starts this cosigner needs the nodes
+    // running.
+    const { known, waits } = await withGuest(context, look, whateverThereIs)
+    if (!known || !waits) throw error
+    context.output.note(
+      'Nothing new is published: the last change of cosigners waits for signatures. Repeat the `cluster` command that began it.',
+    )
+    return true
+  }
+}
+
+function showNodes({ output }: Context, { name }: Profile, running: readonly NodeProcess[], state: string): void {
+  const rows = running.map(({ number, apiUrl, pid }) => [String(number), apiUrl, String(pid)])
+  const nodes = running.map(({ number, apiUrl, pid }) => ({ node: number, api: apiUrl, pid }))
+  output.progress(undefined)
+  output.result({ name, nodes }, `${name} ${state}.\n\n${table(['node', 'api', 'process'], rows)}`)
+  output.note(
+    `Open ${running[0]!.apiUrl} in a browser to see how the cluster is. Its certificate is its own: accept it.`,
+  )
+}
+
+/** Returns when all nodes have stopped, by request or by themselves. */
+async function watchNodes(
+  { output, directory }: Context,
+  running: readonly NodeProcess[],
+  stopSignal: AbortSignal,
+): Promise<void> {
+  const ends = running.map(async (process) => {
+    const how = await process.exited
+    if (stopSignal.aborted) return
+    const node = nodeFiles(directory, process.number)
+    const words = (await lastWords(node, 1)).at(-1) ?? 'nothing'
+    output.result(
+      { event: 'down', node: process.number, exit: how, lastWords: words },
+      `Node ${process.number} has ended (${how}). Its last words: ${words}\nIts log is ${shown(node.logFile)}; the others go on.`,
+    )
+  })
+  await Promise.race([aborted(stopSignal), Promise.all(ends)])
+  if (!stopSignal.aborted) {
+    throw new CipherlogError('ERR_NODE_STOPPED', 'Every node has ended; their logs say why.')
+  }
+  output.note('Stopping …')
+  await stopNodes(running)
+}
+
+async function exists(path: string): Promise<boolean> {
+  try {
+    await stat(path)
+    return true
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
+    throw error
+  }
+}

@@ -1,0 +1,172 @@
+/** `cipherlog import NS FILE|-`: records of other programs, from CSV, JSON Lines and JSON. */
+import type { Cipherlog } from '@cipherlog/client'
+import { toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { integer, oneOf } from '../../arguments/arguments.ts'
+import { contextOf, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { parseSeparator } from '../../import/csv-separator.ts'
+import { runImport } from '../../import/import-run.ts'
+import { decimalsMax, plannedRecords, type ImportPlan, type PlannedRecord } from '../../import/planned-records.ts'
+import { checkSubjectPlan, type SubjectPlan } from '../../import/record-subject.ts'
+import { sourceFormats, type SourceFormat } from '../../import/source-values.ts'
+import type { Output } from '../../terminal/output.ts'
+import { withPartition, type PartitionOptions } from './partition.ts'
+
+interface ImportOptions extends PartitionOptions, SubjectPlan {
+  readonly format?: SourceFormat
+  readonly separator?: string
+  readonly dropSubjects?: boolean
+  readonly keyField?: readonly string[]
+  readonly nameField?: string
+  readonly amountField?: string
+  readonly decimals?: number
+  readonly cellField?: string
+  readonly sumBy?: string
+  readonly round?: boolean
+  readonly fromRecord?: number
+  readonly idempotencyKey?: string
+}
+
+export function addImport(program: Command, io: Io): void {
+  withPartition(program.command('import'))
+    .description('seal the records of a file: CSV, JSON Lines or JSON (log, kv, counter)')
+    .argument('<namespace>')
+    .argument('<file>', 'or - for standard input')
+    .option('--format <format>', `${sourceFormats.join(', ')}; default: as the file's name or its text says`, (text) =>
+      oneOf(text, sourceFormats, 'format'),
+    )
+    .option(
+      '--separator <character>',
+      "csv: what separates the fields, such as ';' or tab; default: as the text says",
+      parseSeparator,
+    )
+    .option(
+      '--key-field <names>',
+      'fields that name each record, such as id or source,id; one that was written in the last eight days is left out',
+      (names: string, before: readonly string[] = []) => [...before, ...names.split(',')],
+    )
+    .option('--name-field <name>', 'kv: the field that holds the name; the rest is its value')
+    .option('--subject <text>', 'log, kv: whom all records are about, for `cipherlog erase --subject`')
+    .option('--subject-field <name>', 'log, kv: the field that says whom each record is about')
+    .option('--drop-subjects', 'log, kv: write the records of an export without their subjects')
+    .option('--amount-field <name>', 'counter: the field that holds the amount; negative ones are refunds')
+    .option('--decimals <n>', 'counter: 2 makes 1250 of 12.50; default: 0', integer(0, decimalsMax))
+    .option('--cell-field <name>', 'counter: the field that holds the name of the cell')
+    .option('--sum-by <name>', 'counter: the same, with one contribution for each cell instead of each record')
+    .option('--round', 'with --sum-by: round each sum to the decimals; without it, more decimals are refused')
+    .option('--from-record <n>', 'the first record to take', integer(1, Number.MAX_SAFE_INTEGER))
+    .option(
+      '--idempotency-key <text>',
+      'a name for this import: repeated with the same file within eight days, it changes nothing',
+    )
+    .action(async (namespace: string, source: string, options: ImportOptions, command: Command) => {
+      const { output, ...context } = contextOf(command, io)
+      const plan = planOf(options)
+      const machine = machineOf(plan)
+      // A file is read twice, and each note is shown once.
+      const notes = new Set<string>()
+      const onNote = (note: string): void => {
+        if (!notes.has(note)) output.note(note)
+        notes.add(note)
+      }
+      const subjectClusters = new Set<string>()
+      const { written, duplicates, last } = await runImport<PlannedRecord>(
+        { output, ...context },
+        {
+          ...{ namespace, source, unit: 'record', first: options.fromRecord, id: options.idempotencyKey },
+          async *read(chunks, name) {
+            for await (const records of plannedRecords(chunks, name, plan, onNote)) {
+              for (const { about } of records) if (about?.subjectId) subjectClusters.add(about.subjectId.split('.')[0]!)
+              yield records
+            }
+          },
+          begin: async (log, count) => {
+            await requireMachine(log, namespace, machine)
+            if (machine === 'counter') tellTime(output, count, plan)
+            else requireOwnSubjects(log, subjectClusters)
+          },
+          write: async (log, { value, name, cell, amount, partition, expiresAt, about }, keyed) => {
+            if (machine === 'counter') return log.counter(namespace).add(amount, { ...keyed, cell })
+            // Standard input is not read ahead.
+            if (about?.subjectId !== undefined) requireOwnSubjects(log, subjectClusters)
+            if (machine === 'log') return log.log(namespace).append(value, { ...keyed, ...about })
+            return log.kv(namespace, { partition }).put(name, value, { ...keyed, ...about, expiresAt })
+          },
+          // Ctrl-C waits for those that were handed in.
+          ...(machine === 'counter' ? { togetherMax: 1 } : {}),
+        },
+      )
+      const what = plan.isSummed === true ? 'sums' : 'records'
+      output.result(
+        { records: written, duplicates, last, ...(notes.size === 0 ? {} : { notes: [...notes] }) },
+        `${written} ${what} applied${last === undefined ? '' : `, the last at ${last}`}`,
+      )
+      if (duplicates > 0) output.note(`${duplicates} were on the log before; nothing was changed for them.`)
+    })
+}
+
+/** @throws UsageError if options exclude each other. */
+function planOf({ sumBy, cellField, ...options }: ImportOptions): ImportPlan {
+  const { nameField, amountField, keyField, decimals } = options
+  if (nameField !== undefined && amountField !== undefined)
+    throw new UsageError('--name-field is for a kv, and --amount-field for a counter. Give one of them.')
+  checkSubjectPlan(options)
+  const hasSubjects = (options.subject ?? options.subjectField) !== undefined
+  if (hasSubjects && amountField !== undefined)
+    throw new UsageError('Amounts have no subject, because they cannot be taken out of their sums.')
+  if (hasSubjects && options.dropSubjects === true)
+    throw new UsageError('--drop-subjects goes with neither --subject nor --subject-field.')
+  if (options.separator !== undefined && (options.format ?? 'csv') !== 'csv')
+    throw new UsageError('--separator is for the format csv.')
+  if (nameField === undefined && options.partition !== undefined)
+    throw new UsageError('--partition goes with --name-field.')
+  if (amountField === undefined && [sumBy, cellField, decimals].some((option) => option !== undefined))
+    throw new UsageError('--decimals, --cell-field and --sum-by go with --amount-field.')
+  if (sumBy === undefined && options.round === true)
+    throw new UsageError('--round goes with --sum-by: single amounts are never rounded.')
+  if (sumBy !== undefined && cellField !== undefined)
+    throw new UsageError('--cell-field writes each record, and --sum-by each sum. Give one of them.')
+  if (sumBy !== undefined && keyField !== undefined) {
+    throw new UsageError(
+      '--key-field tells records apart, and --sum-by writes only their sums. Name the import instead: --idempotency-key 2026-11.',
+    )
+  }
+  return { ...options, cellField: sumBy ?? cellField, isSummed: sumBy !== undefined }
+}
+
+const machineOf = ({ nameField, amountField }: ImportPlan): 'kv' | 'counter' | 'log' =>
+  nameField !== undefined ? 'kv' : amountField !== undefined ? 'counter' : 'log'
+
+const needs = {
+  log: 'takes each record as it is; leave out --name-field and --amount-field',
+  kv: 'needs the field that holds the names: --name-field id',
+  counter: 'needs the field that holds the amounts: --amount-field value',
+  vector: 'takes no imports; `cipherlog add` takes its vectors',
+} as const
+
+/** @throws UsageError if the options are for another kind of namespace. The SDK reports one that does not exist. */
+async function requireMachine({ view }: Cipherlog, name: string, machine: string): Promise<void> {
+  const namespace = await view.find(({ registry }) => registry.namespace(name))
+  if (namespace === undefined || namespace.machine === machine) return
+  const need = needs[namespace.machine as keyof typeof needs] ?? 'takes no imports'
+  throw new UsageError(`${name} is a ${namespace.machine}. It ${need}.`)
+}
+
+/** @param clusters - that the subject ids of the records name, in hex. @throws UsageError if one is another cluster. */
+function requireOwnSubjects({ cluster }: Cipherlog, clusters: ReadonlySet<string>): void {
+  if ([...clusters].every((each) => each === toHex(cluster))) return
+  throw new UsageError(
+    'The records have subjects of another cluster, which `cipherlog erase --subject` could not find here. Name them with --subject-field or --subject, or give --drop-subjects.',
+  )
+}
+
+/** Proofs are made one after the other. */
+function tellTime(output: Output, count: number | undefined, { isSummed }: ImportPlan): void {
+  if (count !== undefined && count < 10) return
+  const proofs = count === undefined ? 'Each amount needs a proof' : `${count} amounts need a proof each`
+  const time =
+    count === undefined ? '' : `, ${count < 90 ? `${count} seconds` : `${Math.ceil(count / 60)} minutes`} in all`
+  const faster = isSummed === true ? '' : ' --sum-by makes one for each cell.'
+  output.note(`${proofs}, which takes about a second${time}.${faster}`)
+}

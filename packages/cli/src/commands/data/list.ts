@@ -1,0 +1,175 @@
+/** `cipherlog list | history`: names with their values or sums, and all that was stored under one name. */
+import type { CellListOptions, Cipherlog, Kv, Listed, ListOptions as RangeOptions, Version } from '@cipherlog/client'
+import { toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { partitionOf, withPartition, type PartitionOptions } from './partition.ts'
+import { integer } from '../../arguments/arguments.ts'
+import { contextOf, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { formatValue, onOneLine } from '../../terminal/format-value.ts'
+import { withReadOnlyLog } from '../../session.ts'
+
+interface ListOptions extends PartitionOptions {
+  readonly prefix?: string
+  readonly from?: string
+  readonly to?: string
+  readonly limit?: number
+  readonly after?: string
+  readonly namesOnly?: true
+  readonly allPartitions?: true
+}
+
+interface Entry {
+  /** What `--json` prints. */
+  readonly entry: { readonly cursor: string; readonly sum?: bigint | readonly number[] }
+  readonly text: string
+}
+
+interface HistoryOptions extends PartitionOptions {
+  readonly until?: string
+  readonly limit?: number
+}
+
+const count = integer(1, Number.MAX_SAFE_INTEGER)
+
+export function addLists(program: Command, io: Io): void {
+  withPartition(program.command('list'))
+    .description(
+      'names with their values (kv) or sums (counter, vector), each proven; that none is missing is what a replica says',
+    )
+    .argument('[namespace]')
+    .option('--all-partitions', 'kv: also the names of every partition, each with its partition')
+    .option('--prefix <text>', 'only names that start with this')
+    .option('--from <name>', 'ordered namespaces: from this name on')
+    .option('--to <name>', 'ordered namespaces: only names before this one')
+    .option('--names-only', 'sums: without opening them, which can take seconds and needs their key')
+    .option('--limit <n>', 'at most so many; the last line says how to go on', count)
+    .option('--after <cursor>', 'go on behind this entry, as the last line of another list says')
+    .action(async (namespace: string | undefined, options: ListOptions, command: Command) => {
+      if (namespace === undefined)
+        throw new UsageError(
+          'Name a namespace: `cipherlog namespaces list` shows them. See also `clients list` and `keys list`.',
+        )
+      const context = contextOf(command, io)
+      let [unreadable, cursor, listed] = [0, '', 0]
+      await withReadOnlyLog(context, async (log) => {
+        const onProblem = (): void => void unreadable++
+        const onPartitions = (): void =>
+          context.output.note(
+            `${namespace} also has values in partitions, which are not listed. Add --all-partitions, or --partition NAME.`,
+          )
+        for await (const { entry, text } of entriesOf(log, namespace, options, { onProblem, onPartitions })) {
+          context.output.result(entry, text)
+          cursor = entry.cursor
+          listed++
+        }
+      })
+      if (unreadable > 0) {
+        context.output.note(`${unreadable} values cannot be opened with this keyring; \`cipherlog watch\` says why.`)
+      }
+      if (listed === options.limit) {
+        const others = (['partition', 'prefix', 'to'] as const).flatMap((name) =>
+          options[name] === undefined ? [] : [` --${name} ${shellWord(options[name])}`],
+        )
+        if (options.allPartitions) others.push(' --all-partitions')
+        context.output.note(`To go on from here: \`cipherlog list ${namespace}${others.join('')} --after ${cursor}\``)
+      }
+    })
+
+  withPartition(program.command('history'))
+    .description('what was stored under a name (kv), the newest first, with deletions')
+    .argument('<namespace>')
+    .argument('<name>')
+    .option('--until <position>', 'only up to this position (origin#leaf.command)')
+    .option('--limit <n>', 'at most so many', count)
+    .action(async (namespace: string, name: string, options: HistoryOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const { until, limit } = options
+      await withReadOnlyLog(context, async (log) => {
+        for await (const version of log.kv(namespace, partitionOf(options)).history(name, { until, limit })) {
+          context.output.result(version, formatVersion(version))
+        }
+      })
+    })
+}
+
+async function* entriesOf(
+  log: Cipherlog,
+  namespace: string,
+  options: ListOptions,
+  { onProblem, onPartitions }: { readonly onProblem: () => void; readonly onPartitions: () => void },
+): AsyncGenerator<Entry> {
+  const { prefix, from, to, limit, after, namesOnly, allPartitions, partition } = options
+  const machine = (await log.view.find(({ registry }) => registry.namespace(namespace)))?.machine
+  if (machine === 'counter' || machine === 'vector') {
+    const wrong = (['partition', 'from', 'to'] as const).find((name) => options[name] !== undefined)
+    if (wrong !== undefined) throw new UsageError(`--${wrong} is for a kv, and ${namespace} is a ${machine}.`)
+    if (allPartitions) throw new UsageError(`--all-partitions is for a kv, and ${namespace} is a ${machine}.`)
+    yield* sumsOf(log, namespace, machine, { prefix, limit, after, namesOnly, onProblem })
+    return
+  }
+  if (namesOnly)
+    throw new UsageError('--names-only is for sums. The name of a value is sealed together with the value.')
+  if (allPartitions && partition !== undefined) throw new UsageError('Give --partition or --all-partitions, not both.')
+  const kv = log.kv(namespace, partitionOf(options))
+  const range = { prefix, from, to, limit, after, onProblem }
+  const entries =
+    allPartitions || partition !== undefined
+      ? kv.list({ ...range, allPartitions })
+      : outsidePartitions(kv, range, onPartitions)
+  for await (const entry of entries) {
+    const inPartition = allPartitions && entry.partition !== undefined ? `[${onOneLine(entry.partition)}] ` : ''
+    yield { entry, text: `${inPartition}${onOneLine(entry.name)} = ${onOneLine(formatValue(entry.value))}` }
+  }
+}
+
+/**
+ * The names outside any partition. The whole namespace is listed until the first name in a partition shows that there are
+ * some. Both lists have the same order, so the narrower one continues from there.
+ */
+async function* outsidePartitions(kv: Kv, range: RangeOptions, onPartitions: () => void): AsyncGenerator<Listed> {
+  let left = range.limit ?? Infinity
+  for await (const entry of kv.list({ ...range, allPartitions: true })) {
+    if (entry.partition !== undefined) {
+      onPartitions()
+      yield* kv.list({ ...range, after: entry.cursor, limit: left })
+      return
+    }
+    yield entry
+    left--
+  }
+}
+
+async function* sumsOf(
+  log: Cipherlog,
+  namespace: string,
+  machine: 'counter' | 'vector',
+  { namesOnly, ...options }: CellListOptions & { readonly namesOnly: boolean | undefined },
+): AsyncGenerator<Entry> {
+  const textOf = ({ name, unnamed }: { readonly name: string; readonly unnamed?: true }): string =>
+    unnamed ? `(unnamed) ${name}` : name === '' ? `(${namespace} itself)` : onOneLine(name)
+  if (namesOnly) {
+    for await (const entry of log[machine](namespace).list(options)) yield { entry, text: textOf(entry) }
+    return
+  }
+  const all = { ...options, values: true } as const
+  if (machine === 'counter') {
+    for await (const { value: sum, ...entry } of log.counter(namespace).list(all)) {
+      yield { entry: { ...entry, sum }, text: `${textOf(entry)} = ${sum}` }
+    }
+    return
+  }
+  for await (const { values: sum, ...entry } of log.vector(namespace).list(all)) {
+    yield { entry: { ...entry, sum }, text: `${textOf(entry)} = [${sum.join(', ')}]` }
+  }
+}
+
+function formatVersion({ logTime, position, client, op, value, problem }: Version): string {
+  const text = problem !== undefined ? `(not opened: ${problem})` : op === 'delete' ? '(deleted)' : formatValue(value!)
+  return [new Date(logTime).toISOString(), position, toHex(client).slice(0, 8), onOneLine(text)].join('  ')
+}
+
+/** A word as a POSIX shell reads it. */
+function shellWord(text: string): string {
+  return /^[\w./:@%+=-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`
+}

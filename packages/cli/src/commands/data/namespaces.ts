@@ -1,0 +1,276 @@
+/** `cipherlog namespaces`: creates a namespace, for ever, or lists all. */
+import type { Cipherlog } from '@cipherlog/client'
+import type { Operator } from '@cipherlog/client/operator'
+import { CipherlogError, encode, equalBytes, toHex } from '@cipherlog/core'
+import {
+  namespaceName,
+  readPolicies,
+  suiteNames,
+  suites,
+  type KeysetMember,
+  type NamespaceDefinition,
+  type Retention,
+  type Suite,
+} from '@cipherlog/format'
+import type { Command } from 'commander'
+import { id, integer, oneOf } from '../../arguments/arguments.ts'
+import { contextOf, type Io } from '../../context.ts'
+import { formatDuration, parseDuration } from '../../arguments/duration.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { withGuest, withOperator } from '../../session.ts'
+import { table } from '../../terminal/table.ts'
+
+interface CreateOptions {
+  readonly machine: string
+  readonly keyset: string
+  readonly circuit: string
+  readonly length?: number
+  readonly maxAbs?: number
+  readonly maxCount?: number
+  readonly read: string
+  readonly ordered?: true
+  readonly keep?: string
+}
+
+const machines = ['kv', 'log', 'counter', 'vector'] as const
+type Machine = (typeof machines)[number]
+
+/** The suite of a new keyset for each machine. */
+const suiteOfMachine: Readonly<Record<Machine, Suite>> = {
+  kv: suites.hpkeXwing,
+  log: suites.hpkeXwing,
+  counter: suites.elgamalBjj,
+  vector: suites.bfv4096,
+}
+
+const bound = integer(1, 0x7fff_ffff)
+
+const aboutGranted = `
+With --read granted, replicas give ciphertext of this namespace only to clients with a grant for it, such as orders:read.
+You get that grant; \`cipherlog clients add\` and \`clients grant\` give it to others. To open what they are given they need
+the keyset's keys too: \`cipherlog keys share\`. This cannot be changed later. Know before you choose it:
+  - Hosts of replicas, backups and copies of a node's trail hold the ciphertext all the same. What keeps content secret
+    is its key.
+  - Who wrote when, names of namespaces, sizes and verdicts stay public.
+  - Replicas then serve no ciphertext of any namespace as files (/trail/tile/body). Who audits a copy made over HTTP can
+    no longer check proofs and sums of this cluster; \`cipherlog audit verify\` on a node's own trail can.
+`
+
+const aboutOrdered = `
+With --ordered, names in this namespace are not hidden. Replicas keep them in order, so that \`cipherlog list\` finds a range or
+a prefix without reading all the others. Everyone who can read the log then reads every name: hosts of replicas, auditors,
+whoever has a copy or a backup, for ever. Values stay sealed. This cannot be changed later. Names have at most 512 bytes.
+`
+
+const aboutKeep = `
+With --keep, old content falls out, and replicas drop it in the background: with 30d, values that were replaced or deleted and
+records of a log after 30 days; with newest, all but the newest value of each name. Heads and signatures stay, so the log can be
+audited. Copies elsewhere, such as older backups, keep what they have. \`cipherlog namespaces keep\` changes it later.
+`
+
+/** What a namespace keeps: a time, \`newest\` or \`all\`. Undefined: all. */
+function keepMsOf(text: string): number | undefined {
+  if (text === 'all') return undefined
+  return text === 'newest' ? 0 : parseDuration(text)
+}
+
+export function addNamespaces(program: Command, io: Io): void {
+  const namespaces = program.command('namespaces').description('what commands are written into')
+  namespaces
+    .command('create')
+    .description('create a namespace, with a keyset of its own unless one is named')
+    .argument('<name>', 'such as orders or eu/revenue; servers see it')
+    .requiredOption('--machine <machine>', machines.join(', '))
+    .option('--keyset <id>', 'keyset whose readers open it, or `new`', 'new')
+    .option('--circuit <id>', 'counter: which amounts can be proven', 'sealed-amount-32')
+    .option('--length <n>', 'vector: numbers in a vector', integer(1, 8192))
+    .option('--max-abs <n>', 'vector: largest absolute value of one number', bound)
+    .option('--max-count <n>', 'vector: contributions until the key must be rotated', bound)
+    .option(
+      '--read <who>',
+      'who is given ciphertext: public, or granted (clients with a grant for `read`, and you)',
+      'public',
+    )
+    .option('--ordered', 'kv: keep names clear and in order; servers see them')
+    .option('--keep <time>', 'kv and log: how long old content stays, such as 30d; or newest, or all', 'all')
+    .addHelpText('after', aboutGranted + aboutOrdered + aboutKeep)
+    .action(async (name: string, options: CreateOptions, command: Command) => {
+      const context = contextOf(command, io)
+      requireName(name)
+      const machine = oneOf(options.machine, machines, 'machine')
+      const keepMs = keepMsOf(options.keep ?? 'all')
+      const parts = {
+        ...partsFor(machine, options),
+        readPolicy: readPolicies[oneOf(options.read, ['public', 'granted'], 'read policy')],
+        ...(options.ordered === undefined ? {} : { ordered: true }),
+        ...(keepMs === undefined ? {} : { retention: { keepMs } }),
+      }
+      if (options.ordered === true && machine !== 'kv') throw new UsageError('--ordered is for --machine kv.')
+      const keyset = options.keyset === 'new' ? undefined : id(options.keyset, 'keyset')
+      if (keepMs !== undefined) requireForgetful(machine, keepMs)
+      const created = await withOperator(context, async (operator, log) => {
+        requireCreatable(log, name, parts.circuit)
+        const chosen = await chooseKeyset(log, operator, { name, machine, keyset, vector: parts.vector })
+        const definition = { name, machine, ...chosen, ...parts }
+        if (parts.readPolicy === readPolicies.granted) await letOwnClientRead(log, operator, name)
+        const { number, leaf } = await operator.createNamespace(definition)
+        return { ...definition, number, leaf }
+      })
+      context.output.result(
+        { ...created, suite: suiteNames[created.suite] },
+        `Created ${name}, a ${machine} of suite ${suiteNames[created.suite]}, keyset ${toHex(created.keyset)}.`,
+      )
+      if (options.ordered === true) {
+        context.output.note('Servers see every name in it, and keep them for ever. Values are sealed.')
+      }
+    })
+
+  namespaces
+    .command('keep')
+    .description('say what a namespace keeps from now on')
+    .argument('<name>', 'the namespace')
+    .argument('<time>', 'how long old content stays, such as 30d; or newest, or all')
+    .addHelpText('after', aboutKeep)
+    .action(async (name: string, time: string, _options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const keepMs = keepMsOf(time)
+      const { machine, number, leaf } = await withOperator(context, async (operator, { view }) => ({
+        machine: view.current.registry.namespace(name)?.machine,
+        ...(await operator.setRetention(name, keepMs)),
+      }))
+      const kept = keptText(machine, { keepMs })
+      context.output.result({ name, keepMs, number, leaf }, `${name} keeps ${kept} from now on.`)
+    })
+
+  namespaces
+    .command('list')
+    .description('list all namespaces')
+    .action(async (_options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const list = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.namespaces()))
+      const rows = list.map(({ name, machine, suite, keyset, readPolicy, retention }) => [
+        name,
+        machine,
+        suiteNames[suite as Suite],
+        toHex(keyset),
+        readPolicy === readPolicies.public ? 'public' : 'granted',
+        keptText(machine, retention),
+      ])
+      context.output.result(
+        { namespaces: list.map((namespace) => ({ ...namespace, suite: suiteNames[namespace.suite as Suite] })) },
+        table(['namespace', 'machine', 'suite', 'keyset', 'ciphertext', 'keeps'], rows),
+      )
+    })
+}
+
+/** The log would refuse these too, but only after a keyset was created for the namespace, and keysets stay for ever. */
+function requireForgetful(machine: Machine, keepMs: number): void {
+  if (machine !== 'kv' && machine !== 'log') throw new UsageError('--keep is for --machine kv and log.')
+  if (machine === 'log' && keepMs === 0) {
+    throw new UsageError(
+      'Records of a log have no names, so none is the newest of one; keep them for a time, such as 30d.',
+    )
+  }
+}
+
+export function keptText(machine: string | undefined, { keepMs }: Retention = {}): string {
+  if (keepMs === undefined) return 'everything'
+  if (machine === 'log') return `records for ${formatDuration(keepMs)}`
+  return keepMs === 0 ? 'newest values' : `newest values, and others for ${formatDuration(keepMs)}`
+}
+
+/** Before it is created: else nobody might be able to read it. Clients that an older version added have no such grant. */
+async function letOwnClientRead({ identity, view }: Cipherlog, operator: Operator, name: string): Promise<void> {
+  const { registry, batchRecord } = view.current
+  const own = identity && registry.client(identity.client)
+  if (own === undefined || own.revoked !== undefined) return
+  if (registry.grantFor(own.id, name, 'read', batchRecord.logTime) !== undefined) return
+  await operator.setGrants(own.id, [...own.grants, { namespaces: name, operations: ['read'] }])
+}
+
+function partsFor(machine: Machine, options: CreateOptions): Pick<NamespaceDefinition, 'circuit' | 'vector'> {
+  const { length, maxAbs, maxCount } = options
+  if (machine !== 'vector') {
+    if ((length ?? maxAbs ?? maxCount) !== undefined) {
+      throw new UsageError('--length, --max-abs and --max-count are for --machine vector.')
+    }
+    return machine === 'counter' ? { circuit: options.circuit } : {}
+  }
+  if (length === undefined || maxAbs === undefined || maxCount === undefined) {
+    throw new UsageError('A vector needs --length, --max-abs and --max-count, so that no sum can overflow.')
+  }
+  return { vector: { length, maxAbs, maxCount } }
+}
+
+function requireName(name: string): void {
+  try {
+    encode(namespaceName, name)
+  } catch {
+    throw new UsageError(
+      `${JSON.stringify(name)} cannot name a namespace; write it like orders or eu/revenue: a-z, 0-9, dot, dash and underscore, at most 128 characters.`,
+    )
+  }
+}
+
+/** The log would refuse these too, but only after a keyset was created for the namespace, and keysets stay for ever. */
+function requireCreatable({ view }: Cipherlog, name: string, circuit: string | undefined): void {
+  const { registry } = view.current
+  if (registry.namespace(name) !== undefined) {
+    throw new CipherlogError('ERR_REGISTRY_ID_USED', `The namespace ${name} exists; choose another name.`)
+  }
+  if (circuit !== undefined && registry.circuit(circuit) === undefined) {
+    const known = registry.circuits.map(({ id }) => id).join(', ')
+    const message =
+      known === ''
+        ? 'The cluster has no proving keys, which counters need; make some with `cipherlog ceremony`.'
+        : `The cluster accepts no circuit ${circuit}; it has ${known}.`
+    throw new CipherlogError('ERR_REGISTRY_UNKNOWN', message)
+  }
+}
+
+/** Colleagues whose grants let them read the new namespace (`clients add --read`). */
+async function otherReaders(
+  { view, keyring, cluster }: Cipherlog,
+  name: string,
+  suite: Suite,
+): Promise<KeysetMember[]> {
+  const { readersFor, readersMax } = await import('@cipherlog/client/operator')
+  const { publicKeyOf } = await import('@cipherlog/crypto/signature')
+  const own = keyring.of('reader', cluster).map(({ signingKey }) => publicKeyOf(signingKey))
+  const others = readersFor(view.current.registry, name).filter(
+    ({ signingKey }) => !own.some((key) => equalBytes(key, signingKey)),
+  )
+  if (others.length < readersMax[suite]) return others
+  throw new UsageError(
+    `${others.length} clients may read ${name}, and a key of ${suiteNames[suite]} reaches ${readersMax[suite] - 1} beside you; narrow their grants first.`,
+  )
+}
+
+/** The named keyset, whose suite decides, or a new one with this keyring as its reader. */
+async function chooseKeyset(
+  log: Cipherlog,
+  operator: Operator,
+  {
+    name,
+    machine,
+    keyset,
+    vector,
+  }: { name: string; machine: Machine; keyset: Uint8Array | undefined; vector: NamespaceDefinition['vector'] },
+): Promise<{ keyset: Uint8Array; suite: Suite }> {
+  if (keyset === undefined) {
+    const suite = suiteOfMachine[machine]
+    const { checkVector } = await import('@cipherlog/registry')
+    // The log would refuse the namespace but keep the keyset.
+    checkVector(suite, vector)
+    const members = await otherReaders(log, name, suite)
+    return { keyset: (await operator.createKeyset({ suite, readers: [log.keyring], members })).keyset, suite }
+  }
+  const entry = log.view.current.registry.keyset(keyset)
+  if (entry === undefined) {
+    throw new CipherlogError(
+      'ERR_REGISTRY_UNKNOWN',
+      `There is no keyset ${toHex(keyset)}; \`cipherlog keys list\` shows all.`,
+    )
+  }
+  return { keyset, suite: entry.suite }
+}

@@ -1,0 +1,182 @@
+/** `cipherlog put | get | delete | append`: sealed values by name, and sealed records in order. */
+import type { NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
+import { CipherlogError, toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { integer, oneOf } from '../../arguments/arguments.ts'
+import { contextOf, type Io } from '../../context.ts'
+import { toExactJson } from '../../arguments/exact-json.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { requireWritable, writeNew } from '../../files.ts'
+import { formatValue } from '../../terminal/format-value.ts'
+import { withLog } from '../../session.ts'
+import { readValue, type ValueForm } from '../../arguments/value-input.ts'
+import { appendLines } from './append-lines.ts'
+import { addLists } from './list.ts'
+import { partitionOf, withPartition, type PartitionOptions } from './partition.ts'
+import { keyOf, withIdempotencyKey, write, type WriteOptions } from './write-receipt.ts'
+
+interface ValueOptions extends WriteOptions, ValueForm {
+  readonly subject?: string
+}
+
+interface ConditionOptions extends PartitionOptions {
+  readonly ifPosition?: string
+  readonly ifAbsent?: boolean
+}
+
+interface AppendOptions extends ValueOptions {
+  readonly lines?: string
+  readonly fromLine?: number
+  readonly keyField?: readonly string[]
+  readonly subjectField?: string
+}
+
+interface GetOptions extends PartitionOptions {
+  readonly out?: string
+  readonly at?: string
+  readonly replicas?: 'one' | 'quorum' | 'all'
+}
+
+const valueHelp = 'JSON or text; @file reads a file, - reads standard input'
+
+export function addValues(program: Command, io: Io): void {
+  interface PutOptions extends ValueOptions, ConditionOptions {
+    readonly expiresIn?: string
+  }
+  withIfPosition(withWriteOptions(program.command('put').description('seal a value under a name (kv)')))
+    .option('--if-absent', 'only if nothing is stored under the name')
+    .option('--expires-in <duration>', 'the name is absent after this time, such as 15m; servers see it')
+    .argument('<namespace>')
+    .argument('<name>')
+    .argument('<value>', valueHelp)
+    .action(async (namespace: string, name: string, value: string, options: PutOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const given = await readValue(value, options, context)
+      const { expiresIn } = options
+      const kv = partitionOf(options)
+      const putOptions = {
+        ...optionsOfName(options),
+        ...subjectOf(options),
+        ...(expiresIn === undefined ? {} : { expiresIn }),
+      }
+      await write(context, options, (log) => log.kv(namespace, kv).put(name, given.value, putOptions))
+      context.output.note(given.taken)
+    })
+
+  withWriteOptions(program.command('append').description('seal a record at the end (log)'))
+    .argument('<namespace>')
+    .argument('[value]', valueHelp)
+    .option('--lines <file>', 'seal one record for each line of a file, or of standard input (-)')
+    .option('--from-line <n>', 'with --lines: the first line to take', integer(1, Number.MAX_SAFE_INTEGER))
+    .option(
+      '--key-field <name>',
+      'with --lines: a field that names each record, such as id; one that was appended in the last eight days is left out; may be repeated',
+      (name: string, before: readonly string[] = []) => [...before, name],
+    )
+    .option('--subject-field <name>', 'with --lines: the field that says whom each record is about')
+    .action(async (namespace: string, value: string | undefined, options: AppendOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const { lines, fromLine, keyField } = options
+      if (lines !== undefined) {
+        if (value !== undefined) throw new UsageError('Give a value or --lines, not both.')
+        if (options.receipt !== undefined || options.bytes === true)
+          throw new UsageError('--lines goes with neither --bytes nor --receipt.')
+        if (options.idempotencyKey !== undefined)
+          throw new UsageError('One key is for one record; with --lines name the field that holds it: --key-field id.')
+        await appendLines(context, namespace, { ...options, lines })
+        return
+      }
+      if (value === undefined) throw new UsageError('Give a value, or --lines with a file. See --help.')
+      if (fromLine !== undefined || keyField !== undefined)
+        throw new UsageError('--from-line and --key-field go with --lines.')
+      if (options.subjectField !== undefined) throw new UsageError('--subject-field goes with --lines.')
+      const given = await readValue(value, options, context)
+      await write(context, options, (log) =>
+        log.log(namespace).append(given.value, { ...keyOf(options), ...subjectOf(options) }),
+      )
+      context.output.note(given.taken)
+    })
+
+  interface DeleteOptions extends WriteOptions, ConditionOptions {}
+  withIfPosition(withIdempotencyKey(program.command('delete')))
+    .description('delete a name (kv); its history stays in the log')
+    .argument('<namespace>')
+    .argument('<name>')
+    .option('--receipt <file>', 'wait for the receipt and write it, with the bundle beside it')
+    .action(async (namespace: string, name: string, options: DeleteOptions, command: Command) => {
+      const nameOptions = optionsOfName(options)
+      await write(contextOf(command, io), options, (log) =>
+        log.kv(namespace, partitionOf(options)).delete(name, nameOptions),
+      )
+    })
+
+  withPartition(program.command('get'))
+    .description('read and open the newest value of a name (kv); exit code 1 if there is none')
+    .argument('<namespace>')
+    .argument('<name>')
+    .option('--out <file>', 'write the value to a new file: bytes and text as they were sealed')
+    .option('--at <position>', 'the value that the name had there (origin#leaf.command), as `history` shows it')
+    .option('--replicas <number>', 'whose word counts: one, quorum or all', (text) =>
+      oneOf(text, ['one', 'quorum', 'all'], 'number of replicas'),
+    )
+    .action(async (namespace: string, name: string, options: GetOptions, command: Command) => {
+      const { out, at, replicas } = options
+      if (at !== undefined && replicas !== undefined)
+        throw new UsageError('--replicas is for the newest value, without --at.')
+      const context = contextOf(command, io)
+      if (out !== undefined) await requireWritable(out)
+      const kv = partitionOf(options)
+      const read = await withLog(context, (log) => log.kv(namespace, kv).get(name, { at, replicas }))
+      if (read === undefined) {
+        const when = at === undefined ? 'is' : `was, at ${at},`
+        throw new CipherlogError('ERR_NOT_FOUND', `Nothing ${when} stored under ${name} in ${namespace}.`)
+      }
+      if (out === undefined) {
+        context.output.result(read, formatValue(read.value))
+      } else {
+        const { value, ...provenRead } = read
+        await writeNew(out, fileContent(value))
+        context.output.result({ ...provenRead, file: out }, out)
+      }
+      context.output.note(provenance(read))
+    })
+  addLists(program, io)
+}
+
+function withIfPosition(command: Command): Command {
+  return withPartition(command).option(
+    '--if-position <position>',
+    'only if the newest value is the one there; get --json prints it',
+  )
+}
+
+/** Options that were not given are left out: to the SDK, `ifPosition: undefined` is a condition too. */
+function optionsOfName(options: WriteOptions & ConditionOptions): NameWriteOptions {
+  const { ifPosition, ifAbsent } = options
+  if (ifPosition !== undefined && ifAbsent === true)
+    throw new UsageError('Give --if-position or --if-absent, not both.')
+  return {
+    ...keyOf(options),
+    ...(ifPosition === undefined ? {} : { ifPosition }),
+    ...(ifAbsent === undefined ? {} : { ifAbsent }),
+  }
+}
+
+const subjectOf = ({ subject }: ValueOptions): SubjectOptions => (subject === undefined ? {} : { subject })
+
+function withWriteOptions(command: Command): Command {
+  return withIdempotencyKey(command)
+    .option('--subject <subject>', 'whom or what it is about; `erase --subject` forgets it')
+    .option('--text', 'take the value as text even if it looks like JSON')
+    .option('--bytes', 'seal a file or standard input as it is')
+    .option('--receipt <file>', 'wait for the receipt and write it, with the bundle beside it')
+}
+
+/** Contents of a file from which the same value can be sealed again. */
+function fileContent(value: Value): Uint8Array | string {
+  return value instanceof Uint8Array || typeof value === 'string' ? value : toExactJson(value)
+}
+
+function provenance({ position, client, treeSize }: Read): string {
+  return `Written at ${position} by ${toHex(client)}, proven by a checkpoint of ${treeSize} leaves.`
+}

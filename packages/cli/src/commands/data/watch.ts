@@ -1,0 +1,123 @@
+/** `cipherlog watch` follows the log, and `cipherlog log` prints a part of it. Both open what the keyring can open. */
+import type { WatchEntry } from '@cipherlog/client'
+import { toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { integer } from '../../arguments/arguments.ts'
+import { contextOf, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { parseMoment } from '../../arguments/moment.ts'
+import { formatValue, onOneLine } from '../../terminal/format-value.ts'
+import { withReadOnlyLog } from '../../session.ts'
+
+interface RangeOptions {
+  readonly from?: number
+  readonly after?: string
+  readonly since?: string
+  readonly until?: string
+  readonly namespace?: string
+}
+
+interface WatchOptions extends RangeOptions {
+  readonly wait?: boolean
+}
+
+interface LogOptions extends RangeOptions {
+  readonly limit?: number
+  readonly backwards?: boolean
+  readonly cursor?: string
+}
+
+/** Entries of one request. */
+const pageEntries = 1000
+
+export function addWatch(program: Command, io: Io): void {
+  withRange(program.command('watch').description('follow the log, command by command, until Ctrl-C'))
+    .option('--wait', 'for the namespace, if there is none yet')
+    .action(async ({ wait: waitForNamespace, ...options }: WatchOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const range = rangeOf(options)
+      const signal = io.stopSignal()
+      await withReadOnlyLog(context, async (log) => {
+        let last: string | undefined
+        for await (const { receipt: _later, ...entry } of log.watch({ ...range, waitForNamespace, signal })) {
+          context.output.result(entry, formatEntry(entry, log.origin))
+          last = entry.resume
+        }
+        if (last !== undefined) context.output.note(`To go on from here: cipherlog watch --after ${last}`)
+      })
+    })
+  withRange(program.command('log').description('print the commands that are on the log, oldest first'))
+    .option('--backwards', 'newest first')
+    .option('--limit <count>', 'at most so many; default: all', integer(1, Number.MAX_SAFE_INTEGER))
+    .option('--cursor <position>', 'go on after the last command of an earlier call with the same options')
+    .action(async ({ limit = Infinity, backwards, cursor: first, ...options }: LogOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const range = rangeOf(options)
+      await withReadOnlyLog(context, async (log) => {
+        let cursor = first
+        let left = limit
+        do {
+          const page = await log.read({ ...range, backwards, cursor, limit: Math.min(left, pageEntries) })
+          for (const { receipt: _later, ...entry } of page.entries) {
+            context.output.result(entry, formatEntry(entry, log.origin))
+          }
+          left -= page.entries.length
+          cursor = page.cursor
+        } while (cursor !== undefined && left > 0)
+        if (cursor !== undefined) context.output.note(`There is more: give the same options and --cursor ${cursor}`)
+      })
+    })
+}
+
+function withRange(command: Command): Command {
+  return command
+    .option(
+      '--from <leaf>',
+      'first leaf, of the newest generation; default: 0, the beginning of the oldest one that is kept',
+      integer(0, Number.MAX_SAFE_INTEGER),
+    )
+    .option(
+      '--after <position>',
+      'go on after this position (origin#leaf.command, or the resume of an entry), also across a restore',
+    )
+    .option('--since <time>', 'begin at this time, such as 2026-12-24, 2026-12-24T18:00 (UTC) or 2h (ago)')
+    .option('--until <time>', 'end before this time, or after this position')
+    .option('--namespace <name>', 'only this namespace')
+}
+
+function rangeOf({ from, after, since, until, namespace }: RangeOptions) {
+  if ([from, after, since].filter((start) => start !== undefined).length > 1) {
+    throw new UsageError('Choose one of --from, --after and --since.')
+  }
+  const momentOf = (text: string): number => parseMoment(text, Date.now())
+  return {
+    from,
+    after,
+    since: since === undefined ? undefined : momentOf(since),
+    until: until === undefined || until.includes('#') ? until : momentOf(until),
+    ...(namespace === undefined ? {} : { namespace }),
+  }
+}
+
+/**
+ * @param origin - of the newest generation. Entries of other generations show theirs before the leaf, as in `0#12.0`.
+ */
+export function formatEntry(entry: Omit<WatchEntry, 'receipt' | 'resume'>, origin?: string): string {
+  const { leaf, command, logTime, verdictName, namespace, op, client, position } = entry
+  const isOlder = origin !== undefined && !position.startsWith(`${origin}#`)
+  return [
+    new Date(logTime).toISOString(),
+    isOlder ? position.slice(position.lastIndexOf('/') + 1) : `${leaf}.${command}`,
+    toHex(client).slice(0, 8),
+    verdictName,
+    `${namespace} ${op}`,
+    ...contentOf(entry),
+  ].join('  ')
+}
+
+function contentOf({ name, value, problem }: Pick<WatchEntry, 'name' | 'value' | 'problem'>): string[] {
+  if (problem !== undefined) return [`(not opened: ${problem})`]
+  if (value === undefined) return []
+  const text = onOneLine(formatValue(value))
+  return name === undefined || name === '' ? [text] : [`${onOneLine(name)} = ${text}`]
+}

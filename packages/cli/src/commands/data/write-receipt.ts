@@ -1,0 +1,84 @@
+/** Shared by all commands that write: prints the position, and saves the receipt if one was requested. */
+import type { Cipherlog, Done } from '@cipherlog/client'
+import type { Command } from 'commander'
+import { CipherlogError, errorCode } from '@cipherlog/core'
+import type { Context } from '../../context.ts'
+import { requireWritable, writeNew } from '../../files.ts'
+import type { Output } from '../../terminal/output.ts'
+import { withLog } from '../../session.ts'
+import { keepUnanswered } from '../../unanswered.ts'
+
+export interface WriteOptions {
+  readonly idempotencyKey?: string
+  /** File for the receipt. The signed bundle is written beside it. */
+  readonly receipt?: string
+}
+
+/** Adds the option for an idempotency key to a command that writes. */
+export function withIdempotencyKey(command: Command): Command {
+  return command.option(
+    '--idempotency-key <text>',
+    'a name for this one write: repeated within eight days, it changes nothing; servers do not see it',
+  )
+}
+
+/** Options for the SDK's writing calls. */
+export function keyOf({ idempotencyKey }: WriteOptions): { readonly idempotencyKey?: string } {
+  return idempotencyKey === undefined ? {} : { idempotencyKey }
+}
+
+/** Sends one command as the client of the cluster directory, and prints the outcome. */
+export async function write(
+  context: Context,
+  options: WriteOptions,
+  send: (log: Cipherlog) => Promise<Done>,
+): Promise<void> {
+  await requireReceiptFiles(options)
+  let told = false
+  try {
+    await withLog(context, async (log) => {
+      await keepReceipt(await send(log), options, context.output)
+      told = true
+    })
+  } catch (error) {
+    // A failed save only costs the next command some work. The write has succeeded, so it must not look failed and be
+    // repeated.
+    if (!told) throw await keepUnanswered(error, context)
+    context.output.note(`What this client remembers could not be saved: ${(error as Error).message}`)
+  }
+}
+
+/** Checks that the receipt can be saved before anything is sent. @throws CipherlogError `ERR_FILE` */
+export async function requireReceiptFiles({ receipt }: WriteOptions): Promise<void> {
+  if (receipt === undefined) return
+  for (const path of [receipt, bundleFileOf(receipt)]) await requireWritable(path)
+}
+
+/** Prints the outcome. Waits for the receipt, which the SDK verifies, and saves it. */
+export async function keepReceipt(done: Done, { receipt: file }: WriteOptions, output: Output): Promise<void> {
+  const { position, verdict, duplicate, command } = done
+  if (file === undefined) {
+    output.result({ position, verdict, duplicate }, `applied at ${position}`)
+    if (duplicate) output.note('The log had it before; nothing was changed.')
+    return
+  }
+  output.progress('Waiting for the receipt …')
+  try {
+    const { bytes, bundle } = await done.receipt()
+    await writeNew(file, bytes)
+    await writeNew(bundleFileOf(file), bundle)
+  } catch (cause) {
+    // The command was applied. If it looked refused, a user would write it again.
+    const message = `The command was applied at ${position}, but its receipt is not kept: ${(cause as Error).message}`
+    throw new CipherlogError(errorCode(cause) ?? 'ERR_INTERNAL', message, { cause, details: { position } })
+  }
+  output.result(
+    { position, verdict, duplicate, receipt: file, bundle: bundleFileOf(file), command },
+    `published at ${position}`,
+  )
+  output.note(
+    `Verify it anywhere: cipherlog receipt verify ${file} --bundle ${bundleFileOf(file)} --command ${command}`,
+  )
+}
+
+const bundleFileOf = (receiptFile: string): string => `${receiptFile}.bundle`

@@ -1,0 +1,26 @@
+import type { GroupInfo } from '@cipherlog/client/operator'
+import { expect, test } from 'vitest'
+import { run } from '../../program.ts'
+import { testIo } from '../../streams.fixture.ts'
+import { groupNamed } from './groups.ts'
+
+test.each([
+  [['--members-min', '8'], '"8" is not'],
+  [['--zones-min', '0'], '"0" is not'],
+  [['--registry-age', 'soon'], 'soon'],
+])('`cluster groups on` refuses %j before it connects', async (options, named) => {
+  const io = testIo()
+  expect(await run(['cluster', 'groups', 'on', ...options], io)).toBe(2)
+  expect(io.err()).toContain(named)
+})
+
+test('a group is named by the beginning of its id, if that is clear and the group serves data', () => {
+  const group = (id: string, successors: readonly string[] = []): GroupInfo => ({
+    ...{ group: id, generation: 1, from: new Uint8Array(0), to: undefined, members: [], successors },
+    ...{ leaderId: undefined, treeSize: undefined },
+  })
+  const groups = [group('00', ['ab12']), group('ab12'), group('ab34')]
+  expect(groupNamed('AB1', groups)).toBe(groups[1])
+  expect(() => groupNamed('ab', groups)).toThrow('Several groups')
+  expect(() => groupNamed('00', groups)).toThrow('No group')
+})

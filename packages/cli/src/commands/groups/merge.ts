@@ -1,0 +1,91 @@
+/** `cipherlog cluster groups merge`: makes one group of two neighbours, and waits until it serves. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Cipherlog } from '@cipherlog/client'
+import type { GroupInfo } from '@cipherlog/client/operator'
+import { CipherlogError, equalBytes, fromHex, RefusedError, toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import type { ClusterAdmin } from '../../cluster/members/admin.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { asGuest } from '../cluster/as-guest.ts'
+
+const mergeMsMax = 60_000
+const pollMs = 250
+
+/** @param groupNamed - the serving group whose id begins with a text. */
+export function addGroupsMerge(
+  groups: Command,
+  io: Io,
+  groupNamed: (name: string, all: readonly GroupInfo[]) => GroupInfo,
+): void {
+  groups
+    .command('merge')
+    .description('make one group of two neighbours that have the same members')
+    .argument('<group>', 'its id, or the beginning of it')
+    .argument('[other]', 'the group beside it; default: the one behind it in the order of names')
+    .action(async (name: string, other: string | undefined, _options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const merged = await asGuest(context, async (admin, log) => {
+        const { listGroups } = await import('@cipherlog/client/operator')
+        const all = await listGroups(log)
+        const pair = neighbours(groupNamed(name, all), other === undefined ? undefined : groupNamed(other, all), all)
+        return merge(context, admin, log, pair)
+      })
+      context.output.result({ group: merged }, `The two groups are one now: ${merged}.`)
+    })
+}
+
+/** Two groups in order of range. @throws UsageError unless one begins where the other ends. */
+export function neighbours(
+  group: GroupInfo,
+  other: GroupInfo | undefined,
+  all: readonly GroupInfo[],
+): readonly [left: string, right: string] {
+  const isBehind = (right: GroupInfo, { to }: GroupInfo): boolean =>
+    right.successors.length === 0 && to !== undefined && equalBytes(right.from, to)
+  const next = other ?? all.find((each) => isBehind(each, group))
+  if (next === undefined) {
+    throw new UsageError(
+      'No group is behind this one. Name the group before it: `cipherlog cluster groups` lists them.',
+    )
+  }
+  if (isBehind(next, group)) return [group.group, next.group]
+  if (isBehind(group, next)) return [next.group, group.group]
+  throw new UsageError('The two groups are no neighbours: one must begin with the name at which the other ends.')
+}
+
+/**
+ * Resolves once the directory has the group that was made of the two.
+ * @returns its id.
+ * @throws CipherlogError `ERR_GROUP_ORDER` if the order is not possible, or the group behind has said no.
+ */
+export async function merge(
+  { output }: Pick<Context, 'output'>,
+  admin: Pick<ClusterAdmin, 'mergeGroups'>,
+  { view }: Pick<Cipherlog, 'view'>,
+  [left, right]: readonly [left: string, right: string],
+): Promise<string> {
+  const group = fromHex(left)
+  const order = await admin.mergeGroups(group, fromHex(right))
+  output.progress('The two groups hand their data over …')
+  const end = performance.now() + mergeMsMax
+  for (let isKnown = false; ;) {
+    const { entries } = await view.logs.renew()
+    const entry = entries.find((each) => equalBytes(each.group, group))
+    const [successor] = entry?.successors ?? []
+    if (successor !== undefined) return toHex(successor)
+    // The directory may be older than the order.
+    const isOpen = entry?.order?.number === order
+    if (isKnown && !isOpen) {
+      throw new RefusedError('ERR_GROUP_ORDER', `Group ${right} has said no, and both groups go on.`)
+    }
+    isKnown = isOpen
+    if (performance.now() > end) {
+      throw new CipherlogError(
+        'ERR_TIMEOUT',
+        'The groups were told to merge and have not done so yet. `cipherlog cluster groups` shows when they have.',
+      )
+    }
+    await sleep(pollMs)
+  }
+}

@@ -1,0 +1,107 @@
+/** `cipherlog cluster groups move`: exchanges a node of a group, and waits until clients know the new members. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Cipherlog } from '@cipherlog/client'
+import type { GroupInfo } from '@cipherlog/client/operator'
+import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import type { ClusterAdmin } from '../../cluster/members/admin.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { formatDuration } from '../../arguments/duration.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { asGuest } from '../cluster/as-guest.ts'
+import { peerIdNamed } from '../../arguments/named-node.ts'
+
+/** A group gives up after 10 minutes. */
+const moveMsMax = 11 * 60_000
+const pollMs = 250
+
+interface MoveOptions {
+  readonly from?: string
+  readonly to?: string
+}
+
+/** Peer ids, 32 hex digits. */
+export interface Exchange {
+  readonly group: string
+  readonly comes: string | undefined
+  readonly goes: string | undefined
+}
+
+/** @param groupNamed - the serving group whose id begins with a text. */
+export function addGroupsMove(
+  groups: Command,
+  io: Io,
+  groupNamed: (name: string, all: GroupInfo[]) => GroupInfo,
+): void {
+  groups
+    .command('move')
+    .description('exchange a node of a group, while the group goes on')
+    .argument('<group>', 'its id, or the beginning of it')
+    .option('--from <node>', 'the node that leaves the group: its number here, or its peer id')
+    .option('--to <node>', 'the node that comes: its number here, or its peer id')
+    .action(async (name: string, { from, to }: MoveOptions, command: Command) => {
+      if (from === undefined && to === undefined)
+        throw new UsageError('Name the node that leaves, that comes, or both.')
+      const context = contextOf(command, io)
+      const goes = from === undefined ? undefined : await peerIdNamed(context, from)
+      const comes = to === undefined ? undefined : await peerIdNamed(context, to)
+      const moved = await asGuest(context, async (admin, log) => {
+        const { listGroups } = await import('@cipherlog/client/operator')
+        const { group } = groupNamed(name, await listGroups(log))
+        return move(context, admin, log, { group, comes, goes })
+      })
+      context.output.result(moved, `Group ${moved.group} is on ${moved.members.join(', ')}.`)
+    })
+}
+
+/**
+ * Resolves once the directory has the new members.
+ * @throws CipherlogError `ERR_GROUP_ORDER` if the order is not possible, or the group has not carried it out.
+ */
+export async function move(
+  { output }: Pick<Context, 'output'>,
+  admin: Pick<ClusterAdmin, 'moveGroup'>,
+  { view }: Pick<Cipherlog, 'view'>,
+  { group, comes, goes }: Exchange,
+): Promise<{ group: string; members: string[] }> {
+  const order = await admin.moveGroup(fromHex(group), {
+    ...(comes === undefined ? {} : { comes: fromHex(comes) }),
+    ...(goes === undefined ? {} : { goes: fromHex(goes) }),
+  })
+  const start = performance.now()
+  let isKnown = false
+  for (;;) {
+    const { entries } = await view.logs.renew()
+    const entry = entries.find((each) => toHex(each.group) === group)
+    const members = entry?.members.members.map(({ peerId }) => toHex(peerId)) ?? []
+    const isDone = (comes === undefined || members.includes(comes)) && (goes === undefined || !members.includes(goes))
+    if (isDone) return { group, members }
+    // The directory may be older than the order.
+    const isOpen = entry?.order?.number === order
+    if (isKnown && !isOpen) throw refused({ comes, goes })
+    isKnown = isOpen
+    const ms = performance.now() - start
+    if (ms > moveMsMax) {
+      throw new CipherlogError(
+        'ERR_TIMEOUT',
+        'The group was told to exchange the node and has not answered. `cipherlog cluster groups` shows when it has.',
+      )
+    }
+    const since = formatDuration(Math.floor(ms / 1000) * 1000)
+    output.progress(
+      comes === undefined ? `${goes} leaves the group … ${since}` : `${comes} takes the data of the group … ${since}`,
+    )
+    await sleep(pollMs)
+  }
+}
+
+function refused({ comes, goes }: Pick<Exchange, 'comes' | 'goes'>): RefusedError {
+  const why =
+    comes === undefined
+      ? `${goes} stays: the others did not go on without it`
+      : `${comes} did not have its data within 10 minutes, so its members stay`
+  return new RefusedError(
+    'ERR_GROUP_ORDER',
+    `The group has said no. ${why}. Look whether the nodes run and reach each other, and repeat the command.`,
+  )
+}

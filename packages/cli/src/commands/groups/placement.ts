@@ -1,0 +1,162 @@
+/** `cipherlog cluster groups pause`, `resume`, `limits` and `explain`: the placement driver of a cluster with many logs. */
+import type { GetPlacementResponse, PlacementStep } from '@cipherlog/api'
+import type { GroupInfo } from '@cipherlog/client/operator'
+import type { PlacementLimits } from '@cipherlog/format'
+import type { Command } from 'commander'
+import { integer } from '../../arguments/arguments.ts'
+import { contextOf, type Io } from '../../context.ts'
+import { formatDuration, parseDuration } from '../../arguments/duration.ts'
+import { withOperator, withReadOnlyLog } from '../../session.ts'
+import { table } from '../../terminal/table.ts'
+import { asGuest } from '../cluster/as-guest.ts'
+
+const aboutLimits = `
+Without options it shows what is set. The limits are signed into the log, so they hold whoever leads the cluster.
+`
+
+interface LimitOptions {
+  readonly lost?: number
+  readonly settle?: number
+  readonly moveAgain?: number
+  readonly cold?: number
+  readonly nodeMillicores?: number
+  readonly stateMib?: number
+  readonly ordersMax?: number
+}
+
+/** @param groupNamed - the serving group whose id begins with a text. */
+export function addPlacement(groups: Command, io: Io, groupNamed: (name: string, all: GroupInfo[]) => GroupInfo): void {
+  const pause = (paused: boolean, done: string) => async (_options: unknown, command: Command) => {
+    const context = contextOf(command, io)
+    const { number } = await withOperator(context, (operator) => operator.setPlacement({ paused }))
+    context.output.result({ paused, event: number }, done)
+  }
+  groups
+    .command('pause')
+    .description('let the cluster split, move and merge no groups by itself')
+    .action(
+      pause(true, 'Groups stay where they are, but for orders by hand. `cipherlog cluster groups resume` ends that.'),
+    )
+  groups
+    .command('resume')
+    .description('let the cluster split, move and merge groups by itself again')
+    .action(pause(false, 'The cluster splits, moves and merges groups by itself.'))
+
+  groups
+    .command('limits')
+    .description('when the cluster splits, moves and merges groups by itself')
+    .option('--lost <duration>', 'a node that is silent for this long is replaced; default: 10m', parseDuration)
+    .option('--settle <duration>', 'load is measured over this time; default: 20s', parseDuration)
+    .option('--move-again <duration>', 'a group moves for its load once in this time; default: 30m', parseDuration)
+    .option('--cold <duration>', 'groups without load for this long are merged; default: 1d', parseDuration)
+    .option(
+      '--node-millicores <number>',
+      'what a node can do, in thousandths of a core; default: 1000',
+      integer(1, 1_000_000),
+    )
+    .option('--state-mib <number>', 'a group with a larger state is split; default: 2048', integer(1, 2 ** 40))
+    .option('--orders-max <number>', 'open orders at a time; default: 16', integer(1, 64))
+    .addHelpText('after', aboutLimits)
+    .action(async ({ lost, settle, moveAgain, cold, stateMib, ...rest }: LimitOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const given: PlacementLimits = {
+        ...rest,
+        ...(lost === undefined ? {} : { lostMs: lost }),
+        ...(settle === undefined ? {} : { settleMs: settle }),
+        ...(moveAgain === undefined ? {} : { moveAgainMs: moveAgain }),
+        ...(cold === undefined ? {} : { coldMs: cold }),
+        ...(stateMib === undefined ? {} : { stateBytesMax: stateMib * 2 ** 20 }),
+      }
+      const present = await (Object.keys(given).length === 0
+        ? withReadOnlyLog(context, ({ view }) => Promise.resolve(view.current.registry.groups?.placement ?? {}))
+        : withOperator(context, async (operator, { view }) => {
+            await operator.setPlacement(given)
+            return { ...view.current.registry.groups?.placement, ...given }
+          }))
+      context.output.result(present, limitLines(present))
+    })
+
+  groups
+    .command('explain')
+    .description('what the cluster does by itself with its groups, and why not more')
+    .argument('[group]', 'its id, or the beginning of it; default: all')
+    .action(async (name: string | undefined, _options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const found = await asGuest(context, async (admin, log) => {
+        const { listGroups } = await import('@cipherlog/client/operator')
+        const group = name === undefined ? undefined : groupNamed(name, await listGroups(log)).group
+        return about(await admin.placement(), group)
+      })
+      context.output.result(printed(found), explained(found))
+    })
+}
+
+function limitLines(limits: PlacementLimits): string {
+  const lines = Object.entries(limits).map(([name, value]) => [
+    name,
+    name.endsWith('Ms') && typeof value === 'number' ? formatDuration(value) : String(value),
+  ])
+  return lines.length === 0 ? 'All limits have their defaults; see --help.' : table(['limit', 'value'], lines)
+}
+
+/** What concerns a group: its orders, and the load of the nodes that have it. */
+export function about(placement: GetPlacementResponse, group: string | undefined): GetPlacementResponse {
+  if (group === undefined) return placement
+  const groups = placement.groups.filter((each) => each.group === group)
+  const leaders = groups.map(({ leaderId }) => leaderId)
+  return {
+    ...placement,
+    groups,
+    nodes: placement.nodes.filter(({ peerId }) => leaders.includes(peerId)),
+    steps: placement.steps.filter((step) => step.group === group || step.with === group),
+    reasons: placement.reasons.filter((reason) => reason.group === group || leaders.includes(reason.peerId)),
+  }
+}
+
+/** Protobuf's own fields left out, and 64-bit numbers as numbers. */
+const printed = (placement: GetPlacementResponse): unknown =>
+  JSON.parse(
+    JSON.stringify(placement, (key, value: unknown) =>
+      key === '$typeName' ? undefined : typeof value === 'bigint' ? Number(value) : value,
+    ),
+  )
+
+const percent = (share: number): string => `${Math.round(share * 100)} %`
+const gigabytes = (bytes: bigint): string => `${(Number(bytes) / 1e9).toFixed(1)} GB`
+/** Ids are long, and their beginning is enough for every command. */
+const shortIds = (text: string): string => text.replaceAll(/\b([0-9a-f]{8})[0-9a-f]{24}\b/g, '$1')
+
+export function explained({ paused, nodes, groups, steps, reasons }: GetPlacementResponse): string {
+  const busy = groups.flatMap(({ order }) => (order === undefined ? [] : [`${stepText(order)}: under way`]))
+  const begun = steps.map((step) => `${stepText(step)}: ${step.why}`)
+  const not = reasons.map(({ group, peerId, says }) => `${group || peerId}: ${says}`)
+  const list = (title: string, lines: readonly string[]): string[] =>
+    lines.length === 0 ? [] : ['', title, ...lines.map((line) => `  ${line}`)]
+  const rest = [...list('Done now:', [...busy, ...begun]), ...list('Not done:', not)]
+  return shortIds(
+    [
+      ...(paused ? ['Placement is paused: `cipherlog cluster groups resume` lets it go on.', ''] : []),
+      table(
+        ['node', 'zone', 'load', 'groups', 'leads', 'free', 'last heard of'],
+        nodes.map((node) => [
+          shortIds(node.peerId),
+          node.zone,
+          percent(node.load),
+          String(node.groups),
+          String(node.leads),
+          gigabytes(node.freeBytes),
+          `${Math.round(Number(node.silentMs) / 1000)}s ago`,
+        ]),
+      ),
+      ...(rest.length === 0 ? ['', 'There is nothing to do.'] : rest),
+    ].join('\n'),
+  )
+}
+
+export function stepText({ kind, group, with: other, comes, goes }: PlacementStep): string {
+  if (kind === 'transfer') return `${comes} is to lead ${group}`
+  if (kind === 'merge') return `merge ${group} with ${other}`
+  if (kind === 'split') return `split ${group}`
+  if (goes === '') return `add ${comes} to ${group}`
+  return comes === '' ? `take ${goes} out of ${group}` : `put ${comes} in the place of ${goes} in ${group}`
+}

@@ -1,0 +1,93 @@
+/**
+ * `cipherlog cluster groups restore`: a group that has lost its majority for ever begins anew, from what a node that is left
+ * has published, or from a backup.
+ */
+import { resolve } from 'node:path'
+import type { GroupInfo } from '@cipherlog/client/operator'
+import { toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import type { Erasure } from '../../restore/erasure-list.ts'
+import { readProfile } from '../../cluster/profile.ts'
+import { confirm } from '../../terminal/confirm.ts'
+import { contextOf, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { withOperator, withReadOnlyLog } from '../../session.ts'
+import { dataOf, resting } from '../cluster/backup.ts'
+import { nodeHere } from '../../arguments/named-node.ts'
+
+interface RestoreOptions {
+  readonly from?: string
+  readonly backup?: string
+  readonly to?: string
+  readonly yes?: boolean
+}
+
+/** @param groupNamed - the serving group whose id begins with a text. */
+export function addGroupsRestore(
+  groups: Command,
+  io: Io,
+  groupNamed: (name: string, all: GroupInfo[]) => GroupInfo,
+): void {
+  groups
+    .command('restore')
+    .description('begin a group anew that has lost most of its nodes for ever, on one node; the newest writes are lost')
+    .argument('<group>', 'its id, or the beginning of it')
+    .option('--from <node>', 'number of a node here that still has the group')
+    .option('--backup <folder>', 'take the data from a backup instead')
+    .option('--to <node>', 'with --backup: number of the node here that gets the group')
+    .option('--yes', 'do not ask')
+    .action(async (name: string, { from, backup, to, yes = false }: RestoreOptions, command: Command) => {
+      const chosen = from ?? to
+      if (chosen === undefined || (from === undefined) !== (backup !== undefined)) {
+        throw new UsageError('Say where the data are: --from NODE, or --backup FOLDER with --to NODE.')
+      }
+      const context = contextOf(command, io)
+      const node = await nodeHere(context, chosen)
+      const { listGroups } = await import('@cipherlog/client/operator')
+      const { lost, entries } = await withReadOnlyLog(context, async (log) => {
+        const { group, leaderId } = groupNamed(name, await listGroups(log))
+        if (leaderId !== undefined) {
+          throw new UsageError(`Group ${group} has a leader. \`cipherlog cluster groups move\` exchanges a lost node.`)
+        }
+        const { entries } = await log.view.logs.renew()
+        return { entries, lost: entries.find((entry) => toHex(entry.group) === group)! }
+      })
+      const { addRestoredGroups, copyOnNode, openBackup } = await import('@cipherlog/server')
+      const { openedBackupAt } = await import('../../backup/decrypted-backup.ts')
+      const { groupAnew } = await import('../../restore/restore-group.ts')
+      const { erasedByGroup } = await import('../../restore/erased-since.ts')
+      const { readTrustPolicy } = await import('../../cluster/trust-policy.ts')
+      const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
+      const data = await dataOf(node.configFile)
+      const { operations, group, treeSize } = await resting(node, async () => {
+        context.output.progress('Computing the group again …')
+        const copy =
+          backup === undefined
+            ? await copyOnNode(data.dataDir, toHex(lost.group))
+            : await openBackup(await openedBackupAt(resolve(backup)))
+        const erasedFrom = (origin: string, leaf: number): Promise<Erasure[]> =>
+          erasedByGroup(context.directory, origin, leaf)
+        const anew = await groupAnew(lost, entries, { copy, trustPolicy, peerId: data.peerId, erasedFrom })
+        const time = new Date(anew.logTime).toISOString()
+        const recorded = lost.recorded?.treeSize ?? 0
+        context.output.note(
+          `The copy has ${anew.treeSize} leaves, up to ${time}; the root log knows of ${recorded}. What the group wrote later is lost for ever.`,
+        )
+        if (!yes && !(await confirm(context, 'Begin the group anew from there?'))) {
+          throw new UsageError('Nothing was changed. To begin the group anew without a question, add --yes.')
+        }
+        await addRestoredGroups(data.dataDir, data, [anew.group], anew.trails)
+        return anew
+      })
+      await withOperator(context, async (operator) => {
+        for (const [i, operation] of operations.entries()) {
+          await operator.submit(operation, { inGroups: i === operations.length - 1 })
+        }
+      })
+      const next = toHex(group.started.ledger.group)
+      context.output.result(
+        { group: next, treeSize },
+        `Group ${next} goes on, on node ${node.number} alone; \`cipherlog cluster groups move ${next.slice(0, 8)} --to NODE\` adds others.`,
+      )
+    })
+}

@@ -1,0 +1,84 @@
+/**
+ * The hashes of the contributions that were made on this machine, in `FILE.hashes` beside the file of a ceremony. The
+ * record never travels, so it reveals a contribution that somebody else has replaced under the same name.
+ */
+import { existsSync } from 'node:fs'
+import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
+import type { CeremonyState } from '@cipherlog/prover'
+import { readText, replaceContent } from '../../files.ts'
+
+export interface NotedContribution {
+  readonly hash: string
+  readonly part: 'powers of tau' | 'proving keys'
+  readonly name: string
+}
+
+type Contributions = Pick<CeremonyState, 'powersOfTau' | 'provingKeys'>
+
+const linePattern = /^([0-9a-f]{64})\t(powers of tau|proving keys)\t(.+)$/
+
+export function contributionsOf({ powersOfTau, provingKeys }: Contributions): NotedContribution[] {
+  return [
+    ...powersOfTau.map(({ name, sha256 }) => ({ hash: toHex(sha256), part: 'powers of tau' as const, name })),
+    ...provingKeys.map(({ name, sha256 }) => ({ hash: toHex(sha256), part: 'proving keys' as const, name })),
+  ]
+}
+
+export class CeremonyRecord {
+  readonly path: string
+  readonly #noted: NotedContribution[]
+
+  /** An empty record, which replaces that of an earlier ceremony when it is first written. */
+  constructor(file: string, noted: NotedContribution[] = []) {
+    this.path = pathOf(file)
+    this.#noted = noted
+  }
+
+  /** @throws CipherlogError `ERR_FILE` if the record is damaged. */
+  static async open(file: string): Promise<CeremonyRecord> {
+    const path = pathOf(file)
+    const lines = existsSync(path) ? (await readText(path)).split(/\r?\n/).filter((line) => line !== '') : []
+    const noted = lines.map((line) => {
+      const [, hash, part, name] = linePattern.exec(line) ?? []
+      if (name !== undefined) return { hash, part, name } as NotedContribution
+      throw new CipherlogError('ERR_FILE', `${path} is damaged. Delete it, and give your hashes with --hash.`)
+    })
+    return new CeremonyRecord(file, noted)
+  }
+
+  get isEmpty(): boolean {
+    return this.#noted.length === 0
+  }
+
+  hashesOf(name: string): Uint8Array[] {
+    return this.#noted.filter((noted) => noted.name === name).map(({ hash }) => fromHex(hash))
+  }
+
+  /** Call it before the ceremony's file is saved. Earlier lines stay, because that file may then fail to be written. */
+  async note(state: Contributions, name: string): Promise<void> {
+    const isNew = ({ hash }: NotedContribution) => !this.#noted.some((noted) => noted.hash === hash)
+    this.#noted.push(...contributionsOf(state).filter((made) => made.name === name && isNew(made)))
+    await replaceContent(this.path, this.#noted.map((each) => `${each.hash}\t${each.part}\t${each.name}\n`).join(''))
+  }
+
+  /**
+   * @param given - further hashes that the ceremony must have.
+   * @throws CipherlogError `ERR_CEREMONY_FILE` if it lacks one, or the part of a person who contributed here.
+   */
+  check(state: Contributions, given: readonly Uint8Array[]): void {
+    const present = new Set(contributionsOf(state).map(({ hash }) => hash))
+    const replaced = this.#noted.find(
+      ({ name, part }) =>
+        !this.#noted.some((each) => each.name === name && each.part === part && present.has(each.hash)),
+    )
+    const lacking = replaced?.hash ?? given.map((hash) => toHex(hash)).find((hash) => !present.has(hash))
+    if (lacking === undefined) return
+    const whose = replaced === undefined ? '' : `, which ${replaced.name} added to the ${replaced.part} (${this.path})`
+    throw new CipherlogError(
+      'ERR_CEREMONY_FILE',
+      `The ceremony lacks the contribution ${lacking}${whose}. Somebody has replaced it, or this is another ceremony. Do not use these keys.`,
+    )
+  }
+}
+
+const pathOf = (file: string): string => `${file}.hashes`

@@ -1,0 +1,245 @@
+/**
+ * `cipherlog ceremony`: people make proving keys together that none of them can forge proofs with, and a production cluster
+ * accepts them. Only `register` needs a cluster.
+ */
+import type * as Prover from '@cipherlog/prover'
+import type { CeremonyState } from '@cipherlog/prover'
+import { CipherlogError, equalBytes, errorCode, toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { hexBytes, integer } from '../../arguments/arguments.ts'
+import { CeremonyRecord, contributionsOf } from './ceremony-record.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { readBytes, replaceContent, requireWritable } from '../../files.ts'
+import { withOperator } from '../../session.ts'
+import { table } from '../../terminal/table.ts'
+
+const aboutCeremony = `
+Two people, Ana and Ben, each on a machine of their own. No network is needed; the file may go by mail:
+
+  ana$  cipherlog ceremony begin keys.ceremony --name ana
+  ben$  cipherlog ceremony contribute keys.ceremony --name ben      takes some minutes
+  ana$  cipherlog ceremony contribute keys.ceremony --name ana
+  ben$  cipherlog ceremony verify keys.ceremony                     everybody, with the complete file
+  ana$  cipherlog ceremony register keys.ceremony                   an operator's cluster then has counters
+
+Proofs can be forged only if everybody kept their secret. So each person publishes the hashes that they are shown, and finds them
+again in \`cipherlog ceremony verify keys.ceremony\`, which anybody can run, at any time.
+
+Your own hashes are kept in keys.ceremony.hashes, and a file in which your contribution was replaced is refused. Do not pass that
+record on, and do not work in a folder to which the others can write.
+`
+/** Time for a replica to apply the event that names the file. */
+const registeredMsMax = 15_000
+
+interface HashOptions {
+  readonly hash?: readonly Uint8Array[]
+}
+
+interface ContributeOptions extends HashOptions {
+  readonly name: string
+  readonly entropy?: string
+}
+
+export function addCeremony(program: Command, io: Io): void {
+  const ceremony = program
+    .command('ceremony')
+    .description('make the proving keys that counters of a production cluster need')
+    .addHelpText('after', aboutCeremony)
+
+  withName(ceremony.command('begin').description('begin a ceremony, and contribute first'))
+    .argument('<file>', 'a new file, which goes from one person to the next')
+    .option('--people <number>', 'how many contribute', integer(2, 32), 2)
+    .action(async (file: string, options: ContributeOptions & { readonly people: number }, command: Command) => {
+      const context = contextOf(command, io)
+      await requireWritable(file)
+      const prover = await loadProver()
+      const first = await prover.beginCeremony(options.people, { circuits: await prover.ceremonyCircuits() })
+      await contribute(context, file, first, new CeremonyRecord(file), options)
+    })
+
+  withHash(withName(ceremony.command('contribute').description('add your secrets, which are forgotten at once')))
+    .argument('<file>', 'as you got it; it is replaced')
+    .action(async (file: string, options: ContributeOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const { ceremonyBytesMax } = await loadProver()
+      await contribute(context, file, await readBytes(file, ceremonyBytesMax), await CeremonyRecord.open(file), options)
+    })
+
+  withHash(ceremony.command('verify'))
+    .description('check a complete ceremony, and list what each person has added')
+    .argument('<file>')
+    .action(async (file: string, options: HashOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const { result } = await verified(context, file, options)
+      context.output.result(result, tableOf(result))
+      context.output.note(
+        `The ceremony is right. Its hash is ${toHex(result.sha256)}. The keys are safe if one of these people has forgotten their secret, and finds both of their hashes here.`,
+      )
+    })
+
+  withHash(ceremony.command('register'))
+    .description('have the cluster accept the keys for ever, and give them to its nodes; needs an operator')
+    .argument('<file>', 'a complete ceremony')
+    .action(async (file: string, options: HashOptions, command: Command) =>
+      register(contextOf(command, io), file, options),
+    )
+}
+
+function withName(command: Command): Command {
+  return command
+    .requiredOption('--name <name>', 'your name, always written the same way; public')
+    .option('--entropy <file>', 'random bytes of your own, such as of dice, added to those of the system')
+}
+
+function withHash(command: Command): Command {
+  return command.option(
+    '--hash <hex>',
+    'the hash of a contribution that the file must have, if it is not in FILE.hashes; may be repeated',
+    (hex: string, before: readonly Uint8Array[] = []) => [...before, hexBytes(hex, 32, '--hash')],
+  )
+}
+
+async function contribute(
+  context: Context,
+  file: string,
+  content: Uint8Array,
+  record: CeremonyRecord,
+  { name, entropy, hash = [] }: ContributeOptions,
+): Promise<void> {
+  const { output } = context
+  const prover = await loadProver()
+  const circuits = await prover.ceremonyCircuits()
+  const before = hashesOf(prover.ceremonyState(content, circuits), name)
+  const state = await asUsage(async () =>
+    prover.contribute(content, {
+      circuits,
+      name,
+      onProgress: progressOf(context),
+      ownHashes: [...record.hashesOf(name), ...hash],
+      save: async (next) => {
+        await record.note(prover.ceremonyState(next, circuits), name)
+        await replaceContent(file, next)
+      },
+      ...(entropy === undefined ? {} : { entropy: await readBytes(entropy, 1_048_576) }),
+    }),
+  )
+  const added = hashesOf(state, name).filter(([part]) => !before.some(([known]) => known === part))
+  output.result({ file, ...state, added: Object.fromEntries(added) }, table(['part', 'hash'], added))
+  output.note(
+    `Publish these hashes: they show for ever that you took part. Keep ${record.path}, and do not pass it on.`,
+  )
+  output.note(
+    state.isComplete
+      ? `The ceremony is complete. An operator runs \`cipherlog ceremony register ${file}\`.`
+      : `Pass ${file} on: ${prover.waitingFor(state)}.`,
+  )
+}
+
+function hashesOf(state: CeremonyState, name: string): [part: string, hash: string][] {
+  return contributionsOf(state)
+    .filter((contribution) => contribution.name === name)
+    .map(({ part, hash }) => [part, hash])
+}
+
+function tableOf(state: CeremonyState): string {
+  const rows = contributionsOf(state).map(({ part, name, hash }) => [part, name, hash])
+  return table(['part', 'by', 'hash'], rows)
+}
+
+async function register(context: Context, file: string, options: HashOptions): Promise<void> {
+  const { output } = context
+  const { content, result } = await verified(context, file, options)
+  const { sha256 } = result
+  output.note(tableOf(result))
+  const { giveCeremonyFile } = await import('@cipherlog/client/ceremony')
+  const { event, missing } = await withOperator(context, async (operator, log) => {
+    const { registry } = log.view.current
+    const added = result.circuits.filter(({ id }) => registry.circuit(id) === undefined)
+    const other = result.circuits.find(({ id }) => {
+      const accepted = registry.circuit(id)
+      return accepted !== undefined && (accepted.ceremony === undefined || !equalBytes(accepted.ceremony, sha256))
+    })
+    if (other !== undefined) {
+      throw new UsageError(
+        registry.circuit(other.id)!.ceremony === undefined
+          ? 'This cluster has development keys, for ever. A ceremony is for a cluster of `cipherlog init --mode production`.'
+          : `This cluster accepts the keys of another ceremony for ${other.id}, for ever.`,
+      )
+    }
+    const circuits = added.map((circuit) => ({ ...circuit, ceremony: sha256 }))
+    const { rulesVersion } = registry
+    const applied =
+      circuits.length === 0 ? undefined : await operator.submit({ type: 'setRules', rulesVersion, circuits })
+    if (context.requestFile !== undefined) {
+      output.note('Once that was submitted, run this command again without --request: it gives the keys to the nodes.')
+      return { event: applied, missing: [] }
+    }
+    const failed: string[] = []
+    for (const address of log.replicas.addresses) {
+      output.progress(`Giving the keys to ${address} …`)
+      await untilTaken(() => giveCeremonyFile(address, content)).catch((error: unknown) => {
+        if (!(error instanceof CipherlogError)) throw error
+        failed.push(error.message)
+      })
+    }
+    return { event: applied, missing: failed }
+  })
+  output.result(
+    { ceremony: sha256, registered: event !== undefined, ...event, problems: missing },
+    event === undefined
+      ? 'The cluster accepted these keys already.'
+      : `Counters can be used from leaf ${event.leaf} on.`,
+  )
+  if (missing.length > 0) output.note(`${missing.join(' ')} Run this command again when every node is up.`)
+}
+
+/** A replica takes the file once it has applied the event that names it. */
+async function untilTaken(give: () => Promise<void>): Promise<void> {
+  for (const start = performance.now(); ;) {
+    try {
+      return await give()
+    } catch (error) {
+      if (errorCode(error) !== 'ERR_NOT_FOUND' || performance.now() - start > registeredMsMax) throw error
+      await new Promise((resolve) => setTimeout(resolve, 250))
+    }
+  }
+}
+
+async function verified(context: Context, file: string, { hash = [] }: HashOptions) {
+  const prover = await loadProver()
+  const content = await readBytes(file, prover.ceremonyBytesMax)
+  const options = { circuits: await prover.ceremonyCircuits(), onProgress: progressOf(context) }
+  const record = await CeremonyRecord.open(file)
+  record.check(prover.ceremonyState(content, options.circuits), hash)
+  if (record.isEmpty && hash.length === 0) {
+    context.output.note(
+      `There is no ${record.path}, so nothing shows who really contributed. Compare the hashes with those that the people have published, or give them with --hash.`,
+    )
+  }
+  return { content, result: await prover.verifyCeremony(content, options) }
+}
+
+const progressOf =
+  ({ output }: Context) =>
+  (step: string, fraction?: number): void =>
+    output.progress(`${step} …${fraction === undefined ? '' : ` ${Math.floor(100 * fraction)} %`}`)
+
+async function asUsage<T>(use: () => Promise<T>): Promise<T> {
+  try {
+    return await use()
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error
+    throw new UsageError(`${error.message.charAt(0).toUpperCase()}${error.message.slice(1)}.`)
+  }
+}
+
+async function loadProver(): Promise<typeof Prover> {
+  try {
+    return await import('@cipherlog/prover')
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code !== 'ERR_MODULE_NOT_FOUND') throw cause
+    const message = 'A ceremony needs @cipherlog/prover (GPL-3.0-or-later): install it beside this package.'
+    throw new CipherlogError('ERR_PROVER_MISSING', message, { cause })
+  }
+}

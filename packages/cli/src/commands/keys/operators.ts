@@ -1,0 +1,211 @@
+/**
+ * `cipherlog operators`: who may sign key events, how others take their place, and how operators sign on different
+ * machines.
+ */
+import type { Keyring } from '@cipherlog/client'
+import type { NewOperatorsOptions } from '@cipherlog/client/operator'
+import { equalBytes, toHex } from '@cipherlog/core'
+import type { Command } from 'commander'
+import { hexBytes, integer } from '../../arguments/arguments.ts'
+import { withLock } from '@cipherlog/client/lock'
+import { readProfile } from '../../cluster/profile.ts'
+import { confirm } from '../../terminal/confirm.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { formatDuration, parseDuration } from '../../arguments/duration.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { readText, replaceContent } from '../../files.ts'
+import { toJson } from '../../terminal/output.ts'
+import { lockFile, withGuest, withOperator } from '../../session.ts'
+import { table } from '../../terminal/table.ts'
+
+const aboutChanging = `
+  1. The new operator:  cipherlog operators key                           prints a line, which holds no secret
+  2. You:               cipherlog operators change --add LINE --threshold 2
+
+If several operators must sign, add --request FILE. Each of them runs \`cipherlog operators sign FILE\` on the machine that
+has the key, also without a network. Then anybody runs \`cipherlog operators submit FILE\`, with all copies of the file.
+`
+const aboutRecovery = `
+Holders of recovery keys run this when the operators have lost theirs. The first time it announces the new operators. Run the
+same command again when the delay is over. Until then the present operators can refuse: \`cipherlog operators refuse\`.
+`
+
+interface ChangeOptions {
+  readonly add: readonly string[]
+  readonly remove: readonly string[]
+  readonly threshold?: number
+  readonly recoveryKey: readonly string[]
+  readonly recoveryThreshold?: number
+  readonly recoveryDelay: string
+}
+
+export function addOperators(program: Command, io: Io): void {
+  const operators = program.command('operators').description('who signs key events, and who can replace them')
+
+  operators
+    .command('list')
+    .description('list the keys of the operators and of the recovery set')
+    .action(async (_options: unknown, command: Command) => list(contextOf(command, io)))
+
+  operators
+    .command('key')
+    .description('make a key with which you can become an operator, or hold a key of the recovery set')
+    .action(async (_options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const { requestToOperate } = await import('@cipherlog/client/operator')
+      const line = await withKeyring(context, async (keyring, cluster) => {
+        const made = requestToOperate(keyring, cluster)
+        await keyring.save()
+        return made
+      })
+      context.output.result({ request: line }, line)
+      context.output.note('Send this line to an operator. It holds no secret; the key is in your keyring.')
+    })
+
+  withChange(operators.command('change').description('replace operators, or say how many of them must sign'))
+    .option('--recovery-key <line>', 'a key that can replace lost operators, as `operators key` prints it', collect, [])
+    .option('--recovery-threshold <number>', 'how many recovery keys must sign; default: all', integer(1, 16))
+    .option('--recovery-delay <duration>', 'how long operators can refuse a recovery', '7d')
+    .addHelpText('after', aboutChanging)
+    .action(async (options: ChangeOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const change = changeOf(options)
+      const event = await withOperator(context, (operator) => operator.setOperators(change))
+      context.output.result(event, `The new operators sign from leaf ${event.leaf} on.`)
+    })
+
+  withChange(operators.command('recover').description('replace operators who have lost their keys'))
+    .addHelpText('after', aboutRecovery)
+    .action(async (options: ChangeOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const change = changeOf({ ...options, recoveryKey: [], recoveryDelay: '7d' })
+      const { event, announcedUntil } = await withOperator(
+        context,
+        (operator) => operator.recoverOperators(change),
+        'recovery',
+      )
+      const until = announcedUntil === undefined ? undefined : new Date(announcedUntil).toISOString()
+      context.output.result(
+        { ...event, announcedUntil: until },
+        until === undefined
+          ? `The new operators sign from leaf ${event.leaf} on.`
+          : `The new operators are announced. Run the same command again after ${until}, unless the present ones refuse.`,
+      )
+    })
+
+  operators
+    .command('refuse')
+    .description('refuse the operators whom the recovery set has announced')
+    .requiredOption('--reason <text>', 'public, and for ever')
+    .action(async ({ reason }: { readonly reason: string }, command: Command) => {
+      const context = contextOf(command, io)
+      const event = await withOperator(context, (operator) => operator.refuseOperators(reason))
+      context.output.result(event, 'Refused. The present operators stay.')
+    })
+
+  operators
+    .command('sign')
+    .description('look at what is to be signed, and add the signatures of your keys; needs no network')
+    .argument('<file>', 'as a command with --request wrote it')
+    .option('--yes', 'sign without a question')
+    .action(async (file: string, { yes = false }: { readonly yes?: boolean }, command: Command) =>
+      sign(contextOf(command, io), file, yes),
+    )
+
+  operators
+    .command('submit')
+    .description('send what enough operators have signed')
+    .argument('<file...>', 'the request, with all copies that operators have signed')
+    .action(async (files: readonly string[], _options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const requests = await Promise.all(files.map((file) => readText(file)))
+      const events = await withOperator(context, (operator) => operator.submitSigned(requests))
+      const [last] = events.slice(-1)
+      const count = events.length === 1 ? '1 event' : `${events.length} events`
+      context.output.result({ events }, `Done: ${count}, in force from leaf ${last!.leaf} on.`)
+    })
+}
+
+const collect = (line: string, before: readonly string[]): string[] => [...before, line]
+
+function withChange(command: Command): Command {
+  return command
+    .option('--add <line>', 'a new operator, as `operators key` prints it; may be repeated', collect, [])
+    .option('--remove <key>', 'an operator who leaves, by the key in `operators list`; may be repeated', collect, [])
+    .option('--threshold <number>', 'how many operators must sign; default: as now', integer(1, 16))
+}
+
+function changeOf(options: ChangeOptions): NewOperatorsOptions {
+  const { add, remove, threshold, recoveryKey: keys, recoveryThreshold, recoveryDelay } = options
+  if (add.length + remove.length + keys.length === 0 && threshold === undefined) {
+    throw new UsageError('Nothing would change. Name operators with --add or --remove, or a --threshold.')
+  }
+  const recovery =
+    keys.length === 0
+      ? undefined
+      : { threshold: recoveryThreshold ?? keys.length, delayMs: parseDuration(recoveryDelay), keys }
+  return {
+    add,
+    remove: remove.map((key) => hexBytes(key, 32, 'The key of an operator')),
+    threshold,
+    ...(recovery === undefined ? {} : { recovery }),
+  }
+}
+
+async function list(context: Context): Promise<void> {
+  const { quorum, recovery, announced } = await withGuest(context, ({ view }) =>
+    Promise.resolve(view.current.registry.operatorSet),
+  )
+  const rows = [
+    ...quorum.keys.map((key) => ['operator', toHex(key)]),
+    ...(recovery?.keys.keys ?? []).map((key) => ['recovery', toHex(key)]),
+    ...(announced?.operation.operators.keys ?? [])
+      .filter((key) => !quorum.keys.some((other) => equalBytes(key, other)))
+      .map((key) => ['announced', toHex(key)]),
+  ]
+  context.output.result({ operators: quorum, recovery, announced: announced?.operation }, table(['', 'key'], rows))
+  const sentences = [
+    `${quorum.threshold} of ${quorum.keys.length} operators must sign.`,
+    recovery === undefined
+      ? 'There is no recovery set: if too many operators lose their keys, nobody can replace them.'
+      : `${recovery.keys.threshold} of ${recovery.keys.keys.length} recovery keys can replace them, ${formatDuration(recovery.delayMs)} after they have announced it.`,
+  ]
+  context.output.note(sentences.join(' '))
+}
+
+async function sign(context: Context, file: string, yes: boolean): Promise<void> {
+  const { openSigningRequest, signRequest } = await import('@cipherlog/client/operator')
+  const text = await readText(file)
+  const { name, events } = openSigningRequest(text)
+  const until = new Date(Math.min(...events.map(({ notAfter }) => notAfter))).toISOString()
+  context.output.note(`For ${name}, until ${until}:`)
+  for (const { number, operation } of events) context.output.note(`  ${number}. ${shortened(toJson(operation))}`)
+  if (!yes && !(await confirm(context, 'Sign this?'))) {
+    throw new UsageError('Nothing was signed. To sign without a question, add --yes.')
+  }
+  const signed = await withKeyring(context, (keyring) => Promise.resolve(signRequest(text, keyring)))
+  await replaceContent(file, signed)
+  const { signed: count, threshold } = openSigningRequest(signed)
+  const next = count < threshold ? 'more operators must sign it, or copies of it' : 'run `cipherlog operators submit`'
+  context.output.result({ signed: count, threshold }, `${file} has ${count} of ${threshold} signatures; ${next}.`)
+}
+
+/** Keys and ciphertexts are long, and nobody compares them by eye. */
+function shortened(json: string): string {
+  return json.replaceAll(/[0-9a-f]{65,}/g, (hex) => `${hex.slice(0, 16)}…`)
+}
+
+/** Opens the keyring without a connection. */
+async function withKeyring<T>(
+  context: Context,
+  use: (keyring: Keyring, cluster: Uint8Array) => Promise<T>,
+): Promise<T> {
+  const { keyringFile, trustPolicyFile, token } = await readProfile(context.directory)
+  const passphrase = await context.passphrase()
+  const { openKeyringFile } = await import('@cipherlog/client')
+  const { readTrustPolicy } = await import('../../cluster/trust-policy.ts')
+  return withLock(lockFile(context), async () => {
+    const { cluster } = await readTrustPolicy(trustPolicyFile)
+    return use(await openKeyringFile(keyringFile, { passphrase, token }), cluster)
+  })
+}

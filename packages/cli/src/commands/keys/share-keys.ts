@@ -1,0 +1,83 @@
+/** `cipherlog keys share`: a client of this cluster can open what is sealed for a keyset. */
+import { resolve } from 'node:path'
+import type { Command } from 'commander'
+import { readProfile } from '../../cluster/profile.ts'
+import { withLock } from '@cipherlog/client/lock'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { readPassphrase } from '../../terminal/passphrase.ts'
+import { lockFile, withLog } from '../../session.ts'
+
+const aboutSharing = `
+\`namespaces list\` shows keysets. The client gets the keys of all versions that there are, and keeps them: nobody can take
+them back. After \`keys rotate\` share the new version too, or leave out who shall not read on. \`clients add --read\` gives a client old and new
+versions for good.
+`
+
+export function addShareKeys(keys: Command, io: Io): void {
+  keys
+    .command('share')
+    .description('let a client open what is sealed for a keyset')
+    .argument('<keyset>', 'as for `keys rotate`')
+    .argument('<folder>', 'of the client, as `clients add --out` made it')
+    .option(
+      '--new-passphrase-file <file>',
+      "passphrase of the client's keyring; else CIPHERLOG_NEW_PASSPHRASE, else you are asked",
+    )
+    .addHelpText('after', aboutSharing)
+    .action(async (text: string, folder: string, { newPassphraseFile }: ShareOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const directory = resolve(folder)
+      const { keyset, keyEpochs } = await share(context, text, directory, newPassphraseFile)
+      context.output.result(
+        { keyset, directory, keyEpochs },
+        `The client in ${folder} opens what is sealed for ${text}, up to version ${Math.max(...keyEpochs)}.`,
+      )
+    })
+}
+
+interface ShareOptions {
+  readonly newPassphraseFile?: string
+}
+
+/** @returns the versions shared */
+async function share(
+  context: Context,
+  name: string,
+  directory: string,
+  newPassphraseFile: string | undefined,
+): Promise<{ readonly keyset: Uint8Array; readonly keyEpochs: number[] }> {
+  if (directory === context.directory) throw new UsageError('Name the folder of the other client.')
+  const { keyringFile } = await readProfile(directory)
+  await context.passphrase()
+  const passphrase = await readPassphrase(
+    { ...context, file: newPassphraseFile, option: '--new-passphrase-file', variable: 'CIPHERLOG_NEW_PASSPHRASE' },
+    { confirm: false, question: "Passphrase of the client's keyring: " },
+  )
+  const { cluster, keyset, versions, nameKeys } = await withLog(context, async (log) => {
+    const { secretOfVersion } = await import('@cipherlog/client/operator')
+    const { registry } = log.view.current
+    const { keysetNamed } = await import('../../arguments/keyset-named.ts')
+    const keyset = keysetNamed(registry, name)
+    const entry = registry.keyset(keyset)!
+    const versions = []
+    for (const [keyEpoch, { end = 0 }] of entry.versions) {
+      if (end !== 0) continue
+      const secret = await secretOfVersion(log.keyring, registry, keyset, keyEpoch)
+      versions.push({ keyEpoch, suite: entry.suite, secret })
+    }
+    return { cluster: log.cluster, keyset, versions, nameKeys: log.keyring.of('nameKey', log.cluster) }
+  })
+  const { openKeyringFile } = await import('@cipherlog/client')
+  // The client itself may be writing its keyring.
+  await withLock(lockFile({ ...context, directory }), async () => {
+    const keyring = await openKeyringFile(keyringFile, { passphrase })
+    if (keyring.of('client', cluster).length === 0) {
+      throw new UsageError(`The client in ${directory} is none of this cluster.`)
+    }
+    for (const version of versions) keyring.add({ type: 'keyVersion', cluster, keyset, ...version })
+    for (const nameKey of nameKeys) keyring.add(nameKey)
+    await keyring.save()
+  })
+  return { keyset, keyEpochs: versions.map(({ keyEpoch }) => keyEpoch) }
+}

@@ -1,0 +1,333 @@
+/**
+ * Restores a cluster from a backup as its next generation (docs/OPERATIONS.md "Backup and restore"). It audits the
+ * backup, rebuilds its state, lets the operators sign a group start, and creates every node anew with keys that have
+ * signed nothing.
+ *
+ * Files of the old nodes are set aside and never used again, because their keys may have signed data that the backup
+ * lacks.
+ */
+import { existsSync } from 'node:fs'
+import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { AuditProgress, RebuiltGroup } from '@cipherlog/audit'
+import { openKeyringFile } from '@cipherlog/client'
+import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
+import { roles, type KeyQuorum, type NodeKeys } from '@cipherlog/format'
+import { Ledger, type State } from '@cipherlog/machine'
+import {
+  buildGroupStart,
+  erasuresSince,
+  majorityOf,
+  possessionOf,
+  signersOf,
+  signGroupStart,
+  type OpenedGroupStart,
+  type OperatorSigner,
+} from '@cipherlog/registry'
+import {
+  cosignerMemberOf,
+  freePorts,
+  generateNodeKeys,
+  openBackup,
+  portProblem,
+  writeRestoredData,
+  type Backup,
+} from '@cipherlog/server'
+import { rebuildCompleted } from '../backup/completed-backup.ts'
+import { openedBackupAt } from '../backup/decrypted-backup.ts'
+import { policyOf, rebuildBackup } from '../backup/rebuild-backup.ts'
+import { placesOn, type Place } from '../cluster/create-cluster.ts'
+import { erasedByNodes, erasedBySource, originOfTrail, type EndOf } from './erased-since.ts'
+import { fitting, formatErasures, roomBeside, type Erasure } from './erasure-list.ts'
+import { UsageError } from '../exit-codes.ts'
+import { clusterFiles, hostDirectory, listNodes, nodeFiles } from '../cluster/layout.ts'
+import { apiUrl, peersAddress, writeHostFolder, writeNodeFiles } from '../cluster/node-files.ts'
+import { formatProfile, type Profile } from '../cluster/profile.ts'
+import { beginGroups, ledgerOptions } from './restore-groups.ts'
+import { readTrustPolicy } from '../cluster/trust-policy.ts'
+
+export interface RestoreOptions {
+  /** Folder of the backup. */
+  readonly backup: string
+  /** Replicas of the new generation. */
+  readonly nodes: number
+  /** Hosts of the replicas, one for each, if they are not to run here; as in `createCluster`. */
+  readonly hosts?: readonly string[]
+  readonly basePort?: number
+  readonly passphrase: string
+  readonly onProgress: (progress: AuditProgress) => void
+  /** Default: the one after all that this cluster ever had. */
+  readonly generation?: number
+  /** Exported lists of erasures, and folders of newer backups or nodes that know them. */
+  readonly erasures?: readonly string[]
+  /** False: such a source may be unreadable, and then counts for nothing. Default: true. */
+  readonly areErasuresCertain?: boolean
+  /**
+   * Called if nobody can say what was erased after the backup. Nothing has changed yet, so it may throw.
+   * @param groups - empty: nothing is known at all. Else the origins of groups of which nothing is known.
+   */
+  readonly onUnknownErasures: (groups: readonly string[]) => Promise<void>
+}
+
+export interface Restored {
+  readonly generation: number
+  /** Number of leaves in the backup. */
+  readonly treeSize: number
+  readonly endpoints: readonly string[]
+  /** New place of the old nodes' files, if there were any. */
+  readonly setAside: string | undefined
+  /** New place of this client's old memory, if it had one. */
+  readonly memorySetAside: string | undefined
+  /** Number of names and subjects that were erased after the backup, and stay erased. */
+  readonly erased: number
+  /** File with erasures that a group start has no room for, so that their contents are back. */
+  readonly erasures: string | undefined
+}
+
+/** Those who sign the restore. @throws CipherlogError `ERR_KEY_MISSING` if too few of their keys are here. */
+export function operatorsOfBackup(operators: KeyQuorum, keys: readonly OperatorSigner[]): readonly OperatorSigner[] {
+  const signers = signersOf(operators, keys)
+  if (signers.length >= operators.threshold) return signers
+  const message = `${operators.threshold} of those who were operators at the time of the backup must sign, and this keyring has the keys of ${signers.length}. If operators have changed since, restore a newer backup, or use the keyring of then.`
+  throw new CipherlogError('ERR_KEY_MISSING', message)
+}
+
+/**
+ * Restores the cluster of a profile.
+ * @throws CipherlogError `ERR_BACKUP_*`, `ERR_AUDIT_INVALID` if the backup does not verify, `ERR_KEY_MISSING` without
+ * enough operator keys in the keyring, `ERR_PASSPHRASE`.
+ */
+export async function restoreCluster(profile: Profile, options: RestoreOptions): Promise<Restored> {
+  const scratch = await mkdtemp(join(profile.directory, 'restoring-'))
+  try {
+    return await restoreWith(profile, options, scratch)
+  } finally {
+    await rm(scratch, { recursive: true, force: true })
+  }
+}
+
+async function restoreWith(profile: Profile, options: RestoreOptions, scratch: string): Promise<Restored> {
+  const trustPolicy = await readTrustPolicy(profile.trustPolicyFile)
+  const keyring = await openKeyringFile(profile.keyringFile, {
+    passphrase: options.passphrase,
+    token: profile.token,
+  })
+  const { state, report, policyChain, backup, groups } = await rebuildCompleted(await openBackup(options.backup), {
+    ...{ name: options.backup, onProgress: options.onProgress, scratch },
+    // Witnesses sign later than replicas, and a restore takes everything that the backup has.
+    trustPolicy: { ...trustPolicy, witnessesRequired: 0 },
+    sources: [...(options.erasures ?? []), ...(await listNodes(profile.directory)).map((node) => node.dataDirectory)],
+  })
+  const old = await Ledger.open(state, ledgerOptions)
+  if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
+  const { registry } = old
+  const signers = operatorsOfBackup(registry.operators, keyring.operators(registry.cluster))
+  const { first, rest } = fitting(
+    registry.rulesVersion < erasuresSince
+      ? []
+      : await erasuresAfter(profile, await endsOf(backup, old, groups), old, options),
+    roomBeside(policyChain),
+  )
+  const ended = options.generation === undefined ? endingGeneration(profile, old.generation) : options.generation - 1
+  const keys = Array.from({ length: options.nodes }, () => generateNodeKeys())
+  const startBytes = buildGroupStart({
+    log: {
+      cluster: registry.cluster,
+      group: old.group,
+      generation: old.generation,
+      origin: old.origin,
+      operatorSetVersion: registry.operatorSetVersion,
+    },
+    generation: ended + 1,
+    end: { treeSize: old.treeSize, rootHash: fromHex(report.rootHash!) },
+    registryHead: registry.head,
+    cosigners: { members: keys.map(cosignerMemberOf), quorum: majorityOf(keys.length) },
+    possessions: keys.map(({ answer }, i) => [i, possessionOf(answer, roles.answer, registry.cluster)]),
+    startedAt: Math.max(Date.now(), old.logTime, ...groups.map(({ logTime }) => logTime)),
+    groups,
+    erasures: first,
+  })
+  const { ledger, leaf, closed } = await Ledger.startGeneration(
+    state,
+    signGroupStart(startBytes, signers),
+    policyChain,
+    ledgerOptions,
+  )
+  const begun = await beginGroups(ledger, state, groups)
+  await deleteStrays(ledger, state)
+  const erasures = rest.length > 0 ? join(profile.directory, `erased-after-backup.${ended}`) : undefined
+  if (erasures !== undefined) await writeFile(erasures, formatErasures(rest))
+  const setAside = await moveAside(nodesOf(profile), ended)
+  const { hosts } = options
+  // Folders of an earlier generation that were not moved to their hosts yet.
+  if (hosts !== undefined) await moveAside(join(profile.directory, 'hosts'), ended)
+  const places =
+    hosts === undefined
+      ? await choosePorts(profile.endpoints, keys.length)
+      : placesOn(hosts, options.basePort ?? portOf(profile))
+  const endpoints = await writeNodes(profile, keys, places, hosts !== undefined)
+  const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
+  for (const [i, { peerId }] of keys.entries()) {
+    const folder =
+      hosts === undefined ? nodeFiles(profile.directory, i + 1).directory : hostDirectory(profile.directory, i + 1)
+    const dataDir = join(folder, 'data')
+    const started = { state, leaf, closed }
+    await writeRestoredData({
+      dataDir,
+      cluster: registry.cluster,
+      peerId,
+      started,
+      olderTrails,
+      groups: begun,
+      groupTrails: backup.groupTrails,
+    })
+  }
+  await writeFile(join(profile.directory, clusterFiles.profile), formatProfile({ ...profile, endpoints }))
+  // The restore accepts the loss of everything after the backup, so this client must not stop because it saw more.
+  const memorySetAside = await moveAside(profile.memoryFile, ended)
+  const erased = first.names.length + first.subjects.length
+  return {
+    generation: ledger.generation,
+    treeSize: report.treeSize,
+    endpoints,
+    setAside,
+    memorySetAside,
+    erased,
+    erasures,
+  }
+}
+
+/**
+ * Writes the data directory of one more replica of a restored cluster. Its log continues from the backup's state, which
+ * no entry holds.
+ * @param start - of the present generation. It must continue from this backup, which is checked.
+ * @throws CipherlogError `ERR_BACKUP_*`, `ERR_AUDIT_INVALID`, `ERR_DATA_DIR_USED`, `ERR_VERIFY_GROUP_START` if it is
+ *   another backup.
+ */
+export async function writeJoinerData(
+  start: OpenedGroupStart,
+  options: { readonly backup: string; readonly peerId: Uint8Array; readonly dataDir: string },
+): Promise<void> {
+  const { cluster } = start.start
+  // The backup may be valid and still be another one. The group start identifies the right one.
+  const name = await openedBackupAt(options.backup)
+  const backup = await openBackup(name)
+  const { state, policyChain } = await rebuildBackup(backup, { name, trustPolicy: policyOf(cluster) })
+  const old = await Ledger.open(state, ledgerOptions)
+  if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
+  const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
+  const started = await Ledger.startGeneration(state, start.signed, policyChain, ledgerOptions)
+  await deleteStrays(started.ledger, state)
+  const { peerId, dataDir } = options
+  await writeRestoredData({ dataDir, cluster, peerId, started: { state, ...started }, olderTrails })
+}
+
+/**
+ * What was erased after the backup, as far as old nodes and the given sources know.
+ * @param endOf - where the backup ends each log.
+ */
+async function erasuresAfter(
+  { directory }: Profile,
+  endOf: EndOf,
+  { registry }: Ledger,
+  { erasures: sources = [], areErasuresCertain = true, onUnknownErasures }: RestoreOptions,
+): Promise<Erasure[]> {
+  const told: Erasure[] = []
+  let isTold = false
+  for (const source of sources) {
+    const found = await erasedBySource(source, endOf)
+    if (found === undefined && areErasuresCertain) {
+      throw new UsageError(`${source} is neither a list of erasures nor the folder of a backup or a node.`)
+    }
+    isTold ||= found !== undefined
+    told.push(...(found ?? []))
+  }
+  const { erasures, isKnown, unknown } = await erasedByNodes(directory, endOf, registry)
+  if (!isTold && (!isKnown || unknown.length > 0)) await onUnknownErasures(isKnown ? unknown : [])
+  return [...told, ...erasures]
+}
+
+/** Logs that have ended before the backup have nothing newer. An earlier restore has listed what was lost at their ends. */
+async function endsOf(backup: Backup, { origin, treeSize }: Ledger, groups: readonly RebuiltGroup[]): Promise<EndOf> {
+  const ends = new Map([[origin, treeSize]])
+  const serving = new Map(groups.map(({ group, end }) => [toHex(group), end.treeSize]))
+  for (const { group, path } of backup.groupTrails) {
+    ends.set(await originOfTrail(path), serving.get(group) ?? Infinity)
+  }
+  for (const { path } of backup.olderTrails) ends.set(await originOfTrail(path), Infinity)
+  return (each) => ends.get(each) ?? 0
+}
+
+/** The root log of a cluster with many logs has the data no more that it had as the only one. */
+async function deleteStrays(ledger: Ledger, state: State): Promise<void> {
+  const keys: Uint8Array[] = []
+  for await (const key of ledger.strayKeys()) keys.push(key)
+  for (const key of keys) state.delete(key)
+}
+
+const nodesOf = ({ directory }: Profile): string => join(directory, 'nodes')
+
+/**
+ * The generation that this restore ends. It is above that of the backup if the same backup was restored before, because
+ * two logs must never have the same origin.
+ */
+function endingGeneration(profile: Profile, ofBackup: number): number {
+  const names = [nodesOf(profile), profile.memoryFile]
+  let generation = ofBackup
+  while (names.some((name) => existsSync(`${name}.${generation}`))) generation += 1
+  return generation
+}
+
+/**
+ * Renames a file or folder of a generation that has ended. @returns its new name; undefined if there is nothing at
+ * `path`
+ */
+async function moveAside(path: string, generation: number): Promise<string | undefined> {
+  const aside = `${path}.${generation}`
+  try {
+    await rename(path, aside)
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    throw error
+  }
+  return aside
+}
+
+/** The APIs get their old ports, so that every client finds the cluster again. If one is taken, another is chosen. */
+async function choosePorts(endpoints: readonly string[], count: number): Promise<{ api: number; peers: number }[]> {
+  const before: number[] = []
+  for (const endpoint of endpoints.slice(0, count)) {
+    const port = Number(new URL(endpoint).port)
+    if (endpoint === apiUrl(port) && (await portProblem(port)) === undefined) before.push(port)
+  }
+  const others = (await freePorts(2 * count)).filter((port) => !before.includes(port))
+  const ports = [...before, ...others]
+  return Array.from({ length: count }, (_, i) => ({ api: ports[i]!, peers: ports[count + i]! }))
+}
+
+/** The port at which clients look for the cluster. */
+const portOf = ({ endpoints }: Profile): number | undefined => Number(new URL(endpoints[0]!).port) || undefined
+
+async function writeNodes(
+  profile: Profile,
+  keys: readonly NodeKeys[],
+  places: readonly Place[],
+  elsewhere: boolean,
+): Promise<string[]> {
+  const plans = keys.map((own, i) => ({ keys: own, ...places[i]! }))
+  if (!elsewhere) await mkdir(nodesOf(profile), { recursive: true })
+  const genesis = await readFile(join(profile.directory, clusterFiles.genesis))
+  for (const [i, plan] of plans.entries()) {
+    const others = plans
+      .filter((other) => other !== plan)
+      .map((other) => ({
+        peerId: toHex(other.keys.peerId),
+        peers: peersAddress(other.peers, other.host),
+        api: apiUrl(other.api, other.host),
+      }))
+    const node = { ...plan, others, join: false }
+    if (elsewhere) await writeHostFolder(hostDirectory(profile.directory, i + 1), node, genesis)
+    else await writeNodeFiles(profile.directory, i + 1, node)
+  }
+  return plans.map(({ api, host }) => apiUrl(api, host))
+}
