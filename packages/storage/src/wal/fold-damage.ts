@@ -2,7 +2,7 @@
  * Joins adjacent damage of one kind into one report. A missing segment has as many damaged places as records, and an
  * operator needs the range of entries and not a line for each.
  */
-import { type ScannedDamage } from './findings.ts'
+import { type ScannedDamage } from './scan-report.ts'
 import { type WalDamage } from './wal.ts'
 
 /** Places of the same kind and outcome in one segment. Other places may stand between them. */

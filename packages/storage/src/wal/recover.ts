@@ -5,7 +5,7 @@
 import { emptyBytes } from '@cipherlog/core'
 import { type Disk, writeTogether } from '../disk/disk.ts'
 import { doublewriteName, recordsAfter } from './doublewrite.ts'
-import { type ScannedDamage } from './findings.ts'
+import { type ScannedDamage } from './scan-report.ts'
 import { foldDamage } from './fold-damage.ts'
 import { readableFile } from './readable.ts'
 import { Replay } from './replay.ts'

@@ -26,11 +26,11 @@ import {
   walSegmentHeaderBytes,
 } from '@cipherlog/format/wal-record'
 import { WalCorruptError } from '../errors.ts'
-import { Findings, type LostRecords, type Patch, type ScannedDamage, type ScannedRecord } from './findings.ts'
+import { Findings, type LostRecords, type Patch, type ScannedDamage, type ScannedRecord } from './scan-report.ts'
 import { SegmentBytes, type SegmentFiles, type SegmentIdentity } from './segment-bytes.ts'
 import { type WalDamage, type WalIdentity } from './wal.ts'
 
-export { type ScannedRecord } from './findings.ts'
+export { type ScannedRecord } from './scan-report.ts'
 
 export interface ScannedSegment {
   readonly layout: WalLayout
