@@ -103,7 +103,7 @@ const real = [
   'core/src/environment.ts',
   'client/src/node/',
   'storage/src/archive/s3/',
-  'testkit/src/simulation/scheduler.ts',
+  'testkit/src/simulation/world/scheduler.ts',
 ].map((path) => `packages/${path}`)
 /** Parameters of simulated code, so that a seed decides what they give. WebCrypto answers from threads, in any order. */
 const ambient: ReadonlySet<string> = new Set([

@@ -73,7 +73,7 @@ export const parts: Readonly<Record<string, Part>> = {
     steps: 1,
     sources: [
       ...sourcesOf('core', 'raft'),
-      ...['packages/testkit/src/explorer/*.ts', 'packages/testkit/src/raft-options.ts'],
+      ...['packages/testkit/src/explorer/*.ts', 'packages/testkit/src/raft/options.ts'],
     ],
     replay: () => 'node test/simulation/explore.ts --terms 2 --entries 3 --crashes 1',
     step: explorationStep,

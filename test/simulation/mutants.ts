@@ -427,7 +427,7 @@ const coreMutants: readonly Mutant[] = [
     source: 'dragonboat#256; Raft §11: amnesia',
     patches: [
       {
-        file: 'packages/testkit/src/raft-network.ts',
+        file: 'packages/testkit/src/raft/network.ts',
         find: 'node.incarnation++',
         replace: '',
       },

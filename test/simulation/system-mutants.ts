@@ -211,7 +211,7 @@ export const systemMutants: readonly Mutant[] = [
     source: 'LevelDB writes without sync unless it is told to',
     patches: [
       {
-        file: 'packages/testkit/src/simulation/simulated-disk.ts',
+        file: 'packages/testkit/src/simulation/world/simulated-disk.ts',
         find: "persist: (batch) => this.#change(process, 'the state store', () => inner.persist(batch)),",
         replace:
           "persist: async (batch) => void this.#scheduler.after(1000, process, 'write-back', () => void inner.persist(batch)),",

@@ -1,0 +1,69 @@
+import { byForm } from '@cipherlog/testkit/long-form'
+import { describe, expect, it } from 'vitest'
+import { type RaftConfig } from '@cipherlog/raft'
+import { Prng } from '../prng.ts'
+import { type RaftNetworkCounts } from './faults.ts'
+import { runRaftSeed } from './seed.ts'
+
+/** Seed 81 is the first in which taking a snapshot fails. */
+const seeds = byForm(81, 200)
+
+describe('a simulated Raft cluster', () => {
+  it(`keeps every promise under ${seeds} seeds of faults and changes of membership, and recovers`, () => {
+    const total: RaftNetworkCounts = {}
+    for (let seed = 1; seed <= seeds; seed++) {
+      for (const [name, count] of Object.entries(runTraced(seed))) total[name] = (total[name] ?? 0) + count
+    }
+    // A kind of event that never happened was not tested.
+    for (const [name, count] of Object.entries(total)) expect(count, name).toBeGreaterThan(0)
+  })
+
+  it('the same seed gives the same run, step by step', () => {
+    const trace = (seed: number): string[] => {
+      const lines: string[] = []
+      runRaftSeed(seed, 'short', { trace: (line) => lines.push(line) })
+      return lines
+    }
+    const first = trace(3)
+    expect(first.length).toBeGreaterThan(100)
+    expect(trace(3)).toEqual(first)
+    expect(trace(4)).not.toEqual(first)
+  })
+})
+
+const variants: readonly (readonly [string, Partial<RaftConfig>])[] = [
+  ['that makes every valid change of membership, as etcd', { confChangeGuard: false, forwardReads: true }],
+  ['with leases', { checkQuorum: true, electionTicks: 10, leaseMs: 450, forwardReads: true, caughtUpEntries: 5 }],
+  ['that sleeps, with small windows', { quiesceTicks: 15, maxInflightMessages: 2, maxAppendBytes: 200 }],
+  ['without pre-vote and check-quorum', { preVote: false, checkQuorum: false, leaseMs: 0, forwardProposals: true }],
+]
+
+describe.each(variants)('a cluster %s', (_, config) => {
+  it('keeps every promise, and recovers', () => {
+    for (let seed = 1; seed <= 20; seed++) runRaftSeed(seed, 'short', { config })
+  })
+
+  it('goes on in the same way when the twins of dumps take the place of its cores', () => {
+    const trace = (twins: () => boolean): string[] => {
+      const lines: string[] = []
+      runRaftSeed(9, 'short', { config, twins, trace: (line) => lines.push(line) })
+      return lines
+    }
+    const random = new Prng(7)
+    let replaced = 0
+    const twins = trace(() => random.chance(0.3) && ++replaced > 0)
+    expect(replaced).toBeGreaterThan(100)
+    expect(twins).toEqual(trace(() => false))
+  })
+})
+
+/** Runs a seed. A failure shows the last events. */
+function runTraced(seed: number): RaftNetworkCounts {
+  try {
+    return runRaftSeed(seed)
+  } catch (cause) {
+    const lines: string[] = []
+    expect(() => runRaftSeed(seed, 'short', { trace: (line) => lines.push(line) })).toThrow()
+    throw new Error(`seed ${seed}: ${String(cause)}, after\n${lines.slice(-40).join('\n')}`, { cause })
+  }
+}

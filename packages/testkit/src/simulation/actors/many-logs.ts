@@ -1,0 +1,237 @@
+/**
+ * A cluster gets many logs during faults: the operator lets the root log hand its data over. Then groups are split, merged
+ * and moved between nodes, by orders that any leader of the root log is given. Clients do not change.
+ *
+ * Invariant: each group has a majority of members whose disks stay whole, as the cluster has. So all runs can be survived.
+ */
+import { equalBytes, errorCode, RefusedError, toHex } from '@cipherlog/core'
+import { Operator } from '@cipherlog/client/operator'
+import { type GroupEntry, type KeyOperation } from '@cipherlog/format'
+import { placeOf, servesPlace } from '@cipherlog/registry'
+import { type NodeGroups } from '@cipherlog/server/pipeline'
+import { type Prng } from '../../prng.ts'
+import { namespaces, type Blueprint } from '../world/blueprint.ts'
+import { type Counts } from '../world/counts.ts'
+import { type Fleet } from '../world/fleet.ts'
+import { type Scheduler } from '../world/scheduler.ts'
+import { type SimulatedReplica } from '../world/simulated-replica.ts'
+import { type SimulatedClient } from './workload.ts'
+
+const pauseMs = 300
+const registryAgeMsMax = 60_000
+const membersMin = 3
+/** Groups that serve at once. Each costs time in every run. */
+const groupsMax = 4
+/** Orders that are open at once, for different groups. */
+const ordersMax = 2
+/** Hidden names begin with this byte, the version of their key, and go on with a hash. */
+const nameKeyVersion = 1
+
+export interface ManyLogsWorld {
+  readonly scheduler: Scheduler
+  readonly counts: Counts
+  readonly blueprint: Blueprint
+  readonly prng: Prng
+  /** Mean time before each step, in ms. */
+  readonly stepMs: number
+  readonly busy: () => boolean
+  readonly fleet: Pick<Fleet, 'living' | 'directory' | 'membersOf' | 'replacedIn' | 'isReplaced'>
+  /** Whether these nodes can be the members of a group. */
+  readonly suffice: (members: readonly SimulatedReplica[]) => boolean
+}
+
+interface Order {
+  readonly what: string
+  /** Of the groups, before the order: two if they are to be merged. */
+  readonly entries: readonly [GroupEntry, GroupEntry?]
+  /** Peer id of the node that is to come to the group. */
+  readonly comes?: Uint8Array | undefined
+  readonly give: (groups: NodeGroups) => Promise<number>
+}
+
+export class ManyLogs {
+  readonly #world: ManyLogsWorld
+  readonly #client: SimulatedClient
+  /** Numbers of the groups that get an order, or have one. */
+  readonly #ordered = new Set<number>()
+  #isMarking = false
+
+  constructor(world: ManyLogsWorld, client: SimulatedClient) {
+    this.#world = world
+    this.#client = client
+  }
+
+  /** Works until the workload ends. What was begun is finished, if needed after the faults have ended. */
+  async work(): Promise<void> {
+    await this.#pause()
+    const orders = Array.from({ length: ordersMax }, () => this.#giveOrders())
+    await Promise.all([this.#switchOn(), this.#markBackups(), ...orders])
+  }
+
+  async #giveOrders(): Promise<void> {
+    // The event may be on the log long before its operator has the answer.
+    while (this.#world.fleet.directory.entries.length === 0) await this.#client.sleep(pauseMs)
+    do {
+      await this.#pause()
+      const order = this.#drawOrder()
+      if (order === undefined) continue
+      const numbers = order.entries.map((entry) => entry!.number)
+      for (const number of numbers) this.#ordered.add(number)
+      await this.#carryOut(order)
+      for (const number of numbers) this.#ordered.delete(number)
+    } while (this.#world.busy() || this.#serving.some((entry) => this.#world.fleet.replacedIn(entry) !== undefined))
+  }
+
+  get #serving(): readonly GroupEntry[] {
+    return this.#world.fleet.directory.entries.filter(({ successors }) => successors === undefined)
+  }
+
+  #pause(): Promise<void> {
+    return this.#client.sleep(this.#world.prng.float() * 2 * this.#world.stepMs)
+  }
+
+  /** Another such event changes nothing. */
+  async #switchOn(): Promise<void> {
+    for (;;) {
+      try {
+        // Only the orders of this file are given.
+        const placement = { paused: true }
+        await this.#submit({ type: 'groups', membersMin, zonesMin: 1, registryAgeMsMax, placement })
+        break
+      } catch (error) {
+        if (errorCode(error)?.startsWith('ERR_REGISTRY_') !== true) this.#client.expected(error)
+        await this.#client.sleep(pauseMs)
+      }
+    }
+    this.#world.counts.add('groups switched on')
+  }
+
+  /** Marks moments at which all logs are backed up. Meanwhile nobody gives orders, because that is refused while one is open. */
+  async #markBackups(): Promise<void> {
+    const { busy, prng, stepMs, counts, fleet } = this.#world
+    for (;;) {
+      await this.#client.sleep(prng.float() * 8 * stepMs)
+      if (!busy()) return
+      if (fleet.directory.entries.length === 0) continue
+      this.#isMarking = true
+      while (this.#ordered.size > 0 && busy()) await this.#client.sleep(pauseMs)
+      try {
+        await this.#submit({ type: 'backup' })
+        counts.add('backup marked')
+      } catch (error) {
+        // Other operators may be faster, and this client may not have heard of the groups yet.
+        if (!/^ERR_(GROUP_ORDER|REGISTRY_)/.test(errorCode(error) ?? '')) this.#client.expected(error)
+      }
+      this.#isMarking = false
+    }
+  }
+
+  async #submit(operation: KeyOperation): Promise<void> {
+    const operator = new Operator(await this.#client.log(), { signers: [this.#world.blueprint.operator] })
+    await operator.submit(operation)
+  }
+
+  #drawOrder(): Order | undefined {
+    const { prng, fleet, busy } = this.#world
+    if (this.#isMarking) return undefined
+    const serving = this.#serving
+    const free = serving.filter(({ number, order }) => order === undefined && !this.#ordered.has(number))
+    if (free.length === 0) return undefined
+    const short = free.find((entry) => fleet.replacedIn(entry) !== undefined)
+    // Some groups are split or merged before they have all members again.
+    if (short !== undefined && (prng.chance(0.7) || !busy())) return this.#move(short)
+    if (prng.chance(serving.length / (groupsMax + 2))) {
+      const merge = this.#merge(free)
+      if (merge !== undefined) return merge
+    }
+    const entry = prng.pick(free)
+    const mayMove = fleet.living.length > membersMin && prng.chance(0.6)
+    return (mayMove ? this.#move(entry) : undefined) ?? (serving.length < groupsMax ? this.#split(entry) : undefined)
+  }
+
+  #merge(free: readonly GroupEntry[]): Order | undefined {
+    const pairs = free.flatMap((left) => {
+      const right = free.find(({ from }) => left.to !== undefined && equalBytes(from, left.to))
+      return right !== undefined && idsOf(left.members) === idsOf(right.members) ? [[left, right] as const] : []
+    })
+    if (pairs.length === 0) return undefined
+    const entries = this.#world.prng.pick(pairs)
+    const [left, right] = entries
+    return { what: 'groups merged', entries, give: (groups) => groups.merge(left.group, right.group) }
+  }
+
+  #split(entry: GroupEntry): Order | undefined {
+    const { prng } = this.#world
+    const inside = [
+      ...Object.values(namespaces).map((name) => placeOf(name)),
+      ...[0x40, 0x80, 0xc0].map((first) => placeOf(namespaces.kv, Uint8Array.of(nameKeyVersion, first))),
+    ].filter((place) => servesPlace(entry, place) && toHex(place) !== toHex(entry.from))
+    if (inside.length === 0) return undefined
+    const at = prng.pick(inside)
+    return { what: 'group split', entries: [entry], give: (groups) => groups.split(entry.group, at) }
+  }
+
+  #move(entry: GroupEntry): Order | undefined {
+    const { prng, fleet, suffice } = this.#world
+    const present = fleet.membersOf(entry)
+    const others = fleet.living.filter((replica) => !present.includes(replica))
+    const replaced = fleet.replacedIn(entry)
+    const going = replaced === undefined ? [undefined, ...present.map(({ keys }) => keys.peerId)] : [replaced]
+    const exchanges = [undefined, ...others].flatMap((comes) =>
+      going.map((goes) => ({
+        ...(comes && { comes: comes.keys.peerId }),
+        ...(goes && { goes }),
+        after: [...present.filter(({ keys }) => keys.peerId !== goes), ...(comes === undefined ? [] : [comes])],
+      })),
+    )
+    const possible = exchanges.filter(
+      ({ comes, goes, after }) => (comes ?? goes) !== undefined && after.length >= membersMin && suffice(after),
+    )
+    if (possible.length === 0) return undefined
+    const { after: _, ...change } = prng.pick(possible)
+    const what = replaced === undefined ? moveName(change) : 'group left a wiped node'
+    return { what, entries: [entry], comes: change.comes, give: (groups) => groups.move(entry.group, change) }
+  }
+
+  /** Gives the order until the directory has it, and waits until the groups have answered. */
+  async #carryOut({ what, entries: [entry], comes, give }: Order): Promise<void> {
+    const { counts, fleet } = this.#world
+    const present = (): GroupEntry => fleet.directory.entries[entry.number]!
+    const isDone = ({ successors, members }: GroupEntry): boolean =>
+      successors !== undefined || idsOf(members) !== idsOf(entry.members)
+    while (present().order === undefined && !isDone(present())) {
+      if (fleet.isReplaced(comes)) return
+      this.#give(give)
+      await this.#client.sleep(pauseMs)
+    }
+    // An ended group keeps its order.
+    while (present().order !== undefined && !isDone(present())) await this.#client.sleep(pauseMs)
+    counts.add(isDone(present()) ? what : 'order declined')
+  }
+
+  #give(give: Order['give']): void {
+    const { scheduler, counts, fleet } = this.#world
+    for (const { running } of fleet.living) {
+      if (running === undefined || running.process.paused) continue
+      if (running.member.replicator.status().role !== 'leader') continue
+      scheduler.as(running.process, () => {
+        give(running.groups).then(
+          () => counts.add('order given'),
+          (error: unknown) => counts.add(error instanceof RefusedError ? 'order refused' : 'order without an answer'),
+        )
+      })
+    }
+  }
+}
+
+function moveName({ comes, goes }: { readonly comes?: Uint8Array; readonly goes?: Uint8Array }): string {
+  if (comes === undefined) return 'node left a group'
+  return goes === undefined ? 'node came to a group' : 'group moved'
+}
+
+function idsOf({ members }: GroupEntry['members']): string {
+  return members
+    .map(({ peerId }) => toHex(peerId))
+    .sort()
+    .join()
+}

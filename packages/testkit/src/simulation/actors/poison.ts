@@ -1,0 +1,82 @@
+/**
+ * An entry at which the software stops on every replica, and the operators who set it aside. Each replica stops there
+ * three times and pauses, while the log continues.
+ */
+import { decode, errorCode, fromHex, toHex } from '@cipherlog/core'
+import { Operator } from '@cipherlog/client/operator'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { entryKinds, group0, logEntry } from '@cipherlog/format'
+import { type CommittedEntry, type GroupMember } from '@cipherlog/server/pipeline'
+import { type Blueprint } from '../world/blueprint.ts'
+import { type Counts } from '../world/counts.ts'
+import { type SimulatedReplica } from '../world/simulated-replica.ts'
+import { type SimulatedClient } from './workload.ts'
+
+const pauseMs = 300
+
+/** The software's error at the entry. */
+export class PoisonError extends Error {}
+
+export interface PoisonWorld {
+  readonly counts: Counts
+  readonly blueprint: Blueprint
+  readonly busy: () => boolean
+  readonly replicas: readonly SimulatedReplica[]
+  /** The entry is one of a group. */
+  readonly manyLogs: boolean
+}
+
+export class Poison {
+  #wanted: 'nowhere' | 'in the root log' | 'in a group' = 'nowhere'
+  /** By hex of the group: highest index of the entries that any replica was given to apply. */
+  readonly #highestIndex = new Map<string, number>()
+  #entry: { readonly group: string; readonly index: number; readonly digest: Uint8Array } | undefined
+
+  /**
+   * Called with entries that a replica is about to apply. The first new bundle after the faults began becomes the
+   * poisoned entry.
+   */
+  handedOut(log: Uint8Array, entries: readonly CommittedEntry[]): void {
+    const group = toHex(log)
+    const highest = this.#highestIndex.get(group) ?? 0
+    const found = entries.find(({ index, kind }) => index > highest && kind === entryKinds.commandBundle)
+    this.#highestIndex.set(group, Math.max(highest, entries.at(-1)?.index ?? 0))
+    const isWanted = this.#wanted === (group === toHex(group0) ? 'in the root log' : 'in a group')
+    if (!isWanted || this.#entry !== undefined || found === undefined) return
+    const [signed] = decode(logEntry, found.payload)
+    this.#entry = { group, index: found.index, digest: sha256(signed) }
+  }
+
+  /** Called before each entry is applied. @throws PoisonError */
+  applying(ledger: GroupMember['ledger']): void {
+    const entry = this.#entry
+    if (entry?.index !== ledger.appliedIndex + 1 || entry.group !== toHex(ledger.group)) return
+    if (!ledger.isSetAside(entry)) throw new PoisonError()
+  }
+
+  /** Runs until the entry is set aside, if needed after the faults have ended. */
+  async setAside({ counts, blueprint, busy, replicas, manyLogs }: PoisonWorld, client: SimulatedClient): Promise<void> {
+    this.#wanted = manyLogs ? 'in a group' : 'in the root log'
+    while (busy() || this.#entry !== undefined) {
+      await client.sleep(pauseMs)
+      if (this.#entry === undefined) continue
+      const { group, index } = this.#entry
+      const members = replicas.flatMap(({ running }) => running?.groups.find(group) ?? [])
+      // An earlier attempt may have succeeded although its outcome was unknown. Then no replica is paused any more.
+      if (members.some(({ ledger }) => ledger.appliedIndex >= index)) return
+      const paused = members.map(({ replica }) => replica.status().paused).find(Boolean)
+      if (paused?.digest === undefined) continue
+      try {
+        const operator = new Operator(await client.log(), { signers: [blueprint.operator] })
+        await operator.quarantine({ group, index: paused.index, digest: fromHex(paused.digest) })
+        counts.add('entry set aside')
+        return
+      } catch (error) {
+        const code = errorCode(error) ?? ''
+        if (code.startsWith('ERR_QUARANTINE_')) counts.add(`operator saw ${code}`)
+        else client.expected(error)
+      }
+    }
+    this.#wanted = 'nowhere'
+  }
+}

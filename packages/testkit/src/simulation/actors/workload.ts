@@ -1,0 +1,405 @@
+/**
+ * What clients do to a simulated cluster, through the real SDK: writers put, delete, append and add, readers read
+ * linearizably and check receipts, an operator rotates keys and revokes. All of it is written down in a
+ * {@link ClientHistory}.
+ *
+ * Clients meet errors as applications do. Which errors an honest cluster under faults may give is listed here;
+ * anything else fails the run.
+ */
+import { errorCode, invariant, InvariantViolation, RefusedError, sleep, type TimedClock } from '@cipherlog/core'
+import {
+  Cipherlog,
+  CommandOutcomeUnknownError,
+  inMemory,
+  type ClientMemory,
+  type ConnectOptions,
+  type Done,
+  type Identity,
+  type Keyring,
+  type Read,
+} from '@cipherlog/client'
+import { Operator } from '@cipherlog/client/operator'
+import { verdicts } from '@cipherlog/format'
+import { idempotencyKeysSince } from '@cipherlog/registry'
+import { type Prng } from '../../prng.ts'
+import { foreignProof, namespaces, randomOf, trapdoorProver, type Blueprint } from '../world/blueprint.ts'
+import { type ClientHistory } from '../checkers/client-history.ts'
+import { simulatedDial, type LinkWorld } from '../world/client-link.ts'
+import { type Counts } from '../world/counts.ts'
+import { type SimulatedProcess } from '../world/scheduler.ts'
+
+/** No answer, no quorum, no fresh checkpoint: what faults do to an honest cluster's clients. */
+const unavailable: ReadonlySet<string> = new Set([
+  ...['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_BUSY', 'ERR_NOT_LEADER', 'ERR_NOT_PUBLISHED', 'ERR_OUTCOME_UNKNOWN'],
+  ...['ERR_REPLICA_BEHIND', 'ERR_KEY_UNPROVEN', 'ERR_SESSION_EXPIRED', 'ERR_NOT_FOUND'],
+  // Every replica that can be reached is behind what this client has seen.
+  'ERR_POLICY_ROLLED_BACK',
+])
+/** While the command was under way, a key was rotated twice, the command was set aside, or the client slept for long. */
+const overtaken: ReadonlySet<string> = new Set([
+  'ERR_REJECTED_NOT_AFTER',
+  'ERR_REJECTED_EPOCH',
+  'ERR_REJECTED_ENVELOPE',
+  'ERR_REJECTED_QUARANTINED',
+])
+const revoked: ReadonlySet<string> = new Set(['ERR_REJECTED_REVOKED', 'ERR_POLICY_REVOKED', 'ERR_POLICY_CLIENT'])
+
+export interface WorkloadWorld extends LinkWorld {
+  readonly blueprint: Blueprint
+  readonly history: ClientHistory
+  readonly counts: Counts
+  /** The keys of everyone who reads. */
+  readonly keyring: Keyring
+  /** The cluster gets many logs. Bundles by hand go to one log only. */
+  readonly manyLogs: boolean
+  /** False once clients should finish. */
+  readonly busy: () => boolean
+  /** Mean time between two operations of a client, in ms. */
+  readonly thinkMsMean: number
+  /** Additions of the run: their proofs cost real time. */
+  readonly addsMax: number
+  /** Some disk was damaged: its replica may hand out what does not verify. */
+  readonly damaged: () => boolean
+  readonly onFailure: (error: unknown) => void
+}
+
+/** In every planted name and value, so that one search finds them all. */
+export const canaryText = 'PLAINTEXT-CANARY'
+const kvNames = ['alpha', 'beta', 'gamma'].map((name) => `${canaryText} ${name}`)
+const cellName = `${canaryText} total`
+
+function knowsKeys({ view }: Cipherlog): boolean {
+  return view.current.registry.rulesVersion >= idempotencyKeysSince
+}
+
+export class SimulatedClient {
+  readonly process: SimulatedProcess
+  readonly #world: WorkloadWorld
+  readonly #clock: TimedClock
+  readonly #prng: Prng
+  readonly #identity: Identity | undefined
+  readonly #memory: ClientMemory = inMemory()
+  #log: Cipherlog | undefined
+  #written = 0
+  /** What this client has read last, by name. */
+  readonly #read = new Map<string, Read | undefined>()
+  /** This client is to be revoked in the run: rejections for that are no surprise. */
+  mayBeRevoked = false
+  /** It has nothing under way any more. */
+  finished = false
+
+  constructor(world: WorkloadWorld, process: SimulatedProcess, prng: Prng, identity?: Identity) {
+    this.#world = world
+    this.#clock = world.scheduler.clockOf(process)
+    this.process = process
+    this.#prng = prng
+    this.#identity = identity
+  }
+
+  /** Runs `work` as this client's process until it ends; a failure that faults do not explain fails the run. */
+  start(work: (client: SimulatedClient) => Promise<void>): void {
+    this.#world.scheduler.as(this.process, () => {
+      work(this)
+        .then(() => (this.finished = true))
+        .catch((error: unknown) => this.#world.onFailure(error))
+    })
+  }
+
+  /** The connected log; connects until it works. */
+  async log(): Promise<Cipherlog> {
+    while (this.#log === undefined) {
+      try {
+        this.#log = await this.connect()
+        this.#world.counts.add('client connected')
+      } catch (error) {
+        this.expected(error)
+        await this.sleep(200)
+      }
+    }
+    return this.#log
+  }
+
+  /** One attempt at a handle of its own. */
+  connect(own: Partial<Pick<ConnectOptions, 'endpoints' | 'identity' | 'dial'>> = {}): Promise<Cipherlog> {
+    const { blueprint, keyring } = this.#world
+    return Cipherlog.connect({
+      endpoints: blueprint.names.map((name) => `https://${name}.simulation:7001`),
+      trustPolicy: blueprint.trustPolicy,
+      keyring,
+      identity: this.#identity,
+      memory: this.#memory,
+      clock: this.#clock,
+      random: randomOf(this.process.prng),
+      prover: trapdoorProver,
+      dial: simulatedDial(this.#world, this.process),
+      proposeMsMax: 8_000,
+      readMsMax: 5_000,
+      ...own,
+    })
+  }
+
+  /** As after a restart of the application: connections and sessions are new, what was seen is remembered. */
+  async reconnect(): Promise<void> {
+    const log = this.#log
+    this.#log = undefined
+    this.#world.counts.add('client restarted')
+    await log?.close()
+  }
+
+  sleep(ms: number): Promise<void> {
+    return sleep(this.#clock, ms)
+  }
+
+  /** Counts an error that faults explain. @throws any other. */
+  expected(error: unknown): void {
+    const code = errorCode(error) ?? ''
+    const { damaged, counts } = this.#world
+    const explained =
+      unavailable.has(code) ||
+      overtaken.has(code) ||
+      (this.mayBeRevoked && revoked.has(code)) ||
+      (damaged() && code.startsWith('ERR_VERIFY_'))
+    if (explained) {
+      counts.add(`client saw ${code}`)
+      return
+    }
+    throw new InvariantViolation(`A client got an error that no fault explains: ${String(error)}`, { code })
+  }
+
+  // Writers
+
+  /** Works until the workload ends or this client is revoked. */
+  async write(): Promise<void> {
+    const { busy, thinkMsMean, counts } = this.#world
+    while (busy()) {
+      await this.sleep(1 - Math.log(1 - this.#prng.float()) * thinkMsMean)
+      if (!busy()) return
+      if (this.#prng.chance(0.02)) await this.reconnect()
+      const log = await this.log()
+      try {
+        await this.#writeOnce(log)
+      } catch (error) {
+        this.expected(error)
+        if (this.mayBeRevoked && revoked.has(errorCode(error) ?? '')) {
+          counts.add('revoked client stopped')
+          return
+        }
+      }
+    }
+  }
+
+  async #writeOnce(log: Cipherlog): Promise<void> {
+    const { history, addsMax, manyLogs } = this.#world
+    const roll = this.#prng.float()
+    if (roll < 0.3) return this.#put(log)
+    if (roll < 0.35) return this.#delete(log)
+    if (roll < 0.6) return this.#append(log)
+    if (roll < 0.64 && history.additions < addsMax) return this.#add(log)
+    if (roll < 0.69 && history.additions < addsMax) {
+      return manyLogs ? this.#add(log) : this.#forge(log)
+    }
+    if (roll < 0.71) return this.#readSum(log)
+    return this.#get(log)
+  }
+
+  #unique(): string {
+    return `${canaryText} ${this.process.name} ${++this.#written}`
+  }
+
+  /** Some writes replace only what this client has read last, perhaps long ago. */
+  async #put(log: Cipherlog): Promise<void> {
+    const { history, counts } = this.#world
+    const [name, value] = [this.#prng.pick(kvNames), this.#unique()]
+    const isConditional = knowsKeys(log) && this.#read.has(name) && this.#prng.chance(0.7)
+    const before = this.#read.get(name)
+    const options = isConditional ? { ifPosition: before?.position } : {}
+    counts.add('put')
+    history.writing(value, this.process.name)
+    const operation = history.begin({ kind: 'write', client: this.process.name, key: name, value })
+    try {
+      const done = await this.#finish((each) => each.kv(namespaces.kv).put(name, value, options), {
+        value,
+        keyed: false,
+      })
+      if (done === undefined) return
+      history.end(operation)
+      history.acknowledged(value, done)
+      if (isConditional) history.replaced(value, before?.value as string | undefined)
+      await this.#maybeReceipt(done)
+    } catch (error) {
+      if (!isConditional || errorCode(error) !== 'ERR_REJECTED_CHANGED') throw error
+      history.neverApplied(value)
+      counts.add('put after another one')
+    }
+  }
+
+  /** Under a name of its own: what is deleted stays so. */
+  async #delete(log: Cipherlog): Promise<void> {
+    const { history, counts } = this.#world
+    const value = this.#unique()
+    history.writing(value, this.process.name)
+    const kv = log.kv(namespaces.kv)
+    history.acknowledged(value, await kv.put(value, value))
+    await kv.delete(value)
+    counts.add('delete')
+    invariant((await kv.get(value)) === undefined, 'A deleted value is read.', { value })
+  }
+
+  async #append(log: Cipherlog): Promise<void> {
+    const { history, counts } = this.#world
+    const value = this.#unique()
+    counts.add('append')
+    history.writing(value, this.process.name)
+    if (!knowsKeys(log) || this.#prng.chance(0.6)) {
+      const done = await this.#finish((each) => each.log(namespaces.log).append(value), { value, keyed: false })
+      if (done === undefined) return
+      history.acknowledged(value, done)
+      await this.#maybeReceipt(done)
+      return
+    }
+    const append = (each: Cipherlog): Promise<Done> => each.log(namespaces.log).append(value, { idempotencyKey: value })
+    const done = (await this.#finish(append, { value, keyed: true }))!
+    history.acknowledged(value, done)
+    const again = await append(await this.log())
+    invariant(again.duplicate && again.position === done.position, 'A key was applied twice.', { value })
+    counts.add('repeated under a key')
+  }
+
+  async #add(log: Cipherlog): Promise<void> {
+    const { history, counts } = this.#world
+    counts.add('add')
+    const addition = history.adding()
+    const { amount } = addition
+    const value = `add ${amount}`
+    const keyed = knowsKeys(log)
+    const options = { cell: cellName, idempotencyKey: keyed ? value : undefined }
+    const done = await this.#finish((each) => each.counter(namespaces.counter).add(amount, options), { value, keyed })
+    if (done !== undefined) history.added(addition, done)
+  }
+
+  /**
+   * A write that nobody answered is finished as the SDK offers it, perhaps by another process: written again if it has an
+   * idempotency key, else sent again as the same bytes.
+   * @returns undefined if `value` was not applied and never will be.
+   */
+  async #finish(
+    write: (log: Cipherlog) => Promise<Done>,
+    { value, keyed }: { readonly value: string; readonly keyed: boolean },
+  ): Promise<Done | undefined> {
+    const { counts, history } = this.#world
+    try {
+      return await write(await this.log())
+    } catch (error) {
+      if (!(error instanceof CommandOutcomeUnknownError)) throw error
+      if (this.#prng.chance(0.5)) await this.reconnect()
+      const log = await this.log()
+      try {
+        const done = await (keyed ? write(log) : log.resume(error.bytes))
+        counts.add('write without an answer finished')
+        return done
+      } catch (refusal) {
+        if (keyed || !(refusal instanceof RefusedError)) throw refusal
+        history.neverApplied(value)
+        counts.add('write without an answer given up')
+        return undefined
+      }
+    }
+  }
+
+  /** A good addition, then the same bytes again, then another proof for the same statement: what caches are tried with. */
+  async #forge(log: Cipherlog): Promise<void> {
+    const { history, counts } = this.#world
+    const { lowLevel } = log
+    const addition = history.adding()
+    const command = await log.counter(namespaces.counter).sealAdd(addition.amount, { cell: cellName })
+    const bundle = await lowLevel.sealBundle([command])
+    const answer = await this.#once(() => lowLevel.proposeBundle(bundle))
+    if (answer.verdicts[0] !== verdicts.applied) return
+    history.added(addition, answer)
+    const again = await this.#once(() => lowLevel.proposeBundle(bundle))
+    invariant(again.leaf === answer.leaf, 'The same bytes have two answers.', {
+      first: answer.leaf,
+      second: again.leaf,
+    })
+    counts.add('bundle sent again')
+    const forged = lowLevel.replaceBodies(command, { ...command.bodies, proof: foreignProof() })
+    try {
+      const { verdictNames } = await this.#once(async () => lowLevel.proposeBundle(await lowLevel.sealBundle([forged])))
+      invariant(verdictNames[0] !== 'applied', 'A forged proof was applied.', {})
+    } catch (error) {
+      if (errorCode(error) !== 'ERR_PROOF') throw error
+      counts.add('forged proof refused')
+    }
+  }
+
+  /** A session by hand goes on only after an answer: without one, the next is another process's. */
+  async #once<T>(ask: () => Promise<T>): Promise<T> {
+    try {
+      return await ask()
+    } catch (error) {
+      if (errorCode(error) !== 'ERR_PROOF') await this.reconnect()
+      throw error
+    }
+  }
+
+  async #maybeReceipt(done: Done): Promise<void> {
+    if (!this.#prng.chance(0.25)) return
+    await done.receipt()
+    this.#world.counts.add('receipt verified')
+  }
+
+  // Readers
+
+  async #get(log: Cipherlog): Promise<void> {
+    const { history, counts } = this.#world
+    const name = this.#prng.pick(kvNames)
+    const operation = history.begin({ kind: 'read', client: this.process.name, key: name, value: undefined })
+    const read = await log.kv(namespaces.kv).get(name)
+    this.#read.set(name, read)
+    operation.value = read?.value as string | undefined
+    history.end(operation)
+    counts.add(read === undefined ? 'read of nothing' : 'read')
+  }
+
+  async #readSum(log: Cipherlog): Promise<void> {
+    const { history, counts } = this.#world
+    const invokedAt = history.readingSum()
+    history.sumRead(invokedAt, await log.counter(namespaces.counter).read({ cell: cellName }))
+    counts.add('sum read')
+  }
+
+  // The operator
+
+  /** Rotates keys, adds and revokes clients. */
+  async operate(victim: SimulatedClient | undefined, victimId: Uint8Array): Promise<void> {
+    const { busy, blueprint, counts, keyring } = this.#world
+    let revokedVictim = false
+    while (busy()) {
+      await this.sleep(500 - Math.log(1 - this.#prng.float()) * 3000)
+      if (!busy()) return
+      const operator = new Operator(await this.log(), { signers: [blueprint.operator] })
+      try {
+        const roll = this.#prng.float()
+        if (roll < 0.45) {
+          const { records, amounts } = blueprint.keysets
+          const keyset = this.#prng.chance(0.75) ? records : amounts
+          await operator.rotateKey({ keyset, readers: [keyring], graceMs: this.#prng.chance(0.5) ? 0 : 2_000 })
+          counts.add('key rotated')
+        } else if (roll < 0.65 && victim !== undefined && !revokedVictim) {
+          victim.mayBeRevoked = true
+          await operator.revokeClient(victimId, 'simulated')
+          revokedVictim = true
+          counts.add('client revoked')
+        } else {
+          await operator.addClient({ grants: [{ namespaces: '*', operations: ['put'] }] })
+          counts.add('client added')
+        }
+      } catch (error) {
+        const code = errorCode(error) ?? ''
+        // An attempt whose outcome was unknown took effect after all.
+        if (code.startsWith('ERR_REGISTRY_')) counts.add(`operator saw ${code}`)
+        else this.expected(error)
+      }
+    }
+  }
+}

@@ -1,0 +1,158 @@
+/**
+ * Makes a backup from the replicas' disks, as operators do: each trail is cut at the newest key event `backup`. A new generation
+ * must begin with it, and the cause of everything in it must be in it too.
+ */
+import { rebuildState, trailFiles, type TrailSource } from '@cipherlog/audit'
+import { decode, encode, fromHex, invariant, toHex, utf8ToString } from '@cipherlog/core'
+import { group0, policyChain, roles } from '@cipherlog/format'
+import { groupsAtCut, Ledger, storedEnvelopes, takeRootRegistry } from '@cipherlog/machine'
+import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { buildGroupStart, cosignerMemberOf, majorityOf, possessionOf, signGroupStart } from '@cipherlog/registry'
+import { createMemoryDisk, createMemoryStateStore, openMemoryTrail, type MemoryDisk } from '@cipherlog/storage'
+import { ledgerOptions, nodeKeysOf, type Blueprint } from '../world/blueprint.ts'
+import { type ClientHistory } from './client-history.ts'
+import { type Counts } from '../world/counts.ts'
+import { filesOf } from './final-checks.ts'
+import { checkRanges } from './logs-checker.ts'
+import { oracleVerifier } from '../world/oracle-verifier.ts'
+import { type SimulatedReplica } from '../world/simulated-replica.ts'
+
+export interface BackupWorld {
+  readonly blueprint: Blueprint
+  readonly counts: Counts
+  readonly history: ClientHistory
+}
+
+interface CutTrail {
+  readonly files: TrailSource
+  readonly size: number
+}
+
+/** @param replicas - that run, with whole disks. */
+export async function checkBackup(
+  replicas: readonly SimulatedReplica[],
+  { blueprint, counts, history }: BackupWorld,
+): Promise<void> {
+  const [first] = replicas
+  const { cut, directory } = first?.running?.member.ledger ?? {}
+  if (first === undefined || cut === undefined) return
+  const sizes = new Map<number, number>()
+  const trails: TrailSource[] = []
+  for (const { group, endedSize } of await groupsAtCut(createMemoryStateStore(first.disk.state))) {
+    const trail =
+      endedSize === undefined
+        ? await cutTrail(replicas, group, cut.event)
+        : await endedTrail(replicas, group, endedSize)
+    // Nodes still fetch the first leaves of a group that came to them.
+    if (trail === undefined) return counts.add('backup not at hand')
+    trails.push(trail.files)
+    sizes.set(directory!.present(group)!.generation, trail.size)
+  }
+  const root = await cutTrail(replicas, group0, cut.event)
+  if (root === undefined) return counts.add('backup not at hand')
+  sizes.set(0, root.size)
+  history.checkCopy((generation, leaf) => leaf < (sizes.get(generation) ?? 0))
+
+  const wraps = await wrapsOn(replicas)
+  const rebuilt = await rebuildState(root.files, {
+    trustPolicy: blueprint.trustPolicy,
+    verifier: oracleVerifier,
+    groups: trails,
+    wrapsOf: (envelope) => Promise.resolve(wraps.get(toHex(envelope))),
+  })
+  const { report } = rebuilt
+  invariant(rebuilt.state !== undefined, 'A backup cannot be restored.', {
+    problems: report.problems.slice(0, 3),
+    findings: report.findings.slice(0, 3),
+  })
+  await restore(rebuilt, blueprint)
+  counts.add('backup restored')
+}
+
+/** The trail of a log up to its cut; undefined if no replica has all of it. */
+async function cutTrail(
+  replicas: readonly SimulatedReplica[],
+  group: Uint8Array,
+  event: number,
+): Promise<CutTrail | undefined> {
+  for (const { running, disk } of replicas) {
+    const member = running?.groups.find(toHex(group))
+    const note = member?.ledger.cut?.event === event ? member.replica.cutNote() : undefined
+    if (note === undefined || member!.trail.trailFrom > 0) continue
+    return copyTrail((disk.groups.get(toHex(group)) ?? disk).stores.trail, note)
+  }
+  return undefined
+}
+
+async function copyTrail(from: MemoryDisk, note: string): Promise<CutTrail> {
+  const { origin, size } = parseCheckpoint(parseNote(note).text)
+  const copy = createMemoryDisk()
+  for (const [path, bytes] of await filesOf(from)) {
+    // These cover more leaves than the copy keeps.
+    if (path.startsWith('checkpoint')) continue
+    const folders = path.split('/').slice(0, -1)
+    for (const i of folders.keys()) await copy.makeDirectory(folders.slice(0, i + 1).join('/'))
+    const file = await copy.open(path)
+    await file.write(bytes, 0)
+    await file.close()
+  }
+  const [signedGenesis, links] = decode(policyChain, (await copy.readFile('policy-chain'))!)
+  const linksBefore = links.filter((link) => link.origin !== origin || link.leafIndex < size)
+  const trail = await openMemoryTrail(size, copy)
+  await trail.publish({ checkpoint: note, size, policyChain: encode(policyChain, [signedGenesis, linksBefore]) })
+  await trail.close()
+  return { files: trailFiles(await filesOf(copy)), size }
+}
+
+/** The whole trail of a group that had ended by the cut. */
+async function endedTrail(
+  replicas: readonly SimulatedReplica[],
+  group: Uint8Array,
+  size: number,
+): Promise<CutTrail | undefined> {
+  for (const { disk } of replicas) {
+    const files = await filesOf(disk.groups.get(toHex(group))?.stores.trail ?? createMemoryDisk())
+    const note = files.get('checkpoint')
+    if (note === undefined || files.has('trail-from')) continue
+    if (parseCheckpoint(parseNote(utf8ToString(note)).text).size >= size) return { files: trailFiles(files), size }
+  }
+  return undefined
+}
+
+/** Trails lack the wraps of envelopes. */
+async function wrapsOn(replicas: readonly SimulatedReplica[]): Promise<ReadonlyMap<string, Uint8Array>> {
+  const found = new Map<string, Uint8Array>()
+  for (const { disk } of replicas) {
+    for (const { state } of [disk, ...disk.groups.values()]) {
+      for await (const { id, wraps } of storedEnvelopes(createMemoryStateStore(state))) found.set(toHex(id), wraps)
+    }
+  }
+  return found
+}
+
+/** Begins the next generation of the root log, and the groups that go on from those of the backup. */
+async function restore(
+  { state, groups, report, policyChain: chain }: Awaited<ReturnType<typeof rebuildState>>,
+  { operator }: Blueprint,
+): Promise<void> {
+  const old = (await Ledger.open(state!, ledgerOptions))!
+  const { registry, group, generation, origin, treeSize, logTime } = old
+  const { cluster, operatorSetVersion, head: registryHead } = registry
+  const keys = ['n1', 'n2', 'n3'].map((name) => nodeKeysOf(name))
+  const start = buildGroupStart({
+    log: { cluster, group, generation, origin, operatorSetVersion },
+    end: { treeSize, rootHash: fromHex(report.rootHash!) },
+    registryHead,
+    cosigners: { members: keys.map(cosignerMemberOf), quorum: majorityOf(keys.length) },
+    possessions: keys.map(({ answer }, i) => [i, possessionOf(answer, roles.answer, cluster)]),
+    startedAt: Math.max(logTime, ...groups.map((each) => each.logTime)),
+    groups,
+  })
+  const { ledger } = await Ledger.startGeneration(state!, signGroupStart(start, [operator]), chain!, ledgerOptions)
+  const ranges = []
+  for (const [i, successor] of ledger.successors.entries()) {
+    const own = await takeRootRegistry(groups[i]!.state, state!, successor)
+    ranges.push((await Ledger.startSuccessor(groups[i]!.state, own, ledgerOptions)).ledger.range!)
+  }
+  checkRanges(ranges)
+}

@@ -1,0 +1,123 @@
+/** Checks the replicas' disks at the end of a run: trails are valid, and no file holds a client's text. */
+import { auditTrail, trailFiles } from '@cipherlog/audit'
+import { invariant, toHex, utf8ToString } from '@cipherlog/core'
+import { group0 } from '@cipherlog/format'
+import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { openMemoryTrail, type MemoryDisk, type StateMemory } from '@cipherlog/storage'
+import { type Blueprint } from '../world/blueprint.ts'
+import { type Checkers } from './checkers.ts'
+import { type Counts } from '../world/counts.ts'
+import { type Fleet } from '../world/fleet.ts'
+import { LogsChecker } from './logs-checker.ts'
+import { oracleVerifier } from '../world/oracle-verifier.ts'
+import { type SimulatedReplica } from '../world/simulated-replica.ts'
+import { type WireCheck } from './wire-check.ts'
+
+export interface FinalWorld {
+  readonly blueprint: Blueprint
+  readonly counts: Counts
+  readonly wire: WireCheck
+}
+
+export async function checkDisk(
+  replica: SimulatedReplica,
+  fleet: Pick<Fleet, 'directory' | 'living' | 'membersOf'>,
+  { blueprint, counts, wire }: FinalWorld,
+): Promise<void> {
+  const { name, disk } = replica
+  const folders = [disk, ...disk.groups.values()]
+  for (const { state, stores } of folders) {
+    for (const store of ['trail', 'wal'] as const) {
+      for (const [path, bytes] of await filesOf(stores[store])) wire.see(bytes, `${name} ${store}/${path}`)
+    }
+    for (const [key, value] of state) {
+      wire.see(Buffer.from(key, 'latin1'), `${name} state`)
+      wire.see(value, `${name} state`)
+    }
+  }
+  const groups = groupsBeside(replica, fleet)
+  const report = await auditTrail(trailFiles(await filesOf(disk.stores.trail)), {
+    trustPolicy: blueprint.trustPolicy,
+    verifier: oracleVerifier,
+    ...(groups.length === 0
+      ? {}
+      : { groups: await Promise.all(groups.map(async ({ trail }) => trailFiles(await filesOf(trail)))) }),
+  })
+  if (!report.valid && [replica, ...groups].some(({ damaged }) => damaged)) {
+    counts.add('damage found by an audit')
+    return
+  }
+  invariant(report.valid && report.complete, 'The audit of a trail found a problem.', {
+    replica: name,
+    problems: report.problems.slice(0, 3),
+    findings: report.findings.slice(0, 3),
+  })
+  counts.add('trail audited')
+}
+
+/** The trails of all groups: those of the replica itself, and of others where it is no member or has deleted the trail. */
+function groupsBeside(
+  replica: SimulatedReplica,
+  fleet: Pick<Fleet, 'directory' | 'living' | 'membersOf'>,
+): { readonly damaged: boolean; readonly trail: MemoryDisk }[] {
+  return fleet.directory.entries.slice(1).map((entry) => {
+    const trailOf = ({ disk }: SimulatedReplica) => disk.groups.get(toHex(entry.group))?.stores.trail
+    const has = (each: SimulatedReplica): boolean => trailOf(each)?.paths().includes('checkpoint') === true
+    const own = fleet.membersOf(entry).filter(has)
+    // The trail of a group that has ended may be only with the members of those that go on from it.
+    const members = own.length > 0 || entry.successors === undefined ? own : fleet.living.filter(has)
+    const holder = members.includes(replica) ? replica : (members.find(({ damaged }) => !damaged) ?? members[0]!)
+    return { damaged: holder.damaged, trail: trailOf(holder)! }
+  })
+}
+
+/**
+ * Checks the trails of all logs on all disks that were never damaged.
+ * @param logs - every log that any replica has begun.
+ */
+export async function checkTrails(
+  replicas: readonly SimulatedReplica[],
+  logs: Checkers['logs'],
+  counts: Counts,
+): Promise<void> {
+  const checker = new LogsChecker()
+  const origins = new Map<string, string>()
+  for (const { name, disk, damaged } of replicas) {
+    if (damaged) continue
+    for (const [group, { stores }] of [[toHex(group0), disk] as const, ...disk.groups]) {
+      const note = await stores.trail.readFile('checkpoint')
+      // The replica has published nothing of this log.
+      if (note === undefined) continue
+      const { origin, size } = parseCheckpoint(parseNote(utf8ToString(note)).text)
+      await checker.read(name, origin, await openMemoryTrail(size, stores.trail))
+      origins.set(group, origin)
+    }
+  }
+  counts.add('command on a trail', checker.check())
+  for (const { group, ledger } of logs) ledger.kept(checker.recordsOf(origins.get(toHex(group)) ?? ''))
+}
+
+/**
+ * What a replica has on disk for a log; undefined if it has left it. Replicas delete void data, and those of other logs, at
+ * different times.
+ */
+export async function stateOf(
+  { name, disk, running }: SimulatedReplica,
+  group: Uint8Array,
+): Promise<{ readonly replica: string; readonly state: StateMemory } | undefined> {
+  const member = running!.groups.find(toHex(group))
+  if (member === undefined) return undefined
+  const { state } = disk.groups.get(toHex(group)) ?? disk
+  const own = new Map(state)
+  const hasOthers = running!.member.ledger.directory !== undefined
+  for (const keys of [...(hasOthers ? [member.ledger.strayKeys()] : []), member.ledger.deleteLapsed()]) {
+    for await (const key of keys) own.delete(Buffer.from(key).toString('latin1'))
+  }
+  return { replica: name, state: own }
+}
+
+export async function filesOf(disk: MemoryDisk): Promise<Map<string, Uint8Array>> {
+  const files = new Map<string, Uint8Array>()
+  for (const path of disk.paths()) files.set(path, (await disk.readFile(path))!)
+  return files
+}

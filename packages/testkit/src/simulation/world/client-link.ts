@@ -1,0 +1,181 @@
+/**
+ * Connections from clients to simulated replicas: the SDK's {@link Connection} over the simulated network. Requests and
+ * answers can be lost, delayed or repeated. Errors are encoded as over HTTP.
+ */
+import { CipherlogError, emptyBytes, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
+import { fromErrorDetail, toErrorDetail } from '@cipherlog/api'
+import { type Connection, type Dial } from '@cipherlog/client'
+import { publicKeyOf } from '@cipherlog/crypto/signature'
+import { nodeOf, nodeOfEnded } from '@cipherlog/server/pipeline'
+import { type Scheduler, type SimulatedProcess } from './scheduler.ts'
+import { type SimulatedNetwork } from './simulated-network.ts'
+import { type SimulatedReplica } from './simulated-replica.ts'
+import { type WireCheck } from '../checkers/wire-check.ts'
+
+/** A client waits this long for one answer. */
+const answerMsMax = 3_000
+/** A connection to a host without a listener, or to one that ends, fails after this time. */
+const resetMs = 5
+const tileBytesMax = 8192
+
+export interface LinkWorld {
+  readonly scheduler: Scheduler
+  readonly network: SimulatedNetwork
+  readonly wire: WireCheck
+  /** The replica behind an address. */
+  readonly at: (address: string) => SimulatedReplica | undefined
+}
+
+type Answer<T> = { readonly value: T } | { readonly error: ReturnType<typeof toErrorDetail> }
+type Member = NonNullable<SimulatedReplica['running']>['member']
+type Api = ReturnType<typeof nodeOf>
+/** @param member - of the log that the request names. Undefined if its replica has left the node. */
+type Ask<T> = (api: Api, member: Member | undefined) => T | Promise<T>
+
+/** Dials as the client `process`. */
+export function simulatedDial({ scheduler, network, wire, at }: LinkWorld, process: SimulatedProcess): Dial {
+  /** @param group - hex of the log's group; default: the root log. */
+  const dial = (address: string, onFollowed: Parameters<Dial>[2], group?: string): Connection => {
+    const replica = at(address)
+    const call = <T>(method: string, sent: Uint8Array, ask: Ask<T>, mayBeApplied = false): Promise<T> =>
+      new Promise<T>((resolve, reject) => {
+        let done = false
+        const settle = (act: () => void): void => {
+          if (done) return
+          done = true
+          timeout.cancel()
+          act()
+        }
+        const fail = (): void =>
+          settle(() =>
+            reject(
+              mayBeApplied
+                ? new ProposalOutcomeUnknownError()
+                : new CipherlogError('ERR_UNAVAILABLE', 'No answer came; try another replica.'),
+            ),
+          )
+        const timeout = scheduler.after(answerMsMax, process, 'no answer', fail)
+        const server = replica?.process
+        if (replica === undefined || server === undefined) {
+          scheduler.after(resetMs, process, 'refused', () =>
+            settle(() => reject(new CipherlogError('ERR_UNAVAILABLE', 'The replica cannot be reached.'))),
+          )
+          return
+        }
+        server.onEnd(() => {
+          if (!done) scheduler.after(resetMs, process, 'reset', fail)
+        })
+        wire.see(sent, `request ${method} to ${replica.name}`)
+        network.send(
+          process.name,
+          replica.name,
+          method,
+          () => replica.process,
+          () => {
+            void answer(replica, group, ask).then((answered) => {
+              const followed = memberOf(replica.running, group)?.replica.followed
+              network.send(
+                replica.name,
+                process.name,
+                `${method} answer`,
+                () => process,
+                () =>
+                  settle(() => {
+                    if (followed !== undefined) onFollowed?.(followed)
+                    if ('value' in answered) resolve(answered.value)
+                    else reject(fromErrorDetail(answered.error))
+                  }),
+              )
+            })
+          },
+        )
+      })
+    const tlsKey = replica === undefined ? undefined : publicKeyOf(replica.keys.tls)
+    const readerOf = (sign: Parameters<Connection['cell']>[1]) => sign && { replica: undefined, ...sign(tlsKey) }
+    const connection: Connection = {
+      propose: (proposal) => call('propose', proposal.signed, (api) => api.propose(proposal), true),
+      status: (query) =>
+        call('status', emptyBytes, (api) => {
+          const { peers, ...status } = api.status(query)
+          return { ...status, peers: peers.map((peer) => ({ ...peer, matchIndex: peer.matchIndex })) }
+        }),
+      keyEvents: (from, max) => call('keyEvents', emptyBytes, async (api) => [...(await api.keyEvents(from, max))]),
+      checkpoint: () => call('checkpoint', emptyBytes, (api) => api.checkpoint()),
+      receipt: (leaf, waitMs, generation) =>
+        call('receipt', emptyBytes, (api) =>
+          api.receipt(leaf, Math.min(waitMs, 2_000), new AbortController().signal, generation),
+        ),
+      leaf: (leaf, generation) => call('leaf', emptyBytes, (api) => api.leaf(leaf, generation)),
+      value: (query, sign) =>
+        call('value', query.key, (api, member) => {
+          const asked = { ...query, reader: readerOf(sign) }
+          return member === undefined ? api.value(asked) : replica!.value(asked, member)
+        }),
+      cell: (query, sign) => call('cell', query.key, (api) => api.cell({ ...query, reader: readerOf(sign) })),
+      envelopes: (query, sign) =>
+        call('envelopes', query.after, (api) => api.envelopes({ ...query, reader: readerOf(sign) })),
+      envelope: (id, sign) => call('envelope', id, (api) => api.envelope(id, readerOf(sign))),
+      session: (client, number, ended) => call('session', client, (api) => api.session(client, number, ended)),
+      groups: () => call('groups', emptyBytes, (api) => api.groups!()),
+      inGroup: (id) => dial(address, onFollowed, toHex(id)),
+      findCommand: (query) => call('findCommand', query.idempotencyKey, (api) => api.findCommand(query)),
+      async *watch(query, signal, sign) {
+        const asked = { ...query, singleBodies: true, reader: readerOf(sign) }
+        const leaves = apiOf(replica?.running, group)?.watch(asked, signal)[Symbol.asyncIterator]()
+        if (leaves === undefined) throw new CipherlogError('ERR_UNAVAILABLE', 'The replica cannot be reached.')
+        while (!signal.aborted) {
+          const next = await call('watch', emptyBytes, () => leaves.next())
+          if (next.done === true) return
+          yield next.value
+        }
+      },
+      tile: (path) =>
+        call('tile', emptyBytes, async (api) => {
+          const file = await api.trailFile(path)
+          return file === undefined || file.size > tileBytesMax ? undefined : file.read(0, file.size)
+        }),
+      peerKey: tlsKey,
+      close: () => undefined,
+    }
+    return connection
+  }
+  return (address, _checkPeerKey, onFollowed) => dial(address, onFollowed)
+}
+
+/** Connections of `dial` with some calls replaced, also those to groups. @param calls - gets no `group` for the root log. */
+export function withCalls(
+  dial: Dial,
+  calls: (connection: Connection, to: { readonly address: string; readonly group?: Uint8Array }) => Partial<Connection>,
+): Dial {
+  return (address, ...rest) => {
+    const root = dial(address, ...rest)
+    const inGroup = (group: Uint8Array): Connection => {
+      const connection = root.inGroup!(group)
+      return { ...connection, ...calls(connection, { address, group }) }
+    }
+    return { ...root, inGroup, ...calls(root, { address }) }
+  }
+}
+
+function memberOf(running: SimulatedReplica['running'], group: string | undefined): Member | undefined {
+  return group === undefined ? running?.member : running?.groups.find(group)
+}
+
+/** As the API of a node: of an ended log it has the trail, if a group here goes on from it. */
+function apiOf(running: SimulatedReplica['running'], group: string | undefined): Api | undefined {
+  const member = memberOf(running, group)
+  if (member !== undefined) return nodeOf(member)
+  if (running === undefined || group === undefined) return undefined
+  return nodeOfEnded(running.groups.members, group)
+}
+
+/** The answer of a replica. An error of the replica is encoded as such. */
+async function answer<T>({ running }: SimulatedReplica, group: string | undefined, ask: Ask<T>): Promise<Answer<T>> {
+  try {
+    const api = apiOf(running, group)
+    if (api === undefined) throw new CipherlogError('ERR_UNAVAILABLE', 'The replica is starting, or lacks the group.')
+    return { value: await ask(api, memberOf(running, group)) }
+  } catch (error) {
+    return { error: toErrorDetail(error) }
+  }
+}

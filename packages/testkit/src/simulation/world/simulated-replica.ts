@@ -1,0 +1,536 @@
+/**
+ * One replica of a simulated cluster. Core, WAL, ledger, trail, publisher and pipeline are real and joined as in a
+ * node's host. Disk, network and clock are simulated. The disk outlives the process.
+ */
+import { concatBytes, errorCode, every, silentLogger, toHex, type TimedClock } from '@cipherlog/core'
+import { group0, type NodeKeys } from '@cipherlog/format'
+import { encodePeerFrameHead, PeerFrameReader } from '@cipherlog/format/peer-frame'
+import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
+import {
+  crossCheckTree,
+  GroupRouter,
+  NodeGroups,
+  rootLogOf,
+  toRaftMessage,
+  type GroupMember,
+  type GroupMemberOptions,
+  type MemberObserver,
+  type RaftReplicator,
+  type Replica,
+  type ReplicaObserver,
+} from '@cipherlog/server/pipeline'
+import {
+  createMemoryWal,
+  installMemoryTrail,
+  openMemorySnapshots,
+  openMemoryTrail,
+  type MemoryDisk,
+  type TrailStore,
+  type Wal,
+  type WalAppend,
+  type WalContents,
+} from '@cipherlog/storage'
+import { Prng } from '../../prng.ts'
+import { ledgerOptions, type Blueprint } from './blueprint.ts'
+import { withWrongRoot } from '../actors/claimed-root.ts'
+import { type Checkers } from '../checkers/checkers.ts'
+import { type Counts } from './counts.ts'
+import { instead } from './instead.ts'
+import { type Poison } from '../actors/poison.ts'
+import { type Scheduler, SimulatedProcess } from './scheduler.ts'
+import { SimulatedDisk } from './simulated-disk.ts'
+import { simulatedPlaces } from './simulated-groups.ts'
+import { type SimulatedNetwork } from './simulated-network.ts'
+import { type Software } from './software.ts'
+import { oracleVerifier } from './oracle-verifier.ts'
+import { type WireCheck } from '../checkers/wire-check.ts'
+
+/** The header of a frame that another replica's pipeline handles. */
+type PeerMessage = Parameters<NodeGroups['receive']>[1]
+
+/** Objects that all replicas of a run share. */
+export interface ReplicaWorld {
+  readonly scheduler: Scheduler
+  readonly network: SimulatedNetwork
+  readonly blueprint: Blueprint
+  readonly checkers: Checkers
+  readonly poison: Poison
+  readonly wire: WireCheck
+  readonly counts: Counts
+  readonly tickMs: number
+  /** 0: no lease reads. */
+  readonly leaseMs: number
+  /** Ticks without work after which a cluster falls asleep; 0: never. */
+  readonly quiesceTicks: number
+  /** All replicas, by peer id in hex. */
+  readonly replicas: () => ReadonlyMap<string, SimulatedReplica>
+  /** The replica stopped by itself. `error` is undefined if it does not start. */
+  readonly onStopped: (replica: SimulatedReplica, error: unknown) => void
+  /** The replica takes no part until it has asked the others, because its log may have lost acknowledged entries. */
+  readonly onDoubt: (replica: SimulatedReplica) => void
+  /** The replica's trail ends before its state, so it is made anew. No installation was under way. */
+  readonly onTrailShort: (replica: SimulatedReplica) => void
+}
+
+const raftConfig = {
+  electionTicks: 10,
+  heartbeatTicks: 1,
+  preVote: true,
+  checkQuorum: true,
+  forwardReads: true,
+  maxInflightMessages: 256,
+  maxInflightBytes: 32 * 1024 * 1024,
+  maxAppendBytes: 1024 * 1024,
+  maxUncommittedBytes: 64 * 1024 * 1024,
+  diskStallTicks: 20,
+  snapshotRetryTicks: 100,
+}
+/** Small, so that there are many segments and compaction can drop some. */
+const segmentBytes = 16 * 1024
+/** Entries kept for lagging replicas. There are few, so that these replicas need snapshots. */
+const logBytesMax = 64 * 1024
+const retainedEntriesMax = 10
+const retainedBytesMax = 8 * 1024
+const snapshotBytesPerSecond = 1024 * 1024
+const ignore = (): void => {}
+const observer: ReplicaObserver = {
+  refused: ignore,
+  applied: ignore,
+  pending: ignore,
+  stage: ignore,
+  treeSize: ignore,
+  published: ignore,
+}
+
+interface Running {
+  readonly process: SimulatedProcess
+  /** Of the root log. */
+  readonly member: GroupMember
+  readonly groups: NodeGroups
+  readonly router: GroupRouter
+  /** Newest rules that each peer has said it knows. */
+  readonly rulesHeard: Map<string, number>
+}
+
+/** What the members of one process share. */
+interface Shared {
+  readonly process: SimulatedProcess
+  readonly clock: TimedClock
+  readonly wal: Wal
+  readonly contents: WalContents
+  readonly rulesHeard: Map<string, number>
+  readonly fatal: (error: unknown) => void
+}
+
+/** What a member has for itself. */
+interface MemberSource extends Pick<GroupMemberOptions, 'root'> {
+  readonly group: Uint8Array
+  readonly folder: SimulatedDisk
+  readonly snapshots: GroupMemberOptions['stores']['snapshots']
+  readonly olderTrails?: GroupMemberOptions['stores']['olderTrails']
+}
+
+export class SimulatedReplica {
+  readonly name: string
+  readonly id: string
+  readonly keys: NodeKeys
+  readonly disk: SimulatedDisk
+  /** The software of its next start. */
+  software: Software
+  /** Error of this host's clock, in ms. */
+  clockErrorMs = 0
+  /** Its disk was damaged, so it may stop. */
+  damaged = false
+  /** Its memory is faulty, so it signs other roots than it computes. */
+  signsWrongRoots = false
+  /** It will not start again. The data that its disk lost must come from other replicas. */
+  lost = false
+  /** Whether its process caches verified proofs. */
+  readonly cached: boolean
+  readonly #world: ReplicaWorld
+  readonly #prng: Prng
+  #process: SimulatedProcess | undefined
+  #running: Running | undefined
+  #starts = 0
+
+  constructor(
+    world: ReplicaWorld,
+    software: Software,
+    { name, keys, prng, cached }: { name: string; keys: NodeKeys; prng: Prng; cached: boolean },
+  ) {
+    this.#world = world
+    this.software = software
+    this.name = name
+    this.keys = keys
+    this.id = toHex(keys.peerId)
+    this.#prng = prng
+    this.cached = cached
+    this.disk = new SimulatedDisk(world.scheduler, prng)
+  }
+
+  /** Its process, if one runs. */
+  get process(): SimulatedProcess | undefined {
+    return this.#process?.alive === true ? this.#process : undefined
+  }
+
+  /** Whether it runs and takes no part. */
+  get isMuted(): boolean {
+    return this.running?.member.replicator.isMuted === true
+  }
+
+  /** The error with which it stopped, until it is started again. */
+  get fault(): unknown {
+    return this.#process?.fault
+  }
+
+  get isUp(): boolean {
+    return this.process !== undefined
+  }
+
+  /** The running parts, once the replica has started. */
+  get running(): Running | undefined {
+    return this.isUp ? this.#running : undefined
+  }
+
+  /** Base URL of its API. */
+  get address(): string {
+    return addressOf(this.name)
+  }
+
+  start(): void {
+    const { scheduler } = this.#world
+    const process = new SimulatedProcess(`${this.name}.${++this.#starts}`, new Prng(this.#prng.uint32()))
+    this.#process = process
+    this.#running = undefined
+    this.disk.failed = false
+    scheduler.as(process, () => {
+      this.#boot(process).catch((error: unknown) => this.#stopped(process, error))
+    })
+  }
+
+  /** Starts after a while, unless it has. */
+  startAfter(delayMs: number): void {
+    this.#world.scheduler.after(delayMs, undefined, `start ${this.name}`, () => {
+      if (this.isUp || this.lost) return
+      this.#world.counts.add('restart')
+      this.start()
+    })
+  }
+
+  /** Ends the process as SIGKILL does. */
+  kill(): void {
+    this.process?.end()
+    this.disk.processKilled()
+  }
+
+  /** Power fails; the disk is readable again at once. */
+  losePower(): void {
+    this.process?.end()
+    this.disk.powerLost()
+    this.disk.powerOn()
+  }
+
+  #stopped(process: SimulatedProcess, error: unknown): void {
+    if (!process.alive) return
+    process.fault = error
+    // The kernel keeps the writes of a process that exits.
+    process.end()
+    this.disk.processKilled()
+    this.#world.onStopped(this, error)
+  }
+
+  async #boot(process: SimulatedProcess): Promise<void> {
+    const { scheduler, blueprint, tickMs, checkers, counts } = this.#world
+    const { keys, disk, name, software } = this
+    const identity = { cluster: blueprint.cluster, peerId: keys.peerId }
+    const wal = this.#watched(createMemoryWal({ identity, segmentBytes }, disk.files(process, 'wal')))
+    const contents = await wal.open()
+    checkers.opened(this.id, contents)
+    const clock = scheduler.clockOf(process, () => this.clockErrorMs)
+    const fatal = (error: unknown): void => {
+      // The process finishes this turn and then exits.
+      scheduler.after(0, undefined, 'exit', () => this.#stopped(process, error))
+    }
+    const shared: Shared = { process, clock, wal, contents, rulesHeard: new Map(), fatal }
+    const snapshots = await openMemorySnapshots(disk.files(process, 'snapshots'))
+    const options = this.#optionsOf(shared, { group: group0, folder: disk, snapshots })
+    const root = await software.GroupMember.open(options)
+    this.#watchApplied(root.replicator, group0)
+    const router = new GroupRouter(ignore)
+    const optionsOf = async (
+      group: Uint8Array,
+      folder: SimulatedDisk,
+      olderTrails?: MemberSource['olderTrails'],
+    ): Promise<GroupMemberOptions> =>
+      this.#optionsOf(shared, {
+        group,
+        folder,
+        snapshots: await openMemorySnapshots(folder.files(process, 'snapshots')),
+        root: rootLogOf(root),
+        olderTrails,
+      })
+    const groups = new NodeGroups({
+      selfId: this.id,
+      root,
+      clock,
+      logger: silentLogger,
+      router,
+      send: (to, header, bodies = []) => this.#sendFrame(to, header, bodies),
+      connected: (peerId) => this.#isLinkedTo(peerId),
+      onFatal: fatal,
+      wal,
+      bytesMax: () => logBytesMax,
+      places: simulatedPlaces({
+        ...{ name, self: keys.peerId, process, disk, wal, contents, checkers, counts },
+        optionsOf,
+        open: async (group, folder, olderTrails) => {
+          const member = await software.GroupMember.open(await optionsOf(group, folder, olderTrails))
+          this.#watchApplied(member.replicator, group)
+          return member
+        },
+      }),
+    })
+    this.#running = { process, member: root, groups, router, rulesHeard: shared.rulesHeard }
+    if (contents.group(group0).doubt !== undefined) this.#world.onDoubt(this)
+    every(clock, tickMs, () => groups.tick())
+    root.start()
+    for (const other of this.#world.replicas().values()) {
+      if (other === this || !other.isUp) continue
+      router.peerStateChanged(other.id, true)
+      other.running?.router.peerStateChanged(this.id, true)
+    }
+  }
+
+  #optionsOf(
+    { process, clock, wal, contents, rulesHeard, fatal }: Shared,
+    { group, folder, root, olderTrails, snapshots }: MemberSource,
+  ): GroupMemberOptions {
+    const { blueprint, tickMs, leaseMs, quiesceTicks, counts } = this.#world
+    const checkers = this.#world.checkers.of(group)
+    const { keys, software } = this
+    const rulesOf = (peerId: string): number | undefined =>
+      peerId === this.id ? software.rulesVersionMax : rulesHeard.get(peerId)
+    const trailDisk = folder.files(process, 'trail')
+    return {
+      keys,
+      signedGenesis: blueprint.signedGenesis,
+      ledgerOptions,
+      stores: {
+        wal,
+        contents: contents.group(group),
+        state: folder.stateStore(process),
+        snapshots,
+        trail: {
+          open: (treeSize) => this.#openTrail(treeSize, trailDisk, folder),
+          install: (manifest, pairs) => installMemoryTrail(trailDisk, manifest, pairs),
+        },
+        signedHead: folder.signedHead(process),
+        joinNotes: folder.joinNotes(process),
+        olderTrails,
+      },
+      root,
+      raft: { ...raftConfig, leaseMs, quiesceTicks, random: process.prng.float },
+      tickMs,
+      clock,
+      logger: silentLogger,
+      memberObserver: this.#memberObserver(),
+      members: () =>
+        [...this.#world.replicas().values()].map((replica) => ({
+          peerId: replica.id,
+          api: replica.address,
+          peers: '',
+          connected: replica.isUp,
+          rulesVersionMax: rulesOf(replica.id),
+        })),
+      votersSupport: () => {
+        const { voters, votersOutgoing } = this.#running!.groups.find(toHex(group))!.replicator.status().configuration
+        return Math.min(...[...voters, ...votersOutgoing].map((voter) => rulesOf(voter) ?? 1))
+      },
+      send: (to, header, bodies) => {
+        const message = toRaftMessage(header, this.id, to)
+        if (message !== undefined) checkers.raft.sent(message)
+        if (header.type !== 'cosignatures') return this.#sendFrame(to, header, bodies)
+        if (!this.signsWrongRoots || group !== group0) {
+          checkers.ledger.signed(this.name, header.size, header.rootHash)
+          return this.#sendFrame(to, header, bodies)
+        }
+        counts.add('wrong root signed')
+        return this.#sendFrame(to, withWrongRoot(header, keys, blueprint, Math.floor(clock.now() / 1000)), bodies)
+      },
+      connected: (peerId) => this.#isLinkedTo(peerId),
+      snapshotBytesPerSecond,
+      retention: { entriesMax: retainedEntriesMax, bytesMax: retainedBytesMax },
+      verifier: this.#verifier(process, group),
+      applyNotes: folder.applyNotes(process),
+      observer,
+      crossCheck: (closed) => {
+        crossCheckTree(closed)
+        checkers.ledger.closed(this.name, closed)
+      },
+      onMembersChanged: ignore,
+      onFatal: fatal,
+      idleMarkMs: 1000,
+      pendingProposalsMax: 4096,
+      unappliedCostMsMax: 2000,
+      version: `simulation, rules ${software.rulesVersionMax}`,
+    }
+  }
+
+  /** Reports a trail that is too short although no installation was under way. */
+  async #openTrail(treeSize: number, files: MemoryDisk, folder: SimulatedDisk): Promise<TrailStore> {
+    try {
+      const trail = await openMemoryTrail(treeSize, files)
+      folder.awaitsTrail = false
+      return trail
+    } catch (error) {
+      if (errorCode(error) === 'ERR_TRAIL_SHORT' && !folder.awaitsTrail) this.#world.onTrailShort(this)
+      throw error
+    }
+  }
+
+  #memberObserver(): MemberObserver {
+    const { counts } = this.#world
+    return {
+      snapshotTaken: () => counts.add('snapshot taken'),
+      snapshotInstalled: () => counts.add('snapshot installed'),
+      snapshotProblem: (problem) => counts.add(`snapshot problem (${problem})`),
+      snapshotChunk: () => counts.add('snapshot chunk fetched'),
+      payloadRepaired: () => counts.add('payload repaired'),
+      compacted: () => counts.add('log compacted'),
+      trailFrom: ignore,
+      configuration: ignore,
+      appended: ignore,
+    }
+  }
+
+  /** Reports every append to the checker, before and after. */
+  #watched(wal: Wal): Wal {
+    const { checkers } = this.#world
+    return instead(wal, {
+      append: async (append: WalAppend) => {
+        const { raft } = checkers.of(append.group)
+        raft.appending(this.id, append)
+        await wal.append(append)
+        raft.acknowledged(this.id, append)
+      },
+      settle: async (group, settlement) => {
+        const settled = await wal.settle(group, settlement)
+        checkers.of(group).raft.settled(this.id, settlement.hardState)
+        this.#world.counts.add('doubt settled')
+        return settled
+      },
+    })
+  }
+
+  /** Reports the entries that are handed out to be applied. */
+  #watchApplied(replicator: RaftReplicator, group: Uint8Array): void {
+    const { checkers, poison } = this.#world
+    const { raft } = checkers.of(group)
+    const committed = replicator.committed.bind(replicator)
+    replicator.committed = async (from, bytesMax, signal) => {
+      const entries = await committed(from, bytesMax, signal)
+      raft.applying(this.id, entries)
+      poison.handedOut(group, entries)
+      return entries
+    }
+    replicator.onConfigurationChange((configuration, index) => raft.configured(index, configuration))
+  }
+
+  #verifier(process: SimulatedProcess, group: Uint8Array): ProofVerifier {
+    const { scheduler } = this.#world
+    const slow: ProofVerifier = {
+      async verify(checks, options) {
+        if (checks.length > 0) {
+          await new Promise<void>((resolve) => scheduler.after(process.prng.float() * 10, process, 'proof', resolve))
+        }
+        return oracleVerifier.verify(checks, options)
+      },
+      close: () => Promise.resolve(),
+    }
+    const verifier = this.cached ? cachedVerifier(slow, 1024) : slow
+    return instead(verifier, {
+      verify: async (checks, options) => {
+        // Admission stops at the first failure, and applying does not.
+        const member = options === undefined ? this.#running!.groups.find(toHex(group)) : undefined
+        if (member !== undefined) this.#world.poison.applying(member.ledger)
+        return verifier.verify(checks, options)
+      },
+    })
+  }
+
+  // Reads
+
+  /**
+   * Answers as the API does while the replica runs. A linearizable read must include every entry that any replica had
+   * applied when it began.
+   */
+  async value(query: Parameters<Replica['value']>[0], member = this.running!.member): ReturnType<Replica['value']> {
+    const { checkers } = this.#world
+    const { group, origin } = member.ledger
+    const { raft } = checkers.of(group)
+    const [least, hadEnded] = [raft.appliedIndex, checkers.hasEnded(origin)]
+    const answer = await member.replica.value(query)
+    if (query.linearizable) {
+      raft.read(this.id, member.ledger.appliedIndex, least)
+      checkers.answered(this.name, origin, hadEnded)
+    }
+    return answer
+  }
+
+  // Frames between replicas
+
+  #sendFrame(to: string, header: PeerMessage, bodies: readonly Uint8Array[]): boolean {
+    const target = this.#world.replicas().get(to)
+    if (target === undefined || !this.#isLinkedTo(to)) return false
+    const body = concatBytes(...bodies)
+    const frame = concatBytes(encodePeerFrameHead(header, body.length), body)
+    this.#world.wire.see(frame, `${this.name} to ${target.name}`)
+    const { rulesVersionMax } = this.software
+    this.#world.network.send(
+      this.name,
+      target.name,
+      header.type,
+      () => target.process,
+      () => target.receive(this, frame, rulesVersionMax),
+    )
+    return true
+  }
+
+  /** Whether the connection to a peer would be open: the peer runs, and one of the two considers the other a member. */
+  #isLinkedTo(peerId: string): boolean {
+    const peer = this.#world.replicas().get(peerId)
+    return peer?.isUp === true && (this.#isMember(peerId) || peer.#isMember(this.id))
+  }
+
+  /** A joining replica does not know the members. */
+  #isMember(peerId: string): boolean {
+    const member = this.#running?.member
+    if (member === undefined || member.membership === 'joining') return true
+    const { voters, learners, votersOutgoing } = member.replicator.status().configuration
+    return [voters, learners, votersOutgoing].some((ids) => ids.includes(peerId))
+  }
+
+  /** @param rulesVersionMax - from the hello of this frame's connection. */
+  receive(from: SimulatedReplica, frame: Uint8Array, rulesVersionMax: number): void {
+    const running = this.running
+    if (running === undefined) return
+    running.rulesHeard.set(from.id, rulesVersionMax)
+    if (!this.#isMember(from.id)) {
+      // A removed replica is told so. A member that this replica does not know yet is ahead of it, and its message is
+      // accepted.
+      const { commitIndex } = running.member.replicator.status()
+      const sender = from.running?.member
+      if (sender === undefined || sender.replicator.status().commitIndex < commitIndex) {
+        sender?.notMember(commitIndex)
+        return
+      }
+    }
+    for (const { header, bodies } of new PeerFrameReader().push(frame)) {
+      if (header.type !== 'unknown') running.groups.receive(from.id, header as PeerMessage, bodies)
+    }
+  }
+}
+
+export function addressOf(name: string): string {
+  return `https://${name}.simulation:7001`
+}
