@@ -9,7 +9,7 @@ process.env['NODE_COMPILE_CACHE'] ??= join(import.meta.dirname, 'node_modules/.c
 /** Real processes whose disks, links and clocks of life are broken: minutes of them, so not part of `npm test`. */
 const faults = [
   'packages/server/src/host/{doubt,membership}.test.ts',
-  ...['test/integration/faults-*.test.ts', 'test/integration/crashes.test.ts'],
+  ...['test/integration/faults-*.test.ts', 'test/faults/crashes.test.ts'],
   'test/integration/{ceremony,contended-writes,group-nodes,groups,containers,hosts,membership,once,operations,operators,people,placement,rekey,released-upgrade,rules,token}.test.ts',
 ]
 /** Files of which `npm test` runs a short form. */
@@ -79,11 +79,11 @@ export default defineConfig({
       {
         test: {
           name: 'integration',
-          include: ['test/integration/**/*.test.ts', 'test/bench/**/*.test.ts'],
+          include: ['test/integration/**/*.test.ts', 'bench/**/*.test.ts'],
           exclude: faults,
           sequence: { groupOrder: 1 },
-          globalSetup: 'test/integration/programs/bundle.ts',
-          env: { NODE_OPTIONS: `--import=${join(import.meta.dirname, 'test/integration/programs/use-bundles.js')}` },
+          globalSetup: 'test/support/programs/bundle.ts',
+          env: { NODE_OPTIONS: `--import=${join(import.meta.dirname, 'test/support/programs/use-bundles.js')}` },
           experimental: { viteModuleRunner: false },
           isolate: false,
           // Processes wait for disks and for each other, and leave time for those of a second file.

@@ -7,7 +7,7 @@
 import { fileURLToPath } from 'node:url'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createCluster } from '@cipherlog/cli/cluster'
-import { startBrowser } from '../test/integration/browser.ts'
+import { startBrowser } from '../test/support/browser.ts'
 import { createKv, startProcesses } from '../test/integration/processes.ts'
 
 const picture = fileURLToPath(new URL('../docs/figures/page.png', import.meta.url))

@@ -18,7 +18,7 @@ import {
   type Sighting,
 } from '@cipherlog/testkit/canaries'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { allPublished } from './observe.ts'
+import { allPublished } from '../support/observe.ts'
 import { createKv, startProcesses, type ProcessCluster } from './processes.ts'
 
 const planted = {

@@ -21,7 +21,7 @@ import { rebuildCompleted } from '../../packages/cli/src/backup/completed-backup
 import { withDecrypted } from '../../packages/cli/src/backup/decrypted-backup.ts'
 import { fetchBackup } from '../../packages/cli/src/backup/fetch-backup.ts'
 import { addBackupTo, backupsIn } from '../../packages/cli/src/backup/kept-backups.ts'
-import { createWorld, type World } from './world.ts'
+import { createWorld, type World } from '../support/world.ts'
 
 let folder: string
 beforeAll(async () => {

@@ -13,7 +13,7 @@ import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cli/cluster'
 import { longTest, withLongTests } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { quickenKeyring } from './quick-keyring.ts'
+import { quickenKeyring } from '../support/quick-keyring.ts'
 
 const bin = fileURLToPath(new URL('../../packages/cli/bin/cipherlog.js', import.meta.url))
 const env = { CIPHERLOG_PASSPHRASE: 'of the tests', CIPHERLOG_NEW_PASSPHRASE: 'of bob' }

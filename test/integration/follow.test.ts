@@ -10,7 +10,7 @@ import { longTest } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { releases } from '../released/releases.ts'
 import { unpackSoftware } from '../released/software.ts'
-import { waitForLeader } from './observe.ts'
+import { waitForLeader } from '../support/observe.ts'
 import { createKv, passphrase, startProcesses, type ProcessCluster } from './processes.ts'
 
 const everyone = [1, 2, 3]

@@ -15,7 +15,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { firstRelease } from '../released/releases.ts'
 import { unpackSoftware } from '../released/software.ts'
 import { passphrase, startProcesses } from './processes.ts'
-import { amountCircuit, createWorld, everything, type World } from './world.ts'
+import { amountCircuit, createWorld, everything, type World } from '../support/world.ts'
 
 const readsStaff: Grant = { namespaces: 'staff/*', operations: ['read'] }
 

@@ -13,7 +13,7 @@ import { connectAs, readProfile } from '@cipherlog/cli/cluster'
 import type { Value } from '@cipherlog/client'
 import { longTest } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { quickenKeyring } from './quick-keyring.ts'
+import { quickenKeyring } from '../support/quick-keyring.ts'
 import { toExactJson } from '../../packages/cli/src/arguments/exact-json.ts'
 
 const bin = fileURLToPath(new URL('../../packages/cli/bin/cipherlog.js', import.meta.url))

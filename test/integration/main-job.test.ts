@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { auditTrail } from '@cipherlog/audit'
 import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { createWorld, type World } from './world.ts'
+import { createWorld, type World } from '../support/world.ts'
 
 let world: World
 beforeAll(async () => {

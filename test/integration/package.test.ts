@@ -175,7 +175,7 @@ longTest('a CommonJS application requires every entry', async () => {
 })
 
 longTest('an old Node says which one is needed, whatever is imported', async () => {
-  const old = join(import.meta.dirname, 'old-node.ts')
+  const old = join(import.meta.dirname, '../support/old-node.ts')
   for (const { name } of publicEntries) {
     await writeFile(join(app, 'old.mjs'), `import 'cipherlog${name.slice(1)}'\n`)
     await expect(shell(`node --import ${old} old.mjs`)).rejects.toThrow(

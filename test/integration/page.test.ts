@@ -13,8 +13,8 @@ import { type Browser, type BrowserContextOptions, type Page } from 'playwright-
 import { describeUnless, needs } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { buildPage } from '../../scripts/pack/page.ts'
-import { hasBrowser, startBrowser } from './browser.ts'
-import { compareAudits } from './page-audit.ts'
+import { hasBrowser, startBrowser } from '../support/browser.ts'
+import { compareAudits } from '../support/page-audit.ts'
 
 /** A busy machine may have slow disks, which the page then says in its title. */
 const well = /^Port\s\d+ leads, and every node that answers is up to date/

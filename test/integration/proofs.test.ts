@@ -6,7 +6,7 @@ import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
 import { type SealedCommand } from '@cipherlog/client/low-level'
 import { longTest } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { createWorld, type World } from './world.ts'
+import { createWorld, type World } from '../support/world.ts'
 
 async function codeOf(promise: Promise<unknown>): Promise<string> {
   try {

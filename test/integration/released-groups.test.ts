@@ -11,7 +11,7 @@ import { afterAll, expect, test } from 'vitest'
 import { cipherlog } from '../released/command.ts'
 import { readBack, recordsOf, registryOf } from '../released/read-back.ts'
 import { firstRelease, passphrase, readExpected, unpackData, type ExpectedReceipt } from '../released/releases.ts'
-import { quickenKeyring } from './quick-keyring.ts'
+import { quickenKeyring } from '../support/quick-keyring.ts'
 
 const made: { readonly folder: string; readonly cluster: string }[] = []
 afterAll(async () => {

@@ -26,7 +26,7 @@ import {
   writeRestoredData,
   type RunningNode,
 } from '@cipherlog/server'
-import { createWorld, type World } from './world.ts'
+import { createWorld, type World } from '../support/world.ts'
 
 const options: LedgerOptions = {
   evaluator: { add: () => Promise.reject(new Error('there are no vectors here')) },

@@ -11,7 +11,7 @@ import { packTableBytes } from '@cipherlog/storage'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { fetchBackup, type FetchedBackup, type FetchOptions } from '../../packages/cli/src/backup/fetch-backup.ts'
 import { addBackupTo, backupAt, backupsIn, newerThan } from '../../packages/cli/src/backup/kept-backups.ts'
-import { createWorld, type World } from './world.ts'
+import { createWorld, type World } from '../support/world.ts'
 
 let world: World
 let folder: string

@@ -53,7 +53,7 @@ describe('known bugs', { timeout: 400_000 }, () => {
   it('without any of them, every seed used here passes', async () => {
     const { failures } = await simulate('core', Math.max(...core.map(({ seeds }) => seeds)))
     expect(failures).toEqual([])
-    // Those of the whole system are among the first that test/simulation.test.ts runs.
+    // Those of the whole system are among the first that test/simulation/simulation.test.ts runs.
     expect(Math.max(...system.map(({ seeds }) => seeds))).toBeLessThanOrEqual(200)
   })
 

@@ -1,0 +1,213 @@
+/**
+ * What the sealed cluster is compared with: `etcd` processes with default settings on this machine, and the load on
+ * them by etcd's own Go client (etcd-load/main.go). Both come from the system's packages.
+ */
+import { execFile, spawn, type ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { mkdir, open, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
+import { freePorts } from '@cipherlog/server'
+import { SkippedError } from '../bench.ts'
+import { type CallFigures } from '../closed-loop.ts'
+
+/** Where Debian's packages put Go sources. */
+const goPath = '/usr/share/gocode'
+const upMsMax = 30_000
+const pollMs = 50
+/** Nothing is to be refused for being full. */
+const databaseBytesMax = 8 * 2 ** 30
+/** Values in a page of a list, on both sides. */
+export const valuesPerList = 256
+/** What was put reaches the database at most 100 ms later, and its CPU counts too. */
+const settleMs = 150
+
+export interface EtcdWindow {
+  /** Calls at a time. */
+  readonly proposers: number
+  /** Several go into one Txn. */
+  readonly putsPerCall: number
+  readonly valueBytes: number
+  /** Of the names, which are all different. */
+  readonly prefix: string
+  readonly warmUpMs: number
+  readonly windowMs: number
+  /** Reads of values that {@link EtcdServers.store} has put, instead of puts. */
+  readonly reads?: 'get' | 'list' | undefined
+}
+
+/**
+ * Compiles the load generator.
+ * @returns its path in `folder`.
+ * @throws SkippedError if etcd, Go or etcd's Go client is not installed.
+ */
+export async function buildEtcdLoad(folder: string): Promise<string> {
+  const found = await Promise.all([runs('etcd', '--version'), runs('go', 'version')])
+  if (found.includes(false) || !existsSync(join(goPath, 'src/go.etcd.io/etcd/clientv3'))) {
+    throw new SkippedError(
+      'the comparison needs etcd, Go and etcd’s Go client: apt install etcd-server golang-go golang-etcd-server-dev',
+    )
+  }
+  const program = join(folder, 'etcd-load')
+  const source = fileURLToPath(new URL('./etcd-load/main.go', import.meta.url))
+  const env = { ...process.env, GO111MODULE: 'off', GOPATH: goPath }
+  await promisify(execFile)('go', ['build', '-o', program, source], { env })
+  return program
+}
+
+async function runs(program: string, argument: string): Promise<boolean> {
+  try {
+    await promisify(execFile)(program, [argument])
+    return true
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
+    throw error
+  }
+}
+
+/** URLs of one server. */
+interface EtcdServer {
+  readonly name: string
+  readonly client: string
+  readonly peer: string
+  readonly metrics: string
+}
+
+export class EtcdServers {
+  readonly #loadProgram: string
+  readonly #servers: readonly EtcdServer[]
+  readonly #children: readonly ChildProcess[]
+  #stored = 0
+
+  private constructor(loadProgram: string, servers: readonly EtcdServer[], children: readonly ChildProcess[]) {
+    this.#loadProgram = loadProgram
+    this.#servers = servers
+    this.#children = children
+  }
+
+  /**
+   * A running cluster. Whoever owns `scope` stops it.
+   * @param options.tls - between servers and towards clients, with certificates that etcd makes for itself.
+   */
+  static async create(
+    directory: string,
+    options: {
+      readonly members: number
+      readonly tls: boolean
+      readonly loadProgram: string
+      readonly scope: AsyncDisposableStack
+    },
+  ): Promise<EtcdServers> {
+    const { members, tls, loadProgram, scope } = options
+    await mkdir(directory, { recursive: true })
+    const ports = await freePorts(members * 3)
+    const scheme = tls ? 'https' : 'http'
+    const servers = Array.from({ length: members }, (_, i): EtcdServer => {
+      const [client, peer, metrics] = ports.slice(i * 3, i * 3 + 3)
+      return {
+        name: `etcd-${i + 1}`,
+        client: `${scheme}://127.0.0.1:${client}`,
+        peer: `${scheme}://127.0.0.1:${peer}`,
+        metrics: `http://127.0.0.1:${metrics}`,
+      }
+    })
+    const children = await Promise.all(
+      servers.map(async ({ name, client, peer, metrics }) => {
+        const log = await open(join(directory, `${name}.log`), 'w')
+        const flags = {
+          name,
+          'data-dir': join(directory, name),
+          'listen-client-urls': client,
+          'advertise-client-urls': client,
+          'listen-peer-urls': peer,
+          'initial-advertise-peer-urls': peer,
+          'listen-metrics-urls': metrics,
+          'initial-cluster': servers.map((each) => `${each.name}=${each.peer}`).join(','),
+          'quota-backend-bytes': databaseBytesMax,
+          'auto-tls': tls,
+          'peer-auto-tls': tls,
+        }
+        const words = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`)
+        const child = spawn('etcd', words, { stdio: ['ignore', log.fd, log.fd] })
+        scope.defer(() => end(child))
+        await log.close()
+        return child
+      }),
+    )
+    await Promise.all(
+      servers.map(({ name, metrics }, i) => untilHealthy(metrics, children[i]!, join(directory, `${name}.log`))),
+    )
+    return new EtcdServers(loadProgram, servers, children)
+  }
+
+  get pids(): number[] {
+    return this.#children.map(({ pid }) => pid!)
+  }
+
+  /** Puts values to be read later. */
+  async store(stored: number, valueBytes: number): Promise<void> {
+    this.#stored = stored
+    await this.#load({ proposers: 64, stored, 'value-bytes': valueBytes })
+  }
+
+  /** Warms up, measures. */
+  async run(window: EtcdWindow): Promise<CallFigures> {
+    const { proposers, putsPerCall, valueBytes, prefix, warmUpMs, windowMs, reads } = window
+    const stdout = await this.#load({
+      proposers,
+      puts: putsPerCall,
+      'value-bytes': valueBytes,
+      prefix,
+      'warm-up-ms': warmUpMs,
+      'window-ms': windowMs,
+      ...(reads === undefined ? {} : { reads, stored: this.#stored, page: valuesPerList }),
+    })
+    await sleep(settleMs)
+    return JSON.parse(stdout) as CallFigures
+  }
+
+  async #load(flags: Readonly<Record<string, string | number>>): Promise<string> {
+    const all = { endpoint: await this.#leader(), ...flags }
+    const words = Object.entries(all).map(([flag, value]) => `-${flag}=${value}`)
+    return (await promisify(execFile)(this.#loadProgram, words)).stdout
+  }
+
+  /** Whom the load goes to, as that of sealed puts does: spread over all servers, etcd takes up to a third fewer. */
+  async #leader(): Promise<string> {
+    for (const { client, metrics } of this.#servers) {
+      const text = await (await fetch(`${metrics}/metrics`)).text()
+      if (text.includes('\netcd_server_is_leader 1\n')) return client
+    }
+    throw new Error('etcd has no leader; the machine may be too busy for its election timeout')
+  }
+}
+
+async function untilHealthy(metricsUrl: string, child: ChildProcess, logFile: string): Promise<void> {
+  const deadline = performance.now() + upMsMax
+  while (!(await isHealthy(metricsUrl))) {
+    if (child.exitCode !== null || performance.now() > deadline) {
+      const said = (await readFile(logFile, 'utf8')).trimEnd().split('\n').slice(-3).join('\n')
+      throw new Error(`etcd did not come up; it said:\n${said}`)
+    }
+    await sleep(pollMs)
+  }
+}
+
+async function isHealthy(metricsUrl: string): Promise<boolean> {
+  try {
+    return (await fetch(`${metricsUrl}/health`)).ok
+  } catch (error) {
+    // `fetch failed`: it does not listen yet.
+    if (error instanceof TypeError) return false
+    throw error
+  }
+}
+
+async function end(child: ChildProcess): Promise<void> {
+  if (child.exitCode !== null || child.signalCode !== null) return
+  child.kill('SIGTERM')
+  await once(child, 'exit')
+}

@@ -1,0 +1,285 @@
+/**
+ * Sealed puts and reads against etcd's plain ones: rate, latency and CPU at several numbers of concurrent callers, who
+ * share one signing key or have many. Both systems stay up all the time, three server processes each, and take turns.
+ */
+import { join } from 'node:path'
+import { inTurns, type Bench, type BenchContext } from '../bench.ts'
+import { type CallFigures } from '../closed-loop.ts'
+import { cpuSecondsOf } from '../cpu.ts'
+import { writeEtcdPlots, type PlottedFigures, type PlottedRow } from './etcd-plots.ts'
+import { buildEtcdLoad, EtcdServers, valuesPerList } from './etcd-servers.ts'
+import { valueBytes } from '../load.ts'
+import { measured, median, ratio, short, type Cell, type Measured, type Table } from '../report.ts'
+import { SealedGenerator } from '../sealed-generator.ts'
+import { SealedCluster } from '../sealed.ts'
+
+/** etcd takes at most so many in a Txn, unless it is told otherwise. */
+const txnPuts = 128
+
+/** Both sides are under load for so long before the first window: a put costs young processes twice as much. */
+const youngMs = 30_000
+
+/** Values that are there to be read. */
+const stored = 10_000
+
+type Reads = 'get' | 'list'
+
+/** Something that is held against etcd's plain puts or reads, as many at a time. */
+interface Row {
+  /** As `--only` has it. */
+  readonly name: string
+  readonly title: string
+  /** Puts or reads under way at a time. */
+  readonly atOnce: number
+  /** Undefined: puts. */
+  readonly reads?: Reads
+  readonly how:
+    | { readonly system: 'sealed'; readonly identities: number; readonly receipts: boolean }
+    | { readonly system: 'etcd'; readonly putsPerCall: number; readonly tls: boolean }
+}
+
+const sealedRows = ['1/1', '1/16', '1/64', '1/256', '1/1024', '64/64', '64/256', '64/1024', '1024/1024'].map(
+  (name): Row => {
+    const [identities, atOnce] = name.split('/').map(Number) as [number, number]
+    return { name, title: name, atOnce, how: { system: 'sealed', identities, receipts: false } }
+  },
+)
+
+const otherRows: readonly Row[] = [
+  {
+    name: 'receipts',
+    title: 'Cipherlog, 1/256, each waits for its receipt',
+    atOnce: 256,
+    how: { system: 'sealed', identities: 1, receipts: true },
+  },
+  ...[2, 8].map((callers): Row => {
+    const atOnce = callers * txnPuts
+    const title = `etcd, ${callers} Txns of ${txnPuts} puts at a time`
+    return { name: `txn-${atOnce}`, title, atOnce, how: { system: 'etcd', putsPerCall: txnPuts, tls: false } }
+  }),
+  {
+    name: 'tls',
+    title: 'etcd, 256 proposers, TLS for clients and peers',
+    atOnce: 256,
+    how: { system: 'etcd', putsPerCall: 1, tls: true },
+  },
+]
+
+const readRow = (reads: Reads, atOnce: number, title: string): Row => ({
+  name: reads === 'get' ? `get-${atOnce}` : reads,
+  title,
+  atOnce,
+  reads,
+  how: { system: 'sealed', identities: 1, receipts: false },
+})
+
+const readRows: readonly Row[] = [
+  ...[1, 16, 256].map((callers) => readRow('get', callers, `one value, ${callers} at a time`)),
+  readRow('list', 1, `a page of ${valuesPerList} values`),
+]
+
+const rows = [...sealedRows, ...otherRows, ...readRows]
+const quickRows = ['1/1', '64/64', 'txn-256', 'receipts', 'get-16', 'list']
+
+/** What one side did in one round. */
+interface Window extends Omit<CallFigures, 'calls' | 'callsPerSecond'> {
+  /** Puts, or values that were read. */
+  readonly perSecond: number
+  /** CPU of the server processes, per put or value. */
+  readonly serverMicros: number
+}
+
+/** Windows of a row and of etcd's plain puts or reads beside it, one for each round. */
+interface Compared {
+  readonly row: Row
+  readonly own: readonly Window[]
+  readonly etcd: readonly Window[]
+}
+
+const metrics: readonly (readonly [title: string, key: keyof Window])[] = [
+  ['puts per second', 'perSecond'],
+  ['latency, median, ms', 'p50Ms'],
+  ['latency, 99th percentile, ms', 'p99Ms'],
+  ['latency, 99.9th percentile, ms', 'p999Ms'],
+  ['CPU of the server processes, µs per put', 'serverMicros'],
+]
+
+export const etcd: Bench = {
+  name: 'etcd',
+  about: 'rate, latency and CPU of sealed puts and reads, against those of etcd',
+  rows: rows.map(({ name }) => name),
+  takes: ['only', 'out'],
+  async run(context) {
+    const compared = await measureRows(context)
+    const [sealed, others, reads] = [sealedRows, otherRows, readRows].map((some) =>
+      compared.filter(({ row }) => some.includes(row)),
+    )
+    if (context.choices.out !== undefined) await writeEtcdPlots(context.choices.out, sealed!.map(plotted))
+    return [
+      ...(sealed!.length === 0 ? [] : [summary(sealed!), details(sealed!)]),
+      ...(others!.length === 0 ? [] : [otherWays(others!)]),
+      ...(reads!.length === 0 ? [] : [readsTable(reads!)]),
+    ]
+  },
+}
+
+async function measureRows(context: BenchContext): Promise<Compared[]> {
+  const { quick, rounds, say, choices } = context
+  const { only = quick ? quickRows : undefined } = choices
+  const chosen = rows.filter(({ name }) => only?.includes(name) ?? true)
+  const measure = await startBoth(context, chosen)
+  const windowMs = quick ? 100 : 3_000
+  const plainRows = new Map(chosen.map((row) => [plain(row).name, plain(row)]))
+  const levels = [...plainRows.values()].map((beside) => ({
+    plainRow: beside,
+    etcd: [] as Window[],
+    beside: chosen.filter((row) => plain(row).name === beside.name).map((row) => ({ row, own: [] as Window[] })),
+  }))
+  // Round 0 is the warm-up.
+  const warmUpWindowMs = (side: readonly unknown[]): number => Math.max(windowMs, youngMs / side.length)
+  for (let round = quick ? 1 : 0; round <= rounds; round++) {
+    for (const { plainRow, etcd, beside } of levels) {
+      const what = `${plainRow.atOnce} ${plainRow.reads ?? 'put'}s at a time`
+      say(`${round === 0 ? 'warming up' : `round ${round} of ${rounds}`}: ${what}`)
+      const turn = (row: Row, windows: Window[], side: readonly unknown[]) => async (): Promise<void> => {
+        const window = await measure(row, `${round}-${row.name}`, round === 0 ? warmUpWindowMs(side) : windowMs)
+        if (round > 0) windows.push(window)
+      }
+      const turns = beside.map(({ row, own }) => turn(row, own, chosen))
+      await inTurns(round, [turn(plainRow, etcd, levels), ...turns])
+    }
+  }
+  return chosen.map((row) => {
+    const { etcd, beside } = levels.find(({ plainRow }) => plainRow.name === plain(row).name)!
+    return { row, own: beside.find((each) => each.row === row)!.own, etcd }
+  })
+}
+
+/** What a row is compared with. */
+const plain = ({ atOnce, reads }: Row): Row => ({
+  name: `etcd-${reads ?? 'put'}-${atOnce}`,
+  title: 'etcd',
+  atOnce,
+  ...(reads === undefined ? {} : { reads }),
+  how: { system: 'etcd', putsPerCall: 1, tls: false },
+})
+
+/** Starts what the rows need. @returns what measures one window of a row. */
+async function startBoth(
+  context: BenchContext,
+  chosen: readonly Row[],
+): Promise<(row: Row, prefix: string, windowMs: number) => Promise<Window>> {
+  const { folder, scope, quick, say } = context
+  say('building the load on etcd')
+  const loadProgram = await buildEtcdLoad(folder)
+  say('starting the servers')
+  const members = quick ? 1 : 3
+  const startEtcd = (tls: boolean): Promise<EtcdServers> =>
+    EtcdServers.create(join(folder, tls ? 'etcd-tls' : 'etcd'), { members, tls, loadProgram, scope })
+  const plainServers = await startEtcd(false)
+  const overTls = chosen.some(({ how }) => how.system === 'etcd' && how.tls) ? await startEtcd(true) : undefined
+  const cluster = await SealedCluster.create(join(folder, 'sealed'), context)
+  const generator = await SealedGenerator.create(cluster, scope)
+  const warmUpMs = quick ? 50 : 700
+  if (chosen.some(({ reads }) => reads !== undefined)) {
+    say('storing what is read')
+    await plainServers.store(quick ? 300 : stored, valueBytes)
+    await generator.store(quick ? 300 : stored)
+  }
+
+  return async ({ atOnce, reads, how }, prefix, windowMs) => {
+    const common = { prefix, warmUpMs, windowMs, reads }
+    const valuesPerCall = reads === 'list' ? valuesPerList : 1
+    if (how.system === 'sealed') {
+      await generator.prepare(how.identities)
+      return windowOf(cluster.pids, valuesPerCall, () => generator.run({ ...common, ...how, proposers: atOnce }))
+    }
+    const { putsPerCall, tls } = how
+    const servers = tls ? overTls! : plainServers
+    return windowOf(servers.pids, valuesPerCall * putsPerCall, () =>
+      servers.run({ ...common, putsPerCall, valueBytes, proposers: atOnce / putsPerCall }),
+    )
+  }
+}
+
+async function windowOf(pids: readonly number[], perCall: number, run: () => Promise<CallFigures>): Promise<Window> {
+  const before = await cpuSecondsOf(pids)
+  const { calls, callsPerSecond, ...latencies } = await run()
+  const seconds = (await cpuSecondsOf(pids)) - before
+  return {
+    ...latencies,
+    perSecond: callsPerSecond * perCall,
+    serverMicros: (seconds * 1e6) / (calls * perCall),
+  }
+}
+
+/** A quantity of a row and of etcd's plain puts. */
+function both({ own, etcd }: Compared, key: keyof Window): [Measured, Measured] {
+  return [measured(own.map((window) => window[key])), measured(etcd.map((window) => window[key]))]
+}
+
+function plotted(compared: Compared): PlottedRow {
+  const { atOnce, how } = compared.row
+  const [sealed, plain] = [0, 1].map((side): PlottedFigures => {
+    const of = (key: keyof Window): number => median(both(compared, key)[side]!)
+    return { putsPerSecond: of('perSecond'), p50Ms: of('p50Ms'), p99Ms: of('p99Ms'), p999Ms: of('p999Ms') }
+  })
+  return { identities: how.system === 'sealed' ? how.identities : 1, proposers: atOnce, sealed: sealed!, etcd: plain! }
+}
+
+function summary(compared: readonly Compared[]): Table {
+  return {
+    title: 'In short: Cipherlog · etcd · ratio',
+    columns: ['identities / proposers', 'puts/s', 'p50, ms', 'p99, ms', 'p99.9, ms', 'server CPU, µs per put'],
+    rows: compared.map((each): Cell[] => [each.row.title, ...metrics.map(([, key]) => inShort(each, key))]),
+    notes: [],
+  }
+}
+
+function details(compared: readonly Compared[]): Table {
+  return {
+    title: `Puts of ${valueBytes} bytes`,
+    columns: ['', 'identities / proposers', 'Cipherlog', 'etcd', 'Cipherlog / etcd'],
+    rows: metrics.flatMap(([title, key]) =>
+      compared.map((each): Cell[] => {
+        const [own, plain] = both(each, key)
+        return [title, each.row.title, own, plain, ratio(own, plain)]
+      }),
+    ),
+    notes: [
+      'Each proposer waits for its answer before it puts again. An identity is a client with a signing key of its own, ' +
+        'so its commands share no signature with those of others; etcd knows no such thing, and has the same figures ' +
+        'for the same number of proposers. All servers and the load share the machine.',
+    ],
+  }
+}
+
+function otherWays(compared: readonly Compared[]): Table {
+  return {
+    title: 'Other ways to put',
+    columns: ['', ...metrics.map(([title]) => title), 'puts per second, to plain puts of etcd'],
+    rows: compared.map((each): Cell[] => [
+      each.row.title,
+      ...metrics.map(([, key]) => both(each, key)[0]),
+      ratio(...both(each, 'perSecond')),
+    ]),
+    notes: ['Latency of a Txn is that of all its puts. The ratio is to single puts, as many at a time.'],
+  }
+}
+
+function readsTable(compared: readonly Compared[]): Table {
+  return {
+    title: 'Linearizable reads: Cipherlog · etcd · ratio',
+    columns: ['', 'values/s', 'p50, ms', 'p99, ms', 'p99.9, ms', 'server CPU, µs per value'],
+    rows: compared.map((each): Cell[] => [each.row.title, ...metrics.map(([, key]) => inShort(each, key))]),
+    notes: [
+      `Each caller waits for its answer before it reads again. ${stored.toLocaleString('en-US')} values of ` +
+        `${valueBytes} bytes are read over and over; the client of Cipherlog has verified most of their bundles before.`,
+    ],
+  }
+}
+
+function inShort(compared: Compared, key: keyof Window): string {
+  const [own, beside] = both(compared, key)
+  return `${short(median(own))} · ${short(median(beside))} · ${short(median(ratio(own, beside)))}×`
+}

@@ -1,0 +1,81 @@
+/** A sealed cluster that has many logs, each with an equal part of the names. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { openAdmin } from '@cipherlog/cli/cluster'
+import { listGroups, Operator, type GroupInfo } from '@cipherlog/client/operator'
+import { compareBytes, equalBytes, fromHex } from '@cipherlog/core'
+import { placeOf } from '@cipherlog/registry'
+import { namespace, type SealedCluster } from '../sealed.ts'
+
+/** Far more than a group takes to end and its successors to begin. */
+const changeMsMax = 300_000
+const pollMs = 50
+
+/** The groups that serve data now. */
+export async function servingGroups({ log }: SealedCluster): Promise<GroupInfo[]> {
+  return (await listGroups(log)).filter(({ successors }) => successors.length === 0)
+}
+
+/**
+ * Lets the cluster have groups, and splits them until there are `count`, a power of two up to 256. Names are hashes, so
+ * each gets as many.
+ */
+export async function haveGroups(cluster: SealedCluster, count: number): Promise<void> {
+  const { log } = cluster
+  if ((await servingGroups(cluster)).length === 0) {
+    await new Operator(log).enableGroups()
+    await (await log.kv(namespace).put('first', null)).receipt()
+  }
+  for (let half = 128; ; half /= 2) {
+    const places = Array.from({ length: 128 / half }, (_, i) => placeAt(cluster, (2 * i + 1) * half))
+    if (2 * places.length > count) return
+    await splitAt(cluster, places)
+  }
+}
+
+/** The first name whose hash begins with a byte. The version of the name key stands before the hash. */
+export function placeAt({ log }: SealedCluster, byte: number): Uint8Array {
+  return placeOf(namespace, Uint8Array.of(log.keyring.nameKey(log.cluster)!.version, byte))
+}
+
+/** Resolves once the directory has all halves. Nothing happens at a place where a group begins already. */
+export async function splitAt(cluster: SealedCluster, places: readonly Uint8Array[]): Promise<void> {
+  const groups = await servingGroups(cluster)
+  const admin = await openAdmin(cluster.profile.directory, cluster.log)
+  try {
+    for (const place of places) {
+      if (groups.some(({ from }) => equalBytes(from, place))) continue
+      const { group } = groups.findLast(({ from, to }) => isIn(place, from, to))!
+      await admin.splitGroup(fromHex(group), place)
+    }
+  } finally {
+    admin.close()
+  }
+  await untilServing(cluster, (now) => places.every((place) => now.some(({ from }) => equalBytes(from, place))))
+}
+
+/** Merges two groups that are all there are. Resolves once the new one has a leader. */
+export async function mergeAll(cluster: SealedCluster): Promise<void> {
+  const [left, right] = await servingGroups(cluster)
+  const admin = await openAdmin(cluster.profile.directory, cluster.log)
+  try {
+    await admin.mergeGroups(fromHex(left!.group), fromHex(right!.group))
+  } finally {
+    admin.close()
+  }
+  await untilServing(cluster, (now) => now.length === 1)
+}
+
+/** Waits until the groups are as they were ordered, and each has a leader. */
+async function untilServing(cluster: SealedCluster, isDone: (groups: readonly GroupInfo[]) => boolean): Promise<void> {
+  const deadline = performance.now() + changeMsMax
+  for (;;) {
+    const groups = await servingGroups(cluster)
+    if (isDone(groups) && groups.every(({ leaderId }) => leaderId !== undefined)) return
+    if (performance.now() > deadline) throw new Error('a group has an order and does not follow it')
+    await sleep(pollMs)
+  }
+}
+
+function isIn(place: Uint8Array, from: Uint8Array, to: Uint8Array | undefined): boolean {
+  return compareBytes(from, place) <= 0 && (to === undefined || compareBytes(place, to) < 0)
+}

@@ -1,0 +1,162 @@
+/**
+ * Runs a bench and prints its tables:
+ *
+ *     npm run bench -- <name> [--rounds N] [--json] [--quick]
+ *
+ * Some benches take a choice of their own as well, which the list of benches names: `--callers 64`.
+ *
+ * The tables go to stdout as Markdown, to be pasted. With --json, stdout gets one JSON document instead, and the
+ * tables go to stderr with the progress: `npm run --silent bench -- costs --json > costs.json`.
+ */
+import { mkdtemp, rm } from 'node:fs/promises'
+import { loadavg, tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { parseArgs } from 'node:util'
+import { SkippedError, type Bench, type Choices } from './bench.ts'
+import { audit } from './audit.ts'
+import { client } from './client.ts'
+import { codec } from './codec.ts'
+import { costs } from './costs.ts'
+import { etcd } from './etcd/etcd.ts'
+import { failover } from './failover.ts'
+import { fhe } from './fhe.ts'
+import { groups } from './groups/groups.ts'
+import { load } from './load.ts'
+import { describeMachine } from './machine.ts'
+import { placement } from './groups/placement.ts'
+import { profile } from './profile.ts'
+import { proofs } from './proofs.ts'
+import { toJson, toMarkdown, type Report } from './report.ts'
+import { raftLog } from './raft-log.ts'
+import { rekey } from './rekey.ts'
+import { scale } from './scale.ts'
+import { stagesBench } from './stages.ts'
+import { stored } from './stored.ts'
+import { sums } from './sums.ts'
+import { traces } from './traces.ts'
+import { wal } from './wal.ts'
+import { year } from './year.ts'
+
+const benches: readonly Bench[] = [
+  codec,
+  client,
+  load,
+  stored,
+  proofs,
+  raftLog,
+  placement,
+  costs,
+  etcd,
+  profile,
+  stagesBench,
+  failover,
+  wal,
+  audit,
+  fhe,
+  sums,
+  rekey,
+  traces,
+  scale,
+  groups,
+  year,
+]
+
+const { values: options, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    rounds: { type: 'string' },
+    json: { type: 'boolean', default: false },
+    quick: { type: 'boolean', default: false },
+    callers: { type: 'string' },
+    entries: { type: 'string' },
+    groups: { type: 'string' },
+    identities: { type: 'string' },
+    only: { type: 'string' },
+    out: { type: 'string' },
+  },
+})
+const bench = benches.find(({ name }) => name === positionals[0])
+const rounds = Number(options.rounds ?? (options.quick ? 1 : 5))
+const choices: Choices = {
+  ...(options.callers === undefined ? {} : { callers: Number(options.callers) }),
+  ...(options.entries === undefined ? {} : { entries: Number(options.entries) }),
+  ...(options.groups === undefined ? {} : { groups: Number(options.groups) }),
+  ...(options.identities === undefined ? {} : { identities: Number(options.identities) }),
+  ...(options.out === undefined ? {} : { out: options.out }),
+  ...(options.only === undefined ? {} : { only: options.only.split(',') }),
+}
+
+if (bench === undefined || positionals.length !== 1 || !isCount(rounds, 1_000) || !fits(choices, bench)) {
+  const list = benches.map(({ name, about, takes = [], rows }) => {
+    const own = takes.map((choice) => ` [--${choice}]`).join('')
+    return `  ${name.padEnd(10)}${about}${own}${rows === undefined ? '' : `\n            rows: ${rows.join(', ')}`}`
+  })
+  const usage = 'npm run bench -- <name> [--rounds 1..1000] [--json] [--quick]'
+  process.stderr.write([`Usage: ${usage}`, '', ...list, ''].join('\n'))
+  process.exitCode = 2
+} else {
+  await runBench(bench)
+}
+
+function isCount(value: number, max: number): boolean {
+  return Number.isInteger(value) && value >= 1 && value <= max
+}
+
+/** Whether the bench knows what was chosen, and it makes sense. */
+function fits(chosen: Choices, { takes = [], rows }: Bench): boolean {
+  const { callers = 1, entries = 1, groups: logs = 1, identities = 1, only = [] } = chosen
+  return (
+    Object.keys(chosen).every((name) => takes.some((known) => known === name)) &&
+    isCount(callers, 1e6) &&
+    isCount(entries, 1e8) &&
+    isCount(logs, 256) &&
+    Number.isInteger(Math.log2(logs)) &&
+    isCount(identities, 1e4) &&
+    only.every((row) => rows?.includes(row))
+  )
+}
+
+async function runBench(chosen: Bench): Promise<void> {
+  const scope = new AsyncDisposableStack()
+  const folder = await mkdtemp(join(tmpdir(), 'cipherlog-bench-'))
+  scope.defer(() => rm(folder, { recursive: true, force: true }))
+  let interrupted = false
+  for (const [signal, exitCode] of [['SIGINT', 130] as const, ['SIGTERM', 143] as const]) {
+    process.once(signal, () => {
+      interrupted = true
+      // Processes that the bench started end with it.
+      void scope.disposeAsync().finally(() => process.exit(exitCode))
+    })
+  }
+  try {
+    const report = await measure(chosen, folder, scope)
+    const [document, tables] = [toJson(report), toMarkdown(report)]
+    process.stdout.write(options.json ? document : tables)
+    if (options.json) process.stderr.write(tables)
+  } catch (error) {
+    if (error instanceof SkippedError) process.stderr.write(`Skipped: ${error.message}\n`)
+    // What was interrupted fails somewhere; that is no news.
+    else if (!interrupted) throw error
+  } finally {
+    await scope.disposeAsync()
+  }
+}
+
+async function measure(chosen: Bench, folder: string, scope: AsyncDisposableStack): Promise<Report> {
+  const machine = await describeMachine(folder)
+  const start = performance.now()
+  const say = (text: string): void => {
+    const seconds = ((performance.now() - start) / 1000).toFixed(0).padStart(4)
+    process.stderr.write(`${seconds} s  ${text}\n`)
+  }
+  const tables = await chosen.run({ rounds, quick: options.quick, choices, folder, scope, say })
+  const seconds = (performance.now() - start) / 1000
+  return {
+    bench: chosen.name,
+    rounds,
+    quick: options.quick,
+    seconds,
+    machine: { ...machine, loadAfter: loadavg()[0]! },
+    tables,
+  }
+}

@@ -1,0 +1,109 @@
+/** Promise 4 with a real disk that is full, while clients go on. */
+import { spawnSync } from 'node:child_process'
+import { mkdir, open, rm, statfs, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { lastWords, type NodeFiles } from '@cipherlog/cli/cluster'
+import { errorCode } from '@cipherlog/core'
+import { needs, testUnless } from '@cipherlog/testkit/skipping'
+import { afterEach, describe, expect } from 'vitest'
+import { Load } from '../support/load.ts'
+import { caughtUp, expectCleanAudits, waitForLeader } from '../support/observe.ts'
+import { createKv, startProcesses, type ProcessCluster } from '../integration/processes.ts'
+
+const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
+const everyone = [1, 2, 3]
+
+let cluster: ProcessCluster
+let load: Load | undefined
+
+const canMount = process.getuid?.() === 0 && spawnSync('mount', ['--version']).status === 0
+
+describe('a full disk', () => {
+  const victim = 2
+  const mounted: string[] = []
+  const run = (command: string, ...words: readonly string[]): void => {
+    const { status, stderr } = spawnSync(command, words, { encoding: 'utf8' })
+    if (status !== 0) throw new Error(`${command} ${words.join(' ')}: ${stderr}`)
+  }
+  /** Gives a node a small disk of its own. */
+  const mount = async (node: NodeFiles): Promise<void> => {
+    const folder = dataOf(node)
+    await mkdir(folder)
+    run('mount', '-t', 'tmpfs', '-o', 'size=192m,mode=700', 'tmpfs', folder)
+    mounted.push(folder)
+  }
+  afterEach(async () => {
+    await load?.close()
+    load = undefined
+    await cluster.stopNodes()
+    // In the way of removing the cluster's folder.
+    for (const folder of mounted.splice(0)) run('umount', '--lazy', folder)
+    await cluster.close()
+  })
+
+  testUnless(needs('the right to mount', canMount))(
+    'stops its node with a sentence; the others go on, and with room again it follows (as root)',
+    async () => {
+      cluster = await startProcesses({
+        prepare: (nodes) => mount(nodes[victim - 1]!),
+      })
+      load = await Load.start(cluster, { seed, name: 'full' })
+      await load.progress()
+      const filler = join(dataOf(cluster.nodes[victim - 1]!), 'filler')
+      await fill(filler)
+      expect(await cluster.exited(victim)).toBe(70)
+      const words = (await lastWords(cluster.nodes[victim - 1]!)).join('\n')
+      expect(words).toMatch(
+        /ERR_STORAGE_FAILED: There is no space left for .+; free some on its disk, then start this node again\./,
+      )
+      await waitForLeader(
+        cluster,
+        everyone.filter((node) => node !== victim),
+      )
+      await load.progress(20)
+      await rm(filler)
+      await cluster.start(victim)
+      await caughtUp(cluster, victim)
+      await load.finish()
+      await expectCleanAudits(cluster)
+    },
+  )
+
+  testUnless(needs('the right to mount', canMount))(
+    'ends writes before it is full, not the node, and they go on when there is room (as root)',
+    async () => {
+      cluster = await startProcesses({ nodes: 1, prepare: ([node]) => mount(node!) })
+      await createKv(cluster, 'orders')
+      const orders = cluster.log.kv('orders')
+      await orders.put('a', 1)
+      const folder = dataOf(cluster.nodes[0]!)
+      const { bsize, bavail } = await statfs(folder)
+      const filler = join(folder, 'filler')
+      await writeFile(filler, new Uint8Array(bsize * bavail - 2_000_000))
+      await expect.poll(() => orders.put('b', 2).catch(errorCode)).toBe('ERR_DISK_FULL')
+      expect((await orders.get('a'))?.value).toBe(1)
+      const warnings = async () => (await cluster.log.status()).replicas[0]?.status?.warnings?.join()
+      await expect.poll(warnings).toMatch(/the disk of this replica has \d MB left/)
+      await rm(filler)
+      await expect.poll(() => orders.put('c', 3).catch(errorCode)).toMatchObject({ verdict: 'applied' })
+    },
+  )
+
+  /** Takes every byte that is left, and whatever becomes free. */
+  async function fill(file: string): Promise<void> {
+    const handle = await open(file, 'w')
+    try {
+      for (let bytes = new Uint8Array(1 << 20); bytes.length > 0;) {
+        try {
+          await handle.write(bytes)
+        } catch (error) {
+          if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error
+          bytes = bytes.subarray(0, bytes.length >> 1)
+        }
+      }
+    } finally {
+      await handle.close()
+    }
+  }
+  const dataOf = (node: NodeFiles): string => join(node.directory, 'data')
+})

@@ -1,0 +1,33 @@
+/** A cluster takes writes while its nodes change from a release to this version and back, in every order. */
+import { afterEach, test } from 'vitest'
+import { releases } from '../released/releases.ts'
+import { MixedCluster, orders } from '../support/mixed-cluster.ts'
+
+const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
+
+let mixed: MixedCluster | undefined
+afterEach(() => mixed?.close())
+
+test.each(releases)(
+  `from $name and back in every order, nothing is lost or stopped (seed ${seed})`,
+  async (release) => {
+    mixed = await MixedCluster.start(release, seed)
+    for (const [a, b, c] of orders) {
+      for (const node of [a, b, c]) await mixed.change(node!)
+      // The last one leads, and goes first: over all orders every way back is taken too.
+      for (const node of [c, a, b]) await mixed.change(node!)
+    }
+    await mixed.finish()
+  },
+  1_200_000,
+)
+
+test.each(releases)(
+  `a node of $name begins from a snapshot of this version, and the other way round (seed ${seed})`,
+  async (release) => {
+    mixed = await MixedCluster.start(release, seed, true)
+    for (const node of [1, 2, 3, 3, 2, 1]) await mixed.changeAfterSnapshot(node)
+    await mixed.finish()
+  },
+  600_000,
+)

@@ -1,0 +1,121 @@
+/** A cluster with many logs that moves its groups by itself, while clients write and read. */
+import { cp, mkdtemp, readFile, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { auditTrail } from '@cipherlog/audit'
+import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
+import { addLocal, listNodes, openAdmin, peerIdOf, readTrustPolicy, stopRunning } from '@cipherlog/cli/cluster'
+import { listGroups } from '@cipherlog/client/operator'
+import { longTest } from '@cipherlog/testkit/long-form'
+import { afterEach, expect, test } from 'vitest'
+import { Load } from '../support/load.ts'
+import { startProcesses, type ProcessCluster } from '../integration/processes.ts'
+
+let cluster: ProcessCluster
+afterEach(async () => {
+  for (const node of await listNodes(cluster.directory)) await stopRunning(node)
+  await cluster.close()
+})
+
+type Admin = Awaited<ReturnType<typeof openAdmin>>
+
+async function asAdmin<T>(use: (admin: Admin) => Promise<T>): Promise<T> {
+  const admin = await openAdmin(cluster.directory, cluster.log)
+  return use(admin).finally(() => admin.close())
+}
+
+/** As `cipherlog cluster add` does it. @returns the id of the node. */
+const addNode = async (): Promise<string> =>
+  (await asAdmin((admin) => addLocal(cluster.directory, cluster.log, admin, () => {}))).peerId
+
+/** The members of each group that serves data. */
+const members = async (): Promise<(readonly string[])[]> =>
+  (await listGroups(cluster.log)).filter(({ successors }) => successors.length === 0).map((group) => group.members)
+
+test('a group leaves a node that is lost for ever, for one that has joined', async () => {
+  cluster = await startProcesses()
+  const load = await Load.start(cluster, { seed: 1, name: 'moves', clients: 1 })
+  await cluster.operator.enableGroups()
+  await cluster.operator.setPlacement({ lostMs: 4000, settleMs: 2000 })
+  const joined = await addNode()
+  const [lost] = await Promise.all([peerIdOf(cluster.nodes[2]!), cluster.kill(3)])
+  await expect.poll(members, { timeout: 60_000 }).toEqual([expect.not.arrayContaining([lost])])
+  expect(await members()).toEqual([expect.arrayContaining([joined])])
+  await load.progress()
+  await load.finish()
+})
+
+/** How far the busiest and the idlest node are from the average, as a share of it. */
+async function unevenness(): Promise<number> {
+  const { nodes, steps, groups } = await asAdmin((admin) => admin.placement())
+  if (steps.length > 0 || groups.some(({ order }) => order !== undefined)) return Infinity
+  const average = nodes.reduce((sum, { load }) => sum + load, 0) / nodes.length
+  return Math.max(...nodes.map(({ load }) => Math.abs(load - average) / average))
+}
+
+longTest(
+  'three nodes become six under load, and the load gets even within a minute',
+  async () => {
+    cluster = await startProcesses()
+    const load = await Load.start(cluster, { seed: 2, name: 'grows', clients: 8 })
+    await cluster.operator.enableGroups()
+    const settleMs = 5000
+    await cluster.operator.setPlacement({ settleMs, moveAgainMs: 30_000, lostMs: 20_000 })
+    await sleep(2 * settleMs)
+    // The busiest node counts as one that can do no more, however fast this machine is.
+    const { nodes } = await asAdmin((admin) => admin.placement())
+    const nodeMillicores = Math.ceil(1000 * Math.max(...nodes.map((node) => node.load)))
+    await cluster.operator.setPlacement({ nodeMillicores })
+    for (let i = 0; i < 3; i++) await addNode()
+    const evening = 'From the last node that joined to an even load'
+    console.time(evening)
+    await expect.poll(unevenness, { timeout: 120_000, interval: 1000 }).toBeLessThan(0.4)
+    console.timeEnd(evening)
+    expect((await members()).length).toBeGreaterThan(1)
+
+    const [lost] = await Promise.all([peerIdOf(cluster.nodes[1]!), cluster.kill(2)])
+    await expect.poll(async () => (await members()).flat(), { timeout: 180_000 }).not.toContain(lost)
+    await load.progress()
+    await load.finish()
+    await auditAll()
+  },
+  600_000,
+)
+
+/** Audits the trail of the root log with those of all groups, as copies of what the nodes have. */
+async function auditAll(): Promise<void> {
+  const groups = (await listGroups(cluster.log)).slice(1).map(({ group }) => group)
+  const all = await listNodes(cluster.directory)
+  for (const node of all) await stopRunning(node)
+  await cluster.stopNodes()
+  const folder = await mkdtemp(join(tmpdir(), 'cipherlog-placement-'))
+  const verifier = await createWorkerVerifier({ threads: 2 })
+  try {
+    // A node that took a group later may lack the beginning, and one that has left it the end.
+    const trailOf = async (name: string, place: readonly string[]): Promise<string> => {
+      const copy = join(folder, name)
+      const trails = await Promise.all(
+        all.map(async ({ dataDirectory }) => {
+          const trail = join(dataDirectory, ...place)
+          const checkpoint = await readFile(join(trail, 'checkpoint'), 'utf8').catch(() => '\n0')
+          return { trail, size: Number(checkpoint.split('\n')[1]) }
+        }),
+      )
+      const written = trails.filter(({ size }) => size > 0).sort((a, b) => a.size - b.size)
+      for (const { trail } of written) await cp(trail, copy, { recursive: true })
+      return copy
+    }
+    const report = await auditTrail(trailDirectory(await trailOf('root', ['trail'])), {
+      trustPolicy: await readTrustPolicy(cluster.profile.trustPolicyFile),
+      verifier,
+      groups: await Promise.all(
+        groups.map(async (group) => trailDirectory(await trailOf(group, ['groups', group, 'trail']))),
+      ),
+    })
+    expect(report).toMatchObject({ valid: true, complete: true, problems: [], findings: [] })
+  } finally {
+    await verifier.close()
+    await rm(folder, { recursive: true, force: true })
+  }
+}

@@ -1,0 +1,148 @@
+/**
+ * Nodes of a release and of the present version in one cluster, which the release has made, under writes of clients of
+ * both. Each node changes its version as an operator does it: stop, start the other program on the same files.
+ */
+import { appendFile, mkdtemp, readFile, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { openAdmin, peerIdOf } from '@cipherlog/cli/cluster'
+import * as present from '@cipherlog/client'
+import { errorCode } from '@cipherlog/core'
+import { expect } from 'vitest'
+import { replaceGenesis, shortLogSettings } from '../released/genesis.ts'
+import { type Release } from '../released/releases.ts'
+import { unpackSoftware } from '../released/software.ts'
+import { Load } from './load.ts'
+import { allPublished, caughtUp, expectCleanAudits, statusOf, waitForLeader } from './observe.ts'
+import { passphrase, startProcesses, type ProcessCluster } from '../integration/processes.ts'
+
+export const everyone = [1, 2, 3] as const
+
+/** Every order in which three nodes can be changed. */
+export const orders: readonly (readonly number[])[] = everyone.flatMap((first) =>
+  everyone
+    .filter((node) => node !== first)
+    .map((second) => [first, second, everyone.find((node) => node !== first && node !== second)!]),
+)
+
+/**
+ * Far enough apart that a node has its whole trail before the next one: nodes of ac55792 may hang if they are offered a
+ * snapshot while they still fetch the leaves before the last one.
+ */
+const snapshotEveryLeaves = 300
+
+export class MixedCluster {
+  readonly #folder: string
+  readonly #cluster: ProcessCluster
+  /** Nodes that run the present version, or are about to. */
+  readonly #upgraded: Set<number>
+  readonly #load: Load
+
+  private constructor(folder: string, cluster: ProcessCluster, upgraded: Set<number>, load: Load) {
+    this.#folder = folder
+    this.#cluster = cluster
+    this.#upgraded = upgraded
+    this.#load = load
+  }
+
+  /**
+   * All nodes begin with the release; of four clients every other one uses its SDK.
+   * @param shortLog - snapshots are taken often, and nothing of the log is kept beyond the newest.
+   */
+  static async start(release: Release, seed: number, shortLog = false): Promise<MixedCluster> {
+    const folder = await mkdtemp(join(tmpdir(), 'cipherlog-mixed-'))
+    let cluster: ProcessCluster | undefined
+    try {
+      const software = await unpackSoftware(release, folder)
+      const upgraded = new Set<number>()
+      cluster = await startProcesses({
+        create: software.cluster.createCluster,
+        prepare: async (nodes) => {
+          if (!shortLog) return
+          const { createGenesis } = software.operator
+          await replaceGenesis(dirname(dirname(nodes[0]!.directory)), passphrase, {
+            createGenesis,
+            snapshotEveryLeaves,
+          })
+          for (const { configFile } of nodes) await appendFile(configFile, shortLogSettings)
+        },
+        startWith: ({ number }) => (upgraded.has(number) ? [] : software.startWith),
+      })
+      const sdkOf = (client: number) => (client % 2 === 0 ? software.client : present)
+      const load = await Load.start(cluster, { seed, name: 'upgrade', clients: 4, sdkOf })
+      await load.progress()
+      return new MixedCluster(folder, cluster, upgraded, load)
+    } catch (error) {
+      await cluster?.close()
+      await rm(folder, { recursive: true, force: true })
+      throw error
+    }
+  }
+
+  /** An operator's, of the present version. */
+  get log(): present.Cipherlog {
+    return this.#cluster.log
+  }
+
+  /** Upgrades a node or steps it back, while the others take writes; then it leads them. */
+  async change(node: number): Promise<void> {
+    await this.#cluster.stop(node)
+    await this.#load.progress(5)
+    this.#switch(node)
+    await this.#cluster.start(node)
+    await caughtUp(this.#cluster, node)
+    await this.#lead(node)
+    await this.#load.progress(5)
+  }
+
+  /** Changes a node that comes back to a log which no longer holds what it has missed. */
+  async changeAfterSnapshot(node: number): Promise<void> {
+    const { logFile } = this.#cluster.nodes[node - 1]!
+    const installed = async (): Promise<number> =>
+      (await readFile(logFile, 'utf8')).split('a snapshot was installed').length - 1
+    const before = await installed()
+    await this.#cluster.stop(node)
+    const missed = this.#load.acknowledged + 1.5 * snapshotEveryLeaves
+    while (this.#load.acknowledged < missed) await this.#load.progress(50)
+    this.#switch(node)
+    await this.#cluster.start(node)
+    await caughtUp(this.#cluster, node, 90_000)
+    expect(await installed()).toBeGreaterThan(before)
+    // Release ac55792 hangs if it installs a snapshot while it still fetches the trail from before the last one.
+    await expect.poll(async () => (await statusOf(this.#cluster, node))?.trailFrom, { timeout: 90_000 }).toBe(0)
+    await this.#lead(node)
+    await this.#load.progress(5)
+  }
+
+  #switch(node: number): void {
+    if (!this.#upgraded.delete(node)) this.#upgraded.add(node)
+  }
+
+  /** Hands leadership to a node. Who was just away, or has much to do, may not take over in time: then again. */
+  async #lead(node: number): Promise<void> {
+    const heir = await peerIdOf(this.#cluster.nodes[node - 1]!)
+    const admin = await openAdmin(this.#cluster.directory, this.#cluster.log)
+    const handOver = async (): Promise<string | undefined> => {
+      if ((await waitForLeader(this.#cluster, everyone)) === node) return heir
+      return admin.transferLeadership(heir).catch(errorCode)
+    }
+    try {
+      await expect.poll(handOver, { interval: 200 }).toBe(heir)
+    } finally {
+      admin.close()
+    }
+  }
+
+  /** Ends the writes: each acknowledged one stands in the log once, and all trails are valid and end in one root. */
+  async finish(): Promise<void> {
+    await this.#load.finish()
+    await allPublished(this.#cluster)
+    expect(new Set(await expectCleanAudits(this.#cluster)).size).toBe(1)
+  }
+
+  async close(): Promise<void> {
+    await this.#load.close()
+    await this.#cluster.close()
+    await rm(this.#folder, { recursive: true, force: true })
+  }
+}
