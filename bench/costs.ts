@@ -1,4 +1,4 @@
-/** What it costs against plain, as a whole: a summary for the README, and the tables of docs/PERFORMANCE.md. */
+/** What it costs against plain, as a whole: a summary for the README, and the tables of docs/reference/performance.md. */
 import { type Bench, type BenchContext } from './bench.ts'
 import { loadTables, measureLoad, metrics, sidesOf, valueBytes, type LoadFigures } from './load.ts'
 import { both, measureProofs, proofTables, type ProofFigures } from './proofs.ts'

@@ -1,5 +1,5 @@
 /**
- * How long commands spend on each stage of their way (docs/ARCHITECTURE.md), by each node's own metrics, and what
+ * How long commands spend on each stage of their way (docs/internals/architecture.md), by each node's own metrics, and what
  * part of a node uses how much CPU for one.
  */
 import { join } from 'node:path'

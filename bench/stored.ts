@@ -190,7 +190,7 @@ function kindOfFile(path: string): string | undefined {
   return path.startsWith('wal/') ? 'wal' : undefined
 }
 
-/** docs/PROTOCOL.md "Trail". */
+/** docs/reference/protocol.md "Trail". */
 function kindOfTrailFile(path: string): string {
   if (path.startsWith('tile/entries/')) return 'records'
   if (path.startsWith('tile/bundle/')) return 'bundles'

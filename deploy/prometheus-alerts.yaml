@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. Each needs the time under `for` until it fires. Give the scrape job of the nodes the name `cipherlog`.
-# docs/MONITORING.md explains them, and the findings (`cipherlog_finding`) on which some of them rest. Nodes of the first version
+# docs/operating/monitoring.md explains them, and the findings (`cipherlog_finding`) on which some of them rest. Nodes of the first version
 # have neither findings nor `cipherlog_node_info`, so during an upgrade other series stand in for them.
 groups:
   - name: cipherlog

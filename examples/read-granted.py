@@ -7,7 +7,7 @@ Reads what is for clients with a grant, with JSON over HTTP: without the SDK, by
   read-granted.py API leaf CLIENT LEAF              one leaf with its contents
 
 API is the address of a node, such as https://127.0.0.1:7101. What comes back is ciphertext: to open it takes keys too.
-docs/formats/read-request.md lists the fields that are signed.
+docs/reference/formats/read-request.md lists the fields that are signed.
 """
 import base64, hashlib, json, os, ssl, subprocess, sys, tempfile, time, urllib.error, urllib.request
 
@@ -77,7 +77,7 @@ def cluster(api):
 
 
 def read(api, call, number, client, message, fields):
-    """`fields` says the same as `message`, by the numbers of docs/formats/read-request.md."""
+    """`fields` says the same as `message`, by the numbers of docs/reference/formats/read-request.md."""
     client, now = bytes.fromhex(client), int(time.time() * 1000)
     request = {0: 1, 1: cluster(api), 2: client, 3: now, 4: number, **fields}
     reader = {"client": text(client), "time": str(now), "signature": text(sign("read-request", request))}

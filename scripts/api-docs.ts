@@ -1,10 +1,10 @@
-/** Writes docs/api, the reference of what applications import, from the sources and their doc comments. */
+/** Writes docs/reference/api, the reference of what applications import, from the sources and their doc comments. */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { entryPage } from './api-docs/page.ts'
 import { fileOf, publicEntries } from './pack/entries.ts'
 
 /** Where the pages stand; all of them are generated. */
-export const apiFolder = new URL('../docs/api/', import.meta.url)
+export const apiFolder = new URL('../docs/reference/api/', import.meta.url)
 
 const firstSentence = (text: string): string => /^.*?\.(?=\s|$)/s.exec(text)![0].replaceAll(/\s+/g, ' ')
 

@@ -1,4 +1,4 @@
-/** Writes docs/formats from the codecs, their doc comments and the golden vectors: `node scripts/format-docs.ts`. */
+/** Writes docs/reference/formats from the codecs, their doc comments and the golden vectors: `node scripts/format-docs.ts`. */
 import { writeFileSync } from 'node:fs'
 import { encode, toHex } from '@cipherlog/core'
 import {
@@ -31,7 +31,7 @@ export const handWrittenPages: readonly string[] = handWritten.map(({ page }) =>
 const handWrittenFiles = new Set(handWritten.flatMap(({ files }) => files))
 
 /** Where generated pages stand. */
-export const pagesFolder = new URL('../docs/formats/', import.meta.url)
+export const pagesFolder = new URL('../docs/reference/formats/', import.meta.url)
 
 const comments = new Map(formatFiles.map((file) => [file, docCommentsOf(file, formatSource(file))]))
 const vectors = new Map(goldenFile().vectors.map((vector) => [vector.name, vector]))

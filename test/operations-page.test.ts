@@ -1,4 +1,4 @@
-/** docs/TESTING.md names a test for each procedure of docs/OPERATIONS.md, so that a new procedure cannot go without. */
+/** docs/internals/testing.md names a test for each procedure of docs/OPERATIONS.md, so that a new procedure cannot go without. */
 import { existsSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 

@@ -1,8 +1,8 @@
-/** docs/REPORTED_ELSEWHERE.md names a test for each report: it must be there, or nobody can confirm what the page says. */
+/** docs/internals/reported-elsewhere.md names a test for each report: it must be there, or nobody can confirm what the page says. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 
-const page = readFileSync(new URL('../docs/REPORTED_ELSEWHERE.md', import.meta.url), 'utf8')
+const page = readFileSync(new URL('../docs/internals/reported-elsewhere.md', import.meta.url), 'utf8')
 const rows = [...page.matchAll(/^\| .* \| \[[^\]]+\]\(\.\.\/(.+?)\): (.+?) +\|$/gm)].map(([, file, name]) => [
   file!,
   name!,

@@ -1,4 +1,4 @@
-/** docs/formats/README.md: the index, the encoding rules, labels and numbers. */
+/** docs/reference/formats/README.md: the index, the encoding rules, labels and numbers. */
 import { labels } from '@cipherlog/crypto/hash'
 import { entryKinds, leafKinds, roles, suiteNames, suites, verdicts } from '@cipherlog/format'
 

@@ -17,7 +17,7 @@ export interface Entry {
   readonly source: string
 }
 
-/** For applications. What they offer is in docs/api. */
+/** For applications. What they offer is in docs/reference/api. */
 export const publicEntries: readonly Entry[] = [
   { name: '.', source: 'packages/client/src/index.ts' },
   { name: './merging', source: 'packages/client/src/merging/index.ts' },

@@ -1,5 +1,5 @@
 /**
- * docs/KEYS.md on a cluster of real processes: every command of the page, in its order, while programs write and read.
+ * docs/operating/keys.md on a cluster of real processes: every command of the page, in its order, while programs write and read.
  * What people type there in capitals comes from what the commands before have printed.
  */
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
@@ -12,7 +12,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 
 const pasted = { LINE: 'cipherlog-operator:', REQUEST: 'cipherlog-request:', INVITATION: 'cipherlog-invitation:' }
-const page = new URL('../../docs/KEYS.md', import.meta.url)
+const page = new URL('../../docs/operating/keys.md', import.meta.url)
 
 let folder: string
 let address: string
@@ -94,7 +94,7 @@ class Program {
   }
 }
 
-test('each command of docs/KEYS.md works in its order while programs write, and nothing is lost or doubled', async () => {
+test('each command of docs/operating/keys.md works in its order while programs write, and nothing is lost or doubled', async () => {
   const lines = await commands()
   const names = ['clients change-key', 'keys rotate', 'cluster replace', 'operators change', 'operators recover']
   for (const name of names) expect(lines.map(({ words }) => words.join(' ')).join('\n')).toContain(name)

@@ -1,4 +1,4 @@
-/** Two groups become one by the command of docs/MANY_LOGS.md, while a program writes and a node is killed. Real processes. */
+/** Two groups become one by the command of docs/concepts/many-logs.md, while a program writes and a node is killed. Real processes. */
 import { run } from '@cipherlog/cli'
 import { listGroups } from '@cipherlog/client/operator'
 import { afterEach, expect, test } from 'vitest'

@@ -1,6 +1,6 @@
 /**
  * Two nodes join a cluster whose groups were split before, and all groups move there, one node after the other. A program
- * writes, and in each move a node is killed. Real processes, and the commands of docs/MANY_LOGS.md.
+ * writes, and in each move a node is killed. Real processes, and the commands of docs/concepts/many-logs.md.
  */
 import { existsSync } from 'node:fs'
 import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'

@@ -1,4 +1,4 @@
-/** The pages of docs/api say what applications can import: run `npm run api-docs` after a change. */
+/** The pages of docs/reference/api say what applications can import: run `npm run api-docs` after a change. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import * as client from '@cipherlog/client'
@@ -7,11 +7,11 @@ import { apiFolder, apiPages } from '../../scripts/api-docs.ts'
 
 const pages = apiPages()
 
-test('docs/api holds these pages and no others', () => {
+test('docs/reference/api holds these pages and no others', () => {
   expect(readdirSync(apiFolder).toSorted()).toEqual([...pages.keys()].toSorted())
 })
 
-test.each([...pages])('docs/api/%s is what `npm run api-docs` writes', (name, page) => {
+test.each([...pages])('docs/reference/api/%s is what `npm run api-docs` writes', (name, page) => {
   expect(readFileSync(new URL(name, apiFolder), 'utf8')).toBe(page)
 })
 

@@ -78,7 +78,7 @@ test('pods have the names, ports and probes of the nodes that the manual makes f
 })
 
 test('Prometheus asks as often as the rates of the dashboard need it', () => {
-  const manual = readFileSync(new URL('../../docs/MONITORING.md', import.meta.url), 'utf8')
+  const manual = readFileSync(new URL('../../docs/operating/monitoring.md', import.meta.url), 'utf8')
   const [, settings] = /```yaml\n([^`]*)```/.exec(manual)!
   const [{ scrape_configs: jobs }] = manifests(settings) as [{ scrape_configs: { scrape_interval?: string }[] }]
   // Grafana takes 15 s for granted, and so asks for the rate of a minute. A rate needs two values.

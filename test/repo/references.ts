@@ -1,6 +1,6 @@
 /**
  * What documents and comments refer to. Two forms are understood: links in Markdown, `[text](../file.md#heading)`, and
- * citations anywhere, `docs/PROTOCOL.md "Client sessions"`, whose heading may go on in the next line of a comment.
+ * citations anywhere, `docs/reference/protocol.md "Client sessions"`, whose heading may go on in the next line of a comment.
  */
 import { dirname, join } from 'node:path'
 

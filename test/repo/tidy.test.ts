@@ -20,7 +20,7 @@ type Arrow = string | { readonly types: string } | { readonly dynamic: string }
 
 /**
  * Which package's sources may import which. Tests may import anything; `any` marks what nothing else imports. The table
- * in docs/ARCHITECTURE.md "Packages" says the same.
+ * in docs/internals/architecture.md "Packages" says the same.
  */
 const arrows: Readonly<Record<string, readonly Arrow[] | 'any'>> = {
   core: [],
@@ -300,7 +300,10 @@ describe('tidy', () => {
     add('libraries are declared', undeclaredLibraries(sources))
     add('what is installed has what it needs', incompleteProduct())
     add('known bugs fit the sources', misplacedMutants())
-    add('docs/ARCHITECTURE.md has the import table', differencesInDocument(readText('docs/ARCHITECTURE.md')!))
+    add(
+      'docs/internals/architecture.md has the import table',
+      differencesInDocument(readText('docs/internals/architecture.md')!),
+    )
     const documents = globSync('{*.md,{docs,packages,circuits,examples,test}/**/*.{md,proto}}', { cwd: root })
       .map((path) => ({ path: path.replaceAll('\\', '/'), text: readText(path)! }))
       .filter(({ path }) => !/(?:^|\/)(?:node_modules|dist)\//.test(path))
@@ -406,8 +409,8 @@ describe('tidy', () => {
     expect(rules[rule]!(sourceOf(path, text))).toEqual([])
   })
 
-  test('a row of docs/ARCHITECTURE.md that differs from the import table is found', () => {
-    const architecture = readText('docs/ARCHITECTURE.md')!
+  test('a row of docs/internals/architecture.md that differs from the import table is found', () => {
+    const architecture = readText('docs/internals/architecture.md')!
     const row = `| ${textOf(arrows['registry']!)} |`
     expect(differencesInDocument(architecture.replace(row, '| core |'))).toHaveLength(1)
     expect(differencesInDocument(architecture.replace(/^\| \[raft\].*\n/m, ''))).toHaveLength(1)
@@ -550,7 +553,9 @@ function differencesInDocument(page: string): Violation[] {
   )
   return [...new Set([...rows.keys(), ...Object.keys(arrows)])].flatMap((name) => {
     const [is, should] = [rows.get(name), arrows[name] && textOf(arrows[name])]
-    return is === should ? [] : [{ at: 'docs/ARCHITECTURE.md', says: `${name}: "${is}" should be "${should}"` }]
+    return is === should
+      ? []
+      : [{ at: 'docs/internals/architecture.md', says: `${name}: "${is}" should be "${should}"` }]
   })
 }
 

@@ -12,7 +12,7 @@ export const groupsMutants: readonly Mutant[] = [
   {
     name: 'ended-log-goes-on',
     about: 'the root log takes commands after it has handed its data over',
-    source: 'docs/PROTOCOL.md "Many logs": from the leaf of `groups` on it refuses sessions and commands',
+    source: 'docs/reference/protocol.md "Many logs": from the leaf of `groups` on it refuses sessions and commands',
     patches: [
       {
         file: ledger('plan-context'),
@@ -28,7 +28,7 @@ export const groupsMutants: readonly Mutant[] = [
   {
     name: 'ended-group-goes-on',
     about: 'a group goes on with its range after it was split, so two logs take commands for a key',
-    source: 'docs/PROTOCOL.md "Successors": nothing follows the `handOver` leaf',
+    source: 'docs/reference/protocol.md "Successors": nothing follows the `handOver` leaf',
     patches: [
       {
         file: ledger('group-log'),
@@ -44,7 +44,7 @@ export const groupsMutants: readonly Mutant[] = [
   {
     name: 'ended-group-is-read',
     about: 'a group answers a read although it has ended before the answer',
-    source: 'docs/PROTOCOL.md "Many logs"',
+    source: 'docs/reference/protocol.md "Many logs"',
     patches: [
       {
         file: ledger('ledger'),
@@ -59,7 +59,7 @@ export const groupsMutants: readonly Mutant[] = [
   {
     name: 'left-group-does-not-wait',
     about: 'in a merge, the left group hands over before the root log has recorded the end of the right one',
-    source: 'docs/PROTOCOL.md "Merging two groups": the right group answers first',
+    source: 'docs/reference/protocol.md "Merging two groups": the right group answers first',
     patches: [
       {
         file: ledger('group-log'),
@@ -74,7 +74,7 @@ export const groupsMutants: readonly Mutant[] = [
   {
     name: 'both-groups-may-say-no',
     about: 'in a merge, the left group says no after the right one has ended',
-    source: 'docs/PROTOCOL.md "Merging two groups": only the right group may say no',
+    source: 'docs/reference/protocol.md "Merging two groups": only the right group may say no',
     patches: [
       {
         file: pipeline('root-following'),
@@ -100,7 +100,7 @@ export const groupsMutants: readonly Mutant[] = [
   {
     name: 'old-directory-believed',
     about: 'a client takes any directory that the root log ever had, so nodes that left a group sign for it for ever',
-    source: 'docs/PROTOCOL.md "The directory"',
+    source: 'docs/reference/protocol.md "The directory"',
     patches: [
       {
         file: client('directory'),
@@ -115,7 +115,7 @@ export const groupsMutants: readonly Mutant[] = [
   {
     name: 'left-group-begins-again',
     about: 'a node that has left a group begins it again from the log before it',
-    source: 'docs/PROTOCOL.md "Moving a group": a node that leaves a group first notes that',
+    source: 'docs/reference/protocol.md "Moving a group": a node that leaves a group first notes that',
     patches: [
       {
         file: pipeline('group-steps'),
@@ -130,7 +130,7 @@ export const groupsMutants: readonly Mutant[] = [
   {
     name: 'ended-sessions-expire',
     about: 'a group forgets the sessions of ended logs after ten minutes, and a missing one counts as never used',
-    source: 'docs/PROTOCOL.md "Successors": sessions of the ended log stay in the state',
+    source: 'docs/reference/protocol.md "Successors": sessions of the ended log stay in the state',
     patches: [
       {
         file: pipeline('replica'),

@@ -173,7 +173,7 @@ const coreMutants: readonly Mutant[] = [
   {
     name: 'time-without-clamp',
     about: 'a leader stamps entries with its own clock, however wrong',
-    source: 'docs/PROTOCOL.md "Log time": one clock at 2100 expires every key',
+    source: 'docs/reference/protocol.md "Log time": one clock at 2100 expires every key',
     patches: [
       {
         file: 'packages/raft/src/log-time.ts',

@@ -13,7 +13,7 @@ export const systemMutants: readonly Mutant[] = [
   {
     name: 'condition-ignored',
     about: 'a write with a condition is applied, whatever the newest value is',
-    source: 'docs/PROTOCOL.md "Outcomes": of two writers that have read the same value one is rejected',
+    source: 'docs/reference/protocol.md "Outcomes": of two writers that have read the same value one is rejected',
     patches: [
       {
         file: 'packages/machine/src/machines/kv.ts',
@@ -28,7 +28,7 @@ export const systemMutants: readonly Mutant[] = [
   {
     name: 'session-lost-in-snapshot',
     about: 'snapshots lack the clients’ sessions, so a replica that installs one no longer knows what was answered',
-    source: 'docs/PROTOCOL.md "Client sessions": they are part of the state, or a retry is applied twice',
+    source: 'docs/reference/protocol.md "Client sessions": they are part of the state, or a retry is applied twice',
     patches: [
       {
         file: snapshotPairs,
@@ -70,7 +70,7 @@ export const systemMutants: readonly Mutant[] = [
   {
     name: 'apply-ahead-of-own-disk',
     about: 'a replica applies what is committed before it is on its own disk',
-    source: 'docs/ARCHITECTURE.md "What is durable when": applied <= min(commit, durable)',
+    source: 'docs/internals/architecture.md "What is durable when": applied <= min(commit, durable)',
     patches: [
       {
         file: 'packages/raft/src/core.ts',
@@ -114,7 +114,7 @@ export const systemMutants: readonly Mutant[] = [
   {
     name: 'retry-applied-again',
     about: 'a bundle that a client sends again because it had no answer is applied a second time',
-    source: 'docs/PROTOCOL.md "Client sessions"; Raft §6.3',
+    source: 'docs/reference/protocol.md "Client sessions"; Raft §6.3',
     patches: [
       {
         file: 'packages/machine/src/state/sessions.ts',
@@ -130,7 +130,7 @@ export const systemMutants: readonly Mutant[] = [
   {
     name: 'cache-by-statement',
     about: 'a replica that has verified one proof of a statement takes any other for it',
-    source: 'docs/PROTOCOL.md "Cached checks": good proof on the leader, then garbage',
+    source: 'docs/reference/protocol.md "Cached checks": good proof on the leader, then garbage',
     patches: [
       {
         file: 'packages/proof/src/cached-verifier.ts',
@@ -145,7 +145,7 @@ export const systemMutants: readonly Mutant[] = [
   {
     name: 'claimed-root-taken-over',
     about: 'a replica signs the root that another one claims for a size, instead of the one it computed',
-    source: 'docs/PROTOCOL.md "Batches and checkpoints": marks make no claim about roots',
+    source: 'docs/reference/protocol.md "Batches and checkpoints": marks make no claim about roots',
     patches: [
       {
         file: pipeline('publish/publisher'),
@@ -193,7 +193,7 @@ export const systemMutants: readonly Mutant[] = [
   {
     name: 'trail-without-sync',
     about: 'the database says how long the trail is before the trail is on the disk',
-    source: 'docs/ARCHITECTURE.md "What is durable when": trail first, then the database',
+    source: 'docs/internals/architecture.md "What is durable when": trail first, then the database',
     patches: [
       {
         file: pipeline('apply/persistence'),
@@ -224,7 +224,7 @@ export const systemMutants: readonly Mutant[] = [
   {
     name: 'takes-part-in-doubt',
     about: 'a replica that may have lost what it promised goes on as if it had not',
-    source: 'docs/formats/wal.md "Doubt"',
+    source: 'docs/reference/formats/wal.md "Doubt"',
     patches: [
       {
         file: pipeline('consensus/raft-replicator'),

@@ -1,6 +1,6 @@
 /**
  * Commands of docs/OPERATIONS.md for a cluster on one machine, run word for word in their order. The test causes the faults
- * that the page speaks of. docs/TESTING.md names the tests of the other procedures.
+ * that the page speaks of. docs/internals/testing.md names the tests of the other procedures.
  */
 import { mkdtemp, open, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

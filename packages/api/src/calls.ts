@@ -67,7 +67,7 @@ export const witnessedHeader = 'cipherlog-witnessed'
  */
 export const followedHeader = 'cipherlog-followed'
 
-/** A request for contents that are not public, signed by its reader (docs/formats/read-request.md). */
+/** A request for contents that are not public, signed by its reader (docs/reference/formats/read-request.md). */
 export interface SignedReader {
   /** 16 bytes. */
   readonly client: Uint8Array

@@ -1,6 +1,6 @@
 /**
  * Packs, `tile/bundle/<N>` and `tile/body/<N>`: 2,048 bytes of 256 × (offset u32, length u32), big-endian, then the
- * data of each leaf in order, with nothing between or after (docs/PROTOCOL.md "Trail").
+ * data of each leaf in order, with nothing between or after (docs/reference/protocol.md "Trail").
  *
  * A pack of bodies may have 2 GiB, so only its table is read at once; data comes in runs of some leaves.
  */

@@ -1,7 +1,7 @@
 /**
  * Checks that the policy chain agrees with the log about the cosigners: each link stands at its leaf, no link is
  * missing, and each transition size ends the first batch after its event. The chain alone cannot show that
- * (docs/PROTOCOL.md "Cosigner sets").
+ * (docs/reference/protocol.md "Cosigner sets").
  */
 import { CipherlogError, equalBytes } from '@cipherlog/core'
 import { leafKinds } from '@cipherlog/format'

@@ -1,5 +1,5 @@
 /**
- * Saves commands without an answer as files in the cluster directory (docs/formats/sent-command.md). `cipherlog resume`
+ * Saves commands without an answer as files in the cluster directory (docs/reference/formats/sent-command.md). `cipherlog resume`
  * sends the same bytes again. They are applied once.
  */
 import { join } from 'node:path'

@@ -1,5 +1,5 @@
 /**
- * Raft's HardState as a replica stores it (docs/formats/wal.md): the payload of a WAL record of kind `hardState`.
+ * Raft's HardState as a replica stores it (docs/reference/formats/wal.md): the payload of a WAL record of kind `hardState`.
  *
  * `term` and `votedFor` are promises to the other voters, so a replica answers only when they are durable. `commit`
  * only saves work after a restart.

@@ -1,4 +1,4 @@
-/** Every byte layout that is signed, hashed, stored or sent: one file and one page of docs/formats each. */
+/** Every byte layout that is signed, hashed, stored or sent: one file and one page of docs/reference/formats each. */
 export {
   clusterId,
   cosignerMember,

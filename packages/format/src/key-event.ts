@@ -93,7 +93,7 @@ export type KeyVersion = TypeOf<typeof keyVersion>
 /** [index of the member, signature]. */
 export const memberSignature = tuple(uint(membersMax - 1), signature)
 
-/** Bounds of a vector namespace, declared by its writers (docs/PROTOCOL.md "BFV trusts its writers"). */
+/** Bounds of a vector namespace, declared by its writers (docs/reference/protocol.md "BFV trusts its writers"). */
 export const vectorLimits = record('vector-limits', {
   length: [1, uint(8192, 1)],
   maxAbs: [2, uint(0x7fff_ffff, 1)],

@@ -1,6 +1,6 @@
 /**
  * A name key hides the names of values and sums from servers. Its version stands in each stored key, so names under several
- * versions are told apart (docs/PROTOCOL.md "Name keys").
+ * versions are told apart (docs/reference/protocol.md "Name keys").
  */
 import { array, bytes, record, uint, type TypeOf } from '@cipherlog/core'
 import { digest } from './common.ts'

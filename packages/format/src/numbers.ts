@@ -1,4 +1,4 @@
-/** Numbers with names (docs/formats/README.md "Numbers"). They are part of the formats: never reuse one. */
+/** Numbers with names (docs/reference/formats/README.md "Numbers"). They are part of the formats: never reuse one. */
 
 /** How a command's content is sealed. */
 export const suites = { hpkeXwing: 1, elgamalBjj: 2, bfv2048: 3, bfv4096: 4, bfv8192: 5 } as const

@@ -166,8 +166,8 @@ describe('peer frames', () => {
     expect(frames).toEqual(expected)
   })
 
-  it('have the bytes of docs/formats/peer-frame.md', () => {
-    const page = readFileSync(new URL('../../../docs/formats/peer-frame.md', import.meta.url), 'utf8')
+  it('have the bytes of docs/reference/formats/peer-frame.md', () => {
+    const page = readFileSync(new URL('../../../docs/reference/formats/peer-frame.md', import.meta.url), 'utf8')
     const listing = /```hex append\n([^`]*)```/
       .exec(page)![1]!
       .replace(/ {2}.*$/gm, '')

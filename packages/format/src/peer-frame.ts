@@ -1,5 +1,5 @@
 /**
- * Frames between replicas (docs/formats/peer-frame.md): u32 length ‖ u32 header length ‖ CBOR header ‖ raw bodies. Both
+ * Frames between replicas (docs/reference/formats/peer-frame.md): u32 length ‖ u32 header length ‖ CBOR header ‖ raw bodies. Both
  * lengths are big-endian; `length` counts the bytes behind itself. Frames are not signed: the connection is mutual TLS
  * under pinned keys, and contents that need a signature or digest carry their own.
  *
@@ -312,7 +312,7 @@ export const peerHeader = choice('peer-header', {
     ),
   ],
   /**
-   * The sender's disk may have lost promises (docs/formats/wal.md "Doubt"), so it asks for the others' state. `nonce`
+   * The sender's disk may have lost promises (docs/reference/formats/wal.md "Doubt"), so it asks for the others' state. `nonce`
    * stays the same while the sender's process lives. `anyLog`: the sender wants the log even of a receiver that does
    * not lead.
    */

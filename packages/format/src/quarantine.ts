@@ -1,5 +1,5 @@
 /**
- * Quarantine: k operators set aside a log entry at which nodes stop (docs/ARCHITECTURE.md "Quarantine"). It stands on
+ * Quarantine: k operators set aside a log entry at which nodes stop (docs/internals/architecture.md "Quarantine"). It stands on
  * the log behind the entry that it names. It is not a key event, because the entry that blocks the log may itself be a
  * key event.
  *

@@ -1,5 +1,5 @@
 /**
- * Commands `rekey` of namespaces with sums (docs/PROTOCOL.md "Rekey"; rules 3 and newer). They move sums from an older key
+ * Commands `rekey` of namespaces with sums (docs/reference/protocol.md "Rekey"; rules 3 and newer). They move sums from an older key
  * version to the one in the command's head. The body `ciphertext` is `moved-sums` or `moved-vectors`.
  */
 import { array, bytes, constant, record, tuple, uint, type TypeOf } from '@cipherlog/core'

@@ -1,5 +1,5 @@
 /**
- * The stream of a snapshot, pair by pair (docs/formats/snapshot.md).
+ * The stream of a snapshot, pair by pair (docs/reference/formats/snapshot.md).
  *
  * Invariant: keys ascend strictly, so a set of pairs has one stream.
  */

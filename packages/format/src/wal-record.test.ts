@@ -58,10 +58,10 @@ function forged(at: number, ...bytes: number[]): Uint8Array {
 }
 
 describe('WAL record', () => {
-  it('round-trips its header and has the bytes of docs/formats/wal.md', () => {
+  it('round-trips its header and has the bytes of docs/reference/formats/wal.md', () => {
     const bytes = record()
     expect(readWalRecordHeader(bytes, 0)).toEqual(example)
-    const page = readFileSync(new URL('../../../docs/formats/wal.md', import.meta.url), 'utf8')
+    const page = readFileSync(new URL('../../../docs/reference/formats/wal.md', import.meta.url), 'utf8')
     const listing = /```hex record\n([^`]*)```/
       .exec(page)![1]!
       .replace(/ {2}.*$/gm, '')

@@ -1,5 +1,5 @@
 /**
- * WAL v2: segment headers and records, byte for byte (docs/formats/wal.md).
+ * WAL v2: segment headers and records, byte for byte (docs/reference/formats/wal.md).
  *
  * The layouts are fixed and not CBOR. A damaged disk may return any bytes, and a reader must still find where a record
  * ends and which of its two parts is damaged. All integers are big-endian.

@@ -2,7 +2,7 @@
  * Caches answers under all their inputs: verifier version, key digest, exact statement bytes, exact proof bytes.
  *
  * A cache by statement alone would be wrong. A leader that once saw a good proof would then accept garbage for the same
- * statement, and its followers would disagree (docs/PROTOCOL.md "Cached checks").
+ * statement, and its followers would disagree (docs/reference/protocol.md "Cached checks").
  */
 import { concatBytes, toHex, writeU32 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'

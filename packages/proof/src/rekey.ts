@@ -1,5 +1,5 @@
 /**
- * Checks the proofs of commands `rekey` (docs/PROTOCOL.md "Rekey"). They use the same interface as other proofs, so they
+ * Checks the proofs of commands `rekey` (docs/reference/protocol.md "Rekey"). They use the same interface as other proofs, so they
  * are checked in threads, ahead of a replay, and once.
  */
 import { concatBytes } from '@cipherlog/core'

@@ -1,5 +1,5 @@
 /**
- * Registry proofs (docs/PROTOCOL.md "Registry proof"): before a client seals, it makes sure that it knows the newest
+ * Registry proofs (docs/reference/protocol.md "Registry proof"): before a client seals, it makes sure that it knows the newest
  * registry, without trusting the server that sends it.
  *
  * An inclusion proof shows that an event exists, but not that none follows. So the client folds the chain up to the

@@ -1,5 +1,5 @@
 /**
- * The registry: the chain of key events, checked and folded (docs/PROTOCOL.md "Key events").
+ * The registry: the chain of key events, checked and folded (docs/reference/protocol.md "Key events").
  *
  * `check` finds every fault of an event before any state changes, so `apply` cannot fail. A replica and an auditor know
  * the place of each event in the log (`check`, `apply`). A client that folds a proven chain does not (`checkUnplaced`,

@@ -4,7 +4,7 @@
  */
 import type { Readiness } from './node-api.ts'
 
-/** Everything that a node can find. The table in docs/MONITORING.md explains each. A code never changes its meaning. */
+/** Everything that a node can find. The table in docs/operating/monitoring.md explains each. A code never changes its meaning. */
 export const problemCodes = [
   // This replica in its group.
   ...['joining', 'removed', 'in-doubt', 'stopped', 'applying-paused', 'applying-behind', 'replaying'],

@@ -11,7 +11,7 @@
  * ```
  *
  * Two processes on one log, or a disk under the id of another replica, could break promises to other voters
- * (docs/PROTOCOL.md "Members"). So both are refused.
+ * (docs/reference/protocol.md "Members"). So both are refused.
  */
 import path from 'node:path'
 import { ClassicLevel } from 'classic-level'

@@ -1,5 +1,5 @@
 /**
- * What the last long run found, in `last-result.json` (committed) and as a table in docs/TESTING.md: dates, versions,
+ * What the last long run found, in `last-result.json` (committed) and as a table in docs/internals/testing.md: dates, versions,
  * seeds, counts, failures. Says nothing of the machine but its processor.
  */
 import { createHash } from 'node:crypto'
@@ -30,7 +30,7 @@ export interface PartResult {
 export type Results = Record<string, PartResult>
 
 const resultFile = join(import.meta.dirname, 'last-result.json')
-const pageFile = join(root, 'docs/TESTING.md')
+const pageFile = join(root, 'docs/internals/testing.md')
 const begin = '<!-- test:long writes from here -->'
 const end = '<!-- to here -->'
 
@@ -43,12 +43,13 @@ export function writeResults(results: Results): void {
   replace(resultFile, `${JSON.stringify(results, undefined, 2)}\n`)
 }
 
-/** Writes the table into docs/TESTING.md; what was counted, and what failures said, stays in the file of results. */
+/** Writes the table into docs/internals/testing.md; what was counted, and what failures said, stays in the file of results. */
 export function showResults(results: Results): void {
   const page = readFileSync(pageFile, 'utf8')
   const [before, rest] = page.split(begin)
   const after = rest?.split(end)[1]
-  if (before === undefined || after === undefined) throw new Error(`docs/TESTING.md lacks "${begin}" or "${end}"`)
+  if (before === undefined || after === undefined)
+    throw new Error(`docs/internals/testing.md lacks "${begin}" or "${end}"`)
   replace(pageFile, `${before}${begin}\n${tableOf(results)}${end}${after}`)
 }
 

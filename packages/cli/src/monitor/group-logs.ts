@@ -1,6 +1,6 @@
 /**
  * The logs of a cluster's groups, followed as the root log is. Which groups there are and who signs for them is verified under a
- * checkpoint of the root log (docs/formats/group-directory.md). Where their members are is the word of one replica.
+ * checkpoint of the root log (docs/reference/formats/group-directory.md). Where their members are is the word of one replica.
  */
 import { fromBinary, type MessageShape } from '@bufbuild/protobuf'
 import { GetGroupsResponseSchema } from '@cipherlog/api'

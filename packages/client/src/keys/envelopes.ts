@@ -1,5 +1,5 @@
 /**
- * Key sessions (docs/PROTOCOL.md "Envelopes"): one content key for each keyset and epoch. It is encrypted for every
+ * Key sessions (docs/reference/protocol.md "Envelopes"): one content key for each keyset and epoch. It is encrypted for every
  * reader, and its envelope is put on the log before its first use. This file also finds the content key of an envelope
  * by its id.
  *

@@ -1,6 +1,6 @@
 /**
  * Seals the secrets of shared key versions for the members of a keyset. Each share is sealed to a
- * member's X-Wing key and stands in the key event (docs/formats/key-event.md, `shares`).
+ * member's X-Wing key and stands in the key event (docs/reference/formats/key-event.md, `shares`).
  *
  * The HPKE `info` binds a share to cluster, keyset, epoch and public part, so it cannot be used elsewhere.
  */

@@ -1,5 +1,5 @@
 /**
- * The secrets of a person or an application: signing keys, name keys, decryption keys (docs/formats/keyring.md).
+ * The secrets of a person or an application: signing keys, name keys, decryption keys (docs/reference/formats/keyring.md).
  *
  * A keyring lives in memory, or in a file by {@link file://./node/keyring-file.ts}. Invariant: no two entries have the
  * same purpose, so a lookup finds at most one.

@@ -1,5 +1,5 @@
 /**
- * Stored keys of names (docs/PROTOCOL.md "Name keys"): hidden under the name key in force, or in an ordered namespace the names
+ * Stored keys of names (docs/reference/protocol.md "Name keys"): hidden under the name key in force, or in an ordered namespace the names
  * themselves.
  *
  * Invariant: what an earlier name key hides never changes. So the newest key under which a name was written says what it has.

@@ -1,5 +1,5 @@
 /**
- * Makes heads and bodies of commands (docs/PROTOCOL.md "Command head"): the parts of each operation, and the context to
+ * Makes heads and bodies of commands (docs/reference/protocol.md "Command head"): the parts of each operation, and the context to
  * which content and proof are bound.
  */
 import { withEncoding, type Random } from '@cipherlog/core'

@@ -1,5 +1,5 @@
 /**
- * Decides whether the reader keys of a join request may be tied to its client (docs/formats/invitation.md). An invitation
+ * Decides whether the reader keys of a join request may be tied to its client (docs/reference/formats/invitation.md). An invitation
  * carries the secrets of all that the client may read, so they must be sealed to keys of that client and of nobody else.
  */
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'

@@ -1,5 +1,5 @@
 /**
- * Lines that two people send each other when one joins a cluster (docs/formats/invitation.md). The request holds public
+ * Lines that two people send each other when one joins a cluster (docs/reference/formats/invitation.md). The request holds public
  * keys only. The invitation is sealed to the reader key of the request, so any channel will do that nobody can write to.
  *
  * Chat programs and mail wrap lines, quote them and add invisible characters. Everything that is not base64 is ignored.

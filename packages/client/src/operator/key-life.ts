@@ -1,6 +1,6 @@
 /**
  * The life of key versions, for those who run a cluster: which versions are due to be replaced by rule, and what becomes of
- * old ones (docs/PROTOCOL.md "Key versions").
+ * old ones (docs/reference/protocol.md "Key versions").
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'

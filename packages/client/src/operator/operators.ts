@@ -1,6 +1,6 @@
 /**
  * Replaces the operators of a cluster, and the recovery set that can replace them if they lose their keys
- * (docs/PROTOCOL.md "Operators"). A person who shall be an operator makes a key, and sends its public half as one line.
+ * (docs/reference/protocol.md "Operators"). A person who shall be an operator makes a key, and sends its public half as one line.
  */
 import { CipherlogError, encode, equalBytes, systemRandom, toBase64, toHex, type Random } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'

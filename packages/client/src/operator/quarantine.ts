@@ -1,4 +1,4 @@
-/** Prepares a quarantine, by which operators set aside an entry of any log (docs/ARCHITECTURE.md "Quarantine"). */
+/** Prepares a quarantine, by which operators set aside an entry of any log (docs/internals/architecture.md "Quarantine"). */
 import { CipherlogError, RefusedError, toHex } from '@cipherlog/core'
 import { buildQuarantine } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'

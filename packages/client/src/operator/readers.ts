@@ -1,6 +1,6 @@
 /**
  * Who may read: gives a client the keys of the keysets that its grants allow it to read, and takes them from it for
- * everything that is written later (docs/PROTOCOL.md "Keysets").
+ * everything that is written later (docs/reference/protocol.md "Keysets").
  */
 import { CipherlogError, encode, equalBytes, errorCode, toHex } from '@cipherlog/core'
 import { grant, type Grant, type KeysetMember, type Suite } from '@cipherlog/format'

@@ -1,5 +1,5 @@
 /**
- * Key events that operators on other machines sign (docs/formats/signing-request.md). A request is made where the cluster
+ * Key events that operators on other machines sign (docs/reference/formats/signing-request.md). A request is made where the cluster
  * can be reached, signed where the keys are, and sent from anywhere.
  */
 import { CipherlogError, decode, encode, equalBytes, toBase64 } from '@cipherlog/core'

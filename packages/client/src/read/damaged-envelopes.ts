@@ -1,6 +1,6 @@
 /**
  * Recognises envelopes that their writer has stored with useless wraps. Replicas cannot check wraps, so any writer can
- * store one (docs/PROTOCOL.md "Rewrapping").
+ * store one (docs/reference/protocol.md "Rewrapping").
  *
  * Invariant: a missing or wrong secret in a keyring never makes an envelope look damaged.
  */

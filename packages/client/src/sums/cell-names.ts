@@ -1,5 +1,5 @@
 /**
- * Names of cells (docs/formats/command-arguments.md). The first contribution that a process makes to a cell carries the name,
+ * Names of cells (docs/reference/formats/command-arguments.md). The first contribution that a process makes to a cell carries the name,
  * sealed to the readers, so that they can list cells. Later ones cost nothing.
  */
 import { DecodeError, errorCode, toHex } from '@cipherlog/core'

@@ -1,5 +1,5 @@
 /**
- * Proofs of homomorphic cells (docs/PROTOCOL.md "State root"): a cell, with all its slices, is part of the state that a
+ * Proofs of homomorphic cells (docs/reference/protocol.md "State root"): a cell, with all its slices, is part of the state that a
  * batch record names.
  *
  * A cell that a server merely returned is never opened, because one crafted ciphertext could cost the reader its key.

@@ -122,7 +122,7 @@ export class Counter {
   /**
    * The sum. It is verified against a cosigned checkpoint and then opened here, by a search. A sum up to 2^35 takes 0.1 s of
    * processor time, and one up to 2^54, which four million of the largest amounts make, 2 s on average. Larger ones take
-   * minutes (docs/PERFORMANCE.md "Opening a sum"). Undefined if the replica knows no such cell.
+   * minutes (docs/reference/performance.md "Opening a sum"). Undefined if the replica knows no such cell.
    * @param options.onProgress - called with the chance that the sum would have been found by now in the range that is
    *   searched, 0 to 1.
    * @throws CipherlogError `ERR_KEY_MISSING` if the keyring lacks the key of a slice; `ERR_OPEN_OUT_OF_RANGE`;

@@ -1,5 +1,5 @@
 /**
- * Moves sums of vectors to another key (docs/PROTOCOL.md "Rekey"). Nothing proves that they stay the same. So one reader makes
+ * Moves sums of vectors to another key (docs/reference/protocol.md "Rekey"). Nothing proves that they stay the same. So one reader makes
  * a key-switching key, and another one opens each sum under both keys before the log gets it.
  */
 import { CipherlogError, decode, encode, equalBytes, PolicyError, toHex, type Random } from '@cipherlog/core'

@@ -1,5 +1,5 @@
 /**
- * Moves sums to the key in use (docs/PROTOCOL.md "Rekey"). Replicas check a proof for amounts, and two signatures for vectors
+ * Moves sums to the key in use (docs/reference/protocol.md "Rekey"). Replicas check a proof for amounts, and two signatures for vectors
  * (rekey-vectors.ts).
  *
  * It goes on where an earlier run stopped, because only sums under older keys are looked at. A shift could show the key to

@@ -1,6 +1,6 @@
 /**
  * `vector`: sums of vectors of small integers (BFV). Writers declare the bounds, and they are checked only here, after
- * opening. Only the key holder may see an opened sum: see docs/PROTOCOL.md "BFV trusts its writers".
+ * opening. Only the key holder may see an opened sum: see docs/reference/protocol.md "BFV trusts its writers".
  */
 import { CipherlogError, utf8, type Random } from '@cipherlog/core'
 import { bfvSuites, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'

@@ -1,6 +1,6 @@
 /**
  * Requests to read, signed by the client's key where a replica asks for that: contents of a namespace that is not public
- * are for clients with a grant for the operation `read` (docs/formats/read-request.md).
+ * are for clients with a grant for the operation `read` (docs/reference/formats/read-request.md).
  *
  * Nobody who reads has to think of it: every connection of a log handle is wrapped here. What is public is asked for
  * without a signature, so that it can be read without a quorum and with a wrong clock.

@@ -1,5 +1,5 @@
 /**
- * Several writes that are applied together or not at all: one atomic bundle (docs/PROTOCOL.md "Bundles").
+ * Several writes that are applied together or not at all: one atomic bundle (docs/reference/protocol.md "Bundles").
  *
  * They share a namespace and a partition. A cluster with many logs keeps all names of a partition in one of them, so that
  * a single log decides about the bundle.

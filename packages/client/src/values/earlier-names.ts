@@ -8,7 +8,7 @@ import { type Writer } from '../write/writer.ts'
 /**
  * A write whose condition the log can check. If the value that it speaks of stands under an earlier name key, it is the newest one
  * as long as nothing was written under the present key. The log with the present key may not have the earlier one
- * (docs/PROTOCOL.md "Name keys"). Neither may it have a value that the released version has stored under another spelling.
+ * (docs/reference/protocol.md "Name keys"). Neither may it have a value that the released version has stored under another spelling.
  * @throws PolicyError `ERR_POLICY_READ` if the client may not read such values.
  */
 export async function acrossNameKeys(reader: Reader, writer: Writer, write: AtomicWrite): Promise<AtomicWrite> {

@@ -42,7 +42,7 @@ export interface ReplicaErasure {
   readonly step: string | undefined
   /** Share of the trail that it has looked through, from 0 to 1, during the step `trail`. */
   readonly share: number | undefined
-  /** What it has signed (docs/formats/erasure-statement.md). */
+  /** What it has signed (docs/reference/formats/erasure-statement.md). */
   readonly statement: Uint8Array | undefined
 }
 

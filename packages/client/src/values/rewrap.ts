@@ -1,5 +1,5 @@
 /**
- * Rewraps the content keys of a keyset (docs/PROTOCOL.md "Rewrapping"): encrypts each for the active key version, and confirms
+ * Rewraps the content keys of a keyset (docs/reference/protocol.md "Rewrapping"): encrypts each for the active key version, and confirms
  * what another reader has encrypted. What is left is on the log, so a later call goes on.
  *
  * A key is confirmed only if it fits the commitment of its envelope. So a reader who encrypts another key harms nobody.

@@ -1,5 +1,5 @@
 /**
- * The directory of a cluster with many logs, as this client has proven it (docs/formats/group-directory.md). Which log
+ * The directory of a cluster with many logs, as this client has proven it (docs/reference/formats/group-directory.md). Which log
  * serves a name, who signs for it and whether it has ended are believed from here alone.
  */
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'

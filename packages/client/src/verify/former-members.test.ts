@@ -1,6 +1,6 @@
 /**
  * Nodes that have left a group keep their keys, and could sign for it for ever. Clients believe the members in the newest
- * directory alone (docs/PROTOCOL.md "Many logs").
+ * directory alone (docs/reference/protocol.md "Many logs").
  */
 import { CipherlogError } from '@cipherlog/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'

@@ -1,4 +1,4 @@
-/** Receipts: from a replica's claim to a proof that stays valid (docs/PROTOCOL.md "Receipts"). */
+/** Receipts: from a replica's claim to a proof that stays valid (docs/reference/protocol.md "Receipts"). */
 import { decode, equalBytes, VerificationError } from '@cipherlog/core'
 import { group0, groupReceipt, receipt as receiptCodec, type TrustPolicy, type Verdict } from '@cipherlog/format'
 import { parseTlogProof } from '@cipherlog/merkle/verify'
@@ -16,7 +16,7 @@ import { publishingMs, type Replicas } from '../transport/replicas.ts'
  * later time.
  */
 export interface Receipt extends VerifiedReceipt {
-  /** The receipt, docs/formats/receipt.md. */
+  /** The receipt, docs/reference/formats/receipt.md. */
   readonly bytes: Uint8Array
   /** The signed bundle with the command. */
   readonly bundle: Uint8Array

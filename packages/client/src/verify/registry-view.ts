@@ -1,5 +1,5 @@
 /**
- * The registry as this client has proven it (docs/PROTOCOL.md "Registry proof"). Keys, grants and cosigners come from
+ * The registry as this client has proven it (docs/reference/protocol.md "Registry proof"). Keys, grants and cosigners come from
  * here and never from a server's answer.
  *
  * A view is proven before the first seal, and again when it is older than `registryMaxAgeMs`. Each new checkpoint must

@@ -1,4 +1,4 @@
-/** Features of newer rules (docs/ARCHITECTURE.md "Rules have a number") are refused here before anything is sent. */
+/** Features of newer rules (docs/internals/architecture.md "Rules have a number") are refused here before anything is sent. */
 import { PolicyError } from '@cipherlog/core'
 import { type LogView } from './log-view.ts'
 

@@ -1,5 +1,5 @@
 /**
- * The client's memory of verified data, so that it never accepts an older state (docs/PROTOCOL.md "Trust policy"): the
+ * The client's memory of verified data, so that it never accepts an older state (docs/reference/protocol.md "Trust policy"): the
  * newest registry head and checkpoint, its used session numbers, and for each key the newest position that it wrote or
  * read.
  *

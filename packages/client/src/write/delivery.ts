@@ -1,5 +1,5 @@
 /**
- * Delivers signed bytes until the log answers (docs/PROTOCOL.md "Client sessions"). The same bytes are sent again over
+ * Delivers signed bytes until the log answers (docs/reference/protocol.md "Client sessions"). The same bytes are sent again over
  * leader changes and lost connections. An answer counts only if a replica that signs for the log has signed it for
  * exactly these bytes.
  */

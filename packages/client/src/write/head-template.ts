@@ -1,5 +1,5 @@
 /**
- * Heads and contexts (docs/PROTOCOL.md "Command head") that differ in stored key, arguments, id and ciphertext only, as
+ * Heads and contexts (docs/reference/protocol.md "Command head") that differ in stored key, arguments, id and ciphertext only, as
  * nearly all of a bundle do: encoded once, then copied and filled in.
  *
  * Invariant: the bytes are those of the codecs, which write the pattern and so say where its parts stand.

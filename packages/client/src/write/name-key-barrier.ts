@@ -1,4 +1,4 @@
-/** Writes of names while the name key is replaced (docs/PROTOCOL.md "Name keys"). */
+/** Writes of names while the name key is replaced (docs/reference/protocol.md "Name keys"). */
 import { errorCode } from '@cipherlog/core'
 import { type LogView } from '../verify/log-view.ts'
 

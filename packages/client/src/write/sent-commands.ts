@@ -1,5 +1,5 @@
 /**
- * Commands that were sent and got no answer (docs/formats/sent-command.md). Their bytes can be sent again for as long
+ * Commands that were sent and got no answer (docs/reference/formats/sent-command.md). Their bytes can be sent again for as long
  * as their session lasts: by this handle, after it was closed, or by another process. They are applied once.
  */
 import { CipherlogError, decode, encode, errorCode, ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'

@@ -1,5 +1,5 @@
 /**
- * Finds out what happened to a bundle after one replica has claimed that its session is over (docs/ARCHITECTURE.md
+ * Finds out what happened to a bundle after one replica has claimed that its session is over (docs/internals/architecture.md
  * "Sessions").
  *
  * Nobody signs a refusal. A faulty leader can append a bundle and claim that its session has expired. If the commands

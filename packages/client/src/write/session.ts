@@ -1,5 +1,5 @@
 /**
- * A client session on the log (docs/PROTOCOL.md "Client sessions"): a signed leaf opens it, and one bundle follows
+ * A client session on the log (docs/reference/protocol.md "Client sessions"): a signed leaf opens it, and one bundle follows
  * another.
  *
  * Invariants: a session number is saved before it is sent, and never used twice. `nextSequence` changes only when a

@@ -1,4 +1,4 @@
-/** Labelled hashes and MACs (docs/PROTOCOL.md "Labels"): the hashed bytes begin with label ‖ 00. */
+/** Labelled hashes and MACs (docs/reference/protocol.md "Labels"): the hashed bytes begin with label ‖ 00. */
 import { concatBytes, utf8 } from '@cipherlog/core'
 import { hmacSha256, sha256Of } from './digest.ts'
 import { labels, type Label } from './labels.ts'

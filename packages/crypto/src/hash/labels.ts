@@ -1,5 +1,5 @@
 /**
- * Every label of the protocol (docs/PROTOCOL.md "Labels"). A label makes a signature, hash or key invalid for every
+ * Every label of the protocol (docs/reference/protocol.md "Labels"). A label makes a signature, hash or key invalid for every
  * other purpose. Labels are ASCII, so they never contain the 00 byte that ends them.
  */
 export const labels = Object.freeze({

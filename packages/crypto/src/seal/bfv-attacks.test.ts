@@ -1,5 +1,5 @@
 /**
- * Why BFV trusts its writers (docs/THREAT_MODEL.md): contributions that no check of structure can tell from honest
+ * Why BFV trusts its writers (docs/reference/threat-model.md): contributions that no check of structure can tell from honest
  * ones, and that give their writer the secret key once somebody opens one and shows the result. What stands against
  * them are the bounds on slots, which openers check, and who may write at all.
  */

@@ -1,5 +1,5 @@
 /**
- * Key-switching keys (docs/PROTOCOL.md "Rekey"). SEAL makes one that leads from s′² to s′, for multiplications. The library
+ * Key-switching keys (docs/reference/protocol.md "Rekey"). SEAL makes one that leads from s′² to s′, for multiplications. The library
  * has no function for other ones. So that one is changed here: what it says of s′² it then says of the older key s.
  *
  * Part i holds P·s′² under data modulus i, where P is the special prime, in the form of SEAL's fast transform. So there

@@ -36,7 +36,7 @@ test.each([
   expect(openCellName(reader, key, sealed)).toBe(name)
 })
 
-test('the bytes are those that docs/formats describes', () => {
+test('the bytes are those that docs/reference/formats describes', () => {
   const plaintext = aesGcmOpen(keyOfName, nonce, aad, sealCellName(writer, key, 'north'))
   expect(plaintext).toEqual(concatBytes(utf8('north'), new Uint8Array(59).fill(0xff)))
 })

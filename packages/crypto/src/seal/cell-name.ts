@@ -1,5 +1,5 @@
 /**
- * Names of cells, sealed to the readers (docs/formats/command-arguments.md): hashed Diffie-Hellman on Baby Jubjub with the
+ * Names of cells, sealed to the readers (docs/reference/formats/command-arguments.md): hashed Diffie-Hellman on Baby Jubjub with the
  * ElGamal key of a key version. The name key does not open them, because all writers have it, and a cell may be named after
  * somebody else's customer.
  *

@@ -14,7 +14,7 @@ const rangeMax = 2n ** 64n
 /**
  * Finds the sum in a ciphertext, from `from` to `max`. A range of 2^40 takes at most half a second of processor time. One
  * of 2^54, which four million of the largest amounts could fill, takes 2 s on average. In a larger one the time grows
- * with the range (docs/PERFORMANCE.md "Opening a sum").
+ * with the range (docs/reference/performance.md "Opening a sum").
  * @param input.secretKey - 32 bytes.
  * @param input.ciphertext - 128 bytes: a cell that was verified against a cosigned checkpoint, never one that a server
  *   merely returned.

@@ -1,5 +1,5 @@
 /**
- * The part of exponential ElGamal on Baby Jubjub that needs secrets or hides amounts (docs/PROTOCOL.md "ElGamal"): c1 =
+ * The part of exponential ElGamal on Baby Jubjub that needs secrets or hides amounts (docs/reference/protocol.md "ElGamal"): c1 =
  * r·G, c2 = m·G + r·PK. The functions of servers are in evaluate/elgamal.
  */
 import { babyjubjub } from '@noble/curves/misc.js'

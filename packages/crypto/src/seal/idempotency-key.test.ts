@@ -18,7 +18,7 @@ const input = {
 }
 
 describe('blindIdempotencyKey()', () => {
-  test('is HMAC(nameKey, label ‖ 00 ‖ the CBOR that docs/formats shows)', () => {
+  test('is HMAC(nameKey, label ‖ 00 ‖ the CBOR that docs/reference/formats shows)', () => {
     const { nameKey, cluster, content } = input
     const mac = (label: string, cbor: Uint8Array) => hmacSha256(nameKey, concatBytes(utf8(`${label}\0`), cbor))
     const key = mac('cipherlog/v1/idempotency-key', encode(keyInput, [cluster, 'usage', 'evt-ÅÄÖ-17']))

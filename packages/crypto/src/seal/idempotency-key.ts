@@ -1,5 +1,5 @@
 /**
- * Idempotency keys in the form that servers see (docs/formats/command-arguments.md). They show which texts are equal
+ * Idempotency keys in the form that servers see (docs/reference/formats/command-arguments.md). They show which texts are equal
  * within a namespace, and whether two commands under one key are the same. The hash of the text is keyed by the name
  * key, so every writer can test guesses of it. The hash of the content is also keyed by a secret of the client.
  */

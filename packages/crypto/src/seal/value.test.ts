@@ -29,7 +29,7 @@ describe('sealValue() and openValue()', () => {
     expect(opened.constructor).toBe(Uint8Array)
   })
 
-  test('is salt ‖ AES-256-GCM as docs/formats/value.md writes it, built by hand', () => {
+  test('is salt ‖ AES-256-GCM as docs/reference/formats/value.md writes it, built by hand', () => {
     const salt = sealed.subarray(0, 32)
     // label ‖ 00 ‖ CBOR [bytes(32), bytes(32)]
     const input = concatBytes(utf8('cipherlog/v1/value\0'), Uint8Array.of(0x82, 0x58, 32), salt)

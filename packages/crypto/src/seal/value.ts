@@ -1,5 +1,5 @@
 /**
- * Sealed values (docs/PROTOCOL.md "Values"): salt (32) ‖ AES-256-GCM(key, nonce 0, aad = H, padded plaintext), where
+ * Sealed values (docs/reference/protocol.md "Values"): salt (32) ‖ AES-256-GCM(key, nonce 0, aad = H, padded plaintext), where
  * salt = HMAC(contentKey, `salt`, CBOR[32 random bytes, SHA-256(plaintext)]), key = HMAC(contentKey, `value`,
  * CBOR[salt, H]) and plaintext = u32 length ‖ content ‖ zeros up to padmé(4 + length).
  *

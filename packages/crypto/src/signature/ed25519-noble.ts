@@ -2,7 +2,7 @@
  * Ed25519 on noble's points, for browsers; the twin for Node is ed25519-node.ts.
  *
  * It does not use noble's own `verify`, which multiplies by the cofactor and so accepts torsion in R that OpenSSL
- * refuses. It computes the equation of docs/PROTOCOL.md "Signatures" and compares the result as bytes.
+ * refuses. It computes the equation of docs/reference/protocol.md "Signatures" and compares the result as bytes.
  */
 import { ed25519 } from '@noble/curves/ed25519.js'
 import { bytesToNumberLE } from '@noble/curves/utils.js'

@@ -2,7 +2,7 @@
  * Ed25519 by node:crypto; the twin for browsers is ed25519-noble.ts.
  *
  * OpenSSL refuses S ≥ L and compares encode(S·B − k·A) with the R bytes. For a key that passed `checkPublicKey`, that
- * is the rule of docs/PROTOCOL.md "Signatures". Tests run the same vectors through both twins.
+ * is the rule of docs/reference/protocol.md "Signatures". Tests run the same vectors through both twins.
  */
 import { createPrivateKey, createPublicKey, type KeyObject, sign as nodeSign, verify as nodeVerify } from 'node:crypto'
 import { concatBytes, toHex } from '@cipherlog/core'

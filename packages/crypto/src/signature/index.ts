@@ -1,4 +1,4 @@
-/** Ed25519 under one cofactorless rule (docs/PROTOCOL.md "Signatures"), with the same results in Node and browsers. */
+/** Ed25519 under one cofactorless rule (docs/reference/protocol.md "Signatures"), with the same results in Node and browsers. */
 export {
   checkPublicKey,
   generateSigningKey,

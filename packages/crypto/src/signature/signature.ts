@@ -1,5 +1,5 @@
 /**
- * Ed25519 signatures (RFC 8032) under the strict rule of docs/PROTOCOL.md "Signatures": A is canonical, in the
+ * Ed25519 signatures (RFC 8032) under the strict rule of docs/reference/protocol.md "Signatures": A is canonical, in the
  * prime-order subgroup and not the identity; S < L; R is not the identity; and encode(S·B − k·A) equals the R bytes,
  * without cofactor.
  *

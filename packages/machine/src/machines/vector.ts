@@ -1,6 +1,6 @@
 /**
  * `vector`: sums of BFV ciphertexts. The server's gate checks structure only, and bounds are declared but not proven
- * (docs/THREAT_MODEL.md). So a slice takes at most `maxCount` contributions, and then its key must be rotated.
+ * (docs/reference/threat-model.md). So a slice takes at most `maxCount` contributions, and then its key must be rotated.
  */
 import { suites, verdicts } from '@cipherlog/format'
 import { bfvSuites } from '@cipherlog/crypto/evaluate/bfv'

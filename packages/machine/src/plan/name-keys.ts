@@ -1,5 +1,5 @@
 /**
- * Names are hidden under the name key in force (docs/PROTOCOL.md "Name keys"). What an earlier key hides can be read and erased,
+ * Names are hidden under the name key in force (docs/reference/protocol.md "Name keys"). What an earlier key hides can be read and erased,
  * and never changes again.
  */
 import { type CommandHead, type NamespaceDefinition } from '@cipherlog/format'

@@ -1,5 +1,5 @@
 /**
- * The operation `rekey` of namespaces with sums (docs/PROTOCOL.md "Rekey"): sums move to the key version of the command's
+ * The operation `rekey` of namespaces with sums (docs/reference/protocol.md "Rekey"): sums move to the key version of the command's
  * head, and no server can open them. For amounts a proof shows that they stay the same. For vectors two readers say so.
  *
  * A sum is moved as its reader saw it. If contributions have come since, the slice stays, and the reader moves it later.

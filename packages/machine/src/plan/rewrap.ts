@@ -1,5 +1,5 @@
 /**
- * Rewraps of key envelopes (docs/PROTOCOL.md "Rewrapping"). A rewrap is a record of its own beside its envelope. It takes the
+ * Rewraps of key envelopes (docs/reference/protocol.md "Rewrapping"). A rewrap is a record of its own beside its envelope. It takes the
  * place of the envelope's wraps once another reader has confirmed that it holds the right key. If the readers of a version are
  * one person, that one confirms it.
  *

@@ -1,5 +1,5 @@
 /**
- * Arguments of commands for built-in state machines (docs/formats/command-arguments.md). The machine sees `args`
+ * Arguments of commands for built-in state machines (docs/reference/formats/command-arguments.md). The machine sees `args`
  * unchanged if the rules do not know arguments, if it is an application's own machine, or if `args` hold none. Built-in
  * machines refuse such `args`.
  */

@@ -1,5 +1,5 @@
 /**
- * Idempotency keys (docs/ARCHITECTURE.md "Idempotency keys"): the state keeps the first command under each key. A key
+ * Idempotency keys (docs/internals/architecture.md "Idempotency keys"): the state keeps the first command under each key. A key
  * belongs to one client in one namespace, and holds for {@link idempotencyKeyMs} of log time. The time alone decides that;
  * keys that hold no longer are lapsed records (lapsed-records.ts).
  *

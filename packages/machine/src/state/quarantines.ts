@@ -1,5 +1,5 @@
 /**
- * Entries that operators have set aside (docs/ARCHITECTURE.md "Quarantine"). A quarantine stands on the log behind the
+ * Entries that operators have set aside (docs/internals/architecture.md "Quarantine"). A quarantine stands on the log behind the
  * entry that it names, so the log must be searched for quarantines before that entry is applied.
  *
  * Invariant: the outcome of an entry depends on whether the log has a quarantine for it, and never on when this ledger

@@ -7,7 +7,7 @@ import { createMemoryState } from './state.ts'
 
 const rootOf = (size: number): Uint8Array => opaque(`root ${size}`, 32)
 
-/** Keeps every checkpoint, and evaluates the rule of docs/PROTOCOL.md "Checkpoints seen" over all of them. */
+/** Keeps every checkpoint, and evaluates the rule of docs/reference/protocol.md "Checkpoints seen" over all of them. */
 class SlowTwin {
   readonly added: { size: number; logTime: number }[] = []
 

@@ -1,5 +1,5 @@
 /**
- * Client sessions: each command is applied once, and old bytes never become a new session (docs/ARCHITECTURE.md
+ * Client sessions: each command is applied once, and old bytes never become a new session (docs/internals/architecture.md
  * "Sessions").
  *
  * Invariants: `highWaterMark` never decreases, and no open session has a greater number. A session's `digest` is that

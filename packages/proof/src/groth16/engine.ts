@@ -1,6 +1,6 @@
 /**
  * The interface of the two implementations of Groth16 (mcl in WebAssembly, noble in plain JavaScript), and the weights
- * that let one pairing product check many proofs (docs/PROTOCOL.md "Batched proof checks"):
+ * that let one pairing product check many proofs (docs/reference/protocol.md "Batched proof checks"):
  *
  *     ∏ e(ρᵢ·Aᵢ, Bᵢ) · e(−Σρᵢ·alpha, beta) · e(−Σⱼ sⱼ·IC[j], gamma) · e(−Σ ρᵢ·Cᵢ, delta) = 1
  *     s₀ = Σρᵢ,  sⱼ = Σ ρᵢ·signalᵢⱼ mod r

@@ -1,5 +1,5 @@
 /**
- * The statement of the circuits `sealed-amount-16` and `sealed-amount-32` (docs/PROTOCOL.md "ElGamal"):
+ * The statement of the circuits `sealed-amount-16` and `sealed-amount-32` (docs/reference/protocol.md "ElGamal"):
  *
  *     Poseidon(c1.x, c1.y, c2.x, c2.y, pk.x, pk.y, ctx)
  *

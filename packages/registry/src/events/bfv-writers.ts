@@ -1,5 +1,5 @@
 /**
- * One BFV keyset per trust domain (docs/PROTOCOL.md "BFV trusts its writers"): a writer of one namespace could learn
+ * One BFV keyset per trust domain (docs/reference/protocol.md "BFV trusts its writers"): a writer of one namespace could learn
  * the secret key, so namespaces that share a keyset must have the same writers.
  *
  * The check: every grant covers all namespaces of a BFV keyset or none. That is stricter than needed, because grants

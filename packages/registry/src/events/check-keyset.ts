@@ -1,5 +1,5 @@
 /**
- * Rules of keysets and their versions (docs/PROTOCOL.md "Keysets"): members have keys of their own, epochs count one by
+ * Rules of keysets and their versions (docs/reference/protocol.md "Keysets"): members have keys of their own, epochs count one by
  * one, and keys are new. A reader of the current version endorses the next one, and enough readers check it before use.
  *
  * Only the length of X-Wing and BFV keys is checked here. The members check the rest before they sign `ready`.

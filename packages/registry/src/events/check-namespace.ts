@@ -15,7 +15,7 @@ const suitesOfMachine: ReadonlyMap<string, readonly Suite[]> = new Map([
   ['vector', [suites.bfv2048, suites.bfv4096, suites.bfv8192]],
 ])
 
-/** Slots N and plain modulus t of the BFV suites (docs/PROTOCOL.md "BFV parameters"). */
+/** Slots N and plain modulus t of the BFV suites (docs/reference/protocol.md "BFV parameters"). */
 const bfvParameters: ReadonlyMap<number, { readonly slots: number; readonly t: number }> = new Map([
   [suites.bfv2048, { slots: 2048, t: 268_369_921 }],
   [suites.bfv4096, { slots: 4096, t: 4_294_828_033 }],
@@ -24,7 +24,7 @@ const bfvParameters: ReadonlyMap<number, { readonly slots: number; readonly t: n
 
 /**
  * How often the declared bound fits into t. A contribution that was made to leak the key then passes the check of a
- * slot by chance once in 512 tries (docs/PROTOCOL.md "BFV trusts its writers").
+ * slot by chance once in 512 tries (docs/reference/protocol.md "BFV trusts its writers").
  */
 export const vectorMargin = 1024
 

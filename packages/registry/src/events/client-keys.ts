@@ -1,5 +1,5 @@
 /**
- * A client replaces its signing key (docs/PROTOCOL.md "Keys of clients"). Its id, grants, sessions and reader keys stay.
+ * A client replaces its signing key (docs/reference/protocol.md "Keys of clients"). Its id, grants, sessions and reader keys stay.
  *
  * The present key signs for the new one. Where one operator may sign key events alone, the client sends the event by
  * itself. Elsewhere operators sign it too, because each event ends the requests that they are signing.

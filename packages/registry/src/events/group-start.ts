@@ -1,5 +1,5 @@
 /**
- * Group starts (docs/PROTOCOL.md "Restore"): k operators let a log continue as the next generation from the end of a
+ * Group starts (docs/reference/protocol.md "Restore"): k operators let a log continue as the next generation from the end of a
  * backup. This file makes and opens group starts and checks them against the log that they continue.
  *
  * A group start cannot show that the old log ended there. A client's stored state or a receipt shows a later end, and

@@ -1,6 +1,6 @@
 /**
  * Single key events: make, sign and open them, and check their place in the chain and their signatures
- * (docs/PROTOCOL.md "Key events"). {@link file://./check-operation.ts} checks their operations.
+ * (docs/reference/protocol.md "Key events"). {@link file://./check-operation.ts} checks their operations.
  *
  * Invariant: `previous` ties every event to all before it, so k signatures over one event cover the whole chain.
  */

@@ -1,5 +1,5 @@
 /**
- * Name keys (docs/PROTOCOL.md "Name keys"). All writers and readers share one, and a new one hides names from those who have
+ * Name keys (docs/reference/protocol.md "Name keys"). All writers and readers share one, and a new one hides names from those who have
  * left.
  *
  * Invariant: versions follow each other without gaps. The log does not know the first key: it is the one before the first event.

@@ -1,5 +1,5 @@
 /**
- * The operators of a cluster, and how others replace them (docs/PROTOCOL.md "Operators").
+ * The operators of a cluster, and how others replace them (docs/reference/protocol.md "Operators").
  *
  * Invariant: an event is signed by the operators that were in force before it, or by the recovery set if it replaces
  * operators who have lost their keys.

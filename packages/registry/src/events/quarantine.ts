@@ -1,5 +1,5 @@
 /**
- * Quarantines (docs/PROTOCOL.md "Resource failures"): k operators set aside one entry of a group's log, by index and
+ * Quarantines (docs/reference/protocol.md "Resource failures"): k operators set aside one entry of a group's log, by index and
  * digest. This file makes and opens them and checks their signatures, which needs only the operators. The ledger
  * decides the effect.
  */

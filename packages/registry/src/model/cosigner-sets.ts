@@ -1,5 +1,5 @@
 /**
- * Cosigner sets and the tree sizes that they govern (docs/PROTOCOL.md "Cosigner sets").
+ * Cosigner sets and the tree sizes that they govern (docs/reference/protocol.md "Cosigner sets").
  *
  * A set governs every size above the leaf of its event. The first batch record after that leaf makes the transition
  * size, which the old and the new set must sign. No size in between is ever signed.

@@ -1,5 +1,5 @@
 /**
- * Genesis: the root of all trust, leaf 0 of group 0 (docs/PROTOCOL.md "Genesis"). Its SHA-256 identifies the cluster.
+ * Genesis: the root of all trust, leaf 0 of group 0 (docs/reference/protocol.md "Genesis"). Its SHA-256 identifies the cluster.
  *
  * A genesis is valid if every operator, recovery and answer key in it has proven possession. Log and cosigner keys
  * prove it by signing the first checkpoint.

@@ -1,4 +1,4 @@
-/** Grants: namespace patterns and operations that a client may use, until a log time (docs/PROTOCOL.md "Grants"). */
+/** Grants: namespace patterns and operations that a client may use, until a log time (docs/reference/protocol.md "Grants"). */
 import { type Grant } from '@cipherlog/format'
 
 /** Whether a pattern covers a namespace: `orders` itself, `orders/*` everything below it, `*` everything. */

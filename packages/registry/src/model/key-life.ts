@@ -1,5 +1,5 @@
 /**
- * The life of key versions (docs/PROTOCOL.md "Key versions"): the active one is due to be replaced by rule, and old ones are
+ * The life of key versions (docs/reference/protocol.md "Key versions"): the active one is due to be replaced by rule, and old ones are
  * retired and destroyed.
  *
  * Invariant: no rule replaces a version by itself, because only a reader can make the next one.

@@ -1,5 +1,5 @@
 /**
- * Key versions of a keyset and their states (docs/PROTOCOL.md "Key versions"): pending → active → grace → decrypt-only,
+ * Key versions of a keyset and their states (docs/reference/protocol.md "Key versions"): pending → active → grace → decrypt-only,
  * and compromised from any of them. No event of rules 1 retires or destroys a version.
  *
  * Invariant: at most one version is active. No version with a higher epoch was ever activated.

@@ -1,5 +1,5 @@
 /**
- * Rules have a number (docs/ARCHITECTURE.md "Rules have a number"): it decides what a log allows, and code selects by
+ * Rules have a number (docs/internals/architecture.md "Rules have a number"): it decides what a log allows, and code selects by
  * it. The genesis fixes the first, the key operation `setRules` raises it; old numbers keep their meaning for ever.
  *
  * | rules | allow |

@@ -1,5 +1,5 @@
 /**
- * Opens the policy chain: from a pinned genesis to the cosigner set of every size (docs/PROTOCOL.md "Cosigner sets").
+ * Opens the policy chain: from a pinned genesis to the cosigner set of every size (docs/reference/protocol.md "Cosigner sets").
  *
  * Each set needs the signatures of k operators and a transition note with the quorums of the old and the new set. The
  * first set of a generation needs the operators' signatures only, because the old quorum may be lost. New operators need

@@ -1,5 +1,5 @@
 /**
- * Receipts (docs/PROTOCOL.md "Receipts") prove that a leaf stands in the log at a position, under a valid checkpoint.
+ * Receipts (docs/reference/protocol.md "Receipts") prove that a leaf stands in the log at a position, under a valid checkpoint.
  * Anyone with the trust policy can verify one offline, at any later time.
  *
  * A receipt shows the verdict that the replicas cosigned. Only an audit shows whether it was right, because the

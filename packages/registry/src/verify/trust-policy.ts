@@ -1,8 +1,8 @@
 /**
- * The trust policy: the trust that a client or auditor begins with (docs/PROTOCOL.md "Trust policy"). It never changes
+ * The trust policy: the trust that a client or auditor begins with (docs/reference/protocol.md "Trust policy"). It never changes
  * by itself.
  *
- * Nothing here has a default. An empty list of witnesses is a decision; docs/THREAT_MODEL.md says what it costs.
+ * Nothing here has a default. An empty list of witnesses is a decision; docs/reference/threat-model.md says what it costs.
  */
 import { CipherlogError, decode, encode, PolicyError, toHex } from '@cipherlog/core'
 import { trustPolicy as trustPolicyCodec, type TrustPolicy } from '@cipherlog/format'

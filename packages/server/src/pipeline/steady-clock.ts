@@ -1,5 +1,5 @@
 /**
- * The time for log stamps and expiry (docs/PROTOCOL.md "Log time"). Log time never goes back, so a clock that is ahead for a
+ * The time for log stamps and expiry (docs/reference/protocol.md "Log time"). Log time never goes back, so a clock that is ahead for a
  * moment would end values early, and stop log time until the real time has caught up. A jump forward therefore counts only
  * once it has lasted. Until then the time runs on from before the jump.
  */

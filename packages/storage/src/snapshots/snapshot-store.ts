@@ -1,5 +1,5 @@
 /**
- * A replica's snapshots (docs/formats/snapshot.md): whole ones, which it made or fetched, and at most one that it is
+ * A replica's snapshots (docs/reference/formats/snapshot.md): whole ones, which it made or fetched, and at most one that it is
  * fetching.
  *
  * Invariant: a snapshot in `list` was whole, durable and hashed when it was added. Every chunk is hashed again when it

@@ -1,5 +1,5 @@
 /**
- * The trail edge (docs/formats/snapshot.md): the part of the trail in a snapshot. With it a replica can append, publish
+ * The trail edge (docs/reference/formats/snapshot.md): the part of the trail in a snapshot. With it a replica can append, publish
  * and prove without the files of older leaves. A proof about a new leaf needs hashes to its left only from the last
  * tile of each level.
  */

@@ -1,5 +1,5 @@
 /**
- * A replica's trail: plain files that anyone can audit (docs/PROTOCOL.md "Trail"; https://c2sp.org/tlog-tiles).
+ * A replica's trail: plain files that anyone can audit (docs/reference/protocol.md "Trail"; https://c2sp.org/tlog-tiles).
  *
  * Every byte depends on the leaves and their positions alone, so a leaf that is written again after a restart gives the
  * same files. Leaves are buffered. `flush` writes them to disk, and only then may the database count them.

@@ -1,12 +1,12 @@
 /**
- * The write-ahead log of a replica. State and trail follow from it (docs/formats/wal.md).
+ * The write-ahead log of a replica. State and trail follow from it (docs/reference/formats/wal.md).
  *
  * Invariant: once `append` has resolved, its data survives a crash at any moment and is never cut. Damage to it is
  * repaired from the second copy of its header, or reported.
  */
 import type { EntryRef, HardState } from '@cipherlog/raft'
 
-/** What opening does about damage that no second copy on this disk repairs; docs/formats/wal.md "Damage". */
+/** What opening does about damage that no second copy on this disk repairs; docs/reference/formats/wal.md "Damage". */
 export type WalDamagePolicy =
   /** Cuts a torn tail, but only bytes that were certainly never acknowledged. Reports holes and doubts. The default. */
   | 'truncateToLastGood'
@@ -69,7 +69,7 @@ export interface WalDoubt {
   readonly known: readonly EntryRef[]
 }
 
-/** The end of a doubt. docs/formats/wal.md "Doubt" says how the replica learns these values. */
+/** The end of a doubt. docs/reference/formats/wal.md "Doubt" says how the replica learns these values. */
 export interface WalSettlement {
   /** Its term is at least `termAtLeast`, and later than every term in which this replica may have voted. */
   readonly hardState: HardState

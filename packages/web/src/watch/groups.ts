@@ -1,6 +1,6 @@
 /**
  * The groups of a cluster with many logs. Which groups there are, what they serve and who is in them is verified under a
- * checkpoint of the root log (docs/formats/group-directory.md). Who leads a group is the word of its members. What each member has
+ * checkpoint of the root log (docs/reference/formats/group-directory.md). Who leads a group is the word of its members. What each member has
  * published is verified, and must be part of one history.
  */
 import { CipherlogError, decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'

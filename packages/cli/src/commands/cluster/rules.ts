@@ -1,4 +1,4 @@
-/** `cipherlog rules`: shows the log's rules, or raises them (docs/ARCHITECTURE.md "Rules have a number"). */
+/** `cipherlog rules`: shows the log's rules, or raises them (docs/internals/architecture.md "Rules have a number"). */
 import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { contextOf, type Io } from '../../context.ts'

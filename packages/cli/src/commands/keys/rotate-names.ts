@@ -6,7 +6,7 @@ import { withOperator } from '../../session.ts'
 
 const aboutNames = `
 Who has the present key recognises names that he knows or guesses. From now on he recognises no name that is written, and no later
-change of an older one. Programs go on by themselves. Keep the rest secret by other means: docs/KEYS.md "Names".
+change of an older one. Programs go on by themselves. Keep the rest secret by other means: docs/operating/keys.md "Names".
 `
 
 export function addRotateNames(keys: Command, io: Io): void {

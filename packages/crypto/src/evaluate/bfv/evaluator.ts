@@ -1,7 +1,7 @@
 /**
  * Adds BFV ciphertexts. It uses SEAL's evaluator only and no key, so it cannot read them.
  *
- * Adding cannot fail (docs/PROTOCOL.md "Cells"), for three reasons. The build `node-seal/allows` accepts a transparent
+ * Adding cannot fail (docs/reference/protocol.md "Cells"), for three reasons. The build `node-seal/allows` accepts a transparent
  * result. All input has passed the gate. Every sum goes into another ciphertext, because a failed in-place addition
  * would change SEAL's accumulator. If something is thrown nevertheless, it is an {@link InvariantViolation}: a lack of
  * memory on one replica must stop the replica and not become a verdict. Equal input gives equal bytes on every machine.

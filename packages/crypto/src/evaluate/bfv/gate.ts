@@ -1,5 +1,5 @@
 /**
- * Cipherlog's own check in front of SEAL (docs/PROTOCOL.md "BFV trusts its writers"). SEAL also loads transparent,
+ * Cipherlog's own check in front of SEAL (docs/reference/protocol.md "BFV trusts its writers"). SEAL also loads transparent,
  * NTT-form, mod-switched, size-3 and compressed input, and input with trailing bytes. Here a ciphertext has exactly one
  * encoding.
  *

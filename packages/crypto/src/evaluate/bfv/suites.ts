@@ -1,5 +1,5 @@
 /**
- * The BFV parameter sets (suites 3 to 5; docs/PROTOCOL.md "BFV parameters"), with 128-bit security by SEAL's tables.
+ * The BFV parameter sets (suites 3 to 5; docs/reference/protocol.md "BFV parameters"), with 128-bit security by SEAL's tables.
  * The moduli stand here as numbers, because SEAL's own functions would choose other primes or another order.
  */
 import { blake2b256 } from '../../hash/digest.ts'

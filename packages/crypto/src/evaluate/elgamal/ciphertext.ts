@@ -1,5 +1,5 @@
 /**
- * ElGamal ciphertexts: c1 = r·G, c2 = m·G + r·PK; 128 bytes c1.x ‖ c1.y ‖ c2.x ‖ c2.y (docs/PROTOCOL.md "Points and
+ * ElGamal ciphertexts: c1 = r·G, c2 = m·G + r·PK; 128 bytes c1.x ‖ c1.y ‖ c2.x ‖ c2.y (docs/reference/protocol.md "Points and
  * proofs").
  *
  * Invariant: the sum of canonical ciphertexts is canonical, whatever its value. A cell may become the identity (a

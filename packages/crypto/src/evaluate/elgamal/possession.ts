@@ -1,5 +1,5 @@
 /**
- * Proof of possession of an ElGamal key: a non-interactive Schnorr proof (docs/PROTOCOL.md "Possession of ElGamal
+ * Proof of possession of an ElGamal key: a non-interactive Schnorr proof (docs/reference/protocol.md "Possession of ElGamal
  * keys"). 96 bytes T ‖ z with T = k·G (x ‖ y, 64 bytes), e = SHA-256(label ‖ 00 ‖ CBOR[cluster, keyset, keyEpoch, PK,
  * T]) mod L and z = k + e·sk mod L (32 bytes big-endian). The whole statement is hashed, so a proof is valid for one
  * key version only.

@@ -1,5 +1,5 @@
 /**
- * Moves ElGamal sums to another key without opening them (docs/PROTOCOL.md "Rekey"). With d = sk′ − sk, a reader of both
+ * Moves ElGamal sums to another key without opening them (docs/reference/protocol.md "Rekey"). With d = sk′ − sk, a reader of both
  * keys gives the shift E = (d/8 mod L)·c1 of each sum, and the sum becomes (c1, c2 + 8·E). One proof of equal logarithms
  * covers all shifts of a command:
  *

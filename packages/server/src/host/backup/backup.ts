@@ -1,5 +1,5 @@
 /**
- * Backups of a stopped replica (docs/PROTOCOL.md "Restore"). A backup holds the trail up to the published checkpoint,
+ * Backups of a stopped replica (docs/reference/protocol.md "Restore"). A backup holds the trail up to the published checkpoint,
  * the trails of older generations, and the wrapped keys that trails do not hold. In a cluster with many logs it also has
  * the trails of groups ({@link file://./group-backups.ts}).
  *

@@ -1,5 +1,5 @@
 /**
- * The apply note, in a file of its own (docs/formats/apply-note.md). Nothing that is signed depends on it. A damaged
+ * The apply note, in a file of its own (docs/reference/formats/apply-note.md). Nothing that is signed depends on it. A damaged
  * note counts as no note, and costs two more stops at an entry.
  */
 import { decode, DecodeError, encode, type Logger } from '@cipherlog/core'

@@ -124,6 +124,6 @@ test('each finding is a series while it lasts', async () => {
 })
 
 test('the manual explains every code', async () => {
-  const manual = await readFile(new URL('../../../../../docs/MONITORING.md', import.meta.url), 'utf8')
+  const manual = await readFile(new URL('../../../../../docs/operating/monitoring.md', import.meta.url), 'utf8')
   for (const code of problemCodes) expect(manual).toMatch(new RegExp(`^\\| [^|]*\`${code}\``, 'm'))
 })

@@ -1,6 +1,6 @@
 /**
  * The transport between replicas: framed TCP under mutual TLS, pinned to the keys of the members
- * (docs/formats/peer-frame.md). Each replica dials every other one, and sends on the connection that it dialled.
+ * (docs/reference/formats/peer-frame.md). Each replica dials every other one, and sends on the connection that it dialled.
  *
  * The transport may lose frames (no connection, full queue, broken connection). It never reorders or repeats the frames
  * of one connection. Raft needs no more. The sender of a frame is authenticated; the content is untrusted.

@@ -1,5 +1,5 @@
 /**
- * Keeps a replica from stopping at the same entry for ever (docs/PROTOCOL.md "Resource failures"). After three stops at
+ * Keeps a replica from stopping at the same entry for ever (docs/reference/protocol.md "Resource failures"). After three stops at
  * an entry under the same software, the replica does not try that entry again. It pauses before it, and Raft continues.
  *
  * If applying an entry throws, the entry is noted afterwards. A process that is killed (out of memory, a native abort)

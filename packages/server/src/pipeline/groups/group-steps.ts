@@ -3,7 +3,7 @@
  * others. The directory of the root log says who the members of a group are.
  *
  * Invariant: a node never begins a group that it has left. It could do so from an old log, and two groups would serve one
- * range (docs/PROTOCOL.md "Moving a group").
+ * range (docs/reference/protocol.md "Moving a group").
  */
 import { decode, equalBytes, toHex } from '@cipherlog/core'
 import { successorStart, type GroupEntry } from '@cipherlog/format'

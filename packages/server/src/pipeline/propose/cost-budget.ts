@@ -1,5 +1,5 @@
 /**
- * Bounds the work that a leader has admitted and not applied yet, in milliseconds (docs/PROTOCOL.md "Admission"). Above
+ * Bounds the work that a leader has admitted and not applied yet, in milliseconds (docs/reference/protocol.md "Admission"). Above
  * the bound a proposal is refused at once, so that queues stay short and a writer learns when to try again.
  *
  * The budget is fair between owners: while others wait too, no owner gets more than half. An owner without admitted

@@ -1,6 +1,6 @@
 /**
  * Checkpoints: the publisher signs the size of every batch record, exchanges cosignatures with the other replicas, and
- * publishes a checkpoint once a quorum has signed it (docs/PROTOCOL.md "Batches and checkpoints").
+ * publishes a checkpoint once a quorum has signed it (docs/reference/protocol.md "Batches and checkpoints").
  *
  * Invariants:
  * - A key signs only one root per origin and size, for ever. Size and root are durable before the signature is sent

@@ -1,4 +1,4 @@
-/** Lists the key envelopes of a keyset, for readers who encrypt their keys for a newer version (docs/PROTOCOL.md "Rewrapping"). */
+/** Lists the key envelopes of a keyset, for readers who encrypt their keys for a newer version (docs/reference/protocol.md "Rewrapping"). */
 import { encode, equalBytes } from '@cipherlog/core'
 import { keyEnvelope, readCalls } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'

@@ -1,5 +1,5 @@
 /**
- * Receipts of commands in groups (docs/formats/receipt.md): the group's checkpoint, with the root log's word about who signs
+ * Receipts of commands in groups (docs/reference/formats/receipt.md): the group's checkpoint, with the root log's word about who signs
  * it.
  */
 import { CipherlogError, decode, encode, equalBytes } from '@cipherlog/core'

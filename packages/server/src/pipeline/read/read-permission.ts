@@ -2,7 +2,7 @@
  * Decides which contents a reader gets. Contents of a public namespace are for anybody. Those of other namespaces are
  * for clients with a grant for the operation `read` there. The right to write includes no right to read.
  *
- * A reader proves its identity by signing the request itself (docs/PROTOCOL.md "Reads"). The replica answers only after
+ * A reader proves its identity by signing the request itself (docs/reference/protocol.md "Reads"). The replica answers only after
  * it has applied every entry that was acknowledged before, so a revocation takes effect at once on every replica.
  * Grants are checked again for each leaf of a watch, which therefore ends its contents as soon as the replica has
  * applied the revocation.

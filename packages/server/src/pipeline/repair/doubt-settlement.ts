@@ -1,6 +1,6 @@
 /**
  * Makes a replica certain again whose disk lost entries or votes. The replica takes over the log of a confirmed leader,
- * or the longest log of all others, and a term above every vote that it may have given. docs/formats/wal.md "Doubt"
+ * or the longest log of all others, and a term above every vote that it may have given. docs/reference/formats/wal.md "Doubt"
  * describes the procedure and its reasons.
  *
  * Invariant: the replica gives no vote and acknowledges no entry until `run` resolves. After a crash the entries

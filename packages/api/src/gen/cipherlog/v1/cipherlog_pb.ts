@@ -1,4 +1,4 @@
-// The API of a replica. Everything signed, hashed or proven is opaque bytes in the formats of docs/formats: nothing
+// The API of a replica. Everything signed, hashed or proven is opaque bytes in the formats of docs/reference/formats: nothing
 // here needs to be believed, and protobuf is never what somebody signed. The signed word of a replica (`applied`) and
 // the checkpoints, proofs and events are verified by the client. Fields are only ever added.
 
@@ -75,7 +75,7 @@ export const ProposeRequestSchema: GenMessage<ProposeRequest> = /*@__PURE__*/
  */
 export type Answer = Message<"cipherlog.v1.Answer"> & {
   /**
-   * CBOR [applied, signature], docs/formats/applied.md: this replica's signed word.
+   * CBOR [applied, signature], docs/reference/formats/applied.md: this replica's signed word.
    *
    * @generated from field: bytes applied = 1;
    */
@@ -1355,7 +1355,7 @@ export type GetGroupsResponse = Message<"cipherlog.v1.GetGroupsResponse"> & {
   proof: Uint8Array[];
 
   /**
-   * docs/formats/group-directory.md, in order of their numbers.
+   * docs/reference/formats/group-directory.md, in order of their numbers.
    *
    * @generated from field: repeated bytes entries = 4;
    */
@@ -1427,7 +1427,7 @@ export type GetCheckpointResponse = Message<"cipherlog.v1.GetCheckpointResponse"
   checkpoint: string;
 
   /**
-   * docs/formats/policy-chain.md.
+   * docs/reference/formats/policy-chain.md.
    *
    * @generated from field: bytes policy_chain = 2;
    */
@@ -1491,7 +1491,7 @@ export const GetReceiptRequestSchema: GenMessage<GetReceiptRequest> = /*@__PURE_
  */
 export type GetReceiptResponse = Message<"cipherlog.v1.GetReceiptResponse"> & {
   /**
-   * docs/formats/receipt.md.
+   * docs/reference/formats/receipt.md.
    *
    * @generated from field: bytes receipt = 1;
    */
@@ -1507,7 +1507,7 @@ export const GetReceiptResponseSchema: GenMessage<GetReceiptResponse> = /*@__PUR
 
 /**
  * Who asks for contents of a namespace that is not public: a client whose grants name the operation `read` there. It signs
- * the very request, docs/formats/read-request.md. Absent: a stranger, who is given what is public.
+ * the very request, docs/reference/formats/read-request.md. Absent: a stranger, who is given what is public.
  *
  * @generated from message cipherlog.v1.SignedReader
  */
@@ -2144,7 +2144,7 @@ export type GetCellResponse = Message<"cipherlog.v1.GetCellResponse"> & {
   found: boolean;
 
   /**
-   * docs/formats/cell.md.
+   * docs/reference/formats/cell.md.
    *
    * @generated from field: bytes cell_proof = 2;
    */
@@ -2252,7 +2252,7 @@ export type ListCellsResponse_Cell = Message<"cipherlog.v1.ListCellsResponse.Cel
   key: Uint8Array;
 
   /**
-   * Sealed cell names, docs/formats/command-arguments.md. Any may be wrong; none: no client has named the cell.
+   * Sealed cell names, docs/reference/formats/command-arguments.md. Any may be wrong; none: no client has named the cell.
    *
    * @generated from field: repeated bytes names = 2;
    */
@@ -2295,7 +2295,7 @@ export const GetEnvelopeRequestSchema: GenMessage<GetEnvelopeRequest> = /*@__PUR
  */
 export type GetEnvelopeResponse = Message<"cipherlog.v1.GetEnvelopeResponse"> & {
   /**
-   * docs/formats/key-envelope.md.
+   * docs/reference/formats/key-envelope.md.
    *
    * @generated from field: bytes fixed = 1;
    */
@@ -2439,7 +2439,7 @@ export const GetErasuresRequestSchema: GenMessage<GetErasuresRequest> = /*@__PUR
  */
 export type GetErasuresResponse = Message<"cipherlog.v1.GetErasuresResponse"> & {
   /**
-   * Signed by the replica: docs/formats/erasure-statement.md. Empty: nothing was erased in this log yet, or the first erasure
+   * Signed by the replica: docs/reference/formats/erasure-statement.md. Empty: nothing was erased in this log yet, or the first erasure
    * is under way.
    *
    * @generated from field: bytes statement = 1;
@@ -2544,7 +2544,7 @@ export type GetSessionResponse = Message<"cipherlog.v1.GetSessionResponse"> & {
   open: OpenSession[];
 
   /**
-   * CBOR [applied, signature], docs/formats/applied.md: this replica's signed word for what was applied last in the session
+   * CBOR [applied, signature], docs/reference/formats/applied.md: this replica's signed word for what was applied last in the session
    * that was asked for. Of a session that ended only while the replica remembers it; else empty.
    *
    * @generated from field: bytes last_answer = 3;
@@ -2576,7 +2576,7 @@ export type FindCommandRequest = Message<"cipherlog.v1.FindCommandRequest"> & {
   namespace: string;
 
   /**
-   * As it stands in the command's arguments, docs/formats/command-arguments.md: 32 bytes.
+   * As it stands in the command's arguments, docs/reference/formats/command-arguments.md: 32 bytes.
    *
    * @generated from field: bytes idempotency_key = 3;
    */
