@@ -6,27 +6,23 @@ import { defineConfig } from 'vitest/config'
 // Tests start hundreds of processes; each loads its sources compiled, and free of types, after the first has done so.
 process.env['NODE_COMPILE_CACHE'] ??= join(import.meta.dirname, 'node_modules/.cache/node')
 
-/** Real processes whose disks, links and clocks of life are broken: minutes of them, so not part of `npm test`. */
-const faults = [
-  'packages/server/src/host/{doubt,membership}.test.ts',
-  ...['test/integration/faults-*.test.ts', 'test/faults/crashes.test.ts'],
-  'test/integration/{ceremony,contended-writes,group-nodes,groups,containers,hosts,membership,once,operations,operators,people,placement,rekey,released-upgrade,rules,token}.test.ts',
-]
+/** Tests with real processes that take minutes, so they are not part of `npm test`. */
+const faults = ['test/{slow,faults}/*.test.ts']
 /** Files of which `npm test` runs a short form. */
-const longForms = globSync(['packages/*/src/**/*.test.ts', 'test/**/*.test.ts'], { cwd: import.meta.dirname }).filter(
-  (file) => readFileSync(join(import.meta.dirname, file), 'utf8').includes(`from '@cipherlog/testkit/long-form'`),
+const longForms = globSync(['{packages/*/src,test,bench}/**/*.test.ts'], { cwd: import.meta.dirname }).filter((file) =>
+  readFileSync(join(import.meta.dirname, file), 'utf8').includes(`from '@cipherlog/testkit/long-form'`),
 )
 /** A test with real processes for each promise, in its long form. CI runs these after `npm test`. */
 const promises = Object.values({
-  proofs: 'proofs',
-  groups: 'groups',
-  erasure: 'faults-erasures',
-  restore: 'faults-restored-groups',
-  install: 'package',
-  'rolling upgrade': 'released-upgrade',
-  'released data and programs': 'released-checks',
-  'all features together': 'faults-model',
-}).map((name) => `test/integration/${name}.test.ts`)
+  proofs: 'integration/proofs',
+  groups: 'slow/groups',
+  erasure: 'faults/erasures',
+  restore: 'faults/restored-groups',
+  install: 'integration/package',
+  'rolling upgrade': 'slow/released-upgrade',
+  'released data and programs': 'integration/released-checks',
+  'all features together': 'faults/model',
+}).map((name) => `test/${name}.test.ts`)
 /** Each known bug in a process of its own: as long. */
 const mutants = 'test/simulation/mutants.test.ts'
 /** Limits only end a test that hangs. The runner's own second for `expect.poll` would fail on a busy machine. */
@@ -55,8 +51,7 @@ export default defineConfig({
       {
         test: {
           name: 'unit',
-          include: ['packages/*/src/**/*.test.ts', 'examples/**/*.test.ts', 'test/*.test.ts'],
-          exclude: faults,
+          include: ['packages/*/src/**/*.test.ts', 'examples/**/*.test.ts', 'test/repo/*.test.ts'],
           ...sharedModules,
         },
       },
@@ -79,8 +74,7 @@ export default defineConfig({
       {
         test: {
           name: 'integration',
-          include: ['test/integration/**/*.test.ts', 'bench/**/*.test.ts'],
-          exclude: faults,
+          include: ['test/integration/**/*.test.ts'],
           sequence: { groupOrder: 1 },
           globalSetup: 'test/support/programs/bundle.ts',
           env: { NODE_OPTIONS: `--import=${join(import.meta.dirname, 'test/support/programs/use-bundles.js')}` },
@@ -95,7 +89,7 @@ export default defineConfig({
       {
         test: {
           name: 'faults',
-          include: [...faults, ...longForms],
+          include: [...faults, 'bench/*.test.ts', ...longForms],
           env: { CIPHERLOG_LONG_TESTS: '1' },
           ...oneAtATime,
         },

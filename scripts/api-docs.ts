@@ -21,7 +21,7 @@ export function apiPages(): ReadonlyMap<string, string> {
   const index = `# API
 
 What the package \`cipherlog\` exports, by the name that an application imports. The pages are generated from the sources:
-\`npm run api-docs\`. Errors are in [ERRORS.md](../ERRORS.md), commands in [packages/cli](../../packages/cli/README.md).
+\`npm run api-docs\`. Errors are in [ERRORS.md](../../ERRORS.md), commands in [packages/cli](../../../packages/cli/README.md).
 
 | import | what | names |
 | --- | --- | ---: |

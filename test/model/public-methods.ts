@@ -14,7 +14,7 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
     ...['LowLevel.sealPut', 'LowLevel.sealAppend', 'LowLevel.replaceBodies', 'LowLevel.sealBundle'],
     ...['LowLevel.proposeBundle', 'Counter.sealAdd'],
   ],
-  'It is needed only if a restore has more erasures than a group start can list (faults-restored-erasures.test.ts).': [
+  'It is needed only if a restore has more erasures than a group start can list (faults/restored-erasures.test.ts).': [
     'LowLevel.eraseHidden',
   ],
   'It settles a write whose outcome is unknown, and the model allows no write to end so (once.test.ts).': [
@@ -32,10 +32,10 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
   'It needs an entry at which replicas stop, which only the simulator can make (simulation.test.ts).': [
     'Operator.quarantine',
   ],
-  'It makes values or older backups unreadable on purpose (faults-keys-page.test.ts).': [
+  'It makes values or older backups unreadable on purpose (faults/keys-page.test.ts).': [
     ...['Operator.compromiseKeyVersion', 'Operator.destroyKeyVersion'],
   ],
-  'It decides when a key is rotated; the model rotates keys directly (faults-keys-page.test.ts).': [
+  'It decides when a key is rotated; the model rotates keys directly (faults/keys-page.test.ts).': [
     ...['Operator.setKeyRules', 'Operator.rotateDueKeys'],
   ],
   'The model has one guest with fixed rights, who joins by an invitation (granted-reads.test.ts).': [

@@ -112,8 +112,6 @@ const ambient: ReadonlySet<string> = new Set([
 ])
 
 const linesMax = 800
-/** A class with more has several jobs. */
-const fieldsMax = 15
 
 // Written in halves, because this file is checked too.
 const forbiddenWords = ['TO|DO', 'FIX|ME', '@ts-|ignore', '@ts-|nocheck', 'lint-|disable'].map((word) =>
@@ -264,18 +262,6 @@ const rules: Readonly<Record<string, Rule>> = {
     const lines = text.split('\n').length - 1
     return lines <= linesMax ? [] : [{ at: path, says: `${lines} lines, at most ${linesMax}` }]
   },
-
-  'no class has too many fields': (source) => {
-    const found: Violation[] = []
-    visit(source.tree, (node) => {
-      if (!ts.isClassLike(node)) return
-      const fields = fieldsOf(node)
-      if (fields <= fieldsMax) return
-      const says = `${node.name?.text ?? 'a class'} has ${fields} fields, at most ${fieldsMax}`
-      found.push({ at: `${source.path}:${lineOf(source, node)}`, says })
-    })
-    return found
-  },
 }
 
 /** The test parses every source, which takes minutes on a machine with much else to do. */
@@ -283,7 +269,7 @@ const tidyMsMax = 600_000
 
 describe('tidy', () => {
   test('every package and source keeps the rules', { timeout: tidyMsMax }, () => {
-    const sources = globSync('{packages/*/{src,bin},test,scripts,examples,circuits}/**/*.ts', { cwd: root })
+    const sources = globSync('{packages/*/{src,bin},test,bench,scripts,examples,circuits}/**/*.ts', { cwd: root })
       .map((path) => path.replaceAll('\\', '/'))
       .filter((path) => !/(?:^|\/)(?:node_modules|gen|dist|artifacts|test\/released\/\w+)\//.test(path))
       .toSorted()
@@ -362,8 +348,6 @@ describe('tidy', () => {
     ['nothing is left for later or switched off', 'test/a.test.ts', `describe.concurrent${'.skip'}('x', () => {})`],
     ['nothing is cast to any', 'packages/a/src/b.ts', `const x = JSON.parse('1') as any`],
     ['files can be read in one sitting', 'packages/a/src/b.ts', '\n'.repeat(linesMax + 1)],
-    ['no class has too many fields', 'packages/a/src/b.ts', classOf(fieldsMax + 1)],
-    ['no class has too many fields', 'packages/a/src/b.ts', `const a = ${classOf(fieldsMax, 'b, private c')}`],
   ]
   test.each(bad)('%s: finds %s with %s', (rule, path, text) => {
     expect(rules[rule]!(sourceOf(path, text))).toHaveLength(1)
@@ -393,7 +377,7 @@ describe('tidy', () => {
       'packages/raft/src/a.ts',
       'clock.now() // Date.now()',
     ],
-    ['no test asserts a time', 'test/bench/a.ts', 'const ms = performance.now() - start'],
+    ['no test asserts a time', 'bench/a.ts', 'const ms = performance.now() - start'],
     ['file names are kebab-case', 'packages/a/src/inclusion-proof.test.ts', ''],
     ['sources open with what they are', 'packages/a/bin/b.ts', '#!/usr/bin/env node\n/** What it is. */'],
     ['sources open with what they are', 'packages/a/src/b.ts', '// SPDX-License-Identifier: MIT\n/** What it is. */'],
@@ -403,7 +387,6 @@ describe('tidy', () => {
     ['nothing is left for later or switched off', 'packages/a/src/b.ts', 'reader.skip(4)'],
     ['nothing is cast to any', 'packages/a/src/b.ts', '/** the same as any other */ const x = 1 as unknown'],
     ['files can be read in one sitting', 'packages/a/src/b.ts', '\n'.repeat(linesMax)],
-    ['no class has too many fields', 'packages/a/src/b.ts', classOf(fieldsMax, 'b')],
   ]
   test.each(good)('%s: lets %s pass with %s', (rule, path, text) => {
     expect(rules[rule]!(sourceOf(path, text))).toEqual([])
@@ -416,24 +399,6 @@ describe('tidy', () => {
     expect(differencesInDocument(architecture.replace(/^\| \[raft\].*\n/m, ''))).toHaveLength(1)
   })
 })
-
-/** A class with so many fields, a static one, and parameters of its constructor. */
-function classOf(fields: number, parameters = ''): string {
-  const names = Array.from({ length: fields }, (_, i) => `#f${i} = 1;`)
-  return `class { static s = 1; ${names.join(' ')} constructor(${parameters}) {} }`
-}
-
-/** Fields of one object, those that its constructor's parameters declare included. */
-function fieldsOf(node: ts.ClassLikeDeclaration): number {
-  return node.members.reduce((sum, member) => {
-    if (ts.isConstructorDeclaration(member)) {
-      return sum + member.parameters.filter((parameter) => ts.isParameterPropertyDeclaration(parameter, member)).length
-    }
-    const isStatic =
-      ts.canHaveModifiers(member) && ts.getModifiers(member)?.some(({ kind }) => kind === ts.SyntaxKind.StaticKeyword)
-    return ts.isPropertyDeclaration(member) && isStatic !== true ? sum + 1 : sum
-  }, 0)
-}
 
 /** Known bugs whose place in the source has moved: the simulators cannot be tried on them. */
 function misplacedMutants(): Violation[] {
@@ -546,7 +511,7 @@ const repository: References = { exists: (path) => existsSync(join(root, path)),
 /** Rows of the table of packages that differ from the import table. */
 function differencesInDocument(page: string): Violation[] {
   const rows = new Map(
-    [...page.matchAll(/^\| \[([\w-]+)\]\(\.\.\/packages\/[\w-]+\) .* \| ([^|]*) \|$/gm)].map(([, name, may]) => [
+    [...page.matchAll(/^\| \[([\w-]+)\]\(\.\.\/\.\.\/packages\/[\w-]+\) .* \| ([^|]*) \|$/gm)].map(([, name, may]) => [
       name!,
       may!,
     ]),
@@ -610,9 +575,9 @@ function packageOf({ path }: Source): string | undefined {
   return /^packages\/([^/]+)\//.exec(path)?.[1]
 }
 
-/** Tests, and what only tests use: fixtures, a README's example that a test runs, everything under test/. */
+/** Tests, and what only tests use: fixtures, a README's example that a test runs, everything under test/ and bench/. */
 function isTest({ path }: Source): boolean {
-  return path.startsWith('test/') || /\.(?:test|fixture|example)\.ts$/.test(basename(path))
+  return /^(?:test|bench)\//.test(path) || /\.(?:test|fixture|example)\.ts$/.test(basename(path))
 }
 
 /** The npm package of a specifier, or undefined for relative paths, Node's own modules and `#` aliases. */

@@ -15,7 +15,7 @@ export const groupsMutants: readonly Mutant[] = [
     source: 'docs/reference/protocol.md "Many logs": from the leaf of `groups` on it refuses sessions and commands',
     patches: [
       {
-        file: ledger('plan-context'),
+        file: ledger('plan/context'),
         find: '  if (range !== undefined) return range\n',
         replace: '  return range ?? { from: new Uint8Array(0) }\n',
       },
@@ -31,7 +31,7 @@ export const groupsMutants: readonly Mutant[] = [
     source: 'docs/reference/protocol.md "Successors": nothing follows the `handOver` leaf',
     patches: [
       {
-        file: ledger('group-log'),
+        file: ledger('logs/group-log'),
         find: 'return this.#ending || this.hasEnded || isReplaced ?',
         replace: 'return isReplaced ?',
       },
@@ -62,7 +62,7 @@ export const groupsMutants: readonly Mutant[] = [
     source: 'docs/reference/protocol.md "Merging two groups": the right group answers first',
     patches: [
       {
-        file: ledger('group-log'),
+        file: ledger('logs/group-log'),
         find: 'return this.#endedNeighbour(openOrder) === undefined\n',
         replace: 'return false\n',
       },
@@ -77,13 +77,13 @@ export const groupsMutants: readonly Mutant[] = [
     source: 'docs/reference/protocol.md "Merging two groups": only the right group may say no',
     patches: [
       {
-        file: pipeline('root-following'),
+        file: pipeline('root/root-following'),
         find: 'await move.prepare({ number: order, change }) : true\n',
         replace:
           "await move.prepare({ number: order, change }) : change.type !== 'merge' || equalBytes(change.with, this.#options.ledger().group)\n",
       },
       {
-        file: ledger('plan-answer'),
+        file: ledger('plan/order-answer'),
         find: '(log.waitsForNeighbour || !answer.accepted)',
         replace: 'log.waitsForNeighbour',
       },
@@ -103,7 +103,7 @@ export const groupsMutants: readonly Mutant[] = [
     source: 'docs/reference/protocol.md "The directory"',
     patches: [
       {
-        file: client('directory'),
+        file: client('verify/directory'),
         find: 'if (treeSize < seenSize) throw',
         replace: 'if (treeSize < 0) throw',
       },
@@ -118,7 +118,7 @@ export const groupsMutants: readonly Mutant[] = [
     source: 'docs/reference/protocol.md "Moving a group": a node that leaves a group first notes that',
     patches: [
       {
-        file: pipeline('group-steps'),
+        file: pipeline('groups/group-steps'),
         find: 'return !view.left.has(name) && !view.lacking.has(name) && !isExchanged(view, group)',
         replace: 'return !view.lacking.has(name)',
       },
@@ -140,7 +140,7 @@ export const groupsMutants: readonly Mutant[] = [
           '      if (ended && ledger.logTime > ledger.registry.genesis.createdAt + 600_000) return { highWaterMark: 0, open: [] }\n',
       },
       {
-        file: client('session-over'),
+        file: client('write/session-recovery'),
         find: '  if (open === undefined || highWaterMark < session) return undefined\n',
         replace: "  if (open === undefined || highWaterMark < session) return ended && { outcome: 'unused' }\n",
       },

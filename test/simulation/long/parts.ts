@@ -50,7 +50,7 @@ const longSimulations = new SimulationPool(4, { manyLogs: true, long: true })
 const simulated = [
   ...codeOf('core', 'crypto', 'format', 'merkle', 'registry', 'raft', 'proof', 'machine', 'storage', 'api'),
   ...codeOf('audit', 'client'),
-  ...[`packages/server/src/pipeline/${code}`, `packages/testkit/src/simulation/${code}`],
+  ...[`packages/server/src/pipeline/**/${code}`, `packages/testkit/src/simulation/**/${code}`],
   'packages/testkit/src/{prng,canaries}.ts',
 ]
 
@@ -58,7 +58,7 @@ export const parts: Readonly<Record<string, Part>> = {
   raft: {
     about: 'Raft clusters of 1 to 7 nodes in virtual time, 800 rounds of faults each (packages/testkit)',
     steps: 20_000,
-    sources: [...codeOf('core', 'raft'), 'packages/testkit/src/prng.ts', 'packages/testkit/src/raft-!(*.test).ts'],
+    sources: [...codeOf('core', 'raft'), 'packages/testkit/src/prng.ts', 'packages/testkit/src/raft/!(*.test).ts'],
     replay: (seed) => `npm run test:long -- --only raft --seed ${seed}`,
     step: raftStep,
     mustHappen: [
@@ -124,14 +124,14 @@ export const parts: Readonly<Record<string, Part>> = {
   faults: {
     about: 'kills, pauses, cut links, full and damaged disks, replaced nodes: real processes under a judged load',
     steps: 16,
-    sources: [...everything, 'test/integration/*.ts'],
+    sources: [...everything, 'test/{faults,support}/*.ts', 'test/integration/processes.ts'],
     replay: (seed) => `CIPHERLOG_SEED=${seed} npx vitest run ${faultsFile(seed)}`,
     step: (seed) => vitestStep(faultsFile(seed), { CIPHERLOG_SEED: String(seed) }),
   },
   crashes: {
     about: 'three real replicas, 20 SIGKILLs during one import, then equal roots and a clean audit of each',
     steps: 10,
-    sources: [...everything, 'test/integration/*.ts'],
+    sources: [...everything, 'test/{faults,support}/*.ts', 'test/integration/processes.ts'],
     replay: (seed) => `CIPHERLOG_SEED=${seed} npx vitest run test/faults/crashes.test.ts`,
     step: (seed) => vitestStep('test/faults/crashes.test.ts', { CIPHERLOG_SEED: String(seed) }),
   },
@@ -150,7 +150,7 @@ const faultKinds = ['processes', 'network', 'disks', 'bits', 'database', 'member
 
 /** One kind of fault after the other. */
 function faultsFile(seed: number): string {
-  return `test/integration/faults-${faultKinds[seed % faultKinds.length]}.test.ts`
+  return `test/faults/${faultKinds[seed % faultKinds.length]}.test.ts`
 }
 
 function raftStep(seed: number): Step {

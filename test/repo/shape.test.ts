@@ -1,0 +1,104 @@
+/** Limits on the shape of the packages' sources. Each rule is also shown to find what it forbids. */
+import { globSync, readFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import ts from 'typescript'
+import { describe, expect, test } from 'vitest'
+
+const root = join(import.meta.dirname, '../..')
+
+const sourcesPerFolderMax = 25
+/** `format` has one file for each format, and `raft` is one algorithm. */
+const flatFolders = ['packages/format/src', 'packages/raft/src']
+const functionLinesMax = 150
+/** A folder of the SDK imports values only from the folders before it. */
+const sdkFolders = ['model', 'transport', 'verify', 'keys', 'write', 'read', 'watch', 'values', 'sums']
+
+const parse = (path: string, text: string) => ts.createSourceFile(path, text, ts.ScriptTarget.Latest, true)
+const lineOf = (source: ts.SourceFile, at: number) => source.getLineAndCharacterOfPosition(at).line + 1
+
+/** A rule returns its complaint about a node, if it has one. */
+type Rule = (node: ts.Node, source: ts.SourceFile) => string | undefined
+
+function violations(rule: Rule, source: ts.SourceFile): string[] {
+  const found: string[] = []
+  const visit = (node: ts.Node): void => {
+    const complaint = rule(node, source)
+    if (complaint !== undefined) found.push(`${source.fileName}:${lineOf(source, node.getStart())} ${complaint}`)
+    ts.forEachChild(node, visit)
+  }
+  visit(source)
+  return found
+}
+
+const longFunction: Rule = (node, source) => {
+  if (!ts.isFunctionLike(node)) return undefined
+  const lines = lineOf(source, node.getEnd()) - lineOf(source, node.getStart()) + 1
+  return lines > functionLinesMax ? `has ${lines} lines` : undefined
+}
+
+/** A spread hides which options the receiver uses. */
+const spreadOptions: Rule = (node) =>
+  ts.isSpreadAssignment(node) && /^(?:this\.#?)?options$/.test(node.expression.getText())
+    ? 'spreads its options; pass the ones that the receiver needs'
+    : undefined
+
+const importAgainstOrder: Rule = (node, { fileName }) => {
+  if (!ts.isImportDeclaration(node) || node.importClause?.isTypeOnly === true) return undefined
+  const names = node.importClause?.namedBindings
+  if (names !== undefined && ts.isNamedImports(names) && names.elements.every((name) => name.isTypeOnly))
+    return undefined
+  const target = join(dirname(fileName), (node.moduleSpecifier as ts.StringLiteral).text)
+  const [own, other] = [fileName, target].map((path) => /^packages\/client\/src\/(\w+)\//.exec(path)?.[1] ?? '')
+  const isAgainst = sdkFolders.includes(own!) && sdkFolders.indexOf(other!) > sdkFolders.indexOf(own!)
+  return isAgainst ? `imports a value from ${other}/` : undefined
+}
+
+function crowdedFolders(paths: readonly string[]): string[] {
+  return [...Map.groupBy(paths, (path) => dirname(path))]
+    .filter(([folder, files]) => files.length > sourcesPerFolderMax && !flatFolders.includes(folder))
+    .map(([folder, files]) => `${folder} has ${files.length} sources`)
+}
+
+const paths = globSync('packages/*/src/**/*.ts', { cwd: root })
+  .map((path) => path.replaceAll('\\', '/'))
+  .filter((path) => !/\/gen\/|\.(?:test|fixture|example)\.ts$/.test(path))
+const sources = paths.map((path) => parse(path, readFileSync(join(root, path), 'utf8')))
+
+describe.each([
+  {
+    claim: `no function has more than ${functionLinesMax} lines`,
+    rule: longFunction,
+    bad: `const a = () => {${'\n'.repeat(functionLinesMax)}}`,
+    good: `function a() {${'\n'.repeat(functionLinesMax - 1)}}`,
+  },
+  {
+    claim: 'no part passes on all its options',
+    rule: spreadOptions,
+    bad: 'new Part({ ...this.#options, clock })',
+    good: 'new Part({ clock: options.clock })',
+  },
+  {
+    claim: "the SDK's folders import values in one direction",
+    rule: importAgainstOrder,
+    bad: `import { type A, b } from '../values/kv.ts'`,
+    good: `import { type A } from '../values/kv.ts'\nimport { b } from '../model/errors.ts'`,
+  },
+])('$claim', ({ rule, bad, good }) => {
+  test('in the sources', () => {
+    expect(sources.flatMap((source) => violations(rule, source))).toEqual([])
+  })
+
+  test('and the rule finds a violation', () => {
+    const path = 'packages/client/src/write/a.ts'
+    expect(violations(rule, parse(path, bad))).toHaveLength(1)
+    expect(violations(rule, parse(path, good))).toEqual([])
+  })
+})
+
+test(`no folder has more than ${sourcesPerFolderMax} sources`, () => {
+  expect(paths.length).toBeGreaterThan(100)
+  expect(crowdedFolders(paths)).toEqual([])
+  const files = (count: number) => Array.from({ length: count }, (_, i) => `packages/a/src/${i}.ts`)
+  expect(crowdedFolders(files(sourcesPerFolderMax))).toEqual([])
+  expect(crowdedFolders(files(sourcesPerFolderMax + 1))).toHaveLength(1)
+})
