@@ -10,7 +10,7 @@ import { type Scenario, type Step } from './scenario.ts'
 import { Scene } from './scene.ts'
 import { Cluster, copyTemplate } from './world/cluster.ts'
 import { type Host } from './world/hosts.ts'
-import { eventually, sleep } from './world/sleep.ts'
+import { sleep } from './world/sleep.ts'
 
 export interface Failure {
   /** The operation or final check. */
@@ -56,8 +56,7 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
     await copyTemplate(host, scratch, scenario, cluster.directory)
     await guarded('start', async () => {
       await cluster.start()
-      // The copy has rested for a while, and clients refuse its checkpoint until the nodes have signed it again.
-      await eventually(() => scene.handle('veteran'))
+      await scene.handle('veteran')
       await scene.handle('admin')
     })
     let change: Promise<void> | undefined

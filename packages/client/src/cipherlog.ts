@@ -56,7 +56,7 @@ import { nodeDial } from './node/node-connection.ts'
 import { type TlsTrust } from './node/http2-session.ts'
 import { learnNameKeys } from './keys/name-keys.ts'
 import { LazyProver, type AmountProver } from './sums/prover.ts'
-import { readWithinLimits } from './transport/read-retries.ts'
+import { despitePassingFaults, lacksQuorum, readWithinLimits } from './transport/read-retries.ts'
 import { ReadSigner } from './transport/read-signer.ts'
 import { readLog, type LogPage, type ReadOptions } from './watch/read-log.ts'
 import { Reader } from './read/reader.ts'
@@ -272,7 +272,7 @@ export class Cipherlog {
   }
 
   /**
-   * Connects, and proves the registry before it returns.
+   * Connects, and proves the registry before it returns. If no quorum has signed lately, it waits for `timeoutMs` or `readMsMax`.
    * @throws TypeError, RangeError on invalid options.
    * @throws PolicyError `ERR_KEY_UNPROVEN`, `ERR_POLICY_*`; VerificationError `ERR_VERIFY_*`: the endpoints serve
    *   another log than the trust policy names, or serve it incorrectly.
@@ -300,7 +300,10 @@ export class Cipherlog {
       ...(options.keyring && { learn: (registry) => learnNameKeys(options.keyring!, registry) }),
     })
     try {
-      await withinLimits(clock, { timeoutMs, signal }, () => view.refresh())
+      // Other faults are not retried here, so that a wrong address is reported within seconds.
+      await withinLimits(clock, { timeoutMs, signal }, (limits) =>
+        despitePassingFaults(replicas, { timeoutMs, signal: limits?.signal }, () => view.refresh(), lacksQuorum),
+      )
       return new Cipherlog(others, { replicas, view, clock })
     } catch (error) {
       replicas.close()

@@ -2,7 +2,7 @@
  * Repeats reads that fail for a reason that passes by itself, such as an election, a restart or a split, until the deadline of
  * the call. A read has many steps, and each of them may give up early. This is the one place that knows the caller's deadline.
  */
-import { CipherlogError, sleep } from '@cipherlog/core'
+import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
 import { eachWithinLimits, withinLimits, type CallOptions } from '../model/deadline.ts'
 import { logEnded } from '../write/delivery.ts'
 import { faultOf, type Replicas } from './replicas.ts'
@@ -10,19 +10,27 @@ import { faultOf, type Replicas } from './replicas.ts'
 /** Whether the same read may succeed later although neither the caller nor an operator has changed anything. */
 export function passesByItself(error: unknown): boolean {
   if (!(error instanceof CipherlogError) || error.code === 'ERR_UNIMPLEMENTED') return false
-  const lacksQuorum = error.code === 'ERR_KEY_UNPROVEN' && error.details['because'] === 'no-quorum'
-  return lacksQuorum || error.code === logEnded || faultOf(error) === 'passing'
+  return lacksQuorum(error) || error.code === logEnded || faultOf(error) === 'passing'
+}
+
+/** Whether the newest checkpoint is too old although the clocks are right, as it is for a moment after a cluster has started. */
+export function lacksQuorum(error: unknown): boolean {
+  return (
+    error instanceof CipherlogError && error.code === 'ERR_KEY_UNPROVEN' && error.details['because'] === 'no-quorum'
+  )
 }
 
 /**
  * Runs `read` until it succeeds, fails for good, or the time is over.
  * @param options.timeoutMs - after this time the error is the last fault; default: `readMsMax`.
  * @param read - its signal aborts when nobody waits for the result any more.
+ * @param passes - selects the faults after which the read is repeated.
  */
 export async function despitePassingFaults<T>(
   replicas: Replicas,
   { timeoutMs = replicas.readMsMax, signal }: CallOptions,
   read: (signal: AbortSignal | undefined) => Promise<T>,
+  passes: (error: unknown) => boolean = passesByItself,
 ): Promise<T> {
   const { clock } = replicas
   const deadline = clock.monotonic() + timeoutMs
@@ -34,9 +42,9 @@ export async function despitePassingFaults<T>(
       const left = { timeoutMs: Math.max(1, deadline - clock.monotonic()), signal }
       return await withinLimits(clock, left, (limits) => read(limits!.signal))
     } catch (error) {
-      if (!passesByItself(error) || signal?.aborted === true) throw error
       // An earlier fault explains more than the end of the time.
-      if (fault === undefined || (error as CipherlogError).code !== 'ERR_TIMEOUT') fault = error
+      if (fault === undefined || errorCode(error) !== 'ERR_TIMEOUT') fault = error
+      if (!passes(fault) || signal?.aborted === true) throw error
       const pause = replicas.backoff(attempt * replicas.addresses.length, error)
       if (clock.monotonic() + pause >= deadline) throw fault
       await sleep(clock, pause)

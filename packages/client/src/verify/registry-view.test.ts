@@ -27,7 +27,7 @@ describe('connecting', () => {
   describe('a refusal for want of a recent checkpoint says', () => {
     const hour = 3_600_000
     const problemOf = async (log: TestLog, clock = log.clock) => {
-      const error = (await log.connect({ clock }).catch((thrown: unknown) => thrown)) as CipherlogError
+      const error = (await log.connect({ clock, readMsMax: 1 }).catch((thrown: unknown) => thrown)) as CipherlogError
       expect(error).toMatchObject({ code: 'ERR_KEY_UNPROVEN', details: { reason: 'stale' } })
       return { because: error.details['because'], message: error.message }
     }
@@ -72,6 +72,18 @@ describe('connecting', () => {
       log.clocksAhead = [0, 'down', 'down']
       expect((await problemOf(log)).message).toContain('too few replicas answer: 1, while 2 must cosign')
     })
+  })
+
+  test('connect() waits for the first checkpoint of a cluster that has just started', async () => {
+    const log = await TestLog.create(await testGenesis({ replicas: 3 }))
+    let [old, staleAnswers]: [unknown, number] = [undefined, Infinity]
+    log.intercept = async ({ method }, next) =>
+      method === 'checkpoint' && staleAnswers-- > 0 ? (old ??= await next()) : next()
+    await log.connect()
+    log.clock.time += 120_000
+    staleAnswers = 7
+    await expect(log.connect()).resolves.toBeDefined()
+    expect(staleAnswers).toBeLessThan(0)
   })
 
   test.each(['lastLeaf', 'policyChain'] as const)('a flipped bit in the %s is noticed', async (part) => {
