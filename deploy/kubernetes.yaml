@@ -1,4 +1,4 @@
-# Three replicas, and a place for the command `cipherlog`. docs/OPERATIONS.md says how to start them.
+# Three replicas, and a pod for the command `cipherlog`. docs/operating/containers.md says how to start them.
 apiVersion: v1
 kind: Service
 metadata: { name: cipherlog, labels: { app: cipherlog } }

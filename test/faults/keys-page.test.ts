@@ -46,10 +46,10 @@ interface Line {
   readonly words: readonly string[]
 }
 
-/** The commands of the page: `olga$  cipherlog keys rotate orders   # why`. Those for hardware need some. */
+/** The commands of the page: `olga$  cipherlog keys rotate orders   # why`. */
 async function commands(): Promise<Line[]> {
-  const [text] = (await readFile(page, 'utf8')).split('\n## Keys in hardware')
-  const blocks = [...text!.matchAll(/^```\w*\n([\s\S]*?)^```$/gm)]
+  const text = await readFile(page, 'utf8')
+  const blocks = [...text.matchAll(/^```\w*\n([\s\S]*?)^```$/gm)]
   const lines = blocks.flatMap(([, block]) => block!.split('\n'))
   return lines.flatMap((line) => {
     const [, person, rest] = /^(\w+)\$ +cipherlog (.*?)(?: +#.*)?$/.exec(line) ?? []

@@ -1,5 +1,5 @@
 /**
- * Outside witnesses, as docs/OPERATIONS.md sets them up: its lines are run word for word. Then a Go program that shares no
+ * Outside witnesses, as docs/operating/witnesses.md sets them up: its lines are run word for word. Then a Go program that shares no
  * code with this project verifies the live log, and takes the place of the witness.
  */
 import { execFile, spawn, spawnSync, type ChildProcess } from 'node:child_process'
@@ -72,8 +72,8 @@ async function signersOf(file: string): Promise<string[]> {
   return parseNote(parseTlogProof(tlogProof).checkpoint).signatures.map(({ name }) => name)
 }
 
-test('the lines of docs/OPERATIONS.md lead to receipts that a witness has signed', async () => {
-  const page = await readFile(join(root, 'docs/OPERATIONS.md'), 'utf8')
+test('the lines of docs/operating/witnesses.md lead to receipts that a witness has signed', async () => {
+  const page = await readFile(join(root, 'docs/operating/witnesses.md'), 'utf8')
   const [port] = await freePorts(1)
   const lines = /<!-- witnesses -->\n```\n([^`]*)```/.exec(page)![1]!.replaceAll('10.0.0.9:7300', `127.0.0.1:${port}`)
   const asked = lines.trim().split('\n')

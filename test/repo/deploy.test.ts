@@ -62,7 +62,7 @@ test('a start changes the permissions of no file, so that only a node reads its 
 
 test('pods have the names, ports and probes of the nodes that the manual makes for them', () => {
   const [service, , set] = manifests() as [Service, unknown, StatefulSet]
-  const manual = readFileSync(new URL('../../docs/OPERATIONS.md', import.meta.url), 'utf8')
+  const manual = readFileSync(new URL('../../docs/operating/containers.md', import.meta.url), 'utf8')
   const [, init] = /admin cipherlog (init --host cipherlog-0\..*)/.exec(manual)!
   const names = Array.from(
     { length: set.spec!.replicas! },

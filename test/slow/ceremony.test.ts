@@ -1,5 +1,5 @@
 /**
- * Counters in production, as docs/OPERATIONS.md sets them up: its lines are run word for word, on two machines that stand in
+ * Counters in production, as docs/operating/ceremony.md sets them up: its lines are run word for word, on two machines that stand in
  * folders of their own. The file goes from one to the other after each contribution. Takes minutes: the powers of tau are new.
  */
 import { execFile } from 'node:child_process'
@@ -33,7 +33,7 @@ async function cipherlog(machine: string, line: string, user = machine): Promise
 }
 
 test('a production cluster made by two people with a ceremony adds proven amounts', async () => {
-  const page = await readFile(join(root, 'docs/OPERATIONS.md'), 'utf8')
+  const page = await readFile(join(root, 'docs/operating/ceremony.md'), 'utf8')
   const lines = /<!-- ceremony -->\n```\n([^`]*)```/.exec(page)![1]!.trim().split('\n')
   expect(lines.length).toBeGreaterThan(7)
   const [port] = await freePorts(1)

@@ -1,5 +1,5 @@
 /**
- * The lines of docs/OPERATIONS.md for containers and for Kubernetes, run without either. Each container is a network namespace
+ * The lines of docs/operating/containers.md for containers and for Kubernetes, run without either. Each container is a network namespace
  * with the name, the folder and the arguments that the files in `deploy` give it. `docker` and `kubectl` are small programs
  * that do what these lines ask of the real ones.
  */
@@ -47,8 +47,8 @@ describeUnless(reason)(`containers (as network namespaces)`, () => {
 
   /** Runs the lines of a section as one script. @returns what it printed. */
   async function runSection(heading: string): Promise<string> {
-    const page = await readFile(join(root, 'docs/OPERATIONS.md'), 'utf8')
-    const section = page.split(/^### /m).find((text) => text.startsWith(`${heading}\n`))!
+    const page = await readFile(join(root, 'docs/operating/containers.md'), 'utf8')
+    const section = page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`))!
     const lines = [.../```\n([^]*?)```/.exec(section)![1]!.matchAll(/^\$ (.*)$/gm)].map(([, line]) => line!)
     const env = {
       ...process.env,
@@ -78,7 +78,7 @@ describeUnless(reason)(`containers (as network namespaces)`, () => {
     const start = replicas.map((i) => `${on(`replica${i}`)} cipherlog-node run --config '${volumes[i]}/node.toml' &`)
     // compose run --rm cipherlog COMMAND, and compose up -d
     await program('docker', `[ $2 = up ] && { ${start.join(' ')} exit; }\n${on('admin')} cipherlog "\${@:5}"`)
-    expect(await runSection('In containers')).toMatch(/https:\/\/node1:7443 +(leader|follower)/)
+    expect(await runSection('Docker Compose')).toMatch(/https:\/\/node1:7443 +(leader|follower)/)
   })
 
   test('In Kubernetes: each replica waits for its folder', async () => {
@@ -100,6 +100,6 @@ pod=$3; shift 3; while [ $1 != -- ]; do shift; done; shift
 [ $pod = cipherlog-admin-0 ] && exec ${on('admin')} "$@"
 cd ../$pod && exec "\${@//\\/data/.}"`,
     )
-    expect(await runSection('In Kubernetes')).toMatch(/https:\/\/cipherlog-1\.cipherlog:7443 +(leader|follower)/)
+    expect(await runSection('Kubernetes')).toMatch(/https:\/\/cipherlog-1\.cipherlog:7443 +(leader|follower)/)
   })
 })

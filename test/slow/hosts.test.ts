@@ -1,5 +1,5 @@
 /**
- * Hosts with names, as docs/OPERATIONS.md sets them up: its lines are run word for word. Each machine is a network namespace
+ * Hosts with names, as docs/operating/deploy.md sets them up: its lines are run word for word. Each machine is a network namespace
  * with a folder. One name has an IPv6 address only, and one leads to a router before its host. `scp` copies between the folders.
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
@@ -92,8 +92,8 @@ describeUnless(reason)(`hosts of their own (in network namespaces)`, () => {
   }
 
   /** Runs the lines between `<!-- name -->` and its end. @returns what each command printed the last time. */
-  async function runLines(name: string): Promise<Map<string, string>> {
-    const page = await readFile(join(root, 'docs/OPERATIONS.md'), 'utf8')
+  async function runLines(file: string, name: string): Promise<Map<string, string>> {
+    const page = await readFile(join(root, 'docs/operating', file), 'utf8')
     const [, block] = new RegExp(`<!-- ${name} -->\\n\`\`\`\\n([^\`]*)\`\`\``).exec(page)!
     const answers = new Map<string, string>()
     for (const line of block!.trim().split('\n')) {
@@ -120,8 +120,8 @@ describeUnless(reason)(`hosts of their own (in network namespaces)`, () => {
     await expect.poll(unconnected).toEqual([])
   }
 
-  test('the lines of docs/OPERATIONS.md lead from nothing to a value that is read back', longTest, async () => {
-    const answers = await runLines('hosts')
+  test('the lines of docs/operating/deploy.md lead from nothing to a value that is read back', longTest, async () => {
+    const answers = await runLines('deploy.md', 'hosts')
     expect(answers.get('cipherlog get orders order-42')).toBe('{"total":1999}\n')
     expect(answers.get('cipherlog cluster status')).not.toContain('no answer')
     await expectAllConnected([1, 2, 3])
@@ -141,7 +141,7 @@ describeUnless(reason)(`hosts of their own (in network namespaces)`, () => {
     'a fourth host joins, and one that has lost its disk comes back, by the lines of the page',
     longTest,
     async () => {
-      const added = await runLines('host4')
+      const added = await runLines('members.md', 'host4')
       expect(added.get(`cipherlog cluster add --host ${nameOf(4)}`)).toMatch(
         /^Replica \w+ \(https:\/\/node4\.example\.org:7443\) takes part and votes/,
       )

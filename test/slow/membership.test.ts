@@ -1,5 +1,5 @@
 /**
- * Who takes part, changed on running processes with the `cipherlog` command, the way docs/OPERATIONS.md tells it: a
+ * Who takes part, changed on running processes with the `cipherlog` command, the way docs/operating/members.md tells it: a
  * fourth replica comes, one loses its disk and returns as its next incarnation, one leaves. Values stay, every trail
  * audits valid, and what the cluster must refuse is refused with its reason.
  */

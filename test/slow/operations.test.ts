@@ -1,8 +1,9 @@
 /**
- * Commands of docs/OPERATIONS.md for a cluster on one machine, run word for word in their order. The test causes the faults
- * that the page speaks of. docs/internals/testing.md names the tests of the other procedures.
+ * Commands of docs/operating for a cluster on one machine, run word for word in their order. The test causes the faults
+ * that the pages describe. docs/internals/testing.md names the tests of the other procedures.
  */
-import { mkdtemp, open, readdir, readFile, rm } from 'node:fs/promises'
+import { readFileSync } from 'node:fs'
+import { mkdtemp, open, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -16,10 +17,8 @@ import { entriesOnDisk, flipBit } from '../support/wal-files.ts'
 const root = fileURLToPath(new URL('../../', import.meta.url))
 
 let folder: string
-let page: string
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'cipherlog-operations-'))
-  page = await readFile(join(root, 'docs/OPERATIONS.md'), 'utf8')
   await shell('cipherlog up -n 3 --base-port 0 --detach')
   await shell('cipherlog namespaces create orders --machine kv && cipherlog namespaces create customers --machine kv')
   await shell('cipherlog put orders a 1')
@@ -61,8 +60,9 @@ async function shell(line: string): Promise<string> {
   return out
 }
 
-/** The commands in a section of the page, without comments and output. @param block - which of its blocks, from 0. */
-function commandsOf(heading: string, block = 0): string[] {
+/** The commands in a section of a page, without comments and output. @param block - which of its blocks, from 0. */
+function commandsOf(file: string, heading: string, block = 0): string[] {
+  const page = readFileSync(join(root, 'docs/operating', file), 'utf8')
   const section = page.split(/^##+ /m).find((text) => text.startsWith(`${heading}\n`))
   const [, language, text] = [...section!.matchAll(/```(\w*)\n([^]*?)```/g)][block]!
   const lines = text!.split('\n').filter((line) => (language === 'sh' ? line !== '' : /^\w*\$ /.test(line)))
@@ -83,7 +83,7 @@ async function healed(): Promise<void> {
 }
 
 test('Damaged disks: an entry that is lost comes from the others', async () => {
-  const [down, fsck, up, again] = commandsOf('Damaged disks')
+  const [down, fsck, up, again] = commandsOf('disks.md', 'Repair a damaged disk')
   await shell(down!)
   await flipBit((await entriesOnDisk(await node(2))).at(-1)!)
   const found = await run(fsck!)
@@ -96,7 +96,7 @@ test('Damaged disks: an entry that is lost comes from the others', async () => {
 })
 
 test('Damaged disks: a node in doubt asks the others before it takes part', async () => {
-  const [fsck, up, status, again] = commandsOf('Damaged disks', 1)
+  const [fsck, up, status, again] = commandsOf('disks.md', 'Repair a damaged disk', 1)
   await shell('cipherlog down --node 3')
   await loseEnd(await node(3))
   expect((await run(fsck!)).out).toContain('IN DOUBT')
@@ -125,13 +125,13 @@ async function loseEnd({ dataDirectory }: NodeFiles): Promise<void> {
 }
 
 test('Disk space: a namespace can forget old content', async () => {
-  for (const command of commandsOf('Disk space')) await shell(command)
+  for (const command of commandsOf('disk-space.md', 'Set retention')) await shell(command)
   await shell('cipherlog put prices tea 1 && cipherlog put prices tea 2')
   expect(await shell('cipherlog get prices tea')).toBe('2\n')
 })
 
 test('Erasing: values of a name and of a person are gone', async () => {
-  const [put, ...erase] = commandsOf('Erasing')
+  const [put, ...erase] = commandsOf('erasure.md', 'Erase a name or a subject')
   await shell(put!)
   // A person at a terminal is asked.
   for (const command of erase) expect(await shell(`${command} --yes`)).toMatch(/replica|erased|gone/i)
@@ -139,7 +139,7 @@ test('Erasing: values of a name and of a person are gone', async () => {
 })
 
 test('New software: each node rests in turn while the log goes on', async () => {
-  const commands = commandsOf('New software')
+  const commands = commandsOf('upgrade.md', 'Upgrade the nodes')
   expect(commands[0]).toBe('cipherlog cluster transfer 2')
   for (const command of commands) {
     await shell(command)
@@ -149,7 +149,7 @@ test('New software: each node rests in turn while the log goes on', async () => 
 })
 
 test('A quorum that is lost: the last replica becomes the next generation', async () => {
-  const [status, ...restore] = commandsOf('A quorum that is lost')
+  const [status, ...restore] = commandsOf('restore.md', 'Recover from a lost quorum')
   await shell('cipherlog down --node 1 && cipherlog down --node 3')
   expect((await shell(status!)).match(/no answer/g)).toHaveLength(2)
   for (const command of restore) await shell(command)

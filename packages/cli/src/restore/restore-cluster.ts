@@ -1,5 +1,5 @@
 /**
- * Restores a cluster from a backup as its next generation (docs/OPERATIONS.md "Backup and restore"). It audits the
+ * Restores a cluster from a backup as its next generation (docs/operating/restore.md). It audits the
  * backup, rebuilds its state, lets the operators sign a group start, and creates every node anew with keys that have
  * signed nothing.
  *

@@ -199,7 +199,7 @@ function requireNear(peers: readonly PeerStatus[]): void {
   if (far === undefined) return
   throw new CipherlogError(
     'ERR_DIRECTORY',
-    `Other replicas run elsewhere, such as ${far.peerId} at ${far.peers}, and would not reach one that runs here. Name its host with --host (docs/OPERATIONS.md, "Adding a replica").`,
+    `Other replicas run elsewhere, such as ${far.peerId} at ${far.peers}, and would not reach one that runs here. Name its host with --host (docs/operating/members.md, "Add a replica").`,
   )
 }
 
