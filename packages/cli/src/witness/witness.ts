@@ -6,7 +6,7 @@
  * - It never signs two histories of a log. What it signs is durable before the signature leaves.
  * - It decides about one checkpoint of a log at a time.
  */
-import { CipherlogError, equalBytes, toBase64, Turns, type Clock } from '@cipherlog/core'
+import { CipherlogError, equalBytes, Semaphore, toBase64, type Clock } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { assembleNote, cosignCheckpoint } from '@cipherlog/merkle/tree'
 import {
@@ -63,7 +63,7 @@ export class Witness {
   readonly #options: WitnessOptions
   readonly key: VerifierKey
   /** By origin. */
-  readonly #turns = new Map<string, Turns>()
+  readonly #semaphores = new Map<string, Semaphore>()
 
   constructor(options: WitnessOptions) {
     this.#options = options
@@ -102,10 +102,10 @@ export class Witness {
       return reply(403, 'no key that this witness knows has signed the checkpoint\n')
     }
     if (request.oldSize > checkpoint.size) return reply(400, 'the old size is above that of the checkpoint\n')
-    const turns = this.#turns.get(origin) ?? new Turns(1)
-    this.#turns.set(origin, turns)
+    const semaphore = this.#semaphores.get(origin) ?? new Semaphore(1)
+    this.#semaphores.set(origin, semaphore)
     const offered = { text: note.text, lines: signers.map((key) => lineBy(key, note)) }
-    return turns.take(() => this.#decide(request, checkpoint, offered))
+    return semaphore.take(() => this.#decide(request, checkpoint, offered))
   }
 
   async #decide(

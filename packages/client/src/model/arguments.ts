@@ -3,7 +3,7 @@
  * otherwise be ignored, and the call would do something else than its caller believes. The ranges of values are checked where
  * they are used.
  */
-import { nearest } from '../nearest.ts'
+import { nearest } from '@cipherlog/core'
 import { kindOf } from './realm.ts'
 
 const descriptions = {

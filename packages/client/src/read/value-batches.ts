@@ -4,7 +4,7 @@
  * Reads of one namespace wait while {@link requestsAtOnceMax} requests are under way, and then go together. So each
  * request takes as many as there are, and a single read never waits.
  */
-import { CipherlogError, toHex, Turns } from '@cipherlog/core'
+import { CipherlogError, Semaphore, toHex } from '@cipherlog/core'
 import { valuesMax } from '@cipherlog/api'
 import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { type LeafVerifier } from '../verify/leaf-verifier.ts'
@@ -51,7 +51,7 @@ export class ValueBatches {
   readonly #options: ValueBatchesOptions
   readonly #batches = new WeakMap<Connection, Map<string, Batch>>()
   /** Replicas of versions that answer one key at a time. */
-  readonly #single = new WeakMap<Connection, Turns>()
+  readonly #single = new WeakMap<Connection, Semaphore>()
 
   constructor(options: ValueBatchesOptions) {
     this.#options = options
@@ -97,9 +97,9 @@ export class ValueBatches {
   }
 
   #readOne(connection: Connection, query: ValueQuery): Promise<NewestValue> {
-    let turns = this.#single.get(connection)
-    if (turns === undefined) this.#single.set(connection, (turns = new Turns(singleReadsMax)))
-    return turns.take(() => readOne(connection, query))
+    let semaphore = this.#single.get(connection)
+    if (semaphore === undefined) this.#single.set(connection, (semaphore = new Semaphore(singleReadsMax)))
+    return semaphore.take(() => readOne(connection, query))
   }
 
   /** Never rejects: those who wait have the errors. */

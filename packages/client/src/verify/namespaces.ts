@@ -1,7 +1,6 @@
 /** Checks a namespace in the proven registry before anything is sealed for it. */
-import { equalBytes, PolicyError, toHex } from '@cipherlog/core'
+import { equalBytes, nearest, PolicyError, toHex } from '@cipherlog/core'
 import { type KeyVersion, type NamespaceDefinition } from '@cipherlog/format'
-import { nearest } from '../nearest.ts'
 import { type LogView } from './log-view.ts'
 import { type ProvenView } from './registry-view.ts'
 

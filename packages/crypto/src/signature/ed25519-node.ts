@@ -5,8 +5,7 @@
  * is the rule of docs/reference/protocol.md "Signatures". Tests run the same vectors through both twins.
  */
 import { createPrivateKey, createPublicKey, type KeyObject, sign as nodeSign, verify as nodeVerify } from 'node:crypto'
-import { concatBytes, toHex } from '@cipherlog/core'
-import { BoundedCache } from '../bounded-cache.ts'
+import { BoundedCache, concatBytes, toHex } from '@cipherlog/core'
 import { sha256 } from '../hash/digest.ts'
 
 /** DER in front of the 32 raw bytes (RFC 8410 §7 and §4). */

@@ -1,9 +1,7 @@
 import { bigintToBytes, concatBytes, errorCode, type Random, systemRandom, toHex, utf8 } from '@cipherlog/core'
 import { ed25519 } from '@noble/curves/ed25519.js'
 import { sha512 } from '@noble/hashes/sha2.js'
-import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { BoundedCache } from '../bounded-cache.ts'
 import { labels } from '../hash/index.ts'
 import * as nodeTwin from './ed25519-node.ts'
 import * as nobleTwin from './ed25519-noble.ts'
@@ -190,33 +188,4 @@ describe('keys', () => {
     seed.fill(2)
     expect(verify(publicKeyOf(new Uint8Array(32).fill(2)), message, sign(seed, message))).toBe(true)
   })
-})
-
-test('BoundedCache forgets the entry not used for longest', () => {
-  const cache = new BoundedCache<string, number>(2)
-  cache.set('a', 1)
-  cache.set('b', 2)
-  expect(cache.get('a')).toBe(1)
-  cache.set('c', 3)
-  expect(cache.size).toBe(2)
-  expect(cache.get('b')).toBeUndefined()
-  expect(cache.get('a')).toBe(1)
-  cache.set('a', 4)
-  expect(cache.get('c')).toBe(3)
-})
-
-test('BoundedCache forgets what a list in order of use would, in any order of calls', () => {
-  fc.assert(
-    fc.property(fc.array(fc.record({ key: fc.nat(7), write: fc.boolean() }), { maxLength: 200 }), (calls) => {
-      const cache = new BoundedCache<number, number>(4)
-      let twin: number[] = []
-      for (const { key, write } of calls) {
-        const known = twin.includes(key)
-        expect(cache.get(key)).toBe(known ? key : undefined)
-        if (write) cache.set(key, key)
-        if (write || known) twin = [...twin.filter((other) => other !== key), key].slice(-4)
-      }
-      expect(cache.size).toBe(twin.length)
-    }),
-  )
 })

@@ -12,8 +12,7 @@
  */
 import { publicKeyOfSeed, signWithSeed, verifierFor } from '#ed25519'
 import { ed25519 } from '@noble/curves/ed25519.js'
-import { plainBytes, type Random, toHex, VerificationError } from '@cipherlog/core'
-import { BoundedCache } from '../bounded-cache.ts'
+import { BoundedCache, plainBytes, toHex, VerificationError, type Random } from '@cipherlog/core'
 import { sha256, sha256Of } from '../hash/digest.ts'
 import { labelledBytes } from '../hash/labelled.ts'
 import { type Label } from '../hash/labels.ts'

@@ -5,8 +5,7 @@
  * The specification leaves open whether the cofactor counts (RFC 8032 §5.1.7). So a library is used only if it refuses a signature
  * that holds with the cofactor alone.
  */
-import { fromHex, plainBytes, toHex, utf8 } from '@cipherlog/core'
-import { BoundedCache } from '../bounded-cache.ts'
+import { BoundedCache, fromHex, plainBytes, toHex, utf8 } from '@cipherlog/core'
 import { type VerifyBeside } from './signature.ts'
 
 /** Both are over `message`, under one key. The second has a point of order 8 added to R. */

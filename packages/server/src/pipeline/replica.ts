@@ -10,14 +10,15 @@ import {
   DecodeError,
   equalBytes,
   errorCode,
+  every,
   invariant,
   InvariantViolation,
   ProposalOutcomeUnknownError,
+  Signal,
   systemClock,
   toHex,
-  every,
-  type TimedClock,
   type Logger,
+  type TimedClock,
 } from '@cipherlog/core'
 import { type NodeKeys } from '@cipherlog/format'
 import { putMemberAddresses, type ClosedBatch, type Leaf } from '@cipherlog/machine'
@@ -72,7 +73,6 @@ import { Reads, type ReadsOptions } from './read/reads.ts'
 import { WitnessedReads } from './read/witnessed-reads.ts'
 import { type RootLog } from './root/root-log.ts'
 import { problemsOf, statusOf, type ReplicaMoment, type ReplicaView } from './replica-status.ts'
-import { Signal } from './signal.ts'
 
 /** Interval at which cosignatures are sent again, in case they were lost. */
 const cosignTickMs = 500

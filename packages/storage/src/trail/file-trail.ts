@@ -3,9 +3,9 @@ import {
   CipherlogError,
   equalBytes,
   errorCode,
-  Turns,
   invariant,
   InvariantViolation,
+  Semaphore,
   utf8,
   utf8ToString,
 } from '@cipherlog/core'
@@ -375,7 +375,7 @@ class FileTrail implements TrailStore {
 
   async erase(bodies: readonly ErasedBodies[]): Promise<void> {
     const packs = new Map<number, Map<number, BodyRange[]>>()
-    const turns = new Turns(readsAtOnce)
+    const semaphore = new Semaphore(readsAtOnce)
     const rangesIn = async ({ leaf, commands }: ErasedBodies) => {
       const bundle = bundleOfLeaf({ entry: await this.readEntry(leaf), signed: await this.readSigned(leaf) })
       if (bundle === undefined) throw new RangeError(`leaf ${leaf} is no bundle`)
@@ -383,7 +383,7 @@ class FileTrail implements TrailStore {
       await this.#archivedWith(leaf)?.body(leaf)
       return { leaf, ranges: rangesOf(bundle.heads, commands) }
     }
-    for (const { leaf, ranges } of await Promise.all(bodies.map((each) => turns.take(() => rangesIn(each))))) {
+    for (const { leaf, ranges } of await Promise.all(bodies.map((each) => semaphore.take(() => rangesIn(each))))) {
       const pack = Math.floor(leaf / packSlots)
       const slots = packs.get(pack) ?? new Map<number, BodyRange[]>()
       packs.set(pack, slots)

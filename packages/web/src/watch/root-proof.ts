@@ -2,7 +2,7 @@
  * What this browser has proven about the root log: registry and newest checkpoint, from the pinned genesis on. Each tree that is
  * accepted is part of one history ({@link SeenTrees}).
  */
-import { CipherlogError, decode, equalBytes, PolicyError, Turns } from '@cipherlog/core'
+import { CipherlogError, decode, equalBytes, PolicyError, Semaphore } from '@cipherlog/core'
 import { type PublishedCheckpoint } from '@cipherlog/api'
 import { batchRecord as batchRecordCodec, type BatchRecord, type TrustPolicy } from '@cipherlog/format'
 import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
@@ -49,7 +49,7 @@ export class RootProof {
   /** Signed, the genesis first. */
   #events: readonly Uint8Array[] = []
   /** What one node has proven need not be proven again for the next. */
-  readonly #accepting = new Turns(1)
+  readonly #accepting = new Semaphore(1)
 
   /** @param store - keeps the largest trees between visits. */
   constructor(policy: TrustPolicy, store: TextStore) {

@@ -4,7 +4,7 @@
  * Invariant: of two trees that are accepted, one extends the other. So nodes that show different histories are noticed, and
  * so is a log that was rewritten since the last visit.
  */
-import { CipherlogError, equalBytes, fromHex, toHex, Turns, VerificationError } from '@cipherlog/core'
+import { CipherlogError, equalBytes, fromHex, Semaphore, toHex, VerificationError } from '@cipherlog/core'
 import { consistencyProof, rootFromTiles, tileWidth } from '@cipherlog/merkle/tree'
 import { tilePath, verifyConsistency } from '@cipherlog/merkle/verify'
 import { type VerifiedCheckpoint } from '@cipherlog/registry'
@@ -35,7 +35,7 @@ export class SeenTrees {
   /** Sizes at the end of the last visit, by origin. */
   readonly #before = new Map<string, number>()
   /** By origin. Two trees must not be accepted at once, each beside the other. */
-  readonly #accepting = new Map<string, Turns>()
+  readonly #accepting = new Map<string, Semaphore>()
 
   /** @param store - keeps the trees between visits. */
   constructor(store: TextStore) {
@@ -62,9 +62,9 @@ export class SeenTrees {
    */
   async accept(node: TileSource, checkpoint: VerifiedCheckpoint, note: string): Promise<void> {
     const { origin } = checkpoint
-    const turns = this.#accepting.get(origin) ?? new Turns(1)
-    this.#accepting.set(origin, turns)
-    await turns.take(() => this.#accept(node, checkpoint, note))
+    const semaphore = this.#accepting.get(origin) ?? new Semaphore(1)
+    this.#accepting.set(origin, semaphore)
+    await semaphore.take(() => this.#accept(node, checkpoint, note))
   }
 
   async #accept(node: TileSource, { origin, size, rootHash }: VerifiedCheckpoint, note: string): Promise<void> {

@@ -5,8 +5,7 @@
  * key version only.
  */
 import { babyjubjub } from '@noble/curves/misc.js'
-import { bytesToBigint, CborWriter, CipherlogError, equalBytes, majorType } from '@cipherlog/core'
-import { BoundedCache } from '../../bounded-cache.ts'
+import { BoundedCache, bytesToBigint, CborWriter, CipherlogError, equalBytes, majorType } from '@cipherlog/core'
 import { labelledHash, labels } from '../../hash/index.ts'
 import { babyJubjubOrder, checkElgamalPublicKey, elgamalPointBytes, encodeElgamalPoint } from './point.ts'
 

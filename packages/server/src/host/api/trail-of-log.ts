@@ -2,12 +2,12 @@
  * The trails of this replica, by log: the present one, and those of generations before a restore. A log is named by the
  * end of its origin: `<cluster>/<group>/<generation>`, or the generation alone.
  */
+import { Semaphore } from '@cipherlog/core'
 import { type TrailStore } from '@cipherlog/storage'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { type NodeApi } from '../../node-api.ts'
 import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { type GroupMember } from '../../pipeline/group-member.ts'
-import { Turns } from '../../pipeline/read/turns.ts'
 
 /** Reads of older trails at one time, over all clients. Each may hold a piece of a file in memory. */
 const readsAtOnceMax = 4
@@ -31,7 +31,7 @@ export function trailOfLog(
   member: { readonly ledger: Pick<GroupMember['ledger'], 'origin' | 'generation'>; readonly replica: TrailFiles },
   olderTrails: { get(generation: number): Pick<TrailStore, 'file'> | undefined },
 ): TrailOfLog {
-  const turns = new Turns(readsAtOnceMax)
+  const semaphore = new Semaphore(readsAtOnceMax)
   return (log) => {
     const { origin, generation } = member.ledger
     const asked = Number(log.split('/').at(-1))
@@ -42,8 +42,8 @@ export function trailOfLog(
     if (trail === undefined) return undefined
     return {
       async trailFile(path) {
-        const file = await turns.take(() => trail.file(path))
-        return file && { ...file, read: (start, length) => turns.take(() => file.read(start, length)) }
+        const file = await semaphore.take(() => trail.file(path))
+        return file && { ...file, read: (start, length) => semaphore.take(() => file.read(start, length)) }
       },
     }
   }

@@ -8,14 +8,13 @@
  */
 import { readFile } from 'node:fs/promises'
 import { dirname, isAbsolute, resolve } from 'node:path'
-import { decodeFileText, tomlProblem } from '@cipherlog/core'
+import { decodeFileText, nearest, tomlProblem } from '@cipherlog/core'
 import { type Command } from 'commander'
 import { parse, TomlError } from 'smol-toml'
 import { z } from 'zod'
 import { ConfigError } from './config-error.ts'
 import { logFileBytesMax } from '../telemetry/log-file.ts'
 import { logLevels, type LoggerOptions } from '../telemetry/logging.ts'
-import { nearest } from '../nearest.ts'
 import { enoughWitnesses, witnessList } from './witness-settings.ts'
 
 export { ConfigError } from './config-error.ts'

@@ -1,11 +1,10 @@
 /** Reads the committed part of the log for the pipeline: from memory, else from the disk, else from a peer. */
-import { CipherlogError, type TimedClock } from '@cipherlog/core'
+import { aborted, CipherlogError, Signal, type TimedClock } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
 import { type EntryRef } from '@cipherlog/raft'
 import { type Wal, WalPayloadDamagedError } from '@cipherlog/storage'
 import { type CommittedEntry } from '../../replicator.ts'
 import { type PayloadCache } from './payload-cache.ts'
-import { aborted, Signal } from '../signal.ts'
 
 export interface CommittedEntriesOptions {
   readonly group: Uint8Array

@@ -11,7 +11,7 @@
  * Invariant: a body is dropped only after a published checkpoint covers the command that replaced it, so that a copy of the
  * trail shows why it is missing.
  */
-import { decode, errorCode, Turns, type Logger } from '@cipherlog/core'
+import { decode, errorCode, Semaphore, type Logger } from '@cipherlog/core'
 import { leafRecord, trailFromOf } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { zeroedInLeaf, type ErasedBodies, type TrailStore } from '@cipherlog/storage'
@@ -196,10 +196,10 @@ export class RetentionSweep {
   }
 
   async #lookAt(pack: number): Promise<Omit<LookedAt, 'pack'>> {
-    const turns = new Turns(leavesAtOnce)
+    const semaphore = new Semaphore(leavesAtOnce)
     const length = Math.min(packLeaves, this.#log.trail.size - pack * packLeaves)
     const leaves = await Promise.all(
-      Array.from({ length }, (_, slot) => turns.take(() => this.#lookAtLeaf(pack * packLeaves + slot))),
+      Array.from({ length }, (_, slot) => semaphore.take(() => this.#lookAtLeaf(pack * packLeaves + slot))),
     )
     return {
       outdated: leaves.flatMap(({ leaf, commands }) => (commands.length > 0 ? { leaf, commands } : [])),

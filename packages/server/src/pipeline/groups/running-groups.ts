@@ -3,7 +3,7 @@
  * begins the successors of ended logs from a copy of their state, takes other groups from their members (group-steps.ts), and
  * leaves those that have other members in its place or have ended (ended-replicas.ts).
  */
-import { emptyBytes, equalBytes, errorCode, fromHex, toHex, Turns, type Clock, type Logger } from '@cipherlog/core'
+import { emptyBytes, equalBytes, errorCode, fromHex, Semaphore, toHex, type Clock, type Logger } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
 import { type Successor } from '@cipherlog/machine'
 import { type ArrivingMember } from './joining-member.ts'
@@ -217,8 +217,8 @@ export class RunningGroups {
     for (const group of lacking) this.#lacking.add(toHex(group))
     for (const { group, order } of left) this.#left.set(toHex(group), order)
     for (const group of [...lacking, ...left.map((each) => each.group)]) await this.#trails.keep(group)
-    const turns = new Turns(opensAtOnceMax)
-    await allOf(whole.map((group) => turns.take(async () => void (this.#stopped || (await this.#open(group))))))
+    const semaphore = new Semaphore(opensAtOnceMax)
+    await allOf(whole.map((group) => semaphore.take(async () => void (this.#stopped || (await this.#open(group))))))
     this.#isKnown = true
   }
 

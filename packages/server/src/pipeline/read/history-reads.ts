@@ -5,7 +5,7 @@
  *
  * A search ends after a short time. Its answer says where the next request goes on.
  */
-import { CborWriter, decode, equalBytes, type Clock } from '@cipherlog/core'
+import { CborWriter, decode, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
 import { commandBundle, leafRecord, readCalls, signedCommandBundle, storedValue, verdicts } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import {
@@ -17,7 +17,6 @@ import {
 } from '../../node-api.ts'
 import { type EndedLogs } from './ended-logs.ts'
 import { type ReadPermission } from './read-permission.ts'
-import { type Turns } from './turns.ts'
 import { type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
 
 /** Leaves that the trail searches at once. */
@@ -31,7 +30,7 @@ export interface HistoryReadsOptions {
   readonly clock: Pick<Clock, 'monotonic'>
   readonly ended: EndedLogs
   readonly permission: ReadPermission
-  readonly turns: Turns
+  readonly semaphore: Semaphore
   readonly leaves: ValueLeaves
 }
 
@@ -73,7 +72,7 @@ export class HistoryReads {
     { namespace, key, before }: Pick<HistoryRequest, 'namespace' | 'key' | 'before'>,
     known: ReadonlySet<number>,
   ): AsyncGenerator<{ readonly command?: ProvenCommand; readonly next: CommandPlace }> {
-    const { ledger, leaves, turns } = this.#options
+    const { ledger, leaves, semaphore } = this.#options
     const wanted = encodedKey(key)
     let next: CommandPlace | undefined = this.#start(namespace, key, before)
     while (next !== undefined) {
@@ -86,7 +85,7 @@ export class HistoryReads {
         continue
       }
       const pack = Math.floor(last / packLeaves)
-      const hits = await turns.take(() => tree.trail.searchSigned(pack, wanted))
+      const hits = await semaphore.take(() => tree.trail.searchSigned(pack, wanted))
       for (const index of hits.reverse()) {
         if (index > last) continue
         const end = index === next.leaf ? next.command : Infinity

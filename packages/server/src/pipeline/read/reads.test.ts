@@ -1,4 +1,4 @@
-import { systemClock, decode } from '@cipherlog/core'
+import { decode, Signal, systemClock } from '@cipherlog/core'
 import { batchRecord, cellProof } from '@cipherlog/format'
 import { cellDigest, type ClosedBatch } from '@cipherlog/machine'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
@@ -8,7 +8,6 @@ import { appliedOf, createdAt, ledgerOptions, opaque, TestCluster, Writer } from
 import { MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { Reads } from './reads.ts'
 import { createReplicaDisk, startReplica, until, type ReplicaBench } from '../replica.fixture.ts'
-import { Signal } from '../signal.ts'
 
 /**
  * While a batch closes, the ledger has its record and the replica does not know it yet, for a few turns of the

@@ -9,7 +9,17 @@
  *
  * This replica wrote all bytes that are decoded here, so a {@link DecodeError} means that its disk is damaged.
  */
-import { CipherlogError, concatBytes, decode, DecodeError, encode, equalBytes, type Clock } from '@cipherlog/core'
+import {
+  CipherlogError,
+  concatBytes,
+  decode,
+  DecodeError,
+  encode,
+  equalBytes,
+  Semaphore,
+  type Clock,
+  type Signal,
+} from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   batchRecord,
@@ -52,12 +62,13 @@ import { HistoryReads } from './history-reads.ts'
 import { notGranted, ReadPermission, type Asker } from './read-permission.ts'
 import { type RootLog } from '../root/root-log.ts'
 import { endOf, groupEnded } from './log-end.ts'
-import { type Signal } from '../signal.ts'
 import { droppedIn, erasedIn, proveLeaf, readLeaf, unlessArchived, unlessErased } from './trail-leaves.ts'
-import { readsAtOnceMax, Turns } from './turns.ts'
 import { ValueLeaves } from './value-leaves.ts'
 import { ValueReads } from './value-reads.ts'
 import { steadyNow } from '../steady-clock.ts'
+
+/** Concurrent reads of the trail, over all clients. Node has as many threads for files. Each read may take 9 MiB. */
+const readsAtOnceMax = 4
 
 /** Longest wait of a cell read for its batch record, and then again for its checkpoint. */
 const cellMsMax = 10_000
@@ -96,7 +107,7 @@ export interface ReadsOptions {
 
 export class Reads {
   readonly #options: ReadsOptions
-  readonly #turns = new Turns(readsAtOnceMax)
+  readonly #semaphore = new Semaphore(readsAtOnceMax)
   readonly #ended: EndedLogs
   readonly #permission: ReadPermission
   /** Many values at once. */
@@ -108,10 +119,10 @@ export class Reads {
     this.#options = options
     this.#ended = new EndedLogs(options.olderTrails)
     this.#permission = new ReadPermission(options)
-    const [ended, permission, turns] = [this.#ended, this.#permission, this.#turns]
-    const leaves = new ValueLeaves({ ...options, ended, turns })
+    const [ended, permission, semaphore] = [this.#ended, this.#permission, this.#semaphore]
+    const leaves = new ValueLeaves({ ...options, ended, semaphore })
     this.many = new ValueReads({ ...options, permission, leaves })
-    this.older = new HistoryReads({ ...options, ended, permission, turns, leaves })
+    this.older = new HistoryReads({ ...options, ended, permission, semaphore, leaves })
   }
 
   /** Generations before a restore whose logs can be read here, oldest first. */
@@ -140,7 +151,7 @@ export class Reads {
     const { note, checkpoint } = this.#published()
     const chain = policyChain()
     const last = checkpoint.size - 1
-    return this.#turns.take(async () => {
+    return this.#semaphore.take(async () => {
       const lastLeaf = await trail.readEntry(last)
       const proof = await proveLeaf(trail, last, lastLeaf, checkpoint)
       return { checkpoint: note, policyChain: chain, lastLeaf, proof }
@@ -203,7 +214,7 @@ export class Reads {
         { details: { leaf } },
       )
     }
-    const proven = await this.#turns.take(async () => {
+    const proven = await this.#semaphore.take(async () => {
       const leafRecord = await trail.readEntry(leaf)
       return { leafRecord, tlogProof: await this.#tlogProof(leaf, leafRecord) }
     })
@@ -221,7 +232,7 @@ export class Reads {
   async #receiptOfEnded(ended: EndedLog, leaf: number): Promise<Uint8Array> {
     const { root, policyChain } = this.#options
     this.#requireLeaf(leaf, ended.trail)
-    const proven = await this.#turns.take(async () => {
+    const proven = await this.#semaphore.take(async () => {
       const leafRecord = await ended.trail.readEntry(leaf)
       return { leafRecord, tlogProof: await proofInEnded(ended, leaf, leafRecord) }
     })
@@ -235,7 +246,7 @@ export class Reads {
     const asker = await this.#permission.identify(reader, asked)
     const trail = this.#endedLog(generation)?.trail ?? this.#options.trail
     this.#requireLeaf(index, trail)
-    return this.#turns.take(async () => {
+    return this.#semaphore.take(async () => {
       const { record, signed, bundle } = await readLeaf(trail, index)
       if (bundle === undefined) return { record, signed, body: nothing, wraps: nothing }
       const erased = erasedIn(this.#options, index, bundle)
@@ -279,7 +290,7 @@ export class Reads {
       return { appliedLeafCount, value: await this.#writtenBefore(generation, place) }
     }
     const covered = leaf < publisher.publishedSize && publisher.publishedSize <= trail.size
-    const value = await this.#turns.take(async () => {
+    const value = await this.#semaphore.take(async () => {
       const value = await written(ledger, trail, place)
       return { ...value, tlogProof: covered ? await this.#tlogProof(leaf, value.record) : '' }
     })
@@ -289,7 +300,7 @@ export class Reads {
   /** A value from a generation before a restore, proven by the checkpoint from which the next generation goes on. */
   async #writtenBefore(generation: number, place: WrittenPlace): Promise<StoredValue> {
     const ended = this.#ended.of(generation)
-    return this.#turns.take(async () => {
+    return this.#semaphore.take(async () => {
       const value = await written(this.#options.ledger, ended.trail, place)
       return { ...value, tlogProof: await proofInEnded(ended, place.leaf, value.record) }
     })
@@ -321,7 +332,7 @@ export class Reads {
       throw new CipherlogError('ERR_NOT_PUBLISHED', 'The batch record has no quorum of signatures yet; try again.')
     }
     const { record, leafIndex } = closed.leaf
-    const tlogProof = await this.#turns.take(() => this.#tlogProof(leafIndex, record))
+    const tlogProof = await this.#semaphore.take(() => this.#tlogProof(leafIndex, record))
     return { cellProof: cell, batchRecord: record, tlogProof }
   }
 
@@ -392,7 +403,9 @@ export class Reads {
       }
       const at = leaf++
       const asked = ended !== undefined && leaf === trail.size ? undefined : namespace
-      const watched = await this.#turns.take(() => this.#watched(trail, at, { namespace: asked, singleBodies, asker }))
+      const watched = await this.#semaphore.take(() =>
+        this.#watched(trail, at, { namespace: asked, singleBodies, asker }),
+      )
       if (watched !== undefined) yield watched
     }
   }
@@ -422,7 +435,7 @@ export class Reads {
     for (let leaf = first; leaf * step < end * step; leaf += step) {
       if (signal.aborted) return
       if (stopped()) throw new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; go on with another one.')
-      const watched = await this.#turns.take(() => this.#watched(trail, leaf, { namespace, singleBodies, asker }))
+      const watched = await this.#semaphore.take(() => this.#watched(trail, leaf, { namespace, singleBodies, asker }))
       if (watched !== undefined) yield watched
     }
     if (isCutShort) throw groupEnded()
@@ -500,8 +513,8 @@ export class Reads {
   async trailFile(path: string): Promise<TrailFile | undefined> {
     const { trail, publisher } = this.#options
     if (path === 'checkpoint' && publisher.publishedSize > trail.size) return undefined
-    const file = await this.#turns.take(() => trail.file(path))
-    return file && { ...file, read: (start, length) => this.#turns.take(() => file.read(start, length)) }
+    const file = await this.#semaphore.take(() => trail.file(path))
+    return file && { ...file, read: (start, length) => this.#semaphore.take(() => file.read(start, length)) }
   }
 
   bodiesArePublic(): boolean {

@@ -4,7 +4,7 @@
  *
  * Invariant: a ciphertext that is handed out has the digest in its head, and the bundle that in its leaf record.
  */
-import { DecodeError, equalBytes } from '@cipherlog/core'
+import { DecodeError, equalBytes, type Semaphore } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { splitBodies } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
@@ -14,7 +14,6 @@ import { type ProvenLeaf } from '../../node-api.ts'
 import { type Publisher } from '../publish/publisher.ts'
 import { type EndedLogs } from './ended-logs.ts'
 import { proveLeaf, readLeaf, unlessArchived, unlessErased } from './trail-leaves.ts'
-import { type Turns } from './turns.ts'
 
 /** Of all leaves in memory. */
 const bytesMax = 64 * 1024 * 1024
@@ -108,7 +107,7 @@ export interface ValueLeavesOptions {
   readonly publisher: Pick<Publisher, 'publishedSize'>
   readonly note: () => string | undefined
   readonly ended: EndedLogs
-  readonly turns: Turns
+  readonly semaphore: Semaphore
 }
 
 interface KeptLeaf {
@@ -172,7 +171,7 @@ export class ValueLeaves {
       this.#kept.set(name, kept)
       return kept.leaf
     }
-    const leaf = this.#options.turns.take(() => ValueLeaf.read(trail, index))
+    const leaf = this.#options.semaphore.take(() => ValueLeaf.read(trail, index))
     const entry = { leaf, bytes: 0 }
     this.#kept.set(name, entry)
     leaf.then(

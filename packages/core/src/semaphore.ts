@@ -1,5 +1,5 @@
-/** Bounds the number of tasks that run at once. Further tasks wait in their order. */
-export class Turns {
+/** Bounds the number of tasks that run at once. Further tasks wait in order of arrival. */
+export class Semaphore {
   #free: number
   readonly #waiting: (() => void)[] = []
 
@@ -20,3 +20,8 @@ export class Turns {
     }
   }
 }
+
+/** @deprecated Use {@link Semaphore}. */
+export const Turns = Semaphore
+/** @deprecated Use {@link Semaphore}. */
+export type Turns = Semaphore

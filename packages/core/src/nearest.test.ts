@@ -5,6 +5,7 @@ test.each([
   ['custmers', 'customers'],
   ['orders', 'orders'],
   ['ordres', 'orders'],
+  ['uadti', 'audit'],
   ['invoices', undefined],
   ['', undefined],
 ])('nearest(%j) is %j', (word, name) => {

@@ -1,6 +1,6 @@
-/** Wakes everybody who waits for the next event. Waiters that gave up are forgotten. */
-import { type TimedClock } from '@cipherlog/core'
+import { type TimedClock } from './environment.ts'
 
+/** Wakes all callers that wait for the next event. A caller that has stopped waiting leaves nothing behind. */
 export class Signal {
   readonly #clock: Pick<TimedClock, 'after'>
   readonly #waiting = new Set<() => void>()
