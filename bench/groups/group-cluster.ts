@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { openAdmin } from '@cipherlog/cli/cluster'
 import { listGroups, Operator, type GroupInfo } from '@cipherlog/client/operator'
 import { compareBytes, equalBytes, fromHex } from '@cipherlog/core'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { namespace, type SealedCluster } from '../sealed.ts'
 
 /** Far more than a group takes to end and its successors to begin. */
@@ -34,7 +34,7 @@ export async function haveGroups(cluster: SealedCluster, count: number): Promise
 
 /** The first name whose hash begins with a byte. The version of the name key stands before the hash. */
 export function placeAt({ log }: SealedCluster, byte: number): Uint8Array {
-  return placeOf(namespace, Uint8Array.of(log.keyring.nameKey(log.cluster)!.version, byte))
+  return routingKeyOf(namespace, Uint8Array.of(log.keyring.nameKey(log.cluster)!.version, byte))
 }
 
 /** Resolves once the directory has all halves. Nothing happens at a place where a group begins already. */

@@ -9,7 +9,7 @@ import path from 'node:path'
 import { emptyBytes, encode } from '@cipherlog/core'
 import { storedKeyUse, storedValue } from '@cipherlog/format'
 import { Ledger, valueKeys } from '@cipherlog/machine'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { createLevelStateStore, joinLevelStates, type StateStore } from '@cipherlog/storage'
 import { firstGroup, merge, opening, split } from '../../packages/machine/src/fixtures/groups.fixture.ts'
 import { type LedgerDriver, ledgerOptions } from '../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
@@ -51,7 +51,7 @@ async function timed<T>(what: string, work: () => Promise<T>): Promise<T> {
 }
 
 const { cluster, root, group } = await firstGroup()
-const halves = await split(root, group, 1, placeOf('orders', Uint8Array.of(0x80)))
+const halves = await split(root, group, 1, routingKeyOf('orders', Uint8Array.of(0x80)))
 for (const half of halves) {
   const alice = new Writer(cluster, 'alice', half.ledger)
   await half.apply(opening(alice, half))

@@ -31,7 +31,7 @@ import {
   Ledger,
   type CellEvaluator,
   type ClosedBatch,
-  type EntryPlace,
+  type EntryStamp,
   type Leaf,
   type LedgerOptions,
   type State,
@@ -253,11 +253,11 @@ export class Replay {
    * Accepts a leaf that was set aside although the trail has no quarantine for it: the checkpoint may not cover the
    * quarantine yet. The report says that the cosigners are trusted here.
    */
-  #trustQuarantine(ledger: Ledger, { index, record }: TrailLeaf, { logIndex }: EntryPlace): void {
+  #trustQuarantine(ledger: Ledger, { index, record }: TrailLeaf, { logIndex }: EntryStamp): void {
     const { digest, verdicts: recorded = [] } = decode(leafRecord, record)
     const entry = { index: logIndex, digest }
-    if (!recorded.includes(verdicts.quarantined) || ledger.isSetAside(entry)) return
-    ledger.setAsideOnTrust(entry)
+    if (!recorded.includes(verdicts.quarantined) || ledger.isQuarantined(entry)) return
+    ledger.quarantineOnTrust(entry)
     this.setAsideOnTrust.push(index)
   }
 
@@ -281,7 +281,7 @@ export class Replay {
     if (closed === undefined) throw new LeafProblem('The batch record closes a batch without leaves.')
     this.#noteRoot(closed)
     // A long trail may have any number of values that expire.
-    if (closed.snapshotDue) for await (const _ of ledger.deleteLapsed());
+    if (closed.snapshotDue) for await (const _ of ledger.deleteExpired());
     return closed.leaf
   }
 
@@ -302,7 +302,7 @@ function erasedIn({ registry }: Ledger, signed: Uint8Array, body: Uint8Array): n
 }
 
 /** Every entry has a log index of its own, and a log time that is not earlier than the one before. */
-function placeOf({ appliedIndex, logTime: before }: Ledger, { logIndex, logTime }: EntryPlace): EntryPlace {
+function placeOf({ appliedIndex, logTime: before }: Ledger, { logIndex, logTime }: EntryStamp): EntryStamp {
   if (logIndex <= appliedIndex) throw new LeafProblem(`Log index ${logIndex} does not follow ${appliedIndex}.`)
   if (logTime < before) throw new LeafProblem(`Log time goes back from ${before} to ${logTime}.`)
   return { logIndex, logTime }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { concatBytes, decodeFileText, placeOf, utf8 } from './index.ts'
+import { concatBytes, decodeFileText, lineAndColumnOf, utf8 } from './index.ts'
 
 const utf16 = (text: string, littleEndian: boolean): Uint8Array => {
   const view = new DataView(new ArrayBuffer(2 * text.length))
@@ -38,7 +38,7 @@ test.each([
   )
 })
 
-test('placeOf() counts lines of every system, and characters instead of UTF-16 units', () => {
-  expect(placeOf('')).toEqual({ line: 1, column: 1 })
-  expect(placeOf('a\r\nb\rc\n🦊x')).toEqual({ line: 4, column: 3 })
+test('lineAndColumnOf() counts lines of every system, and characters instead of UTF-16 units', () => {
+  expect(lineAndColumnOf('')).toEqual({ line: 1, column: 1 })
+  expect(lineAndColumnOf('a\r\nb\rc\n🦊x')).toEqual({ line: 4, column: 3 })
 })

@@ -33,7 +33,7 @@ export function decodeFileText(bytes: Uint8Array): FileText {
     return { text, encoding, marked: marked !== undefined }
   } catch (cause) {
     if (!(cause instanceof TypeError)) throw cause
-    const { line, column } = placeOf(textBeforeFault(content, encoding))
+    const { line, column } = lineAndColumnOf(textBeforeFault(content, encoding))
     const name = encoding.toUpperCase().replace(/[LB]E$/, '')
     throw new CipherlogError(
       'ERR_DECODE_VALUE',
@@ -44,7 +44,7 @@ export function decodeFileText(bytes: Uint8Array): FileText {
 }
 
 /** Where the text that follows `before` starts; both count from 1, columns in characters. */
-export function placeOf(before: string): { readonly line: number; readonly column: number } {
+export function lineAndColumnOf(before: string): { readonly line: number; readonly column: number } {
   const lines = before.split(/\r\n|\r|\n/)
   return { line: lines.length, column: Array.from(lines.at(-1)!).length + 1 }
 }
@@ -83,3 +83,6 @@ function textBeforeFault(content: Uint8Array, encoding: string): string {
   }
   return decoded(good)!
 }
+
+/** @deprecated Use {@link lineAndColumnOf}. */
+export const placeOf = lineAndColumnOf

@@ -106,8 +106,8 @@ describe('the state is a function of the log:', () => {
     const [before, wraps] = [await contentsOf(driver.state), envelope.bodies.wraps!.slice()]
     proposal.body.fill(0)
     expect(await contentsOf(driver.state)).toBe(before)
-    expect(driver.ledger.envelope(envelope.id)!.wraps).toEqual(wraps)
+    expect(driver.ledger.reads.envelope(envelope.id)!.wraps).toEqual(wraps)
     await driver.mark()
-    expect(driver.ledger.cell('revenue', opaque('key x', 33))!.cell.slices[0]!.sum).toEqual(amount(cluster, 1n))
+    expect(driver.ledger.reads.cell('revenue', opaque('key x', 33))!.cell.slices[0]!.sum).toEqual(amount(cluster, 1n))
   })
 })

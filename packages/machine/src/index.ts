@@ -1,13 +1,14 @@
 /** The replicated state, as a pure function of the log. */
 export { type OpenedBundle } from './plan/open-bundle.ts'
-export { groupsAtCut, groupsIn, hasDirectory, hasEnded, readCut } from './logs/backup-point.ts'
+export { groupsAtBackupPoint, groupsIn, hasDirectory, hasEnded, readBackupPoint } from './logs/backup-point.ts'
 export { type Directory } from './logs/directory.ts'
-export { type LogSigners, type Successor } from './logs/log-role.ts'
+export { type LogRole, type LogSigners, type Successor } from './logs/log-role.ts'
 export { handOverProposal, membersProposal } from './plan/order-answer.ts'
 export { checkpointsProposal, orderProposal } from './plan/order.ts'
 export { registryProposal } from './plan/root-sync.ts'
-export { type Middle } from './logs/split-point.ts'
+export { type SplitPoint } from './logs/split-point.ts'
 export { Ledger, type BegunLedger, type LedgerOptions, type LedgerSnapshot } from './ledger.ts'
+export { type LedgerReads } from './ledger-reads.ts'
 export { type RightGroup } from './logs/merge-states.ts'
 export { valueKeys } from './logs/start-successor.ts'
 export { restoredSuccessor, successorBy } from './logs/lost-group.ts'
@@ -26,7 +27,7 @@ export { neededProof } from './plan/bundle.ts'
 export {
   type Admission,
   type ClosedBatch,
-  type EntryPlace,
+  type EntryStamp,
   type Leaf,
   type NeededProof,
   type Plan,

@@ -19,62 +19,50 @@ import {
   storedGroupStart,
   storedKeyEvent,
   storedLedger,
-  storedValue,
   unsignedLeaf,
   type BatchRecord,
-  type CellProof,
-  type GroupEntry,
   type SnapshotManifest,
-  type StoredEnvelope,
-  type StoredKeyUse,
 } from '@cipherlog/format'
 import { type StoredCut } from '@cipherlog/format/group-state'
 import { type TransitionEnd } from '@cipherlog/format/policy-chain'
 import { leafHash } from '@cipherlog/merkle/verify'
-import { batchLeavesMax, Registry, rulesVersionMax, unknownRules, type PlaceRange } from '@cipherlog/registry'
-import { givenNames } from './cells/cell-names.ts'
+import { batchLeavesMax, Registry, rulesVersionMax, unknownRules, type KeyRange } from '@cipherlog/registry'
 import { Cells, type CellEvaluator } from './cells/cells.ts'
 import { checkCircuits } from './state/circuits.ts'
-import { beginCut, readCut, writeCut } from './logs/backup-point.ts'
+import { resetBackupPoint, readBackupPoint, writeBackupPoint } from './logs/backup-point.ts'
 import { EnvelopeOwners } from './state/envelopes.ts'
 import {
   type ClosedBatch,
-  type EntryPlace,
+  type EntryStamp,
   type Leaf,
   type LeafContent,
   type Plan,
   type Proposal,
 } from './state/entry.ts'
-import { Erasures, placeOf } from './state/erasures.ts'
+import { Erasures, positionOf } from './state/erasures.ts'
 import { Retention } from './state/retention.ts'
 import { type Directory } from './logs/directory.ts'
 import { endGeneration, linksOf, openRegistry } from './logs/generations.ts'
 import { GroupLog } from './logs/group-log.ts'
 import { IdempotencyKeys } from './state/idempotency-keys.ts'
 import { type RightGroup } from './logs/merge-states.ts'
-import { deleteLapsed } from './state/lapsed-records.ts'
-import { isGone, newestValue } from './state/newest-value.ts'
+import { deleteExpired } from './state/lapsed-records.ts'
 import { LeafTree } from './state/leaf-tree.ts'
 import { eraseListed } from './state/listed-erasures.ts'
-import { type LogSigners, type Successor } from './logs/log-role.ts'
+import { type LogRole, type LogSigners, type Successor } from './logs/log-role.ts'
 import { Machines } from './machines/built-in.ts'
 import { type OpenedBundle } from './plan/open-bundle.ts'
-import { planBundle } from './plan/bundle.ts'
-import { checkServes, leafWithoutBody, type PlanContext, type Planned } from './plan/context.ts'
-import { planAnswer } from './plan/order-answer.ts'
-import { planKeyEvent } from './plan/key-event.ts'
-import { planOpening } from './plan/session-opening.ts'
-import { middleOf, type Middle } from './logs/split-point.ts'
-import { planCheckpoints, planOrder } from './plan/order.ts'
-import { entryNamedBy, planQuarantine } from './plan/quarantine.ts'
-import { planRegistry } from './plan/root-sync.ts'
+import { planEntry } from './plan/plan-entry.ts'
+import { LedgerReads } from './ledger-reads.ts'
+import { checkServes, leafWithoutBody, type PlanContext } from './plan/context.ts'
+import { findSplitPoint, type SplitPoint } from './logs/split-point.ts'
+import { entryNamedBy } from './plan/quarantine.ts'
 import { Quarantines, type NamedEntry } from './state/quarantines.ts'
-import { listEnvelopes, readableEnvelope, type ListedEnvelope } from './plan/rewrap.ts'
 import { RootLog } from './logs/root-log.ts'
 import { checkRestoredGroups, restoreGroups } from './logs/restored-groups.ts'
 import { SeenTable } from './state/seen-table.ts'
-import { EndedSessions, openSessions, session, type StoredAnswer } from './state/sessions.ts'
-import { placedPairs, snapshotPairs, strayKeys } from './logs/served-pairs.ts'
+import { EndedSessions } from './state/sessions.ts'
+import { snapshotPairs, outOfRangeKeys } from './logs/served-pairs.ts'
 import { becomeSuccessor } from './logs/start-successor.ts'
 import { stateKeys } from './state/state-keys.ts'
 import { decodeStored, type State } from './state/state.ts'
@@ -120,6 +108,9 @@ export class Ledger {
   readonly group: Uint8Array
   readonly generation: number
   readonly origin: string
+  /** The root log or a group. It knows the orders, the members and the age of the root log's attestation. */
+  readonly role: LogRole
+  readonly reads: LedgerReads
   readonly #context: PlanContext
   readonly #rootOfBatch: LedgerOptions['rootOfBatch']
   readonly #tree: LeafTree
@@ -159,13 +150,15 @@ export class Ledger {
       group: this.group,
       generation: this.generation,
     }
+    this.role = log
+    this.reads = new LedgerReads(this.#context, () => this.#logTime)
     for (const namespace of registry.namespaces()) this.#context.machines.require(namespace)
     this.#rootOfBatch = rootOfBatch
     this.#tree = tree
     this.#appliedIndex = appliedIndex
     this.#closedIndex = appliedIndex
     this.#logTime = logTime
-    this.#cut = readCut(state)
+    this.#cut = readBackupPoint(state)
   }
 
   /**
@@ -189,10 +182,10 @@ export class Ledger {
     options: LedgerOptions,
     kind: number,
     signed: Uint8Array,
-    place: EntryPlace,
+    place: EntryStamp,
   ): Promise<BegunLedger> {
     const { logIndex: appliedIndex, logTime } = place
-    beginCut(parts.state, parts.registry.lastBackup)
+    resetBackupPoint(parts.state, parts.registry.lastBackup)
     const ledger = new Ledger(parts, options, { tree: new LeafTree(), appliedIndex, logTime })
     const record = { kind, group: ledger.group, ...place, digest: sha256(signed) }
     const leaf = ledger.#append(kind, leafWithoutBody(signed, record))
@@ -294,63 +287,28 @@ export class Ledger {
 
   /** Who signs this log's checkpoints: the cosigner sets of the root log, or the members of a group. */
   get signers(): LogSigners {
-    return this.#context.log.signers
+    return this.role.signers
   }
   /** The places whose data the log serves. Undefined once it has handed them over: it refuses commands and reads. */
-  get range(): PlaceRange | undefined {
-    return this.#context.log.range
+  get range(): KeyRange | undefined {
+    return this.role.range
   }
   /** The logs that go on from this one. None while it serves, and until the batch record of its end. */
   get successors(): readonly Successor[] {
-    return this.#context.log.successors
+    return this.role.successors
   }
   /** Whether other logs have the data now. The right group of a merge does not know its successor. */
   get hasEnded(): boolean {
-    return this.#context.log.hasEnded
+    return this.role.hasEnded
   }
   /** The groups of the cluster. Only the root log of a cluster with many logs has a directory. */
   get directory(): Directory | undefined {
-    return this.#context.log.directory
+    return this.role.directory
   }
 
   /** Where the newest backup cuts this log. Undefined if there was none since the log began. */
-  get cut(): StoredCut | undefined {
+  get backupPoint(): StoredCut | undefined {
     return this.#cut?.size === 0 ? undefined : this.#cut
-  }
-
-  /** Of a group: when the cosigners of the root log signed the newest word that it follows, in milliseconds. */
-  get heardAt(): number | undefined {
-    const { log } = this.#context
-    return log instanceof GroupLog ? log.heardAt : undefined
-  }
-  /** The order that the group has not answered yet. */
-  get openOrder(): GroupEntry['order'] {
-    const { log } = this.#context
-    return log instanceof GroupLog ? log.openOrder : undefined
-  }
-  /** Whether the group may not answer its order yet, because its right neighbour must end first. */
-  get waitsForNeighbour(): boolean {
-    const { log } = this.#context
-    return log instanceof GroupLog && log.waitsForNeighbour
-  }
-  /** The last order that the group has answered, and the leaf of the answer. */
-  get answeredOrder(): GroupLog['answeredOrder'] {
-    const { log } = this.#context
-    return log instanceof GroupLog ? log.answeredOrder : undefined
-  }
-  /**
-   * Whether the old and the new members of a group both sign its checkpoints. The joint configuration of its members must
-   * stay in force until this is false.
-   */
-  get isMoving(): boolean {
-    const { log } = this.#context
-    return log instanceof GroupLog && log.isMoving
-  }
-
-  /** Number of the last order of the root log; 0 if there was none. Undefined for a group. */
-  get lastOrder(): number | undefined {
-    const { log } = this.#context
-    return log instanceof RootLog ? log.lastOrder : undefined
   }
 
   get treeSize(): number {
@@ -379,7 +337,7 @@ export class Ledger {
 
   #setCut(cut: StoredCut): void {
     this.#cut = cut
-    writeCut(this.#context.state, cut)
+    writeBackupPoint(this.#context.state, cut)
   }
 
   /**
@@ -407,14 +365,14 @@ export class Ledger {
   }
 
   /** Whether a later entry will be rejected because it is set aside. */
-  isSetAside(entry: NamedEntry): boolean {
+  isQuarantined(entry: NamedEntry): boolean {
     return this.#context.quarantines.names(entry)
   }
 
   /**
    * For an auditor without the quarantine: accepts that an entry is set aside because a cosigned leaf record says so.
    */
-  setAsideOnTrust(entry: NamedEntry): void {
+  quarantineOnTrust(entry: NamedEntry): void {
     invariant(entry.index > this.#appliedIndex, 'An entry was set aside after it was applied.', { index: entry.index })
     this.#context.quarantines.lookAhead(entry)
   }
@@ -431,11 +389,11 @@ export class Ledger {
    * @throws CipherlogError `ERR_RULES_UNKNOWN`, `ERR_MACHINE_UNKNOWN` if this software cannot apply the entry, and
    *   `ERR_QUARANTINE_APPLIED`: the node must stop before the entry. Without a place these are refusals.
    */
-  plan(proposal: Proposal, place?: EntryPlace, opened?: OpenedBundle): Plan {
+  plan(proposal: Proposal, place?: EntryStamp, opened?: OpenedBundle): Plan {
     const logTime = place?.logTime ?? this.#logTime
     invariant(logTime >= this.#logTime, 'Log time went back.', { logTime, logTimeBefore: this.#logTime })
     try {
-      const planned = this.#planned(proposal, logTime, place, opened)
+      const planned = planEntry(this.#context, proposal, logTime, place, opened, this.#closedIndex)
       if (planned.outcome === 'duplicate') return planned
       const { proofs, admission, run, opened: found } = planned
       const effect = { plannedAt: this.#version, kind: proposal.kind, logTime, run }
@@ -450,49 +408,12 @@ export class Ledger {
     }
   }
 
-  #planned(
-    proposal: Proposal,
-    logTime: number,
-    place: EntryPlace | undefined,
-    opened: OpenedBundle | undefined,
-  ): Planned {
-    const { quarantines, log } = this.#context
-    // Nothing follows the end of a group.
-    if (log instanceof GroupLog) checkServes(log)
-    const quarantined =
-      place !== undefined &&
-      quarantines.namesIndex(place.logIndex) &&
-      quarantines.names({ index: place.logIndex, digest: sha256(proposal.signed) })
-    const mode = { logTime, quarantined, admission: place === undefined, opened }
-    switch (proposal.kind) {
-      case entryKinds.keyEvent:
-        return planKeyEvent(this.#context, proposal, mode)
-      case entryKinds.sessionOpening:
-        return planOpening(this.#context, proposal, mode)
-      case entryKinds.commandBundle:
-        return planBundle(this.#context, proposal, mode)
-      case entryKinds.quarantine:
-        return planQuarantine(this.#context, proposal, { place, closedIndex: this.#closedIndex })
-      case entryKinds.registry:
-        return planRegistry(this.#context, proposal, mode)
-      case entryKinds.handOver:
-      case entryKinds.members:
-        return planAnswer(this.#context, proposal)
-      case entryKinds.order:
-        return planOrder(this.#context, proposal)
-      case entryKinds.checkpoints:
-        return planCheckpoints(this.#context, proposal)
-      default:
-        throw new RefusedError('ERR_KIND', `Entries of kind ${proposal.kind} cannot be proposed.`)
-    }
-  }
-
   /**
    * Carries out an accepted plan and returns its leaf. The plan must be for this place, and nothing may have been
    * applied since.
    * @param proofsGood - one answer for each of `plan.proofs`. Answers after the first false are not read.
    */
-  apply(kind: number, plan: Plan & { outcome: 'accepted' }, proofsGood: readonly boolean[], place: EntryPlace): Leaf {
+  apply(kind: number, plan: Plan & { outcome: 'accepted' }, proofsGood: readonly boolean[], place: EntryStamp): Leaf {
     const { effect } = plan
     invariant(effect.plannedAt === this.#version, 'A plan was applied to another state than it was made for.')
     invariant(effect.kind === kind, 'A plan was applied as another kind of entry.', { kind })
@@ -504,12 +425,12 @@ export class Ledger {
   }
 
   /** Records an entry without effect (no-op, refused, duplicate). */
-  skip(place: EntryPlace): void {
+  skip(place: EntryStamp): void {
     this.#beginEntry(place)
   }
 
   /** Every entry has its own log index. Only a batch record shares the index of the entry that closed the batch. */
-  #beginEntry(place: EntryPlace): void {
+  #beginEntry(place: EntryStamp): void {
     invariant(!this.batchDue, 'A full batch was not closed.')
     invariant(place.logIndex > this.#appliedIndex, 'An entry was applied twice.', { ...place })
     this.#advance(place)
@@ -520,14 +441,14 @@ export class Ledger {
    * for the sums of all cells. Nothing may be applied meanwhile; reads and {@link plan} may continue.
    * @param onTrust - the cosigned batch record, for an auditor who has taken verdicts on trust and so has no sums.
    */
-  async close(place: EntryPlace, onTrust?: Pick<BatchRecord, 'stateRoot'>): Promise<ClosedBatch | undefined> {
+  async close(place: EntryStamp, onTrust?: Pick<BatchRecord, 'stateRoot'>): Promise<ClosedBatch | undefined> {
     this.#advance(place)
     const { batch } = this.#tree
     if (batch.length === 0) return undefined
     // Stays set if a sum fails, because the node must then stop.
     this.#closing = true
     const { cells, seen, state, log, erasures, versionUses } = this.#context
-    await erasures.settle(placeOf(this, this.#tree.size))
+    await erasures.settle(positionOf(this, this.#tree.size))
     await cells.settle()
     this.#closing = false
     // From here on one synchronous step, so that readers see cells, tree and state of the same batch record.
@@ -585,7 +506,7 @@ export class Ledger {
     )
   }
 
-  #advance(place: EntryPlace): void {
+  #advance(place: EntryStamp): void {
     invariant(!this.#closing, 'An entry was applied while a batch was being closed.')
     invariant(place.logIndex >= this.#appliedIndex, 'An entry was applied out of order.', { ...place })
     invariant(place.logTime >= this.#logTime, 'Log time went back.', { ...place, logTimeBefore: this.#logTime })
@@ -623,7 +544,7 @@ export class Ledger {
   newestBatch(record: Uint8Array): ClosedBatch {
     invariant(this.openLeaves === 0, 'A batch is open.')
     const { firstLeaf, logIndex, logTime, stateRoot, registryHead } = decodeStored(batchRecord, record)
-    const root = this.#context.log.root(this.#context.cells)
+    const root = this.role.root(this.#context.cells)
     const { head } = this.registry
     const ends = this.#tree.ends()
     const last = ends.tail.at(-1)
@@ -652,7 +573,7 @@ export class Ledger {
       ...ends,
       completedTiles: [],
       // All sizes of a group that exchanges members have two sets, and none has to be published by itself.
-      transition: [this.cut?.size, ...this.signers.sets.map(({ transitionSize }) => transitionSize)].includes(
+      transition: [this.backupPoint?.size, ...this.signers.sets.map(({ transitionSize }) => transitionSize)].includes(
         ends.size,
       ),
       snapshotDue: this.#tree.wasSnapshotDue(firstLeaf, this.#snapshotLimits),
@@ -693,100 +614,24 @@ export class Ledger {
    * A place with about as many values and cells before it as behind it, for an order to split the group. Undefined if
    * there is none. This reads all keys.
    */
-  middle(): Promise<Middle | undefined> {
+  splitPoint(): Promise<SplitPoint | undefined> {
     const { state, log, registry } = this.#context
-    return middleOf(state, checkServes(log), registry)
+    return findSplitPoint(state, checkServes(log), registry)
   }
 
   /**
    * Keys in the state store that belong to other groups: what this log has handed over, or had from the log before it
    * outside its range. The caller deletes them, as slowly as it likes, once all {@link successors} are durable.
    */
-  strayKeys(): AsyncGenerator<Uint8Array> {
-    return strayKeys(this.#context.state, this.#context.log)
+  outOfRangeKeys(): AsyncGenerator<Uint8Array> {
+    return outOfRangeKeys(this.#context.state, this.#context.log)
   }
 
   /** Deletes what the log time has made void, such as values that have expired. It yields the key of each record. */
-  deleteLapsed(): AsyncGenerator<Uint8Array> {
-    return deleteLapsed(this.#context.state, () => this.#logTime)
+  deleteExpired(): AsyncGenerator<Uint8Array> {
+    return deleteExpired(this.#context.state, () => this.#logTime)
   }
 
-  /**
-   * The {@link storedValue} of a key in a kv namespace; with `removed` if it is gone and an older one may stand elsewhere.
-   * @param now - the reader's time. Nobody may have written since a value expired, so log time can be older.
-   */
-  value(namespace: string, key: Uint8Array, now = 0): Uint8Array | undefined {
-    this.#checkServes(namespace, key)
-    const value = this.#context.state.get(stateKeys.value(namespace, key))
-    return value && newestValue(value, Math.max(now, this.#logTime), this.#context.envelopes)
-  }
-  /**
-   * Stored keys of a kv namespace with their {@link storedValue}, in order of key, as of the call.
-   * @param range.prefix - only keys that start with it.
-   * @param range.after - begins behind this key, which need not exist.
-   * @param now - as for {@link Ledger.value}.
-   */
-  async *values(
-    namespace: string,
-    { prefix, after }: { readonly prefix: Uint8Array; readonly after: Uint8Array },
-    now = 0,
-  ): AsyncGenerator<readonly [key: Uint8Array, value: Uint8Array]> {
-    const { state, log } = this.#context
-    const range = checkServes(log)
-    const start = stateKeys.value(namespace, after)
-    const keyAt = start.length - after.length
-    for await (const [key, value] of placedPairs(state, stateKeys.value(namespace, prefix), start, range)) {
-      const isHere = !isGone(decodeStored(storedValue, value), Math.max(now, this.#logTime), this.#context.envelopes)
-      if (isHere) yield [key.subarray(keyAt), value]
-    }
-  }
-  envelope(id: Uint8Array): StoredEnvelope | undefined {
-    checkServes(this.#context.log)
-    return readableEnvelope(this.#context.state, id)
-  }
-  /** The key envelopes in order of id. @param after - begins behind this id, which need not exist. */
-  envelopes(after: Uint8Array): AsyncGenerator<ListedEnvelope> {
-    return listEnvelopes(this.#context, after)
-  }
-  cell(namespace: string, key: Uint8Array): CellProof | undefined {
-    this.#checkServes(namespace, key)
-    return this.#context.cells.prove(namespace, key)
-  }
-  /**
-   * Stored keys of cells in order, each with the sealed names that clients have given it. Nobody has checked those.
-   * @param after - begins behind this key.
-   */
-  cellNames(namespace: string, after: Uint8Array, max: number): { key: Uint8Array; names: Uint8Array[] }[] {
-    const { cells, state, log } = this.#context
-    checkServes(log)
-    return cells.keys(namespace, after, max).map((key) => ({ key, names: givenNames(state, namespace, key) }))
-  }
-  /** A log answers for the places that it serves. @throws RefusedError `ERR_GROUP_ENDED`, `ERR_GROUP_RANGE`. */
-  #checkServes(namespace: string, key: Uint8Array): void {
-    const { log } = this.#context
-    checkServes(log)
-    if (log instanceof GroupLog) log.checkPlace(namespace, key)
-  }
-  /**
-   * Highest session number of a client, and its open sessions with their last sequence.
-   * @param group - default: this log. Of an ended log before it, the sessions are as they were at its end.
-   */
-  sessions(client: Uint8Array, group = this.group): ReturnType<typeof openSessions> {
-    const { state, log } = this.#context
-    checkServes(log)
-    return openSessions(state, { client, group })
-  }
-  /**
-   * The answer to the last bundle of a session, or to its opening if it has no bundle. For an ended session, only while
-   * it is in memory.
-   * @param group - as for {@link Ledger.sessions}.
-   */
-  lastAnswer(client: Uint8Array, number: number, group = this.group): StoredAnswer | undefined {
-    const { state, log, endedSessions } = this.#context
-    checkServes(log)
-    const stored = session(state, { client, group }, number)
-    return stored ?? (group === this.group ? endedSessions.lastAnswer(client, number) : undefined)
-  }
   /** What was erased, in this log and those before it. */
   get erasures(): Erasures {
     return this.#context.erasures
@@ -798,10 +643,5 @@ export class Ledger {
   }
   get retention(): Retention {
     return new Retention({ ...this.#context, generation: this.generation, logTime: this.#logTime })
-  }
-  /** The first applied command under an idempotency key that still holds. */
-  firstUse(client: Uint8Array, namespace: string, key: Uint8Array): StoredKeyUse | undefined {
-    checkServes(this.#context.log)
-    return this.#context.idempotencyKeys.firstUse(client, namespace, key, this.#logTime)
   }
 }

@@ -19,7 +19,7 @@ import { type ClosedBatch } from './state/entry.ts'
 import {
   contentsOf,
   copyOf,
-  deleteLapsed,
+  deleteExpired,
   firstDifference,
   ledgerOptions,
   LedgerDriver,
@@ -149,7 +149,7 @@ describe('a snapshot', () => {
     }
     for (const driver of [steady, ...joined]) {
       await driver.mark()
-      await deleteLapsed(driver)
+      await deleteExpired(driver)
     }
 
     expect(joined.length).toBeGreaterThan(1)

@@ -51,13 +51,13 @@ describe('a command is applied', () => {
     const { driver, alice, envelope } = await started()
     const key = opaque('key a', 33)
     await driver.apply(alice.bundle([alice.put('a', envelope)]))
-    const first = driver.ledger.value('orders', key)
+    const first = driver.ledger.reads.value('orders', key)
     await driver.apply(alice.bundle([alice.put('a', envelope, {}, opaque('newer', 90))]))
     expect(first).toBeDefined()
-    expect(driver.ledger.value('orders', key)).not.toEqual(first)
-    expect(driver.ledger.value('elsewhere', key)).toBeUndefined()
+    expect(driver.ledger.reads.value('orders', key)).not.toEqual(first)
+    expect(driver.ledger.reads.value('elsewhere', key)).toBeUndefined()
     await driver.apply(alice.bundle([alice.put('a', envelope, { op: 'delete' })]))
-    expect(driver.ledger.value('orders', key)).toBeUndefined()
+    expect(driver.ledger.reads.value('orders', key)).toBeUndefined()
   })
 })
 
@@ -70,7 +70,7 @@ describe('notAfter', () => {
     driver.now = notAfter + 1
     const late = alice.bundle([alice.put('b', envelope), alice.put('c', envelope)], { notAfter })
     expect(await driver.apply(late)).toEqual([verdicts.notAfter, verdicts.notAfter])
-    expect(driver.ledger.value('orders', opaque('key b', 33))).toBeUndefined()
+    expect(driver.ledger.reads.value('orders', opaque('key b', 33))).toBeUndefined()
   })
 
   test('a late session opening opens nothing and uses up its number; at its last millisecond it is in time', async () => {
@@ -78,7 +78,7 @@ describe('notAfter', () => {
     driver.now = createdAt + 1000
     expect(await driver.apply(bob.open({ notAfter: createdAt + 1000 }))).toEqual([verdicts.applied])
     expect(await driver.apply(alice.open({ number: 7, notAfter: createdAt + 999 }))).toEqual([verdicts.notAfter])
-    expect(driver.ledger.sessions(alice.id)).toEqual({ highWaterMark: 7, open: [{ number: 1, lastSequence: 1 }] })
+    expect(driver.ledger.reads.sessions(alice.id)).toEqual({ highWaterMark: 7, open: [{ number: 1, lastSequence: 1 }] })
   })
 })
 
@@ -206,14 +206,14 @@ describe('envelope', () => {
     const made = alice.envelope({ subject: 'customer 7' })
     const commands = [alice.put('a', made.id), made, alice.put('b', made.id), alice.append(made.id)]
     expect(await driver.apply(alice.bundle(commands))).toEqual([verdicts.envelope, 0, 0, 0])
-    expect(driver.ledger.envelope(made.id)?.wraps).toEqual(made.bodies.wraps)
+    expect(driver.ledger.reads.envelope(made.id)?.wraps).toEqual(made.bodies.wraps)
   })
 
   test('a second one with the same id is rejected, so wraps cannot be replaced', async () => {
     const { driver, alice, envelope } = await started()
-    const before = driver.ledger.envelope(envelope)
+    const before = driver.ledger.reads.envelope(envelope)
     expect(await driver.apply(alice.bundle([alice.envelope({ count: 2 })]))).toEqual([verdicts.envelope])
-    expect(driver.ledger.envelope(envelope)).toEqual(before)
+    expect(driver.ledger.reads.envelope(envelope)).toEqual(before)
   })
 
   test('one for another client or key epoch than its head says is no command', async () => {
@@ -230,7 +230,7 @@ test('seen: an opening that names a checkpoint of another log is rejected and us
   const { driver, alice } = await started()
   const seen = { treeSize: 2, rootHash: opaque('another root', 32) }
   expect(await driver.apply(alice.open({ seen }))).toEqual([verdicts.seen])
-  expect(driver.ledger.sessions(alice.id)).toEqual({ highWaterMark: 2, open: [{ number: 1, lastSequence: 1 }] })
+  expect(driver.ledger.reads.sessions(alice.id)).toEqual({ highWaterMark: 2, open: [{ number: 1, lastSequence: 1 }] })
   const { size, rootHash } = driver.closed.at(-1)!
   expect(await driver.apply(alice.open({ seen: { treeSize: size + 1, rootHash } }))).toEqual([verdicts.seen])
   expect(await driver.apply(alice.open({ seen: { treeSize: size, rootHash } }))).toEqual([verdicts.applied])
@@ -256,7 +256,7 @@ describe('proof', () => {
       verdicts.notVerified,
     ])
     await driver.mark()
-    expect(driver.ledger.cell('revenue', opaque('key total', 33))!.cell.slices[0]!.count).toBe(1)
+    expect(driver.ledger.reads.cell('revenue', opaque('key total', 33))!.cell.slices[0]!.count).toBe(1)
   })
 
   test('what is not asked for is not checked: a command rejected before its proof needs none', async () => {
@@ -341,7 +341,7 @@ describe('limit', () => {
       expect(await driver.apply(alice.bundle([add(), add()]))).toEqual([verdict, verdict])
     }
     await driver.mark()
-    const { cell } = driver.ledger.cell('revenue', opaque('key total', 33))!
+    const { cell } = driver.ledger.reads.cell('revenue', opaque('key total', 33))!
     expect(cell.slices.map(({ keyEpoch, count }) => [keyEpoch, count])).toEqual([
       [1, 2],
       [2, 2],
@@ -362,7 +362,7 @@ longTest('where readers come and go, a sum of amounts takes contributions under 
     expect([keyEpoch, await verdictOf(keyEpoch)]).toEqual([keyEpoch, keyEpoch > 256 ? verdicts.limit : 0])
   }
   await driver.mark()
-  expect(driver.ledger.cell('revenue', opaque('key total', 33))!.cell.slices).toHaveLength(256)
+  expect(driver.ledger.reads.cell('revenue', opaque('key total', 33))!.cell.slices).toHaveLength(256)
 })
 
 describe('vectors', () => {
@@ -378,7 +378,7 @@ describe('vectors', () => {
     ])
     expect(await driver.apply(alice.bundle([add('p99'), add('p99'), add('p50')]))).toEqual([0, verdicts.rotationDue, 0])
     await driver.mark()
-    const { cell } = driver.ledger.cell('latency', opaque('key p99', 33))!
+    const { cell } = driver.ledger.reads.cell('latency', opaque('key p99', 33))!
     expect(cell.slices).toMatchObject([{ keyEpoch: 1, count: 3, bound: 3000 }])
   })
 })
@@ -403,8 +403,8 @@ describe('atomic', () => {
     expect(await driver.apply(alice.bundle(commands, { atomic: true }))).toEqual([...rejected, verdicts.envelope])
     await driver.mark()
     expect(driver.batchRecord.stateRoot).toEqual(root)
-    expect(driver.ledger.cell('revenue', opaque('key another', 33))).toBeUndefined()
-    expect(driver.ledger.envelope(made.id)).toBeUndefined()
+    expect(driver.ledger.reads.cell('revenue', opaque('key another', 33))).toBeUndefined()
+    expect(driver.ledger.reads.envelope(made.id)).toBeUndefined()
 
     // Of the state only sessions ('s'), quotas ('q'), the seen table ('t') and the ledger ('L') have changed.
     const lines = new Set(before.split('\n'))
@@ -415,8 +415,8 @@ describe('atomic', () => {
     // New cells get the numbers that became free again, and the sequences are used up.
     expect(await driver.apply(alice.bundle([alice.add('third'), alice.add('total')]))).toEqual([0, 0])
     await driver.mark()
-    expect(driver.ledger.cell('revenue', opaque('key third', 33))!.cell.number).toBe(1)
-    expect(driver.ledger.cell('revenue', opaque('key total', 33))!.cell.slices[0]!.count).toBe(2)
+    expect(driver.ledger.reads.cell('revenue', opaque('key third', 33))!.cell.number).toBe(1)
+    expect(driver.ledger.reads.cell('revenue', opaque('key total', 33))!.cell.slices[0]!.count).toBe(2)
   })
 
   test('a bundle whose commands all pass is applied', async () => {

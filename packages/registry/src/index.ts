@@ -6,8 +6,8 @@ export {
   type CheckContext,
   type CheckedKeyEvent,
   type DuplicateKeyEvent,
-  type LogPlace,
-  type PlacedKeyEvent,
+  type LeafStamp,
+  type StampedKeyEvent,
 } from './registry.ts'
 export {
   verifyRegistryProof,
@@ -22,16 +22,16 @@ export { encodeReceipt, openReceipt, receiptBytesMax, verifyReceipt } from './ve
 export { type VerifiedReceipt } from './verify/receipt-leaf.ts'
 export {
   openEntry,
-  openRootWord,
+  openRootAttestation,
   originOfGroup,
-  placeOf,
-  servesPlace,
+  routingKeyOf,
+  rangeContains,
   successorId,
   verifyGroupCheckpoint,
-  type PlaceRange,
-  type RootWord,
+  type KeyRange,
+  type RootAttestation,
 } from './verify/group-directory.ts'
-export { followRoot, type FollowedEvent, type FollowedRoot } from './verify/root-attestation.ts'
+export { syncRegistry, type SyncedEvent, type SyncedRegistry } from './verify/root-attestation.ts'
 export {
   afterAnswer,
   answerKind,
@@ -41,7 +41,7 @@ export {
   nodeNamed,
   openedOrder,
   problemOfOrder,
-  splitPlace,
+  alignSplitKey,
   successorsOf,
   type CheckedCheckpoint,
   type GroupsAfter,
@@ -158,3 +158,4 @@ export {
 export { checkVector, vectorMargin } from './events/check-namespace.ts'
 export { covers } from './model/grants.ts'
 export { type RegistryRefusalCode } from './model/refusal.ts'
+export * from './deprecated.ts'

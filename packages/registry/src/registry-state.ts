@@ -27,7 +27,7 @@ import { type KeyUse, useOfClient, useOfReader, usesOfCosignerSet, usesOfGenesis
 import {
   type Ending,
   createdKeyset,
-  type EventPlace,
+  type EventStamp,
   type KeysetEntry,
   withActivated,
   withCompromised,
@@ -163,7 +163,7 @@ export function sealingKeyIds({ memberKeys, publicKey }: KeyVersion): string[] {
 }
 
 /** Carries out an operation that has passed every check. @throws TypeError if a cosigner set comes without its leaf. */
-export function applyOperation(state: MutableRegistryState, operation: KeyOperation, place: EventPlace): void {
+export function applyOperation(state: MutableRegistryState, operation: KeyOperation, place: EventStamp): void {
   switch (operation.type) {
     case 'addClient': {
       const { client: id, publicKey, grants, label, reader, kemKey } = operation
@@ -316,6 +316,6 @@ function claimReaders(state: MutableRegistryState, members: readonly KeysetMembe
   )
 }
 
-function ending({ number, leafIndex }: EventPlace, reason: string): Ending {
+function ending({ number, leafIndex }: EventStamp, reason: string): Ending {
   return { number, leafIndex, reason }
 }

@@ -84,14 +84,14 @@ export interface DuplicateKeyEvent {
 }
 
 /** Where an event stands. */
-export interface LogPlace {
+export interface LeafStamp {
   readonly leafIndex: number
   /** Milliseconds. */
   readonly logTime: number
 }
 
 /** An applied event with its place; number 0 is the genesis. */
-export interface PlacedKeyEvent extends LogPlace {
+export interface StampedKeyEvent extends LeafStamp {
   /** Generation of its leaf. */
   readonly generation: number
   /** The bytes of its leaf. */
@@ -100,7 +100,7 @@ export interface PlacedKeyEvent extends LogPlace {
   readonly digest: Uint8Array
 }
 
-type StoredEvent = Pick<PlacedKeyEvent, 'signed' | 'digest' | 'generation'> & Partial<LogPlace>
+type StoredEvent = Pick<StampedKeyEvent, 'signed' | 'digest' | 'generation'> & Partial<LeafStamp>
 
 export class Registry {
   readonly cluster: Uint8Array
@@ -246,7 +246,7 @@ export class Registry {
   }
 
   /** Applies an event that {@link check} has passed at this very head. */
-  apply(checked: CheckedKeyEvent, at: LogPlace): void {
+  apply(checked: CheckedKeyEvent, at: LeafStamp): void {
     const last = this.#events.at(-1)!
     invariant(
       last.leafIndex === undefined || last.generation < this.generation || at.leafIndex > last.leafIndex,
@@ -281,7 +281,7 @@ export class Registry {
   }
 
   /** An applied event with its place. Undefined if there is no such event, or if it was folded without its place. */
-  event(number: number): PlacedKeyEvent | undefined {
+  event(number: number): StampedKeyEvent | undefined {
     const event = this.#events[number]
     if (event?.leafIndex === undefined || event.logTime === undefined) return undefined
     const { signed, digest, generation, leafIndex, logTime } = event

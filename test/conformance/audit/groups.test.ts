@@ -4,7 +4,7 @@ import { auditTrail, trailFiles, type AuditReport } from '@cipherlog/audit'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { group0, groupEntry, storedCell, type TrustPolicy } from '@cipherlog/format'
 import { createMemoryState, Ledger } from '@cipherlog/machine'
-import { encodeTrustPolicy, placeOf } from '@cipherlog/registry'
+import { encodeTrustPolicy, routingKeyOf } from '@cipherlog/registry'
 import { keyEvent, Writer } from '@cipherlog/testkit/paper-cluster'
 import { beforeAll, expect, test } from 'vitest'
 import {
@@ -72,7 +72,7 @@ beforeAll(async () => {
   const zoe = new Writer(cluster, 'zoe', group.ledger)
   await group.apply(opening(zoe, group))
   expect(await group.apply(zoe.bundle([zoe.add('x')]))).toEqual([0])
-  const successors = await split(root, group, 1, placeOf('revenue'))
+  const successors = await split(root, group, 1, routingKeyOf('revenue'))
   lower = successors[0]
   const upper = successors[1]
   const later = new Writer(cluster, 'zoe', upper.ledger)
@@ -177,7 +177,7 @@ test('a group that was made of two is computed again from both', async () => {
   const { cluster, root, group, writer, envelope } = await firstGroup()
   await group.apply(opening(writer, group))
   await group.apply(writer.bundle([writer.put('a', envelope), writer.add('x')]))
-  const halves = await split(root, group, 1, placeOf('revenue'))
+  const halves = await split(root, group, 1, routingKeyOf('revenue'))
   const before = halves.map(({ ledger }) => new Writer(cluster, 'alice', ledger))
   for (const [i, half] of halves.entries()) await half.apply(opening(before[i]!, half))
   await halves[0].apply(before[0]!.bundle([before[0]!.put('a', envelope)]))

@@ -162,7 +162,7 @@ test('a group that begins anew has nothing of what was erased since, also if tha
     const anew = await groupAnew(entries[1]!, entries, { copy, trustPolicy: policy, peerId: idOf('r1'), erasedFrom })
     expect(anew.operations.map(({ type }) => type)).toEqual(['listErasures', 'listErasures', 'restoreGroup'])
     const { ledger, closed } = anew.group.started
-    const has = ['a', 'b', 'c'].map((name) => ledger.value('orders', nameOf(name).name.key) !== undefined)
+    const has = ['a', 'b', 'c'].map((name) => ledger.reads.value('orders', nameOf(name).name.key) !== undefined)
     expect(has).toEqual([false, true, false])
     // The node had no part in the lost group, in whose trail the values are proven.
     const data = join(folder, 'data')

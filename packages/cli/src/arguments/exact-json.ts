@@ -4,7 +4,7 @@
  * that would lose something is refused with its place.
  */
 import type { Value } from '@cipherlog/client'
-import { placeOf, toHex } from '@cipherlog/core'
+import { lineAndColumnOf, toHex } from '@cipherlog/core'
 import { printParseErrorCode, visit } from 'jsonc-parser'
 import { UsageError } from '../exit-codes.ts'
 
@@ -96,7 +96,7 @@ export function syntaxProblem(text: string, begin = beginOfFile): string {
 }
 
 function placeIn(text: string, at: number, begin = beginOfFile): string {
-  const { line, column } = placeOf(text.slice(0, at))
+  const { line, column } = lineAndColumnOf(text.slice(0, at))
   return `line ${begin.line - 1 + line}, column ${line === 1 ? begin.column - 1 + column : column}`
 }
 

@@ -2,7 +2,7 @@
  * Decodes a file or standard input, which may be larger than memory, piece by piece: UTF-8, or UTF-16 with a byte order
  * mark. A guessed code page would change names silently, so everything else is refused with the place.
  */
-import { CipherlogError, decodeFileText, placeOf } from '@cipherlog/core'
+import { CipherlogError, decodeFileText, lineAndColumnOf } from '@cipherlog/core'
 import { inUtf8 } from './lines.ts'
 
 /** What people give instead of text, by the first bytes. */
@@ -24,7 +24,7 @@ export async function* textPieces(chunks: AsyncIterable<Uint8Array | string>, na
     try {
       const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: !isFirst }).decode(bytes)
       isFirst = false
-      lines += placeOf(text).line - 1
+      lines += lineAndColumnOf(text).line - 1
       return text
     } catch (cause) {
       throw notText(bytes, name, lines, cause)

@@ -28,7 +28,7 @@ import { formatTlogProof, leafHash, noteBytesMax, tileWidthMax, verifyInclusion 
 import {
   openEntry,
   openPolicyChain,
-  openRootWord,
+  openRootAttestation,
   originOfGroup,
   verifyGroupCheckpoint,
   type PolicyView,
@@ -222,7 +222,7 @@ function openSeen({ checkpoint: note, policyChain: chain, group, records }: Seen
   const policyChain = fromBase64(chain)
   const policy = openPolicyChain(policyChain, { ...trust, witnessesRequired: 0 })
   const { entry, rootBatchRecord, rootTlogProof } = group!
-  const { batchRecord: word } = openRootWord(policy, fromBase64(rootBatchRecord), rootTlogProof)
+  const { batchRecord: word } = openRootAttestation(policy, fromBase64(rootBatchRecord), rootTlogProof)
   const checkpoint = verifyGroupCheckpoint(policy, openEntry(decode(entryProof, fromBase64(entry)), word), note)
   return { view: { checkpoint, signed: { checkpoint: note, policyChain, group } }, records }
 }

@@ -261,7 +261,7 @@ async function endsOf(backup: Backup, { origin, treeSize }: Ledger, groups: read
 /** The root log of a cluster with many logs has the data no more that it had as the only one. */
 async function deleteStrays(ledger: Ledger, state: State): Promise<void> {
   const keys: Uint8Array[] = []
-  for await (const key of ledger.strayKeys()) keys.push(key)
+  for await (const key of ledger.outOfRangeKeys()) keys.push(key)
   for (const key of keys) state.delete(key)
 }
 

@@ -1,7 +1,7 @@
 import { compareBytes, decode, systemRandom, toHex } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'
 import { commandBundle, entryKinds, signedCommandBundle, suites } from '@cipherlog/format'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { byForm } from '@cipherlog/testkit/long-form'
@@ -239,7 +239,7 @@ test('a name is not absent if another group has it in the spelling of the releas
   await ada!.kv('orders').put(spellings[1]!, 'old')
   normalize.mockRestore()
   await operator.enableGroups()
-  await testLog.groups[0]!.split(placeOf('orders', keys.toSorted(compareBytes)[1]!.subarray(0, 16)))
+  await testLog.groups[0]!.split(routingKeyOf('orders', keys.toSorted(compareBytes)[1]!.subarray(0, 16)))
   await testLog.groups[0]!.record()
   const orders = ben!.kv('orders')
   const { position } = (await orders.get(spellings[1]!))!

@@ -4,7 +4,7 @@
  */
 import { equalBytes, VerificationError } from '@cipherlog/core'
 import { valuesMax, type CommandPlace, type KeyHistory } from '@cipherlog/api'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { type CallOptions } from '../model/deadline.ts'
 import { type Connection, type HistoryQuery } from '../transport/connection.ts'
 import { type Value } from '../model/content.ts'
@@ -182,7 +182,7 @@ async function* searchUntil(
 ): AsyncGenerator<FoundCommand> {
   const { logs } = context.view
   const log = until === undefined ? undefined : await logs.require(parsePosition(until).origin)
-  if (log === undefined || logs.hasServed(log, placeOf(query.namespace, query.key))) {
+  if (log === undefined || logs.hasServed(log, routingKeyOf(query.namespace, query.key))) {
     yield* search(context, name, query, until)
     return
   }

@@ -2,7 +2,7 @@
 import { decode, equalBytes, errorCode, VerificationError } from '@cipherlog/core'
 import { openValue } from '@cipherlog/crypto/seal'
 import { commandArguments, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
-import { placeOf as placeOfKey } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { type Connection, type ProvenCommand } from '../transport/connection.ts'
 import { decodeContent, type Content, type Value } from '../model/content.ts'
 import { logEnded } from '../write/delivery.ts'
@@ -124,7 +124,7 @@ export class Reader {
   /** Reads with the reader of the log that serves a key. */
   at<T>(namespace: string, key: Uint8Array, read: (reader: Reader) => Promise<T>): Promise<T> {
     return this.#options.view.logs.reading(
-      () => placeOfKey(namespace, key),
+      () => routingKeyOf(namespace, key),
       (log) => read(this.of(log)),
     )
   }
@@ -282,7 +282,7 @@ export class Reader {
     } catch (error) {
       if (errorCode(error) !== logEnded) throw error
       return view.logs.reading(
-        () => placeOfKey(namespace, key),
+        () => routingKeyOf(namespace, key),
         (log) => envelopes.openWithSubject(id, log.replicas),
       )
     }

@@ -16,7 +16,7 @@ import {
   type StoredCell,
 } from '@cipherlog/format'
 import { leafHash, parseTlogProof, rootFromInclusionProof } from '@cipherlog/merkle/verify'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { type LogView } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { BehindError, publishingMs } from '../transport/replicas.ts'
@@ -104,7 +104,7 @@ export function verifyCellProof(
  */
 export function readCell({ view }: { readonly view: LogView }, wanted: WantedCell): Promise<CellState | undefined> {
   return view.logs.reading(
-    () => placeOf(wanted.namespace, wanted.key),
+    () => routingKeyOf(wanted.namespace, wanted.key),
     (log) => readCellOf(log, wanted),
   )
 }

@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { concatBytes, decode, encode, fromHex, systemRandom } from '@cipherlog/core'
 import { generateElgamalKey } from '@cipherlog/crypto/seal'
 import { cellProof, entryKinds, suites } from '@cipherlog/format'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
 import { type ProvenCell } from '../transport/connection.ts'
 import { Keyring } from '../keys/keyring.ts'
@@ -104,7 +104,7 @@ describe('rekey()', () => {
     await operator.enableGroups()
     await counter.add(1n, { cell: '0' })
     const [first] = (await counter.page()).entries
-    await testLog.groups[0]!.split(placeOf('revenue', Uint8Array.of(fromHex(first!.cursor)[0]!, 0x80)))
+    await testLog.groups[0]!.split(routingKeyOf('revenue', Uint8Array.of(fromHex(first!.cursor)[0]!, 0x80)))
     await testLog.groups[0]!.record()
     await rotate()
     const [, lower, upper] = testLog.groups

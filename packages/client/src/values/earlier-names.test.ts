@@ -1,5 +1,5 @@
 /** A name key that is replaced in a cluster with many logs: names under the two keys stand in different ones. */
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
 import { dialManyValues } from '../fixtures/many-values.fixture.ts'
@@ -14,7 +14,7 @@ beforeEach(async () => {
   world = await testWorld(await testGenesis({ rulesVersion: 3 }))
   const { testLog, operator } = world
   await operator.enableGroups()
-  await testLog.groups[0]!.split(placeOf('orders', Uint8Array.of(2)))
+  await testLog.groups[0]!.split(routingKeyOf('orders', Uint8Array.of(2)))
   await testLog.groups[0]!.record()
   ;[, lower, upper] = testLog.groups
   const connect = () => world.connect({ dial: dialManyValues(testLog) })

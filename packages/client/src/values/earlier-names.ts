@@ -1,6 +1,6 @@
 /** Conditions on names whose values may stand where the log that gets the write does not look. */
 import { timeMsMax } from '@cipherlog/format/common'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { type AtomicWrite } from './atomic.ts'
 import { factsOf, isGone, type Reader } from '../read/reader.ts'
 import { type Writer } from '../write/writer.ts'
@@ -16,7 +16,7 @@ export async function acrossNameKeys(reader: Reader, writer: Writer, write: Atom
   await writer.sealing(write.place)
   const { namespace, name, place, args } = write
   const { logs } = reader.context.view
-  const log = await logs.find(() => placeOf(namespace, place.key!))
+  const log = await logs.find(() => routingKeyOf(namespace, place.key!))
   const { position: wanted, otherKey } = args!.condition!
   // Something was written under the present key, so nothing else counts.
   if (otherKey === undefined && log.view.lastSeen(namespace, place.key!) !== undefined) return write
@@ -24,7 +24,7 @@ export async function acrossNameKeys(reader: Reader, writer: Writer, write: Atom
   const { current } = reader.names.versionsOf(namespace)
   if (newest === undefined || isGone(newest.put)) return write
   const { put, version } = newest
-  if (version === current && (await logs.find(() => placeOf(namespace, put.head.key!))) === log) return write
+  if (version === current && (await logs.find(() => routingKeyOf(namespace, put.head.key!))) === log) return write
   const position = { generation: logs.named(put.origin)!.generation, leaf: put.leaf, command: put.command }
   const isWanted =
     version < current &&

@@ -2,7 +2,7 @@
 import { decode, encode, equalBytes, systemRandom, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { keyEnvelope, suites, wraps as wrapsCodec, type Wrap } from '@cipherlog/format'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
@@ -29,7 +29,7 @@ const listing =
   (...args) => {
     const connection = log.dial(...args)
     const envelopes: Connection['envelopes'] = async ({ after }) => {
-      for await (const { id, envelope, wraps, offered } of log.ledger.envelopes(after)) {
+      for await (const { id, envelope, wraps, offered } of log.ledger.reads.envelopes(after)) {
         return { envelopes: [{ fixed: encode(keyEnvelope, envelope), wraps, offered }], next: id }
       }
       return { envelopes: [], next: undefined }
@@ -78,7 +78,7 @@ longTest(
     await log.kv('orders').put('old', 1)
     await operator.enableGroups()
     await log.log('audit').append('first')
-    await testLog.groups[0]!.split(placeOf('orders'))
+    await testLog.groups[0]!.split(routingKeyOf('orders'))
     await testLog.groups[0]!.record()
     await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
     await Promise.all(testLog.groups.slice(1).map((group) => group.follow()))

@@ -1,5 +1,5 @@
 /** The erasure of a subject holds from its own position on, whichever handle erases and whichever writes. */
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
@@ -34,7 +34,7 @@ describe.each([3, 4])('under rules %i', (rulesVersion) => {
   test.each(['put', 'atomic'])('a later %s in another group stays when the groups are merged', async (how) => {
     const { testLog, operator, shop, dpo, connect } = await started(rulesVersion)
     await operator.enableGroups()
-    await testLog.groups[0]!.split(placeOf('orders', Uint8Array.of(0)))
+    await testLog.groups[0]!.split(routingKeyOf('orders', Uint8Array.of(0)))
     await testLog.groups[0]!.record()
     await shop.log('audit').append('signed up', { subject })
     await dpo.eraseSubject(subject)

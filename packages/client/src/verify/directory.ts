@@ -12,7 +12,7 @@ import {
 } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
-import { servesPlace, type VerifiedCheckpoint } from '@cipherlog/registry'
+import { rangeContains, type VerifiedCheckpoint } from '@cipherlog/registry'
 import { type Connection } from '../transport/connection.ts'
 import { type LogId, type LogView } from './log-view.ts'
 import { BehindError } from '../transport/replicas.ts'
@@ -65,7 +65,7 @@ export class Directory {
 
   /** The group that serves a place; of a group that ends, until its successors are there. */
   at(place: Uint8Array): GroupEntry {
-    const found = this.entries.find((entry) => entry.successors === undefined && servesPlace(entry, place))
+    const found = this.entries.find((entry) => entry.successors === undefined && rangeContains(entry, place))
     if (found === undefined) throw wrongDirectory('leaves out a place')
     return found
   }

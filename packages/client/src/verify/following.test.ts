@@ -1,5 +1,5 @@
 import { toHex } from '@cipherlog/core'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { beforeEach, expect, test } from 'vitest'
 import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
@@ -25,7 +25,7 @@ async function revoke(): Promise<FollowingGroup[]> {
 test('a revocation ends when all groups follow it, and names each as it does', async () => {
   const { testLog, operator } = world
   await operator.enableGroups()
-  await testLog.groups[0]!.split(placeOf('orders'))
+  await testLog.groups[0]!.split(routingKeyOf('orders'))
   await testLog.groups[0]!.record()
   const [, lower, upper] = testLog.groups
   const revoking = revoke()
@@ -42,7 +42,7 @@ test('a revocation ends when all groups follow it, and names each as it does', a
 test('a group that does not follow in time comes last', async () => {
   const { testLog, operator, identity } = world
   await operator.enableGroups()
-  await testLog.groups[0]!.split(placeOf('orders'))
+  await testLog.groups[0]!.split(routingKeyOf('orders'))
   await testLog.groups[0]!.record()
   const [, lower, upper] = testLog.groups
   const event = await operator.revokeClient(identity.client, 'left', { published: false })
@@ -61,7 +61,7 @@ test('if a group ended before it followed, those that go on from it are asked', 
   const { testLog, operator } = world
   await operator.enableGroups()
   const [ending] = testLog.groups
-  await ending!.split(placeOf('orders'))
+  await ending!.split(routingKeyOf('orders'))
   const revoking = revoke()
   await pause(100)
   await ending!.record()

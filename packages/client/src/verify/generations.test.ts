@@ -49,8 +49,8 @@ describe('a client of a restored cluster', () => {
     expect((await done.receipt()).position).toBe(done.position)
     await log.close()
     // A used session number is never used again.
-    const { highWaterMark } = restored.ledger.sessions(world.identity.client)
-    expect(highWaterMark).toBeGreaterThan(world.testLog.ledger.sessions(world.identity.client).highWaterMark)
+    const { highWaterMark } = restored.ledger.reads.sessions(world.identity.client)
+    expect(highWaterMark).toBeGreaterThan(world.testLog.ledger.reads.sessions(world.identity.client).highWaterMark)
   })
 
   test('that saw more than the backup held notices, and gets the evidence; it goes on only when told to', async () => {

@@ -18,7 +18,7 @@ import {
   type TimedClock,
 } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
-import { placeOf, servesPlace } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { type Connection, type Dial } from '../transport/connection.ts'
 import { logEnded } from '../write/delivery.ts'
 import { Directory, hasDirectory } from './directory.ts'
@@ -108,7 +108,7 @@ export class Logs {
   ): Promise<{ readonly log: OpenLog; readonly last?: Uint8Array }> {
     if (!this.areMany) return { log: this.root }
     const next = concatBytes(after, Uint8Array.of(0))
-    let place = placeOf(namespace, compareBytes(next, prefix) < 0 ? prefix : next)
+    let place = routingKeyOf(namespace, compareBytes(next, prefix) < 0 ? prefix : next)
     let log = await this.find(() => place)
     let last = this.#lastKeyOf(namespace, place, prefix)
     // `after` may be the last key of a log itself, and the next one begins behind it.
@@ -123,16 +123,16 @@ export class Logs {
   /** The key before those of the next log; undefined if the log that serves a place has the last keys with the prefix. */
   #lastKeyOf(namespace: string, place: Uint8Array, prefix: Uint8Array): Uint8Array | undefined {
     const { to } = this.#directory!.at(place)
-    const first = placeOf(namespace, prefix)
+    const first = routingKeyOf(namespace, prefix)
     const isInside = to !== undefined && to.length > first.length && equalBytes(to.subarray(0, first.length), first)
-    return isInside ? keyBefore(to.subarray(placeOf(namespace).length)) : undefined
+    return isInside ? keyBefore(to.subarray(routingKeyOf(namespace).length)) : undefined
   }
 
   /** The logs that have the newest commands of a namespace, or of all namespaces. */
   async newestOf(namespace?: string): Promise<OpenLog[]> {
     if (!this.areMany) return [this.root]
     const { entries } = await this.#young()
-    const begin = placeOf(namespace ?? '')
+    const begin = routingKeyOf(namespace ?? '')
     const end = namespace === undefined ? undefined : concatBytes(begin.subarray(0, -1), Uint8Array.of(1))
     const serving = entries.filter(
       ({ successors, from, to }) =>
@@ -189,7 +189,7 @@ export class Logs {
   hasServed(log: LogId, place: Uint8Array): boolean {
     if (equalBytes(log.group, this.root.view.group)) return true
     const entry = this.#directory?.of(log)
-    return entry !== undefined && servesPlace(entry, place)
+    return entry !== undefined && rangeContains(entry, place)
   }
 
   /** Runs `read` on a log, or after its end on one that has its leaves, sessions and idempotency keys. */

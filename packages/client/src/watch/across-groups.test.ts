@@ -1,7 +1,7 @@
 /** Positions and reads that cross groups, also from handles that do not know the newest ones yet. */
 import { CipherlogError, compareBytes, NotLeaderError, RefusedError, utf8 } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
 import { allOf, dialManyValues } from '../fixtures/many-values.fixture.ts'
@@ -29,7 +29,7 @@ afterEach(() => Promise.all(handles.splice(0).map((handle) => handle.close())))
 
 /** `orders` goes to the lower group, and `rates` to the upper one. */
 async function split(): Promise<void> {
-  await testLog.groups[0]!.split(placeOf('rates'))
+  await testLog.groups[0]!.split(routingKeyOf('rates'))
   await testLog.groups[0]!.record()
 }
 
@@ -130,7 +130,7 @@ describe('an idempotency key in a namespace with two groups', () => {
   const once = { idempotencyKey: 'invoice 7' }
 
   async function splitSeats(): Promise<void> {
-    await testLog.groups[0]!.split(placeOf('seats', utf8('m')))
+    await testLog.groups[0]!.split(routingKeyOf('seats', utf8('m')))
     await testLog.groups[0]!.record()
   }
 
@@ -169,7 +169,7 @@ describe('an idempotency key in a namespace with two groups', () => {
   test('holds for atomic writes in partitions of two groups', async () => {
     const writes = ['a', 'b'].map((partition) => log.kv('rates', { partition }).toPut('chf', 1))
     const [lower, upper] = writes.toSorted((a, b) => compareBytes(a.place.key!, b.place.key!))
-    await testLog.groups[0]!.split(placeOf('rates', upper!.place.key!.subarray(0, 16)))
+    await testLog.groups[0]!.split(routingKeyOf('rates', upper!.place.key!.subarray(0, 16)))
     await testLog.groups[0]!.record()
     const [first] = await log.atomic([lower!], once)
     await expect(log.atomic([upper!], once)).rejects.toMatchObject(repeated)

@@ -1,7 +1,7 @@
 /** The copies of a backup fit together: each command in them has in them what its writer had read before. */
 import { decode, errorCode } from '@cipherlog/core'
 import { commandBundle, signedCommandBundle } from '@cipherlog/format'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
@@ -20,9 +20,9 @@ beforeEach(async () => {
   await handles[0]!.kv('orders').put('first', 0)
   const { entries } = await handles[0]!.read({ namespace: 'orders', limit: 1 })
   await operator.enableGroups()
-  await testLog.groups[0]!.split(placeOf('orders'))
+  await testLog.groups[0]!.split(routingKeyOf('orders'))
   await testLog.groups[0]!.record()
-  await testLog.groups[2]!.split(placeOf('orders', Uint8Array.of(entries[0]!.key![0]!, 0x80)))
+  await testLog.groups[2]!.split(routingKeyOf('orders', Uint8Array.of(entries[0]!.key![0]!, 0x80)))
   await testLog.groups[2]!.record()
 })
 afterEach(() => Promise.all(handles.map((handle) => handle.close())))
@@ -72,8 +72,8 @@ test(`what two programs write after each other, a backup has without a gap (seed
     }
     const inCopy = written.map((position) => {
       const [origin, leaf] = position.split('#') as [string, string]
-      const { cut } = serving().find(({ ledger }) => ledger.origin === origin)!.ledger
-      return Number.parseInt(leaf) < cut!.size
+      const { backupPoint } = serving().find(({ ledger }) => ledger.origin === origin)!.ledger
+      return Number.parseInt(leaf) < backupPoint!.size
     })
     // All up to some point, and nothing behind it.
     expect(inCopy).toEqual(inCopy.toSorted().toReversed())

@@ -6,7 +6,7 @@
  */
 import { CipherlogError, decode } from '@cipherlog/core'
 import { commandArguments, verdicts } from '@cipherlog/format'
-import { idempotencyKeyMs, placeOf } from '@cipherlog/registry'
+import { idempotencyKeyMs, routingKeyOf } from '@cipherlog/registry'
 import { logEnded } from './delivery.ts'
 import { firstUnder, type DoneContext, type FirstCommand } from './done.ts'
 import { RejectedError } from '../model/errors.ts'
@@ -38,7 +38,7 @@ export function knownCommand(context: DoneContext, write: KeyedWrite): Promise<F
 async function askLogs(context: DoneContext, write: KeyedWrite): Promise<FirstCommand | undefined> {
   const { logs, current } = context.view
   const { namespace, key } = write.place
-  const own = await logs.find(() => placeOf(namespace, key))
+  const own = await logs.find(() => routingKeyOf(namespace, key))
   // Commands without a stored key all go to one group.
   const others = key === undefined ? [] : (await logs.newestOf(namespace)).filter((log) => log !== own)
   if (others.length === 0 && !write.askFirst) return undefined

@@ -1,5 +1,5 @@
 /** A group has handed its data over, and the root log does not name those who have them yet. Readers wait. */
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
@@ -18,7 +18,7 @@ afterEach(() => log.close())
 /** Splits the group. The root log records it `ms` later. */
 async function split(ms: number): Promise<void> {
   const [group] = world.testLog.groups
-  await group!.split(placeOf('orders'))
+  await group!.split(routingKeyOf('orders'))
   setTimeout(() => void group!.record(), ms)
 }
 
@@ -47,7 +47,7 @@ test('a value, a list and a history are read', async () => {
 
 test('a write ends with an error in its time if no other log takes over', async () => {
   const hasty = await world.connect({ proposeMsMax: 500 })
-  await world.testLog.groups[0]!.split(placeOf('orders'))
+  await world.testLog.groups[0]!.split(routingKeyOf('orders'))
   await expect(hasty.log('audit').append('too late')).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
   await hasty.close()
 })
@@ -57,7 +57,7 @@ test('the logs that go on are asked about an erasure, and each of their replicas
   const [group] = world.testLog.groups
   const members = group!.ledger.signers.sets.at(-1)!.set.members.length
   expect((await log.erasureStatus(position)).replicas).toHaveLength(members)
-  await group!.split(placeOf('orders'))
+  await group!.split(routingKeyOf('orders'))
   await group!.record()
   // A handle that knows nothing of groups yet.
   const other = await world.connect()

@@ -9,7 +9,7 @@ import {
   suites,
   verdicts,
 } from '@cipherlog/format'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
 import { type ReplicaStatus } from '../transport/connection.ts'
@@ -296,7 +296,7 @@ describe('two groups', () => {
   /** Splits the namespace `orders` in its middle. */
   async function splitOrders(): Promise<void> {
     const { entries } = await log.read({ namespace: 'orders', limit: 1 })
-    await testLog.groups[0]!.split(placeOf('orders', Uint8Array.of(entries[0]!.key![0]!, 0x80)))
+    await testLog.groups[0]!.split(routingKeyOf('orders', Uint8Array.of(entries[0]!.key![0]!, 0x80)))
   }
 
   /** Merges the two groups of `orders`. */
@@ -361,7 +361,7 @@ describe('two groups', () => {
       await log.kv('orders').put('7', 'paid')
       await world.operator.enableGroups()
       await log.log('audit').append('first')
-      await testLog.groups[0]!.split(placeOf('orders'))
+      await testLog.groups[0]!.split(routingKeyOf('orders'))
       await testLog.groups[0]!.record()
       const [, lower, upper] = testLog.groups
       const names = { [lower!.ledger.origin]: 'audit', [upper!.ledger.origin]: 'orders' }
@@ -413,7 +413,7 @@ describe('two groups', () => {
         if (!isAfter && call.group === ending && isBundle(call)) {
           const wasApplied = lost % 2 === 0
           if (wasApplied) await next()
-          await ending.split(placeOf('orders'))
+          await ending.split(routingKeyOf('orders'))
           recorded = new Promise((resolve) => setTimeout(resolve, 30)).then(() => ending.record())
           if (wasApplied) throw new ProposalOutcomeUnknownError()
         }
@@ -473,7 +473,7 @@ describe('two groups', () => {
       await Promise.all([1, 2].map((day) => days.put(`${month}-0${day}`, day)))
       if (i === 0) continue
       const serving = testLog.groups.at(-1)!
-      await serving.split(placeOf('days', utf8(month)))
+      await serving.split(routingKeyOf('days', utf8(month)))
       await serving.record()
     }
     for (const tenant of tenants) await tenant.put('x', 1)
@@ -522,7 +522,7 @@ describe('two groups', () => {
     await testLog.groups[0]!.record()
     const { key } = (await log.read({ namespace: 'orders' })).entries[0]!
     const ending = testLog.groups[key![1]! < 0x80 ? 1 : 2]!
-    await ending.split(placeOf('orders', Uint8Array.of(key![0]!, key![1]! < 0x80 ? 0x40 : 0xc0)))
+    await ending.split(routingKeyOf('orders', Uint8Array.of(key![0]!, key![1]! < 0x80 ? 0x40 : 0xc0)))
     const recorded = new Promise((resolve) => setTimeout(resolve, ms)).then(() => ending.record())
     expect(await orders.put('7', 'newer')).toMatchObject({ verdict: 'applied', duplicate: false })
     await recorded
@@ -553,7 +553,7 @@ describe('two groups', () => {
       const { entries } = await log.read({ namespace: 'orders' })
       const keys = entries.map(({ key }) => key!).sort(compareBytes)
       const group = testLog.groups[1]!
-      await group.split(placeOf('orders', keys[3]!.subarray(0, 8)))
+      await group.split(routingKeyOf('orders', keys[3]!.subarray(0, 8)))
       await group.record()
     }
 

@@ -8,7 +8,7 @@
 import { decode, DecodeError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { keyEnvelope, type CommandHead } from '@cipherlog/format'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { Bundles, type CommandOutcome, type HandedIn, type HandInOptions } from './bundler.ts'
 import { type CallLimits } from '../model/deadline.ts'
 import { type OpenLog } from '../verify/logs.ts'
@@ -141,8 +141,8 @@ const ignore = (): void => undefined
 function placeFor(commands: readonly Command[]): Uint8Array {
   const command = commands.at(-1)!
   return 'pattern' in command
-    ? placeOf(command.pattern.namespace, command.key)
-    : placeOf(command.head.namespace, command.head.key)
+    ? routingKeyOf(command.pattern.namespace, command.key)
+    : routingKeyOf(command.head.namespace, command.head.key)
 }
 
 /** Hex of the id of the envelope that a command puts on the log, if other logs may get it too: one with a subject stays in one. */

@@ -13,7 +13,7 @@ import {
   type NamespaceDefinition,
   type TrustPolicy,
 } from '@cipherlog/format'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { BundleOutcomeUnknownError, type CommandOutcome } from './bundler.ts'
 import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
 import { checkFits, encodeContent, type Value } from '../model/content.ts'
@@ -259,7 +259,7 @@ export class Writer {
 
   /** Whether the content key of an earlier write can seal this one. */
   #fits({ isForgotten, log }: ContentKey, { namespace, key }: CommandPlace): boolean {
-    return isForgotten !== true && (log === undefined || log === this.view.logs.at(() => placeOf(namespace, key)))
+    return isForgotten !== true && (log === undefined || log === this.view.logs.at(() => routingKeyOf(namespace, key)))
   }
 
   /** @param write - waits for `before` to hand in, and calls `handedIn` then. */
@@ -360,7 +360,7 @@ export class Writer {
   ): Promise<ContentKey> {
     const { envelopes, view } = this.#options
     if (subject === undefined) return envelopes.forSealing(identity.client, namespace, active)
-    return this.beforeSending(limits, () => view.logs.find(() => placeOf(namespace.name, key))).then((log) =>
+    return this.beforeSending(limits, () => view.logs.find(() => routingKeyOf(namespace.name, key))).then((log) =>
       envelopes.forSealing(identity.client, namespace, active, { subject, log }),
     )
   }

@@ -23,7 +23,9 @@ async function started(rulesVersion = 3, vectors = false) {
   const add = (cell: string, args = {}, by = carol) => by.add(cell, amount(cluster, 5n), undefined, args)
   /** Names of the cells of `revenue`, by stored key. */
   const names = (from = driver.ledger, namespace = 'revenue') =>
-    Object.fromEntries(from.cellNames(namespace, new Uint8Array(0), 256).map(({ key, names }) => [toHex(key), names]))
+    Object.fromEntries(
+      from.reads.cellNames(namespace, new Uint8Array(0), 256).map(({ key, names }) => [toHex(key), names]),
+    )
   return { cluster, driver, carol, dan, eve, add, names }
 }
 const keyOf = (cell: string) => toHex(opaque(`key ${cell}`, 33))
@@ -86,7 +88,7 @@ test('keys() gives pages in order of stored key, whatever the order in which cel
   const { driver, carol, add } = await started()
   const cells = Array.from({ length: 70 }, (_, i) => `${i}`)
   await driver.apply(carol.bundle(cells.slice(0, 30).map((cell) => add(cell))))
-  expect(driver.ledger.cellNames('revenue', new Uint8Array(0), 256)).toHaveLength(30)
+  expect(driver.ledger.reads.cellNames('revenue', new Uint8Array(0), 256)).toHaveLength(30)
   // These come after a list, and one of them with a bundle that fails.
   await driver.apply(carol.bundle([add('none'), add('x', { namespace: 'nowhere' })], { atomic: true }))
   await driver.apply(carol.bundle(cells.slice(30).map((cell) => add(cell))))
@@ -94,7 +96,7 @@ test('keys() gives pages in order of stored key, whatever the order in which cel
   const pages = (max: number): string[][] => {
     const found: string[][] = []
     for (let after = new Uint8Array(0); ;) {
-      const page = driver.ledger.cellNames('revenue', after, max)
+      const page = driver.ledger.reads.cellNames('revenue', after, max)
       if (page.length === 0) return found
       found.push(page.map(({ key }) => toHex(key)))
       after = new Uint8Array(page.at(-1)!.key)

@@ -134,7 +134,7 @@ describe('the state root', () => {
       [4, 'revenue'],
     ])
     expect(driver.batchRecord.stateRoot).toEqual([1, twin.root])
-    for (const cell of twin.cells) expect(driver.ledger.cell(cell.namespace, cell.key)?.cell).toEqual(cell)
+    for (const cell of twin.cells) expect(driver.ledger.reads.cell(cell.namespace, cell.key)?.cell).toEqual(cell)
     await driver.reopen()
     expect(driver.ledger.newestBatch(driver.closed.at(-1)!.leaf.record).size).toBe(driver.ledger.treeSize)
   })
@@ -148,7 +148,7 @@ describe('the state root', () => {
     const add = (keyEpoch: number) => alice.add('x', amount(own, 1n), undefined, { keyEpoch })
     await driver.apply(alice.bundle([add(2), add(1), add(2)]))
     await driver.mark()
-    const { cell } = driver.ledger.cell('revenue', opaque('key x', 33))!
+    const { cell } = driver.ledger.reads.cell('revenue', opaque('key x', 33))!
     expect(cell.slices.map(({ keyEpoch, count }) => [keyEpoch, count])).toEqual([
       [1, 1],
       [2, 2],
@@ -171,10 +171,10 @@ describe('a cell', () => {
     await driver.mark()
     await driver.apply(alice.bundle([alice.addVector('p99', await vector(own, vectors[1]!))]))
     await driver.mark()
-    const total = driver.ledger.cell('revenue', opaque('key x', 33))!.cell.slices[0]!
+    const total = driver.ledger.reads.cell('revenue', opaque('key x', 33))!.cell.slices[0]!
     const { secretKey } = own.elgamal
     expect(await openElgamal({ secretKey, ciphertext: total.sum, max: 100n })).toBe(33n)
-    const latency = driver.ledger.cell('latency', opaque('key p99', 33))!.cell.slices[0]!
+    const latency = driver.ledger.reads.cell('latency', opaque('key p99', 33))!.cell.slices[0]!
     const slots = (await loadBfvClient(suites.bfv4096)).decrypt({
       secretKey: own.bfvSecretKey!,
       ciphertext: latency.sum,
@@ -194,10 +194,10 @@ describe('a cell', () => {
     }
     await driver.apply(alice.bundle([alice.add('x', ciphertext), alice.add('x', negative)]))
     await driver.mark()
-    expect(driver.ledger.cell('revenue', opaque('key x', 33))!.cell.slices[0]!.sum).toEqual(elgamalIdentity)
+    expect(driver.ledger.reads.cell('revenue', opaque('key x', 33))!.cell.slices[0]!.sum).toEqual(elgamalIdentity)
     await driver.apply(alice.bundle([alice.add('x', ciphertext)]))
     await driver.mark()
-    expect(driver.ledger.cell('revenue', opaque('key x', 33))!.cell.slices[0]!.sum).toEqual(ciphertext)
+    expect(driver.ledger.reads.cell('revenue', opaque('key x', 33))!.cell.slices[0]!.sum).toEqual(ciphertext)
   })
 
   test('is proven against the state root, and no field of it or of its proof can be another', async () => {
@@ -206,7 +206,7 @@ describe('a cell', () => {
     await driver.mark()
     const stateRoot = driver.batchRecord.stateRoot![1]
     for (const name of ['a', 'c', 'e']) {
-      const proven = driver.ledger.cell('revenue', opaque(`key ${name}`, 33))!
+      const proven = driver.ledger.reads.cell('revenue', opaque(`key ${name}`, 33))!
       expect(rootOfProof(proven)).toEqual(stateRoot)
       expect(decode(cellProof, encode(cellProof, proven))).toEqual(proven)
       const { cell, path } = proven
@@ -234,23 +234,23 @@ describe('a cell', () => {
         expect(root).not.toEqual(stateRoot)
       }
     }
-    expect(driver.ledger.cell('revenue', opaque('key z', 33))).toBeUndefined()
-    expect(driver.ledger.cell('votes', opaque('key a', 33))).toBeUndefined()
+    expect(driver.ledger.reads.cell('revenue', opaque('key z', 33))).toBeUndefined()
+    expect(driver.ledger.reads.cell('votes', opaque('key a', 33))).toBeUndefined()
   })
 
   test('is read as of the newest batch record, whatever is open, and what was read never changes', async () => {
     const { driver, alice } = await started()
     const key = opaque('key x', 33)
     await driver.apply(alice.bundle([alice.add('x')]))
-    expect(driver.ledger.cell('revenue', key)).toBeUndefined()
+    expect(driver.ledger.reads.cell('revenue', key)).toBeUndefined()
     await driver.mark()
-    const first = driver.ledger.cell('revenue', key)!
+    const first = driver.ledger.reads.cell('revenue', key)!
     const copy = structuredClone(first)
     await driver.apply(alice.bundle([alice.add('x'), alice.add('y')]))
-    expect(driver.ledger.cell('revenue', key)).toEqual(copy)
+    expect(driver.ledger.reads.cell('revenue', key)).toEqual(copy)
     await driver.mark()
     expect(first).toEqual(copy)
-    expect(driver.ledger.cell('revenue', key)).not.toEqual(copy)
+    expect(driver.ledger.reads.cell('revenue', key)).not.toEqual(copy)
   })
 })
 

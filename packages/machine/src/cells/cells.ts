@@ -25,7 +25,7 @@ import {
   type Suite,
 } from '@cipherlog/format'
 import { rekeyChainInput } from '@cipherlog/format/cell'
-import { placeOf, servesPlace, type PlaceRange } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
 import { CellTree } from './cell-tree.ts'
 import { stateKeys, statePrefixes } from '../state/state-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
@@ -133,7 +133,7 @@ export class Cells {
   static async open(
     state: State,
     evaluator: CellEvaluator,
-    { kept, cellCount }: { readonly kept: PlaceRange | undefined; readonly cellCount: number },
+    { kept, cellCount }: { readonly kept: KeyRange | undefined; readonly cellCount: number },
   ): Promise<Cells> {
     const cells = new Cells(evaluator)
     if (kept === undefined) return cells
@@ -141,7 +141,7 @@ export class Cells {
     for await (const [, value] of state.iterate(statePrefixes.cells)) {
       const cell = decodeStored(storedCell, value)
       if (!isWhole) {
-        if (!servesPlace(kept, placeOf(cell.namespace, cell.key))) continue
+        if (!rangeContains(kept, routingKeyOf(cell.namespace, cell.key))) continue
         cells.#addTombstones(cell.number)
       }
       invariant(cell.number === cells.#cells.length, 'The state store lacks a cell.', { number: cell.number })

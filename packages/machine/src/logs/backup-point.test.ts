@@ -1,8 +1,8 @@
 import { leafKinds, type KeyOperation } from '@cipherlog/format'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { keyEvent, PaperCluster } from '@cipherlog/testkit/paper-cluster'
 import { expect, test } from 'vitest'
-import { groupsAtCut, readCut } from './backup-point.ts'
+import { groupsAtBackupPoint, readBackupPoint } from './backup-point.ts'
 import { firstGroup, joinedLate, opening, split, wordOf } from '../fixtures/groups.fixture.ts'
 import { LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
 import { orderProposal } from '../plan/order.ts'
@@ -22,7 +22,7 @@ test('a backup ends the batch of the root log, and that of each group by which i
   expect([root.leaves.at(-2)!.kind, root.leaves.at(-1)!.kind]).toEqual([leafKinds.keyEvent, leafKinds.batchRecord])
   // The checkpoint of exactly this size must be published.
   expect(root.closed.at(-1)).toMatchObject({ transition: true, size: root.ledger.treeSize })
-  expect(readCut(root.state)).toEqual({ event: number + 1, size: root.ledger.treeSize, groups: 2 })
+  expect(readBackupPoint(root.state)).toEqual({ event: number + 1, size: root.ledger.treeSize, groups: 2 })
 
   await group.apply(registryProposal(wordOf(root), [event]))
   const { size } = group.closed.at(-1)!
@@ -35,9 +35,9 @@ test('a backup ends the batch of the root log, and that of each group by which i
     await driver.apply(later)
     expect(driver.ledger.openLeaves).toBe(1)
     expect((await driver.mark())!.transition).toBe(false)
-    expect((await joinedLate(driver)).ledger.cut).toEqual(driver.ledger.cut)
+    expect((await joinedLate(driver)).ledger.backupPoint).toEqual(driver.ledger.backupPoint)
     await driver.reopen()
-    expect(driver.ledger.cut).toMatchObject({ event: number + 1 })
+    expect(driver.ledger.backupPoint).toMatchObject({ event: number + 1 })
   }
 })
 
@@ -47,13 +47,15 @@ test('a group follows a backup with a leaf of its own, without later events', as
   for (const event of events) await root.apply(keyEvent(event))
   await root.mark()
   expect(await group.commit(registryProposal(wordOf(root), events))).toMatchObject(refused('ERR_GROUP_WORD'))
-  expect(group.ledger.cut).toBeUndefined()
+  expect(group.ledger.backupPoint).toBeUndefined()
 })
 
 test('there is no backup while a group is about to end, and none in a cluster with one log', async () => {
   const { cluster, root, group } = await firstGroup()
   const { group: id } = group.ledger
-  await root.apply(orderProposal({ version: 1, number: 1, group: id, change: { type: 'split', at: placeOf('p') } }))
+  await root.apply(
+    orderProposal({ version: 1, number: 1, group: id, change: { type: 'split', at: routingKeyOf('p') } }),
+  )
   const event = cluster.event(backup, { keep: false })
   expect(await root.commit(keyEvent(event))).toMatchObject(refused('ERR_GROUP_ORDER'))
   const one = await PaperCluster.build({ rulesVersion: 3 })
@@ -67,8 +69,8 @@ test('a backup needs the groups that the root log named at its cut, and those th
     { group: group.ledger.group, endedSize: group.ledger.treeSize },
     ...halves.map(({ ledger }) => ({ group: ledger.group, endedSize: undefined })),
   ]
-  expect(await groupsAtCut(root.state)).toEqual(needed)
-  await split(root, halves[0], 2, placeOf('c'))
+  expect(await groupsAtBackupPoint(root.state)).toEqual(needed)
+  await split(root, halves[0], 2, routingKeyOf('c'))
   expect(root.ledger.directory!.entries).toHaveLength(6)
-  expect(await groupsAtCut(root.state)).toEqual(needed)
+  expect(await groupsAtBackupPoint(root.state)).toEqual(needed)
 })

@@ -12,7 +12,7 @@ import { groupKeys } from '../state/group-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
 
 /** Undefined if no backup was made since the cluster has many logs. */
-export function readCut(state: Pick<State, 'get'>): StoredCut | undefined {
+export function readBackupPoint(state: Pick<State, 'get'>): StoredCut | undefined {
   const bytes = state.get(groupKeys.cut)
   return bytes === undefined ? undefined : decodeStored(storedCut, bytes)
 }
@@ -28,18 +28,18 @@ export function hasDirectory(state: Pick<State, 'get'>): boolean {
 }
 
 /** @param event - the newest key event `backup` when a log begins; 0: there was none. It does not cut this log. */
-export function beginCut(state: Pick<State, 'put' | 'delete'>, event: number): void {
+export function resetBackupPoint(state: Pick<State, 'put' | 'delete'>, event: number): void {
   // The state may have the cut of the log before.
   state.delete(groupKeys.cut)
-  if (event > 0) writeCut(state, { event, size: 0 })
+  if (event > 0) writeBackupPoint(state, { event, size: 0 })
 }
 
-export function writeCut(state: Pick<State, 'put'>, cut: StoredCut): void {
+export function writeBackupPoint(state: Pick<State, 'put'>, cut: StoredCut): void {
   state.put(groupKeys.cut, encode(storedCut, cut))
 }
 
 /** A group that the root log named at its cut. */
-export interface GroupAtCut {
+export interface GroupAtBackupPoint {
   readonly group: Uint8Array
   /** Leaves of a group that had ended by then. Undefined: it served data, and has a cut of its own. */
   readonly endedSize: number | undefined
@@ -51,8 +51,10 @@ export async function groupsIn(state: Pick<State, 'iterate'>): Promise<readonly 
 }
 
 /** @param state - of the root log, at its cut or later. */
-export async function groupsAtCut(state: Pick<State, 'get' | 'iterate'>): Promise<readonly GroupAtCut[]> {
-  const entries = (await groupsIn(state)).slice(0, Math.max(0, (readCut(state)?.groups ?? 0) - 1))
+export async function groupsAtBackupPoint(
+  state: Pick<State, 'get' | 'iterate'>,
+): Promise<readonly GroupAtBackupPoint[]> {
+  const entries = (await groupsIn(state)).slice(0, Math.max(0, (readBackupPoint(state)?.groups ?? 0) - 1))
   return entries.map(({ group, recorded, successors }) => {
     // The successors of a group that ended after the cut have come since.
     const hadEnded = successors?.every((next) => entries.some((entry) => equalBytes(entry.group, next)))
@@ -65,7 +67,7 @@ export async function groupsAtCut(state: Pick<State, 'get' | 'iterate'>): Promis
  * copy. A group that gets an order after the cut follows the cut first.
  * @throws RefusedError `ERR_GROUP_ORDER`.
  */
-export function checkMayCut(directory: Directory | undefined): void {
+export function checkMayBackUp(directory: Directory | undefined): void {
   const ending = directory?.entries
     .map((entry) => directory.present(entry.group)!)
     .find(({ successors, order }) => successors === undefined && order !== undefined && order.change.type !== 'move')

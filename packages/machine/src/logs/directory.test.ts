@@ -1,14 +1,14 @@
 import { encode } from '@cipherlog/core'
 import { directoryRootAlgorithm, groupEntry, type GroupEntry } from '@cipherlog/format'
 import { leafHash, nodeHash } from '@cipherlog/merkle/verify'
-import { openEntry, placeOf, successorId } from '@cipherlog/registry'
+import { openEntry, routingKeyOf, successorId } from '@cipherlog/registry'
 import { cosignerSetOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { expect, test } from 'vitest'
 import { Directory } from './directory.ts'
 import { createMemoryState } from '../state/state.ts'
 
 const cluster = opaque('cluster', 32)
-const middle = placeOf('orders', Uint8Array.of(0x80))
+const middle = routingKeyOf('orders', Uint8Array.of(0x80))
 const entryOf = (number: number, changes: Partial<GroupEntry> = {}): GroupEntry => ({
   ...{ number, group: successorId(cluster, number, 0), generation: number, height: number, from: new Uint8Array(0) },
   members: cosignerSetOf(['r1']),
@@ -41,7 +41,9 @@ test('a directory proves its entries as of the newest batch record, and opens ag
       expect(openEntry(each.prove(entry.number)!, { stateRoot: each.root() })).toEqual(entry)
     }
     expect(each.prove(3)).toBeUndefined()
-    expect([placeOf('a'), middle, placeOf('z')].map((place) => each.groupAt(place)?.number)).toEqual([1, 2, 2])
+    expect([routingKeyOf('a'), middle, routingKeyOf('z')].map((place) => each.groupAt(place)?.number)).toEqual([
+      1, 2, 2,
+    ])
   }
   directory.record(state)
   expect(directory.root()[1]).toEqual(nodeHash(nodeHash(a, hashOf(changed)), c))

@@ -6,7 +6,7 @@
  */
 import { encode, equalBytes, invariant } from '@cipherlog/core'
 import { directoryRootAlgorithm, groupEntry, type EntryProof, type GroupEntry } from '@cipherlog/format'
-import { servesPlace } from '@cipherlog/registry'
+import { rangeContains } from '@cipherlog/registry'
 import { CellTree } from '../cells/cell-tree.ts'
 import { groupKeys, groupPrefixes } from '../state/group-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
@@ -47,7 +47,7 @@ export class Directory {
 
   /** The entry of the group that serves a place, or that served it last and whose successors nobody has recorded. */
   groupAt(place: Uint8Array): GroupEntry | undefined {
-    return this.#entries.find((entry) => entry.successors === undefined && servesPlace(entry, place))
+    return this.#entries.find((entry) => entry.successors === undefined && rangeContains(entry, place))
   }
 
   /** All entries with those of the open batch, by number. */

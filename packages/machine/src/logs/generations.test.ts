@@ -70,13 +70,13 @@ describe('Ledger.startGeneration()', () => {
   test('ends sessions, keeps their highest number, values, sums and key events, and forgets who saw what', async () => {
     const driver = await old.restored(signed)
     const { ledger } = driver
-    expect(old.ledger.sessions(alice.id)).toMatchObject({ highWaterMark: 5, open: [{}, {}, {}] })
-    expect(ledger.sessions(alice.id)).toEqual({ highWaterMark: 5, open: [] })
+    expect(old.ledger.reads.sessions(alice.id)).toMatchObject({ highWaterMark: 5, open: [{}, {}, {}] })
+    expect(ledger.reads.sessions(alice.id)).toEqual({ highWaterMark: 5, open: [] })
     const key = alice.put('a', envelope).head.key!
-    expect(ledger.value('orders', key)).toEqual(old.ledger.value('orders', key))
+    expect(ledger.reads.value('orders', key)).toEqual(old.ledger.reads.value('orders', key))
     expect(ledger.registry.head).toEqual(old.ledger.registry.head)
     const cell = alice.add('total').head.key!
-    expect(ledger.cell('revenue', cell)).toEqual(old.ledger.cell('revenue', cell))
+    expect(ledger.reads.cell('revenue', cell)).toEqual(old.ledger.reads.cell('revenue', cell))
 
     const seen = endOf(driver)
     const writer = new Writer(cluster)
@@ -91,7 +91,7 @@ describe('Ledger.startGeneration()', () => {
     expect(await refusal(writer.bundle([writer.put('b', envelope)]))).toBe('ERR_OTHER_GROUP')
     const put = writer.put('b', envelope)
     expect(await driver.apply(writer.bundle([put], { generation: 1, firstSequence: 1 }))).toEqual([verdicts.applied])
-    expect(decode(storedValue, ledger.value('orders', put.head.key!)!)).toMatchObject({ leaf: 4, generation: 1 })
+    expect(decode(storedValue, ledger.reads.value('orders', put.head.key!)!)).toMatchObject({ leaf: 4, generation: 1 })
   })
 
   test('goes on with the chain of key events, whose numbers never repeat', async () => {

@@ -34,32 +34,37 @@ describe('a group', () => {
       firstLeaf: 0,
       registryHead: root.ledger.registry.head,
     })
-    expect(decode(storedValue, ledger.value('orders', opaque('key a', 33))!)).toMatchObject({ command: 1 })
-    expect(ledger.cell('revenue', opaque('key x', 33))?.cell.slices[0]?.count).toBe(1)
+    expect(decode(storedValue, ledger.reads.value('orders', opaque('key a', 33))!)).toMatchObject({ command: 1 })
+    expect(ledger.reads.cell('revenue', opaque('key x', 33))?.cell.slices[0]?.count).toBe(1)
     expect(ledger.registry.groups).toBeDefined()
   })
 
   test('takes bundles of its own sessions, and answers for those of the log before it', async () => {
     const { cluster, root, alice, group, writer, envelope, last } = await firstGroup()
     expect(await group.commit(last)).toMatchObject(refused('ERR_OTHER_GROUP'))
-    expect(group.ledger.sessions(alice.id)).toEqual({ highWaterMark: 0, open: [] })
+    expect(group.ledger.reads.sessions(alice.id)).toEqual({ highWaterMark: 0, open: [] })
     const ended = root.ledger.group
-    expect(group.ledger.sessions(alice.id, ended)).toEqual({ highWaterMark: 1, open: [{ number: 1, lastSequence: 4 }] })
-    expect(group.ledger.lastAnswer(alice.id, 1, ended)?.digest).toEqual(sha256(last.signed))
-    expect(group.ledger.lastAnswer(alice.id, 1)).toBeUndefined()
+    expect(group.ledger.reads.sessions(alice.id, ended)).toEqual({
+      highWaterMark: 1,
+      open: [{ number: 1, lastSequence: 4 }],
+    })
+    expect(group.ledger.reads.lastAnswer(alice.id, 1, ended)?.digest).toEqual(sha256(last.signed))
+    expect(group.ledger.reads.lastAnswer(alice.id, 1)).toBeUndefined()
 
     expect(await group.apply(opening(writer, group))).toEqual([verdicts.applied])
     const bundle = writer.bundle([writer.put('a', envelope), writer.add('x')])
     expect(await group.apply(bundle)).toEqual([verdicts.applied, verdicts.applied])
     expect(await group.commit(bundle)).toMatchObject({ outcome: 'duplicate' })
     await group.mark()
-    expect(decode(storedValue, group.ledger.value('orders', opaque('key a', 33))!)).toMatchObject({ generation: 1 })
-    expect(group.ledger.cell('revenue', opaque('key x', 33))?.cell.slices[0]?.count).toBe(2)
+    expect(decode(storedValue, group.ledger.reads.value('orders', opaque('key a', 33))!)).toMatchObject({
+      generation: 1,
+    })
+    expect(group.ledger.reads.cell('revenue', opaque('key x', 33))?.cell.slices[0]?.count).toBe(2)
 
     const before = await contentsOf(group.state)
     await group.reopen()
     expect(await contentsOf(group.state)).toBe(before)
-    expect(group.ledger.sessions(alice.id)).toEqual({ highWaterMark: 1, open: [{ number: 1, lastSequence: 2 }] })
+    expect(group.ledger.reads.sessions(alice.id)).toEqual({ highWaterMark: 1, open: [{ number: 1, lastSequence: 2 }] })
     expect(await group.commit(keyEvent(cluster.event(groups)))).toMatchObject(refused('ERR_OTHER_GROUP'))
   })
 
@@ -101,9 +106,9 @@ describe('a group', () => {
     // The word is as old as the signatures of the cosigners, whenever it comes.
     expect(await group.commit(registryProposal(wordOf(root), []))).toMatchObject(refused('ERR_GROUP_WORD'))
     const signedAt = group.now + 2_000
-    expect(group.ledger.heardAt).toBe(root.now)
+    expect(group.ledger.role.attestedAt).toBe(root.now)
     await group.apply(registryProposal(wordOf(root, undefined, { timeMs: signedAt }), []))
-    expect(group.ledger.heardAt).toBe(Math.floor(signedAt / 1000) * 1000)
+    expect(group.ledger.role.attestedAt).toBe(Math.floor(signedAt / 1000) * 1000)
     expect(await group.apply(late)).toEqual([verdicts.applied])
   })
 })

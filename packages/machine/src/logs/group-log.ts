@@ -20,12 +20,12 @@ import {
   isRightOf,
   membersAfter,
   originOfGroup,
-  placeOf,
-  servesPlace,
+  routingKeyOf,
+  rangeContains,
   successorsOf,
   type CosignerSetEntry,
-  type FollowedRoot,
-  type PlaceRange,
+  type SyncedRegistry,
+  type KeyRange,
   type Registry,
 } from '@cipherlog/registry'
 import { type Cells } from '../cells/cells.ts'
@@ -35,13 +35,16 @@ import { decodeStored, type State } from '../state/state.ts'
 import { readSuccessors, writeSuccessors } from './successors.ts'
 
 export class GroupLog implements LogRole {
+  readonly kind = 'group'
   readonly group: Uint8Array
   readonly generation: number
   readonly origin: string
   readonly signers: LogSigners
+  readonly endsWithItsData = true
   readonly directory = undefined
+  readonly lastOrder = undefined
   readonly #start: SuccessorStart
-  readonly kept: PlaceRange
+  readonly kept: KeyRange
   readonly #registry: Registry
   readonly #state: State
   #stored: StoredGroup
@@ -70,7 +73,7 @@ export class GroupLog implements LogRole {
     return bytes === undefined ? undefined : new GroupLog(registry, state, decodeStored(storedGroup, bytes))
   }
 
-  get range(): PlaceRange | undefined {
+  get range(): KeyRange | undefined {
     // Operators may have begun the group anew without this replica (lost-group.ts).
     const isReplaced = this.#stored.entry?.successors !== undefined
     return this.#ending || this.hasEnded || isReplaced ? undefined : this.kept
@@ -88,9 +91,8 @@ export class GroupLog implements LogRole {
     return this.#successors !== undefined
   }
 
-  /** @throws RefusedError `ERR_GROUP_RANGE` if a name belongs to another group. */
-  checkPlace(namespace: string, key?: Uint8Array): void {
-    if (servesPlace(this.kept, placeOf(namespace, key))) return
+  checkKey(namespace: string, key?: Uint8Array): void {
+    if (rangeContains(this.kept, routingKeyOf(namespace, key))) return
     throw new RefusedError(
       'ERR_GROUP_RANGE',
       `A name in ${namespace} belongs to another group; read the directory of the root log, and ask the group of the key.`,
@@ -98,11 +100,7 @@ export class GroupLog implements LogRole {
     )
   }
 
-  /**
-   * Checks that the group has heard from the root log lately, so that nobody whose rights have ended goes on for long.
-   * @throws RefusedError `ERR_GROUP_STALE`.
-   */
-  checkHeard(logTime: number): void {
+  checkAttestationAge(logTime: number): void {
     const { groups } = this.#registry
     invariant(groups !== undefined, 'A group exists in a cluster with one log.')
     const ageMs = logTime - this.#stored.heardAt
@@ -115,7 +113,7 @@ export class GroupLog implements LogRole {
   }
 
   /** Checks that a word of the root log is newer than the last one. @throws RefusedError `ERR_GROUP_WORD`. */
-  checkNewer({ treeSize, heardAt }: FollowedRoot): void {
+  checkNewer({ treeSize, heardAt }: SyncedRegistry): void {
     const { rootSize, heardAt: before } = this.#stored
     if (treeSize > rootSize || (treeSize === rootSize && heardAt > before)) return
     throw new RefusedError('ERR_GROUP_WORD', `The group has a newer word of the root log, of size ${rootSize}.`, {
@@ -124,7 +122,7 @@ export class GroupLog implements LogRole {
   }
 
   /** Puts a checked word of the root log in force. */
-  follow({ registry, events, entries, treeSize, heardAt }: FollowedRoot, logTime: number, leafIndex: number): void {
+  follow({ registry, events, entries, treeSize, heardAt }: SyncedRegistry, logTime: number, leafIndex: number): void {
     for (const { event, signed, transition } of events) {
       const stored = encode(storedFollowedEvent, { signed, logTime, transition })
       this.#state.put(groupKeys.followedEvent(event.number), stored)
@@ -143,11 +141,10 @@ export class GroupLog implements LogRole {
     })
   }
 
-  get heardAt(): number {
+  get attestedAt(): number {
     return this.#stored.heardAt
   }
 
-  /** The order that the group has not answered yet. */
   get openOrder(): GroupEntry['order'] {
     const { entry, answered } = this.#stored
     return entry?.order !== undefined && entry.order.number > (answered?.order ?? 0) ? entry.order : undefined

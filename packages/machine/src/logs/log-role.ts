@@ -5,8 +5,15 @@
 import { type Cells } from '../cells/cells.ts'
 import { type ClosedBatch } from '../state/entry.ts'
 import { type Directory } from './directory.ts'
-import { type BatchRecord, type CosignerSet, type ListedErasures, type NamedAddress } from '@cipherlog/format'
-import { type CosignerSetEntry, type PlaceRange } from '@cipherlog/registry'
+import {
+  type BatchRecord,
+  type CosignerSet,
+  type GroupEntry,
+  type ListedErasures,
+  type NamedAddress,
+} from '@cipherlog/format'
+import { type StoredGroup } from '@cipherlog/format/group-state'
+import { type CosignerSetEntry, type KeyRange } from '@cipherlog/registry'
 
 /** Who signs the checkpoints of a log. */
 export interface LogSigners {
@@ -40,14 +47,15 @@ export interface BatchEnd extends Pick<ClosedBatch, 'size' | 'rootHash'> {
 }
 
 export interface LogRole {
+  readonly kind: 'root' | 'group'
   readonly group: Uint8Array
   readonly generation: number
   readonly origin: string
   readonly signers: LogSigners
   /** Places whose data the log serves; undefined once it has handed them over. */
-  readonly range: PlaceRange | undefined
+  readonly range: KeyRange | undefined
   /** Places whose data are part of the state: also those of an ended group, and none of a root log with a directory. */
-  readonly kept: PlaceRange | undefined
+  readonly kept: KeyRange | undefined
   /** Of the root log, in a cluster with many logs. */
   readonly directory: Directory | undefined
   /** Empty while the log serves, and in the right group of a merge: the left one names their successor. */
@@ -56,6 +64,30 @@ export interface LogRole {
   readonly hasEnded: boolean
   /** Whether the last leaf ends its batch, however small that is. */
   readonly closesBatch: boolean
+  /** Whether the log takes no more entries once it has handed its data over. True for a group. */
+  readonly endsWithItsData: boolean
+  /** The number of the root log's last order, or 0 if there was none. Undefined in a group. */
+  readonly lastOrder: number | undefined
+  /** When the root log's cosigners signed the group's newest attestation, in milliseconds. Undefined in the root log. */
+  readonly attestedAt: number | undefined
+  /** The order that the group has not answered yet. */
+  readonly openOrder: GroupEntry['order']
+  /** The last order that the group has answered, and the leaf of the answer. */
+  readonly answeredOrder: StoredGroup['answered']
+  /** Whether the group may not answer its order yet, because its right neighbour must end first. */
+  readonly waitsForNeighbour: boolean
+  /**
+   * Whether the old and the new members of a group both sign its checkpoints. Their joint configuration must stay active
+   * until this is false.
+   */
+  readonly isMoving: boolean
+  /** @throws RefusedError `ERR_GROUP_RANGE` if the key belongs to another group. */
+  checkKey(namespace: string, key?: Uint8Array): void
+  /**
+   * Checks that the root log's attestation is recent, so that a client whose rights have ended cannot write for long.
+   * @throws RefusedError `ERR_GROUP_STALE`.
+   */
+  checkAttestationAge(logTime: number): void
   /** The state root of the batch that is being closed. The cells are those of its end. */
   recordRoot(cells: Pick<Cells, 'root'>): BatchRecord['stateRoot']
   /** The state root as of the newest batch record. */

@@ -54,7 +54,7 @@ describe('a group that has lost its majority for ever', () => {
     expect((await joinedLate(root)).ledger.directory!.entries).toEqual(entries)
 
     const { ledger } = await group.restoredGroup(root, restoredSuccessor(root.ledger.registry, start.group)!)
-    expect(ledger.value('orders', opaque('key a', 33))).toBeDefined()
+    expect(ledger.reads.value('orders', opaque('key a', 33))).toBeDefined()
     expect(ledger.range).toEqual({ from: new Uint8Array(0) })
 
     // The others come back after all.

@@ -7,7 +7,7 @@
  */
 import { concatBytes, emptyBytes, encode, readU64, utf8, writeU64 } from '@cipherlog/core'
 import { storedCell, storedEnvelope, storedErasure, type StoredCell, type StoredErasure } from '@cipherlog/format'
-import { placeOf, servesPlace, type PlaceRange } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
 import { isAfter } from '../state/erasures.ts'
 import { groupPrefixes } from '../state/group-keys.ts'
 import { keyUsesMissing } from '../state/idempotency-keys.ts'
@@ -30,7 +30,7 @@ export interface RightGroup {
 /** A log that has ended. */
 interface JoinedLog {
   readonly state: ReadableState
-  readonly range: PlaceRange
+  readonly range: KeyRange
 }
 
 const letters = {
@@ -46,7 +46,7 @@ const letters = {
  */
 export async function joinStates(
   state: State,
-  leftRange: PlaceRange,
+  leftRange: KeyRange,
   right: JoinedLog & Pick<RightGroup, 'isJoined'>,
 ): Promise<number> {
   const left = { state, range: leftRange }
@@ -93,7 +93,7 @@ async function renumber(state: State, prefix: Uint8Array, values: Iterable<Uint8
 
 async function cellsOf({ state, range }: JoinedLog): Promise<StoredCell[]> {
   const cells = (await pairs(state, statePrefixes.cells)).map(([, value]) => decodeStored(storedCell, value))
-  return cells.filter(({ namespace, key }) => servesPlace(range, placeOf(namespace, key)))
+  return cells.filter(({ namespace, key }) => rangeContains(range, routingKeyOf(namespace, key)))
 }
 
 /**

@@ -1,7 +1,7 @@
 import { compareBytes, decode, encode, fromHex, toHex } from '@cipherlog/core'
 import { entryKinds, storedCell, successorStart } from '@cipherlog/format'
 import { storedVersionUse } from '@cipherlog/format/state'
-import { placeOf, servesPlace, successorId, type PlaceRange } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains, successorId, type KeyRange } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
 import { keyed, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
@@ -20,7 +20,7 @@ import {
 import {
   contentsOf as wholeOf,
   copyOf,
-  deleteLapsed,
+  deleteExpired,
   firstDifference,
   LedgerDriver,
   ledgerOptions,
@@ -36,7 +36,7 @@ import { stateKeys } from '../state/state-keys.ts'
 /** Fails with its name, so that `CIPHERLOG_SEED=<seed>` repeats the run. */
 const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 const refused = (code: string) => ({ outcome: 'refused', error: { code } })
-const middle = placeOf('orders', Uint8Array.of(0x80))
+const middle = routingKeyOf('orders', Uint8Array.of(0x80))
 
 /** Two groups that were one, each with a value and a sum of its own. */
 async function halves() {
@@ -47,7 +47,8 @@ async function halves() {
   await left.apply(opening(writers[0], left))
   await right.apply(opening(writers[1], right))
   const nameIn = ({ ledger }: LedgerDriver): string => {
-    for (let i = 0; ; i++) if (servesPlace(ledger.range!, placeOf('orders', opaque(`key ${i}`, 33)))) return `${i}`
+    for (let i = 0; ; i++)
+      if (rangeContains(ledger.range!, routingKeyOf('orders', opaque(`key ${i}`, 33)))) return `${i}`
   }
   const names = [nameIn(left), nameIn(right)] as const
   const last = [
@@ -82,10 +83,10 @@ describe('a merge', () => {
         return { origin, end: { treeSize, rootHash } }
       }),
     )
-    for (const name of names) expect(ledger.value('orders', opaque(`key ${name}`, 33))).toBeDefined()
-    expect(ledger.cell('revenue', opaque('key x', 33))?.cell.slices[0]?.count).toBe(2)
+    for (const name of names) expect(ledger.reads.value('orders', opaque(`key ${name}`, 33))).toBeDefined()
+    expect(ledger.reads.cell('revenue', opaque('key x', 33))?.cell.slices[0]?.count).toBe(2)
     for (const [i, { ledger: ended }] of [left, right].entries()) {
-      expect(ledger.lastAnswer(idOf('alice'), 1, ended.group)?.digest).toBeDefined()
+      expect(ledger.reads.lastAnswer(idOf('alice'), 1, ended.group)?.digest).toBeDefined()
       expect(await [left, right][i]!.commit(last[i]!)).toMatchObject(refused('ERR_GROUP_ENDED'))
     }
     const alice = new Writer(cluster, 'alice', ledger)
@@ -107,7 +108,8 @@ describe('a merge', () => {
     await use(right, names[1], ['both', 'right'])
     expect(envelope).toBeDefined()
     const merged = await merge(root, left, right)
-    const usedAt = (key: string) => merged.ledger.firstUse(idOf('bob'), 'orders', opaque(`idempotency key ${key}`, 32))
+    const usedAt = (key: string) =>
+      merged.ledger.reads.firstUse(idOf('bob'), 'orders', opaque(`idempotency key ${key}`, 32))
     expect(usedAt('both')?.generation).toBe(right.ledger.generation)
     expect(usedAt('left')?.generation).toBe(left.ledger.generation)
     expect(usedAt('right')?.generation).toBe(right.ledger.generation)
@@ -120,7 +122,7 @@ describe('a merge', () => {
     expect(await root.commit(ordered(3))).toMatchObject(refused('ERR_GROUP_ORDER'))
     await root.mark()
     await tell(root, left, right)
-    expect(left.ledger.waitsForNeighbour).toBe(true)
+    expect(left.ledger.role.waitsForNeighbour).toBe(true)
     for (const accepted of [true, false]) {
       expect(await left.commit(answer(accepted))).toMatchObject(refused('ERR_GROUP_ORDER'))
     }
@@ -142,7 +144,7 @@ describe('a merge', () => {
     await tell(root, left, right)
     await left.mark()
     await left.reopen()
-    expect(left.ledger.waitsForNeighbour).toBe(false)
+    expect(left.ledger.role.waitsForNeighbour).toBe(false)
     expect(await left.commit(answer(false))).toMatchObject(refused('ERR_GROUP_ORDER'))
     await left.apply(answer(true))
     await record(root, left)
@@ -167,7 +169,7 @@ describe('a merge', () => {
       undefined,
     ])
     await tell(root, left)
-    expect([left, right].map(({ ledger }) => ledger.openOrder)).toEqual([undefined, undefined])
+    expect([left, right].map(({ ledger }) => ledger.role.openOrder)).toEqual([undefined, undefined])
     const merged = await merge(root, left, right)
     // The order before it has taken no generation.
     expect(merged.ledger).toMatchObject({ group: successorId(cluster.id, 3, 0), generation: 4 })
@@ -175,7 +177,7 @@ describe('a merge', () => {
 })
 
 /** The records of both groups, each by itself: slow and obvious. */
-function joined([left, right]: readonly (readonly [pairs: ReadonlyMap<string, string>, range: PlaceRange])[]): Map<
+function joined([left, right]: readonly (readonly [pairs: ReadonlyMap<string, string>, range: KeyRange])[]): Map<
   string,
   string
 > {
@@ -186,7 +188,7 @@ function joined([left, right]: readonly (readonly [pairs: ReadonlyMap<string, st
       const letter = String.fromCharCode(parseInt(key.slice(0, 2), 16))
       if (letter === 'c') {
         const cell = decode(storedCell, fromHex(value))
-        if (!servesPlace(range, placeOf(cell.namespace, cell.key))) continue
+        if (!rangeContains(range, routingKeyOf(cell.namespace, cell.key))) continue
         const number = cells++
         both.set(toHex(stateKeys.cell(number)), toHex(encode(storedCell, { ...cell, number })))
       } else if (letter === 'v') {
@@ -240,8 +242,8 @@ test(`a merged group has what a slow twin finds, and goes on as a replica from a
   await run([group], 60)
   for (let round = 0; round < 3; round++) {
     root.now = group.now
-    const at = placeOf(random.pick(['orders', 'revenue']), Uint8Array.of(random.between(1, 255)))
-    const [left, right] = await split(root, group, root.ledger.lastOrder! + 1, at)
+    const at = routingKeyOf(random.pick(['orders', 'revenue']), Uint8Array.of(random.between(1, 255)))
+    const [left, right] = await split(root, group, root.ledger.role.lastOrder! + 1, at)
     await run([left], 60)
     await run([right], 60)
     root.now = Math.max(left.now, right.now)
@@ -250,8 +252,8 @@ test(`a merged group has what a slow twin finds, and goes on as a replica from a
     )
     // A replica deletes what lies outside the range at any time, or never.
     for (const half of [left, right]) {
-      if (random.chance(0.5)) for await (const key of half.ledger.strayKeys()) half.state.delete(key)
-      if (random.chance(0.5)) await deleteLapsed(half)
+      if (random.chance(0.5)) for await (const key of half.ledger.outOfRangeKeys()) half.state.delete(key)
+      if (random.chance(0.5)) await deleteExpired(half)
     }
     group = await merge(root, left, right)
     const after = await contentsOf(group)
@@ -270,7 +272,7 @@ test(`a merged group has what a slow twin finds, and goes on as a replica from a
     expect(firstDifference(records[0]!, records[1]!)).toBeUndefined()
     expect(await contentsOf(late)).toEqual(await contentsOf(group))
     await late.reopen()
-    for (const each of [late, group]) await deleteLapsed(each)
+    for (const each of [late, group]) await deleteExpired(each)
     expect(await wholeOf(late.state)).toBe(await wholeOf(group.state))
   }
   const decided = group.leaves.flatMap(({ kind, verdicts }) => (kind === entryKinds.commandBundle ? verdicts : []))

@@ -1,4 +1,4 @@
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { cosignerSetOf } from '@cipherlog/testkit/paper-keys'
 import { expect, test } from 'vitest'
 import { joinedLate, orderedMove, split, opening, wordOf } from '../fixtures/groups.fixture.ts'
@@ -17,12 +17,12 @@ const signersOf = ({ ledger, closed }: LedgerDriver) => ledger.signers.setsFor(c
 test('a group moves: both memberships sign until the directory has the new one, and writing goes on', async () => {
   const { root, group, writer, envelope, record, entry } = await orderedMove()
   const { group: id } = group.ledger
-  expect(group.ledger.openOrder).toMatchObject({ number: 1, member: after.members[2] })
+  expect(group.ledger.role.openOrder).toMatchObject({ number: 1, member: after.members[2] })
   expect(await group.commit(handOverProposal(yes))).toMatchObject(refused('ERR_GROUP_ORDER'))
   expect(await group.commit(membersProposal({ ...yes, order: 2 }))).toMatchObject(refused('ERR_GROUP_ORDER'))
   await group.mark()
   const earlier = group.closed.at(-1)!.size
-  expect([group.ledger.isMoving, signersOf(group)]).toEqual([false, [before]])
+  expect([group.ledger.role.isMoving, signersOf(group)]).toEqual([false, [before]])
 
   await group.apply(membersProposal(yes))
   expect(await group.commit(membersProposal(yes))).toMatchObject(refused('ERR_GROUP_ORDER'))
@@ -30,7 +30,7 @@ test('a group moves: both memberships sign until the directory has the new one, 
   await group.mark()
   expect(await group.apply(writer.bundle([writer.put('a', envelope)]))).toEqual([0])
   await group.mark()
-  expect([group.ledger.isMoving, signersOf(group)]).toEqual([true, [before, after]])
+  expect([group.ledger.role.isMoving, signersOf(group)]).toEqual([true, [before, after]])
   expect(group.ledger.signers.setsFor(earlier)).toEqual([before])
 
   // Two of the old members, of whom one stays; then two of the new ones.
@@ -50,12 +50,12 @@ test('a group moves: both memberships sign until the directory has the new one, 
   await group.reopen()
   const late = await joinedLate(group)
   for (const driver of [group, late]) {
-    expect([driver.ledger.isMoving, signersOf(driver)]).toEqual([true, [before, after]])
+    expect([driver.ledger.role.isMoving, signersOf(driver)]).toEqual([true, [before, after]])
     expect(driver.ledger.newestBatch(driver.closed.at(-1)!.leaf.record).transition).toBe(false)
     driver.now = Math.max(driver.now, root.now)
     await driver.apply(registryProposal(wordOf(root, id), []))
     await driver.mark()
-    expect([driver.ledger.isMoving, signersOf(driver)]).toEqual([false, [after]])
+    expect([driver.ledger.role.isMoving, signersOf(driver)]).toEqual([false, [after]])
     expect(driver.ledger.signers.setsFor(recorded)).toEqual([before, after])
     expect(driver.ledger.signers.sets.at(-1)!.set).toEqual(after)
   }
@@ -76,14 +76,14 @@ test('a group moves twice and is then split among its newest members', async () 
   await root.apply(move('r2', 'r1', 2))
   await root.mark()
   await group.apply(registryProposal(wordOf(root, id), []))
-  expect([group.ledger.isMoving, group.ledger.openOrder?.number]).toEqual([false, 2])
+  expect([group.ledger.role.isMoving, group.ledger.role.openOrder?.number]).toEqual([false, 2])
   await group.apply(membersProposal({ ...yes, order: 2 }))
   await group.mark()
   const last = cosignerSetOf(['r3', 'r4', 'r2'])
   expect(signersOf(group)).toEqual([after, last])
   expect(await record({ replicas: ['r3', 'r4'] }, entry().recorded!.treeSize)).toMatchObject({ outcome: 'applied' })
   await root.mark()
-  const halves = await split(root, group, 3, placeOf('orders', Uint8Array.of(0x80)), { replicas: ['r2', 'r3'] })
+  const halves = await split(root, group, 3, routingKeyOf('orders', Uint8Array.of(0x80)), { replicas: ['r2', 'r3'] })
   for (const half of halves) expect(half.ledger.signers.setsFor(2)).toEqual([last])
   expect(root.ledger.directory!.entries.slice(1).map(({ members }) => members)).toEqual([last, last, last])
 })
@@ -92,7 +92,7 @@ test('a group that says no keeps its members', async () => {
   const { root, group, move, record, entry } = await orderedMove()
   await group.apply(membersProposal({ ...yes, accepted: false }))
   await group.mark()
-  expect([group.ledger.isMoving, signersOf(group)]).toEqual([false, [before]])
+  expect([group.ledger.role.isMoving, signersOf(group)]).toEqual([false, [before]])
   expect(await record({ replicas: ['r2', 'r3'] })).toMatchObject({ outcome: 'applied' })
   await root.mark()
   expect(entry()).toMatchObject({ members: before, order: undefined })

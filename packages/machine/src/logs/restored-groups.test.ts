@@ -1,6 +1,6 @@
 import { decode, equalBytes } from '@cipherlog/core'
 import { storedValue, successorStart } from '@cipherlog/format'
-import { originOfGroup, placeOf } from '@cipherlog/registry'
+import { originOfGroup, routingKeyOf } from '@cipherlog/registry'
 import { keyEvent, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { beforeAll, describe, expect, test } from 'vitest'
@@ -28,8 +28,8 @@ describe('a restored cluster with groups', () => {
     expect(entries.slice(2)).toMatchObject([
       { successors: [first!.group], recorded: endOf(parts.halves[0]) },
       { successors: [second!.group], recorded: endOf(parts.halves[1]) },
-      { group: first!.group, height: 3, from: new Uint8Array(0), to: placeOf('p') },
-      { group: second!.group, height: 3, from: placeOf('p') },
+      { group: first!.group, height: 3, from: new Uint8Array(0), to: routingKeyOf('p') },
+      { group: second!.group, height: 3, from: routingKeyOf('p') },
     ])
     expect(entries.at(-1)!.members).toEqual(root.ledger.signers.sets.at(-1)!.set)
     const generations = entries.slice(2).map(({ generation }) => generation)
@@ -41,14 +41,14 @@ describe('a restored cluster with groups', () => {
     const { cluster, envelope } = parts
     const alice = new Writer(cluster, 'alice', orders.ledger)
     const key = opaque('key a', 33)
-    expect(decode(storedValue, orders.ledger.value('orders', key)!)).toMatchObject({ generation: 1 })
+    expect(decode(storedValue, orders.ledger.reads.value('orders', key)!)).toMatchObject({ generation: 1 })
     await orders.apply(opening(alice, orders, 9))
     expect(await orders.apply(alice.bundle([alice.put('a', envelope)]))).toEqual([0])
     const { generation } = orders.ledger
-    expect(decode(storedValue, orders.ledger.value('orders', key)!)).toMatchObject({ generation })
+    expect(decode(storedValue, orders.ledger.reads.value('orders', key)!)).toMatchObject({ generation })
     const sum = alice.add('x').head.key!
-    expect(revenue.ledger.cell('revenue', sum)).toBeDefined()
-    expect(() => orders.ledger.cell('revenue', sum)).toThrow(
+    expect(revenue.ledger.reads.cell('revenue', sum)).toBeDefined()
+    expect(() => orders.ledger.reads.cell('revenue', sum)).toThrow(
       expect.objectContaining({ code: 'ERR_GROUP_RANGE' }) as Error,
     )
   })
@@ -76,10 +76,10 @@ describe('a restored cluster with groups', () => {
   test('gives no order the number of one that may have been lost', async () => {
     const { group: id } = root.ledger.directory!.entries.at(-1)!
     const order = (number: number) =>
-      orderProposal({ version: 1, number, group: id, change: { type: 'split', at: placeOf('r') } })
+      orderProposal({ version: 1, number, group: id, change: { type: 'split', at: routingKeyOf('r') } })
     expect(await root.commit(order(2))).toMatchObject(refused('ERR_GROUP_ORDER'))
-    await root.apply(order(root.ledger.lastOrder! + 1))
-    expect(root.ledger.lastOrder).toBeGreaterThan(2 ** 32)
+    await root.apply(order(root.ledger.role.lastOrder! + 1))
+    expect(root.ledger.role.lastOrder).toBeGreaterThan(2 ** 32)
   })
 
   test('opens again as it was, also from a snapshot', async () => {
@@ -89,7 +89,7 @@ describe('a restored cluster with groups', () => {
       await driver.mark()
       const joined = await joinedLate(driver)
       expect(joined.ledger.successors).toEqual(driver.ledger.successors)
-      for await (const key of driver.ledger.strayKeys()) driver.state.delete(key)
+      for await (const key of driver.ledger.outOfRangeKeys()) driver.state.delete(key)
       const before = await contentsOf(driver.state)
       await driver.reopen()
       expect(await contentsOf(driver.state)).toBe(before)
@@ -113,7 +113,7 @@ describe('a restored cluster with groups', () => {
     const start = cluster.groupStart(root.ledger, endOf(root), ['o1'], { groups })
     const again = await root.restored(start)
     const next = await orders.restoredGroup(again, again.ledger.successors[0]!)
-    expect(next.ledger.value('orders', opaque('key b', 33))).toBeDefined()
+    expect(next.ledger.reads.value('orders', opaque('key b', 33))).toBeDefined()
     const origins = again.ledger.directory!.entries.map((entry) => originOfGroup(root.ledger.registry, entry))
     expect(new Set(origins).size).toBe(origins.length)
     expect(again.ledger.successors.some(({ group }) => equalBytes(group, orders.ledger.group))).toBe(false)

@@ -21,13 +21,13 @@ describe('the root log hands its data over', () => {
     expect(await driver.commit(alice.bundle([alice.add('x')]))).toMatchObject(ended)
     expect(await driver.commit(alice.open({ number: 9 }))).toMatchObject(ended)
     for (const read of [
-      () => ledger.value('orders', new Uint8Array(33)),
-      () => ledger.cell('revenue', new Uint8Array(33)),
-      () => ledger.cellNames('revenue', new Uint8Array(0), 10),
-      () => ledger.envelope(new Uint8Array(32)),
-      () => ledger.firstUse(alice.id, 'orders', new Uint8Array(32)),
-      () => ledger.sessions(alice.id),
-      () => ledger.lastAnswer(alice.id, 1),
+      () => ledger.reads.value('orders', new Uint8Array(33)),
+      () => ledger.reads.cell('revenue', new Uint8Array(33)),
+      () => ledger.reads.cellNames('revenue', new Uint8Array(0), 10),
+      () => ledger.reads.envelope(new Uint8Array(32)),
+      () => ledger.reads.firstUse(alice.id, 'orders', new Uint8Array(32)),
+      () => ledger.reads.sessions(alice.id),
+      () => ledger.reads.lastAnswer(alice.id, 1),
     ]) {
       expect(read).toThrow(expect.objectContaining({ code: 'ERR_GROUP_ENDED' }) as Error)
     }
@@ -104,7 +104,7 @@ describe('the root log hands its data over', () => {
     const { cluster, root: driver } = await handedOver()
     await driver.mark()
     const before = driver.ledger.newestBatch(driver.closed.at(-1)!.leaf.record).rootHash
-    for await (const key of driver.ledger.strayKeys()) driver.state.delete(key)
+    for await (const key of driver.ledger.outOfRangeKeys()) driver.state.delete(key)
     await expect(driver.successor()).rejects.toMatchObject({ code: 'ERR_GROUP_STATE' })
     expect(await contentsOf(driver.state)).toBe(await snapshotOf(driver))
     await driver.reopen()

@@ -7,7 +7,7 @@
 import { emptyBytes, encode, invariant } from '@cipherlog/core'
 import { group0, stateRootAlgorithm, type BatchRecord, type CosignerSet, type GroupEntry } from '@cipherlog/format'
 import { storedLastOrder } from '@cipherlog/format/group-state'
-import { successorId, type CosignerSetEntry, type PlaceRange, type Registry } from '@cipherlog/registry'
+import { successorId, type CosignerSetEntry, type KeyRange, type Registry } from '@cipherlog/registry'
 import { type Cells } from '../cells/cells.ts'
 import { Directory } from './directory.ts'
 import { groupKeys } from '../state/group-keys.ts'
@@ -15,13 +15,20 @@ import { type BatchEnd, type LogRole, type LogSigners, type Successor } from './
 import { decodeStored, type State } from '../state/state.ts'
 import { readSuccessors, writeSuccessors } from './successors.ts'
 
-const everything: PlaceRange = { from: emptyBytes }
+const everything: KeyRange = { from: emptyBytes }
 
 export class RootLog implements LogRole {
+  readonly kind = 'root'
   readonly group = group0
   readonly generation: number
   readonly origin: string
   readonly signers: LogSigners
+  readonly endsWithItsData = false
+  readonly attestedAt = undefined
+  readonly openOrder = undefined
+  readonly answeredOrder = undefined
+  readonly waitsForNeighbour = false
+  readonly isMoving = false
   readonly #registry: Registry
   readonly #state: State
   #directory: Directory | undefined
@@ -44,7 +51,7 @@ export class RootLog implements LogRole {
     return new RootLog(registry, state, await Directory.open(state))
   }
 
-  get range(): PlaceRange | undefined {
+  get range(): KeyRange | undefined {
     return this.#registry.groups === undefined ? everything : undefined
   }
 
@@ -52,7 +59,7 @@ export class RootLog implements LogRole {
     return this.#registry.closesBatch
   }
 
-  get kept(): PlaceRange | undefined {
+  get kept(): KeyRange | undefined {
     return this.range
   }
 
@@ -68,12 +75,19 @@ export class RootLog implements LogRole {
     return this.#successors.length > 0
   }
 
-  /** Number of the last order; 0 if there was none. */
   get lastOrder(): number {
     return this.#lastOrder
   }
 
-  noteOrder(number: number): void {
+  checkKey(): void {
+    // The root log serves all keys or none.
+  }
+
+  checkAttestationAge(): void {
+    // The root log has the key events itself.
+  }
+
+  recordOrder(number: number): void {
     this.#lastOrder = number
     this.#state.put(groupKeys.lastOrder, encode(storedLastOrder, [number]))
   }

@@ -5,7 +5,7 @@
  */
 import { compareBytes, concatBytes, emptyBytes, utf8 } from '@cipherlog/core'
 import { storedCell, type SnapshotPair } from '@cipherlog/format'
-import { placeOf, servesPlace, type PlaceRange } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
 import { groupKeys } from '../state/group-keys.ts'
 import { withoutLapsed } from '../state/lapsed-records.ts'
 import { type LogRole } from './log-role.ts'
@@ -46,7 +46,10 @@ function ownPairs(state: ReadableState, { kept }: Pick<LogRole, 'kept'>): AsyncG
  * Keys of the data of other groups. A replica deletes them at its leisure, once every log that began with them is durable.
  * The root log's first one says that the data are complete.
  */
-export async function* strayKeys(state: ReadableState, { kept }: Pick<LogRole, 'kept'>): AsyncGenerator<Uint8Array> {
+export async function* outOfRangeKeys(
+  state: ReadableState,
+  { kept }: Pick<LogRole, 'kept'>,
+): AsyncGenerator<Uint8Array> {
   if (kept !== undefined && isWhole(kept)) return
   if (kept === undefined) for await (const [key] of state.iterate(groupKeys.handedOver)) yield key
   if (kept === undefined) {
@@ -56,7 +59,7 @@ export async function* strayKeys(state: ReadableState, { kept }: Pick<LogRole, '
     return
   }
   for await (const [key, value] of state.iterate(utf8('c'))) {
-    if (!servesPlace(kept, placeOfPair(key, value))) yield key
+    if (!rangeContains(kept, placeOfPair(key, value))) yield key
   }
   // The log's own values may be millions, so they are not read.
   for (const letter of placedLetters) {
@@ -66,7 +69,7 @@ export async function* strayKeys(state: ReadableState, { kept }: Pick<LogRole, '
   }
 }
 
-function rangesBeside({ from, to }: PlaceRange): PlaceRange[] {
+function rangesBeside({ from, to }: KeyRange): KeyRange[] {
   const before = from.length === 0 ? [] : [{ from: emptyBytes, to: from }]
   return to === undefined ? before : [...before, { from: to }]
 }
@@ -74,7 +77,7 @@ function rangesBeside({ from, to }: PlaceRange): PlaceRange[] {
 /** The places of the values and cells in a range, in no order, each with the size of its pair. */
 export async function* placesIn(
   state: ReadableState,
-  range: PlaceRange,
+  range: KeyRange,
 ): AsyncGenerator<{ readonly place: Uint8Array; readonly bytes: number }> {
   const values = placedPairs(state, utf8('k'), emptyBytes, range)
   for await (const pair of inTurn([cellsIn(state.iterate(utf8('c')), range), values])) {
@@ -86,7 +89,7 @@ export async function* placesIn(
 function placeOfPair(pairKey: Uint8Array, value: Uint8Array): Uint8Array {
   if (pairKey[0] !== 0x63) return pairKey.subarray(1)
   const { namespace, key } = decodeStored(storedCell, value)
-  return placeOf(namespace, key)
+  return routingKeyOf(namespace, key)
 }
 
 /**
@@ -94,7 +97,7 @@ function placeOfPair(pairKey: Uint8Array, value: Uint8Array): Uint8Array {
  * @param prefix - the letter of the kind, and perhaps the first bytes of the place.
  * @param after - begins behind this key.
  */
-export function placedPairs(state: ReadableState, prefix: Uint8Array, after: Uint8Array, range: PlaceRange): Pairs {
+export function placedPairs(state: ReadableState, prefix: Uint8Array, after: Uint8Array, range: KeyRange): Pairs {
   if (isWhole(range)) return state.iterate(prefix, after)
   const { from, to } = range
   const letter = prefix.subarray(0, 1)
@@ -106,7 +109,7 @@ export function placedPairs(state: ReadableState, prefix: Uint8Array, after: Uin
   return upTo(end, value === undefined ? [] : [[first, value]], state.iterate(prefix, first))
 }
 
-function isWhole({ from, to }: PlaceRange): boolean {
+function isWhole({ from, to }: KeyRange): boolean {
   return from.length === 0 && to === undefined
 }
 
@@ -126,9 +129,9 @@ async function* upTo(
   }
 }
 
-async function* cellsIn(pairs: Pairs, range: PlaceRange): AsyncGenerator<SnapshotPair> {
+async function* cellsIn(pairs: Pairs, range: KeyRange): AsyncGenerator<SnapshotPair> {
   for await (const pair of pairs) {
-    if (servesPlace(range, placeOfPair(...pair))) yield pair
+    if (rangeContains(range, placeOfPair(...pair))) yield pair
   }
 }
 

@@ -1,13 +1,13 @@
 import { encode } from '@cipherlog/core'
 import { storedCell, storedValue, type NamespaceDefinition } from '@cipherlog/format'
-import { placeOf, servesPlace, type PlaceRange } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { expect, test } from 'vitest'
-import { middleOf } from './split-point.ts'
+import { findSplitPoint } from './split-point.ts'
 import { createMemoryState } from '../state/state.ts'
 import { stateKeys } from '../state/state-keys.ts'
 
-const everything: PlaceRange = { from: new Uint8Array(0) }
+const everything: KeyRange = { from: new Uint8Array(0) }
 /** `names` is ordered, and all others are hidden. */
 const registry = {
   namespace: (name: string) => (name === 'names' ? ({ ordered: true } as NamespaceDefinition) : undefined),
@@ -30,10 +30,10 @@ const hidden = (count: number, partition: Uint8Array = new Uint8Array(0)) =>
 test('the middle has about as many values and cells before it as behind it, however many there are', async () => {
   for (const count of [2, 100, 9000]) {
     const values = hidden(count)
-    const { at, bytes } = (await middleOf(stateOf(values, count / 2), everything, registry))!
+    const { at, bytes } = (await findSplitPoint(stateOf(values, count / 2), everything, registry))!
     expect(bytes).toBeGreaterThan(count * 1.5 * 33)
     const before = values.filter(([namespace, key]) =>
-      servesPlace({ from: everything.from, to: at }, placeOf(namespace, key)),
+      rangeContains({ from: everything.from, to: at }, routingKeyOf(namespace, key)),
     )
     expect(before.length / (count * 1.5)).toBeGreaterThan(0.3)
     expect(before.length / (count * 1.5)).toBeLessThan(0.67)
@@ -43,14 +43,14 @@ test('the middle has about as many values and cells before it as behind it, howe
 
 test('it lies in the range, and cuts ordered names anywhere but no partition', async () => {
   const partition = opaque('partition', 16)
-  expect(await middleOf(stateOf([]), everything, registry)).toBeUndefined()
-  expect(await middleOf(stateOf(hidden(1)), everything, registry)).toBeUndefined()
-  expect(await middleOf(stateOf(hidden(50, partition)), everything, registry)).toBeUndefined()
+  expect(await findSplitPoint(stateOf([]), everything, registry)).toBeUndefined()
+  expect(await findSplitPoint(stateOf(hidden(1)), everything, registry)).toBeUndefined()
+  expect(await findSplitPoint(stateOf(hidden(50, partition)), everything, registry)).toBeUndefined()
   const two = [...hidden(5), ...hidden(50, partition)]
-  expect((await middleOf(stateOf(two), everything, registry))?.at).toEqual(placeOf('orders', partition))
+  expect((await findSplitPoint(stateOf(two), everything, registry))?.at).toEqual(routingKeyOf('orders', partition))
   const long = (end: string) => new TextEncoder().encode(`a name of more than sixteen bytes: ${end}`)
   const names = ['a', 'b', 'c', 'd'].map((end) => ['names', long(end)] as const)
-  expect((await middleOf(stateOf(names), everything, registry))?.at).toEqual(placeOf('names', long('c')))
-  const range = { from: placeOf('names', long('c')) }
-  expect((await middleOf(stateOf(names), range, registry))?.at).toEqual(placeOf('names', long('d')))
+  expect((await findSplitPoint(stateOf(names), everything, registry))?.at).toEqual(routingKeyOf('names', long('c')))
+  const range = { from: routingKeyOf('names', long('c')) }
+  expect((await findSplitPoint(stateOf(names), range, registry))?.at).toEqual(routingKeyOf('names', long('d')))
 })

@@ -3,14 +3,14 @@
  * This is advice for the one who gives the order, and no part of the state.
  */
 import { compareBytes } from '@cipherlog/core'
-import { splitPlace, type PlaceRange, type Registry } from '@cipherlog/registry'
+import { alignSplitKey, type KeyRange, type Registry } from '@cipherlog/registry'
 import { placesIn } from './served-pairs.ts'
 import { type State } from '../state/state.ts'
 
 /** Places that are compared at the end. Of a large state only every n-th is taken. */
 const sampleMax = 4096
 
-export interface Middle {
+export interface SplitPoint {
   /** First place of the upper half. */
   readonly at: Uint8Array
   /** Of all values and cells in the range: only these are divided. */
@@ -18,11 +18,11 @@ export interface Middle {
 }
 
 /** @returns undefined if no place divides the data without cutting a partition. */
-export async function middleOf(
+export async function findSplitPoint(
   state: Pick<State, 'get' | 'iterate'>,
-  range: PlaceRange,
+  range: KeyRange,
   registry: Pick<Registry, 'namespace'>,
-): Promise<Middle | undefined> {
+): Promise<SplitPoint | undefined> {
   let sample: Uint8Array[] = []
   let [count, every, bytes] = [0, 1, 0]
   for await (const { place, bytes: size } of placesIn(state, range)) {
@@ -38,7 +38,7 @@ export async function middleOf(
   if (first === undefined) return undefined
   const half = sample.length / 2
   const [nearest] = sample
-    .map((place, i) => ({ at: splitPlace(place, registry), distance: Math.abs(i - half) }))
+    .map((place, i) => ({ at: alignSplitKey(place, registry), distance: Math.abs(i - half) }))
     .filter(({ at }) => compareBytes(at, first) > 0)
     .sort((a, b) => a.distance - b.distance)
   return nearest && { at: nearest.at, bytes }

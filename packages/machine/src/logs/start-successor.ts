@@ -5,7 +5,7 @@
 import { CipherlogError, concatBytes, encode, equalBytes, invariant, readU64, utf8 } from '@cipherlog/core'
 import { storedLedger, successorStart, type SuccessorStart } from '@cipherlog/format'
 import { storedGroup } from '@cipherlog/format/group-state'
-import { type PlaceRange } from '@cipherlog/registry'
+import { type KeyRange } from '@cipherlog/registry'
 import { clear, pairs } from './generations.ts'
 import { groupKeys, groupPrefixes } from '../state/group-keys.ts'
 import { inheritKeyUses, keyUseLogs, keyUsesMissing } from '../state/idempotency-keys.ts'
@@ -84,7 +84,7 @@ async function join(state: State, { predecessors }: SuccessorStart, right: Right
 const startIn = (group: Uint8Array): SuccessorStart =>
   decodeStored(successorStart, decodeStored(storedGroup, group).start)
 
-function rangeOf(group: Uint8Array): PlaceRange {
+function rangeOf(group: Uint8Array): KeyRange {
   const { from, to } = startIn(group)
   return to === undefined ? { from } : { from, to }
 }

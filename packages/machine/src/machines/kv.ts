@@ -10,7 +10,7 @@ import {
   type Condition,
   type StoredValue,
 } from '@cipherlog/format'
-import { placeOf as placeOfKey, servesPlace } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { hasExactly } from '../state/head-parts.ts'
 import { mayBeDeleted } from '../state/lapsed-records.ts'
 import { isGone } from '../state/newest-value.ts'
@@ -36,7 +36,7 @@ export const kvMachine: StateMachine = {
     const key = stateKeys.value(namespace.name, head.key!)
     if (head.op === 'put') state.put(key, encode(storedValue, valueOf(context, head)))
     else if (context.hasEarlierNames === true)
-      state.put(key, encode(storedValue, { ...placeOf(context), removed: true }))
+      state.put(key, encode(storedValue, { ...positionOf(context), removed: true }))
     else state.delete(key)
     return verdicts.applied
   },
@@ -51,14 +51,14 @@ function isText(key: Uint8Array): boolean {
   }
 }
 
-function placeOf({ generation, leaf, command }: CommandContext): StoredValue {
+function positionOf({ generation, leaf, command }: CommandContext): StoredValue {
   return { leaf, command, generation: generation === 0 ? undefined : generation }
 }
 
 function valueOf(context: CommandContext, { envelope: id }: CommandHead): StoredValue {
   const { args, logTime, envelopes, state, hasEarlierNames } = context
   const envelope = envelopes?.hasSubject(state, id!) === true ? id : undefined
-  const value = { ...placeOf(context), envelope, removed: hasEarlierNames === true ? false : undefined }
+  const value = { ...positionOf(context), envelope, removed: hasEarlierNames === true ? false : undefined }
   return args?.expiry === undefined ? value : { ...value, expiresAt: expiryTime(args.expiry, logTime) }
 }
 
@@ -84,7 +84,7 @@ function holds({ position, otherKey, unwrittenUntil }: Condition, key: Uint8Arra
  * replicas would decide differently.
  */
 function storedAt({ state, namespace, kept, logTime }: CommandContext, key: Uint8Array): StoredValue | undefined {
-  if (kept !== undefined && !servesPlace(kept, placeOfKey(namespace.name, key))) return undefined
+  if (kept !== undefined && !rangeContains(kept, routingKeyOf(namespace.name, key))) return undefined
   const bytes = state.get(stateKeys.value(namespace.name, key))
   const value = bytes && decodeStored(storedValue, bytes)
   return value === undefined || mayBeDeleted(value, logTime) ? undefined : value

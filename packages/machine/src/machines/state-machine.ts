@@ -10,7 +10,7 @@ import {
   type NamespaceDefinition,
   type Verdict,
 } from '@cipherlog/format'
-import { type PlaceRange } from '@cipherlog/registry'
+import { type KeyRange } from '@cipherlog/registry'
 import { type EnvelopeOwners } from '../state/envelopes.ts'
 import { type Transaction } from '../state/state.ts'
 import { type Cells } from '../cells/cells.ts'
@@ -35,7 +35,7 @@ export interface CommandContext {
   /** For the machine `kv`: an earlier name key may hide an older value of the same name. */
   readonly hasEarlierNames?: boolean
   /** For the machine `kv`: places whose data belong to the log. The state may have others for a while. */
-  readonly kept?: PlaceRange | undefined
+  readonly kept?: KeyRange | undefined
 }
 
 export interface StateMachine {

@@ -19,7 +19,7 @@ async function started(rulesVersion: number) {
     carol.add('x', amount(cluster, by + half), undefined, { op: 'adjust', ...changes })
   const open = async () => {
     await driver.mark()
-    const { cell } = driver.ledger.cell('revenue', opaque('key x', 33))!
+    const { cell } = driver.ledger.reads.cell('revenue', opaque('key x', 33))!
     const { count, bound, sum } = cell.slices[0]!
     const opened = { secretKey: cluster.elgamal.secretKey, ciphertext: sum, from: -2n * half, max: 2n * half }
     return { count, bound, value: await openElgamal(opened) }

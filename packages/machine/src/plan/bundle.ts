@@ -48,13 +48,13 @@ import {
   eraseOperation,
   isErasure,
   isOfAny,
-  placeOf,
+  positionOf,
   type Subject,
 } from '../state/erasures.ts'
-import { type EntryPlace, type LeafContent, type NeededProof, type Proposal } from '../state/entry.ts'
+import { type EntryStamp, type LeafContent, type NeededProof, type Proposal } from '../state/entry.ts'
 import { hasEarlierNames, hasOtherNameKey } from './name-keys.ts'
 import { bodiesOf, isSignedBy, openBundle, type OpenedBundle } from './open-bundle.ts'
-import { GroupLog } from '../logs/group-log.ts'
+import { type LogRole } from '../logs/log-role.ts'
 import { checkServes, entryCostMs, type PlanContext, type Planned, type PlanMode } from './context.ts'
 import { QuotaUse } from '../state/quotas.ts'
 import { acceptsRekey, applyRekey, checkRekey, isRekey, proofOfRekey, rekeyCostMs } from './rekey.ts'
@@ -84,7 +84,7 @@ export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanM
   const opened = mode.opened ?? openBundle(proposal)
   const { bundle, digest } = opened
   checkServes(context.log)
-  checkPlace(context, opened)
+  checkKey(context, opened)
   const { verdictsOnTrust } = proposal
   const bodies = verdictsOnTrust === undefined ? bodiesOf(opened, proposal) : []
 
@@ -100,7 +100,7 @@ export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanM
   }
   const answer = checkSequence(state, bundle, bundle.session, bundle.firstSequence, digest)
   if (answer !== undefined) return { outcome: 'duplicate', answer }
-  if (context.log instanceof GroupLog) context.log.checkHeard(logTime)
+  context.log.checkAttestationAge(logTime)
   if (verdictsOnTrust !== undefined) {
     return {
       outcome: 'accepted',
@@ -193,7 +193,7 @@ function costOf(registry: Registry, { head, route: { namespace, machine } }: Pla
 }
 
 /** Checks that the bundle is for this log and within its limits. */
-function checkPlace(context: PlanContext, { bundle, bytes }: OpenedBundle): void {
+function checkKey(context: PlanContext, { bundle, bytes }: OpenedBundle): void {
   const { registry } = context
   if (!equalBytes(bundle.cluster, registry.cluster)) {
     throw new RefusedError('ERR_OTHER_CLUSTER', 'The bundle is for another cluster; connect to the one it names.')
@@ -204,7 +204,7 @@ function checkPlace(context: PlanContext, { bundle, bytes }: OpenedBundle): void
       'The bundle is for another group or generation; make it anew for this one.',
     )
   }
-  if (context.log instanceof GroupLog) checkRange(context.log, bundle)
+  checkRange(context.log, bundle)
   if (bundle.registry > registry.head.number) {
     throw new RefusedError(
       'ERR_REGISTRY_AHEAD',
@@ -226,10 +226,10 @@ function checkPlace(context: PlanContext, { bundle, bytes }: OpenedBundle): void
 }
 
 /** An envelope is written to each group that uses it, and the erasure of a subject to every group. */
-function checkRange(log: GroupLog, { heads }: CommandBundle): void {
+function checkRange(log: LogRole, { heads }: CommandBundle): void {
   for (const { op, namespace, key } of heads) {
     if (op === envelopeOperation || (op === eraseOperation && key === undefined)) continue
-    log.checkPlace(namespace, key)
+    log.checkKey(namespace, key)
   }
 }
 
@@ -366,7 +366,7 @@ function applyBundle(
   planned: PlannedBundle,
   proofs: readonly NeededProof[],
   proofsGood: readonly boolean[],
-  place: EntryPlace,
+  place: EntryStamp,
   leaf: number,
 ): LeafContent {
   const { bundle, commands, quota } = planned
@@ -426,7 +426,7 @@ function recordDecided(
   context: PlanContext,
   { proposal, bundle, digest, quarantined }: PlacedBundle,
   decided: readonly number[],
-  place: EntryPlace,
+  place: EntryStamp,
   leaf: number,
 ): LeafContent {
   if (quarantined) context.quarantines.setAside({ index: place.logIndex, digest }, leaf)
@@ -499,7 +499,7 @@ function applyCommand(
   if (isErasure(head, route.namespace, rulesVersion)) {
     const leavesRecord = hasEarlierNames(context.registry, route.namespace)
     return applyErasure(state, head, {
-      place: placeOf(context, of.leaf, of.command),
+      place: positionOf(context, of.leaf, of.command),
       args: of.args,
       subjects,
       leavesRecord,

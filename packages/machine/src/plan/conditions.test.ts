@@ -1,12 +1,12 @@
 import { encode } from '@cipherlog/core'
 import { commandArguments, verdicts, type CommandArguments, type Condition } from '@cipherlog/format'
-import { placeOf, servesPlace } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
 import { describe, expect, test } from 'vitest'
 import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { firstGroup, opening, split } from '../fixtures/groups.fixture.ts'
-import { deleteLapsed, firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
+import { deleteExpired, firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
 
 const { applied, changed, repeated, atomic, command: notTaken } = verdicts
 const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
@@ -37,9 +37,9 @@ describe('a condition', () => {
     const leaf = driver.ledger.treeSize
     expect(await driver.apply(alice.bundle([put('a', absent), put('a', absent)]))).toEqual([applied, changed])
     expect(await driver.apply(alice.bundle([put('a', at(leaf))]))).toEqual([applied])
-    const value = driver.ledger.value('orders', keyOf('a'))
+    const value = driver.ledger.reads.value('orders', keyOf('a'))
     expect(await driver.apply(alice.bundle([put('a', at(leaf))]))).toEqual([changed])
-    expect(driver.ledger.value('orders', keyOf('a'))).toEqual(value)
+    expect(driver.ledger.reads.value('orders', keyOf('a'))).toEqual(value)
   })
 
   test('is not looked at again for a bundle that is sent twice: it gets its first answer', async () => {
@@ -68,7 +68,7 @@ describe('a condition', () => {
     const leaf = driver.ledger.treeSize
     await driver.apply(alice.bundle([put('a')]))
     expect(await driver.apply(alice.bundle([remove('a', at(leaf, 7)), remove('a', at(leaf))]))).toEqual([changed, 0])
-    expect(driver.ledger.value('orders', keyOf('a'))).toBeUndefined()
+    expect(driver.ledger.reads.value('orders', keyOf('a'))).toBeUndefined()
     expect(await driver.apply(alice.bundle([put('a', at(leaf)), put('a', absent)]))).toEqual([changed, applied])
   })
 
@@ -92,14 +92,15 @@ describe('a condition', () => {
     await driver.apply(alice.bundle([put('later')]))
     const unwritten: Condition = { unwrittenUntil: driver.now + 1000 }
     const before = await driver.apply(alice.bundle([put('a', unwritten)]))
-    expect(await deleteLapsed(driver)).toBe(1)
+    expect(await deleteExpired(driver)).toBe(1)
     expect([before, await driver.apply(alice.bundle([put('b', unwritten)]))]).toEqual([[applied], [applied]])
   })
 
   test('does not depend on when a replica deletes the data of other groups', async () => {
     const { cluster, root, group, envelope } = await firstGroup()
-    const halves = await split(root, group, 1, placeOf('orders', Uint8Array.of(0x80)))
-    const isIn = (half: LedgerDriver, name: string) => servesPlace(half.ledger.range!, placeOf('orders', keyOf(name)))
+    const halves = await split(root, group, 1, routingKeyOf('orders', Uint8Array.of(0x80)))
+    const isIn = (half: LedgerDriver, name: string) =>
+      rangeContains(half.ledger.range!, routingKeyOf('orders', keyOf(name)))
     const half = halves.find((each) => !isIn(each, 'a'))!
     const [first, second] = Array.from({ length: 99 }, (_, i) => `${i}`).filter((name) => isIn(half, name))
     const alice = new Writer(cluster, 'alice', half.ledger)
@@ -107,7 +108,7 @@ describe('a condition', () => {
     const args = encode(commandArguments, { condition: { otherKey: keyOf('a') } })
     const put = (name: string) => half.apply(alice.bundle([alice.put(name, envelope, { args })]))
     const before = await put(first!)
-    for await (const key of half.ledger.strayKeys()) half.state.delete(key)
+    for await (const key of half.ledger.outOfRangeKeys()) half.state.delete(key)
     expect([before, await put(second!)]).toEqual([[applied], [applied]])
   })
 
@@ -118,7 +119,7 @@ describe('a condition', () => {
       atomic,
       changed,
     ])
-    expect(driver.ledger.value('orders', keyOf('a'))).toBeUndefined()
+    expect(driver.ledger.reads.value('orders', keyOf('a'))).toBeUndefined()
     const inTurn = [put('a', absent), remove('a', at(leaf + 1)), put('a', absent)]
     expect(await driver.apply(alice.bundle(inTurn, { atomic: true }))).toEqual([applied, applied, applied])
   })

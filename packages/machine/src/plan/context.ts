@@ -4,7 +4,7 @@
  */
 import { DecodeError, encode, RefusedError } from '@cipherlog/core'
 import { leafRecord, type LeafRecord } from '@cipherlog/format'
-import { type PlaceRange, type Registry } from '@cipherlog/registry'
+import { type KeyRange, type Registry } from '@cipherlog/registry'
 import { type Cells } from '../cells/cells.ts'
 import { type Admission, type Effect, type LeafContent, type NeededProof, type Proposal } from '../state/entry.ts'
 import { type EnvelopeOwners } from '../state/envelopes.ts'
@@ -79,7 +79,7 @@ export function checkNoBody({ body }: Proposal): void {
 }
 
 /** The range of a log that serves data. Only such a log takes sessions and commands. @throws RefusedError `ERR_GROUP_ENDED`. */
-export function checkServes({ range }: Pick<LogRole, 'range'>): PlaceRange {
+export function checkServes({ range }: Pick<LogRole, 'range'>): KeyRange {
   if (range !== undefined) return range
   throw new RefusedError(
     'ERR_GROUP_ENDED',

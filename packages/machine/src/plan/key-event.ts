@@ -6,11 +6,10 @@ import { encode, RefusedError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds, storedKeyEvent, verdicts, type KeyOperation } from '@cipherlog/format'
 import { checkCircuits } from '../state/circuits.ts'
-import { checkMayCut } from '../logs/backup-point.ts'
+import { checkMayBackUp } from '../logs/backup-point.ts'
 import { type Proposal } from '../state/entry.ts'
 import { afterRestore } from '../logs/lost-group.ts'
 import { type Machines } from '../machines/built-in.ts'
-import { RootLog } from '../logs/root-log.ts'
 import {
   checkNoBody,
   leafWithoutBody,
@@ -28,7 +27,7 @@ export function planKeyEvent(
 ): Planned {
   const { registry, state, seen, machines, quarantines, log, group, generation } = context
   checkNoBody(proposal)
-  if (!(log instanceof RootLog)) {
+  if (log.kind !== 'root') {
     throw new RefusedError('ERR_OTHER_GROUP', 'Key events stand in the root log; send the event there.')
   }
   const { signed } = proposal
@@ -45,7 +44,7 @@ export function planKeyEvent(
     return { outcome: 'duplicate', answer: { leaf: known.leafIndex, digest: sha256(known.signed), verdicts: [] } }
   }
   const { operation, number } = checked.event
-  if (operation.type === 'backup') checkMayCut(log.directory)
+  if (operation.type === 'backup') checkMayBackUp(log.directory)
   const changed = operation.type === 'restoreGroup' ? afterRestore(log.directory, registry, operation, logTime) : []
   const digest = sha256(signed)
   if (!quarantined) checkKnown(operation, machines)

@@ -5,7 +5,7 @@ import { keyEvent, namespace, PaperCluster, Writer } from '@cipherlog/testkit/pa
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import {
   contentsOf,
-  deleteLapsed,
+  deleteExpired,
   firstDifference,
   LedgerDriver,
   replayLeaves,
@@ -47,7 +47,7 @@ async function started() {
   const apply = (...commands: ReturnType<typeof put>[]) => driver.apply(alice.bundle(commands))
   /** Undefined: nothing was ever written there. */
   const state = (key: Uint8Array, now?: number) => {
-    const value = driver.ledger.value('orders', key, now)
+    const value = driver.ledger.reads.value('orders', key, now)
     return value && (decode(storedValue, value).removed === true ? 'gone' : 'value')
   }
   return { cluster, driver, alice, put, remove, erase, replaceKey, apply, state }
@@ -83,12 +83,12 @@ describe('once the name key is replaced', () => {
     await apply(remove(deleted!), erase(erased!))
     driver.now += 1000
     await driver.mark()
-    expect(await deleteLapsed(driver)).toBe(0)
+    expect(await deleteExpired(driver)).toBe(0)
     const states = [deleted!, expired!, erased!, never!].map((key) => state(key))
     expect(states).toEqual(['gone', 'gone', 'gone', undefined])
     const listed: Uint8Array[] = []
     const all = { prefix: new Uint8Array(0), after: new Uint8Array(0) }
-    for await (const [key] of driver.ledger.values('orders', all)) listed.push(key)
+    for await (const [key] of driver.ledger.reads.values('orders', all)) listed.push(key)
     expect(listed).toEqual([])
     // A new value is one like any other.
     expect(await apply(put(deleted!, { condition: {} }), put(deleted!, { condition: {} }))).toEqual([applied, changed])
@@ -147,7 +147,7 @@ describe('once the name key is replaced', () => {
       const key = ordered ? utf8('a') : hidden('a', 2)
       const inIt = (command: ReturnType<typeof put>) => ({ ...command, head: { ...command.head, namespace: name } })
       expect(await apply(inIt(put(key)), inIt(remove(key)))).toEqual([applied, applied])
-      expect(driver.ledger.value(name, key), name).toBeUndefined()
+      expect(driver.ledger.reads.value(name, key), name).toBeUndefined()
     }
     expect(state(hidden('a', 2))).toBeUndefined()
   })

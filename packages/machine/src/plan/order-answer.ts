@@ -10,7 +10,6 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds, orderAnswer, unsignedLeaf, type OrderAnswer } from '@cipherlog/format'
 import { answerKind, isRightOf } from '@cipherlog/registry'
 import { type Proposal } from '../state/entry.ts'
-import { GroupLog } from '../logs/group-log.ts'
 import { checkNoBody, leafWithoutBody, operatorsWork, type PlanContext, type Planned } from './context.ts'
 
 /** The proposal of a `handOver` entry. */
@@ -32,7 +31,7 @@ function answerProposal(kind: number, answer: OrderAnswer): Proposal {
 
 export function planAnswer({ log, group }: PlanContext, proposal: Proposal): Planned {
   checkNoBody(proposal)
-  if (!(log instanceof GroupLog)) throw new RefusedError('ERR_OTHER_GROUP', 'The root log gets no orders.')
+  if (log.kind !== 'group') throw new RefusedError('ERR_OTHER_GROUP', 'The root log gets no orders.')
   const { kind, signed } = proposal
   const answer = decode(orderAnswer, decode(unsignedLeaf, signed)[0])
   const { openOrder } = log

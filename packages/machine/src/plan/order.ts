@@ -18,7 +18,7 @@ import { emptyBytes } from '@cipherlog/core'
 import { type Proposal } from '../state/entry.ts'
 import { type Directory } from '../logs/directory.ts'
 import { checkNoBody, leafWithoutBody, operatorsWork, type PlanContext, type Planned } from './context.ts'
-import { RootLog } from '../logs/root-log.ts'
+import { type RootLog } from '../logs/root-log.ts'
 
 /** The proposal of an `order` entry. */
 export function orderProposal(order: GroupOrder): Proposal {
@@ -45,7 +45,7 @@ export function planOrder(context: PlanContext, proposal: Proposal): Planned {
   if (problem !== undefined) throw badOrder(problem)
   const opened = openedOrder(order, context.registry, directory.nextGeneration)
   return changing(context, proposal, () => {
-    log.noteOrder(order.number)
+    log.recordOrder(order.number)
     for (const asked of neighbour === undefined ? [entry] : [entry, neighbour])
       directory.put({ ...asked, order: opened })
   })
@@ -112,7 +112,7 @@ function changing({ group }: PlanContext, { kind, signed }: Proposal, change: ()
 }
 
 function directoryOf({ log }: PlanContext): { readonly log: RootLog; readonly directory: Directory } {
-  if (log instanceof RootLog && log.directory !== undefined) return { log, directory: log.directory }
+  if (log.kind === 'root' && log.directory !== undefined) return { log, directory: log.directory }
   throw new RefusedError('ERR_OTHER_GROUP', 'Only the root log of a cluster with many logs has a directory of groups.')
 }
 

@@ -1,6 +1,6 @@
 import { decode, toHex } from '@cipherlog/core'
 import { entryKinds, storedCell } from '@cipherlog/format'
-import { placeOf, servesPlace, successorId, type PlaceRange } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains, successorId, type KeyRange } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
 import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
@@ -16,7 +16,7 @@ import {
   wordOf,
 } from '../fixtures/groups.fixture.ts'
 import { contentsOf as wholeOf, firstDifference, LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
-import { deleteLapsed } from '../state/lapsed-records.ts'
+import { deleteExpired } from '../state/lapsed-records.ts'
 import { handOverProposal } from './order-answer.ts'
 import { checkpointsProposal, orderProposal } from './order.ts'
 import { registryProposal } from './root-sync.ts'
@@ -25,11 +25,11 @@ import { driveRandomly } from '../fixtures/random-log.fixture.ts'
 /** Fails with its name, so that `CIPHERLOG_SEED=<seed>` repeats the run. */
 const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 const refused = (code: string) => ({ outcome: 'refused', error: { code } })
-const middle = placeOf('orders', Uint8Array.of(0x80))
+const middle = routingKeyOf('orders', Uint8Array.of(0x80))
 
 /** A name of `orders` that the group serves. */
 function nameIn({ ledger }: LedgerDriver): string {
-  for (let i = 0; ; i++) if (servesPlace(ledger.range!, placeOf('orders', opaque(`key ${i}`, 33)))) return `${i}`
+  for (let i = 0; ; i++) if (rangeContains(ledger.range!, routingKeyOf('orders', opaque(`key ${i}`, 33)))) return `${i}`
 }
 
 describe('an order', () => {
@@ -56,8 +56,8 @@ describe('an order', () => {
       const alice = new Writer(cluster, 'alice', own.ledger)
       await own.apply(opening(alice, own))
       expect(await own.apply(alice.bundle([alice.put(name, envelope)]))).toEqual([0])
-      expect(own.ledger.value('orders', key)).toBeDefined()
-      expect(() => other.ledger.value('orders', key)).toThrow(
+      expect(own.ledger.reads.value('orders', key)).toBeDefined()
+      expect(() => other.ledger.reads.value('orders', key)).toThrow(
         expect.objectContaining({ code: 'ERR_GROUP_RANGE' }) as Error,
       )
       const strange = [alice.put(name, envelope), alice.put(nameIn(other), envelope)]
@@ -74,10 +74,12 @@ describe('an order', () => {
       orderProposal({ version: 1, number, group: id, change: { type: 'split', at } })
     expect(await root.commit(order(2))).toMatchObject(refused('ERR_GROUP_ORDER'))
     expect(await root.commit(order(1, new Uint8Array(0)))).toMatchObject(refused('ERR_GROUP_ORDER'))
-    expect(await root.commit(order(1, placeOf('orders', opaque('key', 17))))).toMatchObject(refused('ERR_GROUP_ORDER'))
-    expect([root.ledger.lastOrder, group.ledger.lastOrder]).toEqual([0, undefined])
+    expect(await root.commit(order(1, routingKeyOf('orders', opaque('key', 17))))).toMatchObject(
+      refused('ERR_GROUP_ORDER'),
+    )
+    expect([root.ledger.role.lastOrder, group.ledger.role.lastOrder]).toEqual([0, undefined])
     await root.apply(order(1))
-    expect(root.ledger.lastOrder).toBe(1)
+    expect(root.ledger.role.lastOrder).toBe(1)
     expect(await root.commit(order(2))).toMatchObject(refused('ERR_GROUP_ORDER'))
     await root.mark()
     const no = handOverProposal({ version: 1, order: 1, accepted: false })
@@ -91,7 +93,7 @@ describe('an order', () => {
     expect(root.ledger.directory!.entries[1]!.order).toBeUndefined()
     expect(await group.apply(opening(writer, group))).toEqual([0])
     await root.reopen()
-    expect(root.ledger.lastOrder).toBe(1)
+    expect(root.ledger.role.lastOrder).toBe(1)
     expect(await root.commit(order(1))).toMatchObject(refused('ERR_GROUP_ORDER'))
     await root.apply(order(2))
   })
@@ -112,17 +114,17 @@ test.each<[string, (parts: Awaited<ReturnType<typeof firstGroup>>) => Parameters
 const ofOneLog = new Set([...'LMEatuqI'].map((letter) => toHex(Uint8Array.of(letter.charCodeAt(0)))))
 
 /** The records of the log before, each by itself: slow and obvious. */
-function filtered(pairs: ReadonlyMap<string, string>, range: PlaceRange): Map<string, string> {
+function filtered(pairs: ReadonlyMap<string, string>, range: KeyRange): Map<string, string> {
   return new Map(
     [...pairs].filter(([key, value]) => {
       const [letter, place] = [String.fromCharCode(parseInt(key.slice(0, 2), 16)), Buffer.from(key.slice(2), 'hex')]
       if (ofOneLog.has(key.slice(0, 2))) return false
-      if (letter === 'k' || letter === 'n') return servesPlace(range, place)
+      if (letter === 'k' || letter === 'n') return rangeContains(range, place)
       // The left half goes on counting what was written under a key version.
       if (letter === 'v') return range.from.length === 0
       if (letter !== 'c') return true
       const { namespace, key: name } = decode(storedCell, new Uint8Array(Buffer.from(value, 'hex')))
-      return servesPlace(range, placeOf(namespace, name))
+      return rangeContains(range, routingKeyOf(namespace, name))
     }),
   )
 }
@@ -139,7 +141,7 @@ test(`both successors of a split have what a slow twin finds, and replicas from 
   const group = await root.successor()
   await run([group], 100)
   root.now = group.now
-  const successors = await split(root, group, 1, placeOf('orders', Uint8Array.of(random.between(1, 255))))
+  const successors = await split(root, group, 1, routingKeyOf('orders', Uint8Array.of(random.between(1, 255))))
   const before = await contentsOf(group)
   let applied = 0
   for (const driver of successors) {
@@ -153,9 +155,9 @@ test(`both successors of a split have what a slow twin finds, and replicas from 
     expect(firstDifference(records[0]!, records[1]!)).toBeUndefined()
     expect(await contentsOf(joined)).toEqual(await contentsOf(driver))
     // What lies outside the range can go at any time, and so can what has lapsed.
-    for await (const key of driver.ledger.strayKeys()) driver.state.delete(key)
+    for await (const key of driver.ledger.outOfRangeKeys()) driver.state.delete(key)
     for (const { state, ledger } of [driver, joined]) {
-      for await (const key of deleteLapsed(state, () => ledger.logTime)) expect(state.get(key)).toBeUndefined()
+      for await (const key of deleteExpired(state, () => ledger.logTime)) expect(state.get(key)).toBeUndefined()
     }
     await driver.reopen()
     expect(await wholeOf(driver.state)).toBe(await wholeOf(joined.state))

@@ -3,7 +3,7 @@ import { RefusedError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds } from '@cipherlog/format'
 import { openQuarantine } from '@cipherlog/registry'
-import { type EntryPlace, type Proposal } from '../state/entry.ts'
+import { type EntryStamp, type Proposal } from '../state/entry.ts'
 import { checkNoBody, leafWithoutBody, operatorsWork, type PlanContext, type Planned } from './context.ts'
 import { type NamedEntry } from '../state/quarantines.ts'
 
@@ -11,7 +11,7 @@ import { type NamedEntry } from '../state/quarantines.ts'
 export function planQuarantine(
   context: PlanContext,
   proposal: Proposal,
-  { place, closedIndex }: { readonly place: EntryPlace | undefined; readonly closedIndex: number },
+  { place, closedIndex }: { readonly place: EntryStamp | undefined; readonly closedIndex: number },
 ): Planned {
   const { quarantines, group } = context
   checkNoBody(proposal)

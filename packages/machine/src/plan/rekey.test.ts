@@ -41,7 +41,7 @@ async function rotated({ rulesVersion = 3 } = {}) {
     await driver.apply(keyEvent(cluster.event(cluster.addKeyVersion('amounts', keyEpoch, version))))
     await driver.apply(keyEvent(cluster.event(cluster.activate('amounts', keyEpoch, version, hourMs))))
   }
-  const slices = (name: string) => driver.ledger.cell('revenue', keyOfCell(name))!.cell.slices
+  const slices = (name: string) => driver.ledger.reads.cell('revenue', keyOfCell(name))!.cell.slices
   const shape = (name: string) => slices(name).map(({ keyEpoch, count }) => `${keyEpoch}: ${count}`)
   /** The command that moves these cells as a reader sees them now. */
   const rekey = (

@@ -64,24 +64,24 @@ function made(alice: Writer, envelope: Uint8Array, { reader = 'ada', keyEpoch = 
 describe('a rewrap', () => {
   test('takes the place of the old wraps once it is confirmed, and commands go on naming the envelope', async () => {
     const { driver, alice, id } = await rotated()
-    const old = driver.ledger.envelope(id)!.wraps
+    const old = driver.ledger.reads.envelope(id)!.wraps
     const [first, second] = ['first', 'second'].map((text) => made(alice, id, { wraps: newWraps(text) }))
     expect(await driver.apply(alice.bundle([first!, second!]))).toEqual([applied, applied])
-    expect(driver.ledger.envelope(id)!.wraps).toEqual(old)
+    expect(driver.ledger.reads.envelope(id)!.wraps).toEqual(old)
     // The second one took the place of the first.
     const confirm = [first!, second!].map((each) => made(alice, id, { confirmed: each.id }))
     expect(await driver.apply(alice.bundle(confirm))).toEqual([notUsable, applied])
-    expect(driver.ledger.envelope(id)!.wraps).toEqual(newWraps('second'))
+    expect(driver.ledger.reads.envelope(id)!.wraps).toEqual(newWraps('second'))
     const third = made(alice, id, { wraps: newWraps('third') })
     const last = [third, made(alice, id, { confirmed: third.id })]
     expect(await driver.apply(alice.bundle(last))).toEqual([applied, applied])
     await driver.mark()
 
     // A replica that joins later has the same.
-    expect((await joinedLate(driver)).ledger.envelope(id)).toEqual(driver.ledger.envelope(id))
+    expect((await joinedLate(driver)).ledger.reads.envelope(id)).toEqual(driver.ledger.reads.envelope(id))
 
     const listed = []
-    for await (const each of driver.ledger.envelopes(new Uint8Array(0))) listed.push(each)
+    for await (const each of driver.ledger.reads.envelopes(new Uint8Array(0))) listed.push(each)
     expect(listed).toMatchObject([{ id, wraps: newWraps('third'), offered: undefined }])
     // An audit has no wraps, and comes to the same records. A restore gets them back by their ids.
     const records = driver.leaves.map(({ record }) => record)

@@ -8,9 +8,8 @@ import { decode, emptyBytes, encode, equalBytes, PolicyError, RefusedError, Veri
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds, registryLeaf, unsignedLeaf, type GroupEntry, type RegistryLeaf } from '@cipherlog/format'
 import { followedEvents } from '@cipherlog/format/group-leaves'
-import { followRoot, type FollowedRoot } from '@cipherlog/registry'
+import { syncRegistry, type SyncedRegistry } from '@cipherlog/registry'
 import { type Proposal } from '../state/entry.ts'
-import { GroupLog } from '../logs/group-log.ts'
 import { leafWithoutBody, operatorsWork, type PlanContext, type Planned, type PlanMode } from './context.ts'
 import { checkKnown } from './key-event.ts'
 
@@ -25,12 +24,12 @@ export function registryProposal(leaf: RegistryLeaf, events: readonly Uint8Array
 
 export function planRegistry(context: PlanContext, { signed, body }: Proposal, { logTime }: PlanMode): Planned {
   const { log, registry, machines, group } = context
-  if (!(log instanceof GroupLog)) {
+  if (log.kind !== 'group') {
     throw new RefusedError('ERR_OTHER_GROUP', 'The root log follows no other log; send the entry to a group.')
   }
   const leaf = decode(registryLeaf, decode(unsignedLeaf, signed)[0])
   const events = body.length === 0 ? [] : decode(followedEvents, body)
-  const followed = checked(() => followRoot(registry, leaf, events, logTime))
+  const followed = checked(() => syncRegistry(registry, leaf, events, logTime))
   log.checkNewer(followed)
   const own = followed.entries.find((entry) => equalBytes(entry.group, group))
   if (!followed.entries.every((entry) => entry === own || isNeighbour(own, entry))) {
@@ -59,7 +58,7 @@ function isNeighbour(own: GroupEntry | undefined, { group }: GroupEntry): boolea
 }
 
 /** A word that does not hold is refused. This software may lack something: that error stops the node as it is. */
-function checked(follow: () => FollowedRoot): FollowedRoot {
+function checked(follow: () => SyncedRegistry): SyncedRegistry {
   try {
     return follow()
   } catch (cause) {

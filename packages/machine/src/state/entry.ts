@@ -24,7 +24,7 @@ export interface Proposal {
 }
 
 /** Place of an entry in the log. */
-export interface EntryPlace {
+export interface EntryStamp {
   readonly logIndex: number
   readonly logTime: number
 }
@@ -78,7 +78,7 @@ export interface Effect {
   readonly kind: number
   readonly logTime: number
   /** `proofsGood[i]` answers `proofs[i]`. Answers after the first false are not read. */
-  readonly run: (proofsGood: readonly boolean[], place: EntryPlace, leafIndex: number) => LeafContent
+  readonly run: (proofsGood: readonly boolean[], place: EntryStamp, leafIndex: number) => LeafContent
 }
 
 /** A leaf before it has a place in the tree. */

@@ -10,7 +10,7 @@ import {
   verdicts,
   type CommandArguments,
 } from '@cipherlog/format'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { describe, expect, test } from 'vitest'
 import { keyEvent, PaperCluster, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
@@ -69,12 +69,12 @@ describe('an erased key', () => {
     expect([erasedOf(first), erasedOf(second), driver.ledger.erasures.newest]).toEqual([[], [], undefined])
     const leaf = driver.ledger.treeSize
     expect(await driver.apply(dpo.bundle([eraseKey(dpo, 'a')]))).toEqual([applied])
-    expect(driver.ledger.value('orders', keyOf('a'))).toBeUndefined()
-    expect(driver.ledger.value('orders', keyOf('b'))).toBeDefined()
+    expect(driver.ledger.reads.value('orders', keyOf('a'))).toBeUndefined()
+    expect(driver.ledger.reads.value('orders', keyOf('b'))).toBeDefined()
     const later = await write([alice.put('a', envelope)])
     expect([erasedOf(first), erasedOf(second), erasedOf(later)]).toEqual([[0, 2], [0], []])
     expect(driver.ledger.erasures.newest).toMatchObject({ leaf, command: 0 })
-    expect(driver.ledger.value('orders', keyOf('a'))).toBeDefined()
+    expect(driver.ledger.reads.value('orders', keyOf('a'))).toBeDefined()
   })
 
   test('counts from its place within a bundle too', async () => {
@@ -120,15 +120,18 @@ describe('an erased subject', () => {
   test('loses the wraps of its envelopes and everything under them, in all namespaces of the keyset', async () => {
     const { driver, alice, dpo, envelope, ofAda, write, erasedOf } = await started()
     const leaf = await write([alice.put('a', ofAda), alice.append(ofAda), alice.put('b', envelope)])
-    expect(driver.ledger.envelope(ofAda)!.wraps.length).toBeGreaterThan(1000)
+    expect(driver.ledger.reads.envelope(ofAda)!.wraps.length).toBeGreaterThan(1000)
     await driver.apply(dpo.bundle([eraseSubject(dpo, 'ada')]))
     await driver.mark()
     expect(erasedOf(leaf)).toEqual([0, 1])
-    expect(driver.ledger.envelope(ofAda)!.wraps).toEqual(new Uint8Array(0))
-    expect(driver.ledger.envelope(envelope)!.wraps.length).toBeGreaterThan(1000)
-    expect(driver.ledger.value('orders', keyOf('a'))).toBeUndefined()
+    expect(driver.ledger.reads.envelope(ofAda)!.wraps).toEqual(new Uint8Array(0))
+    expect(driver.ledger.reads.envelope(envelope)!.wraps.length).toBeGreaterThan(1000)
+    expect(driver.ledger.reads.value('orders', keyOf('a'))).toBeUndefined()
     const names: string[] = []
-    for await (const [key] of driver.ledger.values('orders', { prefix: new Uint8Array(0), after: new Uint8Array(0) })) {
+    for await (const [key] of driver.ledger.reads.values('orders', {
+      prefix: new Uint8Array(0),
+      after: new Uint8Array(0),
+    })) {
       names.push(toHex(key))
     }
     expect(names).toEqual([toHex(keyOf('b'))])
@@ -161,7 +164,10 @@ describe('an erased subject', () => {
     const ofEve = alice.envelope({ subject: 'eve' })
     const leaf = await write([ofEve, alice.put('e', ofEve.id)])
     await driver.mark()
-    expect([driver.ledger.value('orders', keyOf('e')) !== undefined, erasedOf(leaf)]).toEqual([stays, stays ? [] : [1]])
+    expect([driver.ledger.reads.value('orders', keyOf('e')) !== undefined, erasedOf(leaf)]).toEqual([
+      stays,
+      stays ? [] : [1],
+    ])
     const records = driver.leaves.map(({ record }) => record)
     expect(firstDifference(await replayLeaves(driver.leaves), records)).toBeUndefined()
   })
@@ -179,7 +185,7 @@ describe('an erased subject', () => {
     ]
     const decided = await driver.apply(shop.bundle(commands))
     expect(decided).toEqual([applied, applied, applied, applied, notUsable, notUsable, applied, applied])
-    const isThere = (name: string) => driver.ledger.value('orders', keyOf(name)) !== undefined
+    const isThere = (name: string) => driver.ledger.reads.value('orders', keyOf(name)) !== undefined
     expect(['a', 'b', 'c'].map(isThere)).toEqual([false, false, true])
   })
 
@@ -255,7 +261,7 @@ test('erasures go along when a group is split, and when two are merged', async (
 
   const { newest } = group.ledger.erasures
   expect(newest).toMatchObject({ leaf: group.leaves.at(-1)!.leafIndex, command: 1 })
-  const [left, right] = await split(root, group, 1, placeOf('orders', keyOf(names[4]!).subarray(0, 16)))
+  const [left, right] = await split(root, group, 1, routingKeyOf('orders', keyOf(names[4]!).subarray(0, 16)))
   // So each half carries it out again, in its own files.
   expect([left, right].map(({ ledger }) => ledger.erasures.newest)).toEqual([newest, newest])
   // Each half erases one more, and only the right one is told to erase the subject.
@@ -275,5 +281,5 @@ test('erasures go along when a group is split, and when two are merged', async (
   expect(right.ledger.erasures.of(leaf, bundle)).toEqual(expect.arrayContaining([7, 8, 9]))
   const merged = await merge(root, left, right)
   expect(merged.ledger.erasures.of(leaf, bundle)).toEqual([1, 2, 7, 8, 9])
-  expect(merged.ledger.envelope(ofAda.id)!.wraps).toEqual(new Uint8Array(0))
+  expect(merged.ledger.reads.envelope(ofAda.id)!.wraps).toEqual(new Uint8Array(0))
 })

@@ -98,7 +98,7 @@ export function isOfAny(subjects: readonly Subject[], owner: KeyEnvelope | undef
 }
 
 /** A place in a log, as records of the state name it. */
-export function placeOf({ generation }: { readonly generation: number }, leaf: number, command = 0): StoredErasure {
+export function positionOf({ generation }: { readonly generation: number }, leaf: number, command = 0): StoredErasure {
   return generation === 0 ? { leaf, command } : { generation, leaf, command }
 }
 

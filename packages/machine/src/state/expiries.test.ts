@@ -6,7 +6,7 @@ import { PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import {
   contentsOf,
-  deleteLapsed,
+  deleteExpired,
   firstDifference,
   LedgerDriver,
   replayLeaves,
@@ -31,7 +31,7 @@ async function started(rulesVersion = 3) {
     const isPlain = Object.values(args).every((field) => field === undefined)
     return alice.put(name, envelope.id, isPlain ? {} : { args: encode(commandArguments, args) })
   }
-  const isThere = (name: string) => driver.ledger.value('orders', keyOf(name)) !== undefined
+  const isThere = (name: string) => driver.ledger.reads.value('orders', keyOf(name)) !== undefined
   return { cluster, driver, alice, envelope, put, isThere }
 }
 
@@ -59,7 +59,7 @@ describe('a value that expires', () => {
   test('is absent for a reader whose clock is ahead of a log that nobody writes to', async () => {
     const { driver, alice, put } = await started()
     await driver.apply(alice.bundle([put('a', after(1000))]))
-    const valueAt = (now: number) => driver.ledger.value('orders', keyOf('a'), now)
+    const valueAt = (now: number) => driver.ledger.reads.value('orders', keyOf('a'), now)
     expect(valueAt(driver.now + 999)).toBeDefined()
     expect(valueAt(driver.now + 1000)).toBeUndefined()
   })
@@ -88,10 +88,10 @@ describe('a value that expires', () => {
     const before = await valuesIn(driver)
     const writes = Array.from({ length: 30 }, (_, i) => put(`${i}`, after(100)))
     await driver.apply(alice.bundle([...writes, put('later', after(101)), put('for ever')]))
-    expect(await deleteLapsed(driver)).toBe(0)
+    expect(await deleteExpired(driver)).toBe(0)
     driver.now += 100
     await driver.apply(alice.bundle([put('0')]))
-    expect(await deleteLapsed(driver)).toBe(29)
+    expect(await deleteExpired(driver)).toBe(29)
     expect(['0', '1', 'later', 'for ever'].map(isThere)).toEqual([true, false, true, true])
     expect(await valuesIn(driver)).toBe(before + 3)
   })
@@ -111,7 +111,7 @@ describe('a value that expires', () => {
       driver.now += 10
       await driver.apply(alice.bundle([alice.envelope()]))
       expect(await valuesOf()).toBe(whole - 3 + left)
-      if (left === 1) await deleteLapsed(driver)
+      if (left === 1) await deleteExpired(driver)
     }
   })
 
@@ -157,14 +157,14 @@ test(`values that expire at random are those of a plain map, on replicas that re
     expect(await driver.apply(bundle)).toEqual(writes.map(({ verdict }) => verdict))
     expect(names.map(isThere)).toEqual(names.map(isPresent))
     if (random.chance(0.2)) await driver.mark()
-    if (random.chance(0.05)) await deleteLapsed(driver)
+    if (random.chance(0.05)) await deleteExpired(driver)
     if (random.chance(0.05) && driver.ledger.openLeaves === 0) await driver.reopen()
   }
   expect(expired).toBeGreaterThan(50)
   // Nothing that has expired stays in the state.
   driver.now += 1000
   await driver.apply(alice.bundle([put('last')]))
-  await deleteLapsed(driver)
+  await deleteExpired(driver)
   const lasting = [...twin.values()].filter((time) => time === Infinity).length
   expect(await valuesIn(driver)).toBe(lasting + 1)
   await driver.mark()

@@ -6,7 +6,7 @@ import { amount, keyed, keyEvent, PaperCluster, Writer } from '@cipherlog/testki
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import {
   contentsOf,
-  deleteLapsed,
+  deleteExpired,
   firstDifference,
   LedgerDriver,
   replayLeaves,
@@ -41,11 +41,11 @@ describe('an idempotency key', () => {
     const { driver, alice, put } = await started()
     expect(await driver.apply(alice.bundle([put('invoice-1', 'import 7')]))).toEqual([applied])
     const [key, before] = [opaque('key invoice-1', 33), await contentsOf(driver.state)]
-    const value = driver.ledger.value('orders', key)
+    const value = driver.ledger.reads.value('orders', key)
     expect(await driver.apply(alice.bundle([put('invoice-1', 'import 7', 'two')]))).toEqual([repeated])
     expect(await driver.apply(alice.bundle([put('invoice-2', 'import 7')]))).toEqual([repeated])
-    expect(driver.ledger.value('orders', key)).toEqual(value)
-    expect(driver.ledger.value('orders', opaque('key invoice-2', 33))).toBeUndefined()
+    expect(driver.ledger.reads.value('orders', key)).toEqual(value)
+    expect(driver.ledger.reads.value('orders', opaque('key invoice-2', 33))).toBeUndefined()
     const changed = (await contentsOf(driver.state)).split('\n').filter((line) => !before.includes(line))
     // The session, and the client's use of its quotas.
     expect(changed.map((line) => String.fromCharCode(Number.parseInt(line.slice(0, 2), 16)))).toEqual(['q', 's'])
@@ -57,7 +57,7 @@ describe('an idempotency key', () => {
       alice.add('total', amount(cluster, 5n), opaque('proof', 128), key === undefined ? {} : { args: keyed(key) })
     expect(await driver.apply(alice.bundle([add('evt'), add('evt'), add(), add()]))).toEqual([0, repeated, 0, 0])
     await driver.mark()
-    expect(driver.ledger.cell('revenue', opaque('key total', 33))!.cell.slices[0]!.count).toBe(3)
+    expect(driver.ledger.reads.cell('revenue', opaque('key total', 33))!.cell.slices[0]!.count).toBe(3)
     expect(await driver.apply(alice.bundle([append(), append(), append('evt'), append('evt')]))).toEqual([
       applied,
       applied,
@@ -97,20 +97,20 @@ describe('an idempotency key', () => {
     await driver.apply(alice.bundle([append(), put('a', 'k')]))
     const use = { leaf, command: 1, logTime: driver.now }
     const key = opaque('idempotency key k', 32)
-    expect(driver.ledger.firstUse(alice.id, 'orders', key)).toEqual(use)
-    expect(driver.ledger.firstUse(alice.id, 'events', key)).toBeUndefined()
-    expect(driver.ledger.firstUse(idOf('bob'), 'orders', key)).toBeUndefined()
+    expect(driver.ledger.reads.firstUse(alice.id, 'orders', key)).toEqual(use)
+    expect(driver.ledger.reads.firstUse(alice.id, 'events', key)).toBeUndefined()
+    expect(driver.ledger.reads.firstUse(idOf('bob'), 'orders', key)).toBeUndefined()
     const closed = (await driver.mark())!
     await driver.reopen()
-    expect(driver.ledger.firstUse(alice.id, 'orders', key)).toEqual(use)
+    expect(driver.ledger.reads.firstUse(alice.id, 'orders', key)).toEqual(use)
     const end = { treeSize: closed.size, rootHash: closed.rootHash }
     const next = await driver.restored(cluster.groupStart(driver.ledger, end, ['n1', 'n2', 'n3'], { generation: 1 }))
-    expect(next.ledger.firstUse(alice.id, 'orders', key)).toEqual(use)
+    expect(next.ledger.reads.firstUse(alice.id, 'orders', key)).toEqual(use)
     const { size, rootHash } = next.closed[0]!
     await next.apply(alice.open({ generation: 1, seen: { treeSize: size, rootHash } }))
     const commands = [put('a', 'k'), append('k')]
     expect(await next.apply(alice.bundle(commands, { generation: 1 }))).toEqual([repeated, applied])
-    expect(next.ledger.firstUse(alice.id, 'events', key)).toMatchObject({ generation: 1, command: 1 })
+    expect(next.ledger.reads.firstUse(alice.id, 'events', key)).toMatchObject({ generation: 1, command: 1 })
   })
 
   test('holds for eight days of log time, to the millisecond, however late it is forgotten', async () => {
@@ -129,10 +129,10 @@ describe('an idempotency key', () => {
     for (let i = 0; i < 9; i++) await driver.apply(alice.bundle([put('a', `k${i}`), append(`k${i}`)]))
     driver.now += idempotencyKeyMs - 1
     await driver.apply(alice.bundle([append('young')]))
-    expect([await deleteLapsed(driver), await recordsOf(driver)]).toEqual([0, 19])
+    expect([await deleteExpired(driver), await recordsOf(driver)]).toEqual([0, 19])
     driver.now += 1
     await driver.apply(alice.bundle([append()]))
-    expect([await deleteLapsed(driver), await recordsOf(driver)]).toEqual([18, 1])
+    expect([await deleteExpired(driver), await recordsOf(driver)]).toEqual([18, 1])
     expect(await driver.apply(alice.bundle([append('young'), put('a', 'k1')]))).toEqual([repeated, applied])
   })
 
@@ -175,7 +175,7 @@ test(`keys used at random give what a plain map gives, on replicas that restart 
     expect(await driver.apply(alice.bundle(keys.map((key) => append(key))))).toEqual(expected)
     if (random.chance(0.2)) await driver.mark()
     if (random.chance(0.05) && driver.ledger.openLeaves === 0) await driver.reopen()
-    if (random.chance(0.05)) await deleteLapsed(driver)
+    if (random.chance(0.05)) await deleteExpired(driver)
   }
   await driver.mark()
   const records = driver.leaves.map(({ record }) => record)

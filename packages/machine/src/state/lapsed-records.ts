@@ -38,7 +38,7 @@ export async function* withoutLapsed(
  * Deletes lapsed records. It yields the key of each, so that the caller can rest.
  * @param logTime - the present one.
  */
-export async function* deleteLapsed(state: State, logTime: () => number): AsyncGenerator<Uint8Array> {
+export async function* deleteExpired(state: State, logTime: () => number): AsyncGenerator<Uint8Array> {
   for (const letter of [keyUses, values]) {
     for await (const [key] of state.iterate(Uint8Array.of(letter))) {
       // The log goes on meanwhile, and may have written the key again.

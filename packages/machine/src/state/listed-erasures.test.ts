@@ -1,6 +1,6 @@
 import { decode, encode, toHex, utf8 } from '@cipherlog/core'
 import { commandBundle, signedCommandBundle, successorStart, type ListedErasures } from '@cipherlog/format'
-import { placeOf, servesPlace } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, test } from 'vitest'
@@ -43,13 +43,13 @@ describe('a log that goes on from a backup', () => {
     const erasures = listed(['a', 'never written'], ['ada', 'nobody'])
     const next = await old.restored(cluster.groupStart(old.ledger, endOf(old), newReplicas, { erasures }))
     const { ledger } = next
-    expect(['a', 'b', 'c'].map((name) => ledger.value('orders', keyOf(name)) !== undefined)).toEqual([
+    expect(['a', 'b', 'c'].map((name) => ledger.reads.value('orders', keyOf(name)) !== undefined)).toEqual([
       false,
       true,
       false,
     ])
-    expect(ledger.envelope(ofAda)!.wraps).toHaveLength(0)
-    expect(ledger.envelope(envelope)!.wraps.length).toBeGreaterThan(1000)
+    expect(ledger.reads.envelope(ofAda)!.wraps).toHaveLength(0)
+    expect(ledger.reads.envelope(envelope)!.wraps.length).toBeGreaterThan(1000)
     expect(erasedIn(next, old, leaf)).toEqual([0, 2])
     expect(ledger.erasures.newest).toEqual({ generation: 1, leaf: 0, command: 0 })
     // Replicas look for these in the old trail.
@@ -69,7 +69,7 @@ describe('a log that goes on from a backup', () => {
     await next.apply(alice.bundle([alice.put('a', envelope)]))
     await next.mark()
     await next.reopen()
-    expect(next.ledger.value('orders', keyOf('a'))).toBeDefined()
+    expect(next.ledger.reads.value('orders', keyOf('a'))).toBeDefined()
     expect(erasedIn(next, next, leaf)).toEqual([])
   })
 
@@ -87,7 +87,7 @@ test('each group of a restored cluster has nothing of what the group start lists
   await group.apply(writer.bundle([ofAda]))
   const names = ['a', 'b', 'c', 'd', 'e', 'f', 'of ada']
   await group.apply(writer.bundle(names.map((name) => writer.put(name, name === 'of ada' ? ofAda.id : envelope))))
-  const halves = await split(root, group, 1, placeOf('orders', Uint8Array.of(0x80)))
+  const halves = await split(root, group, 1, routingKeyOf('orders', Uint8Array.of(0x80)))
   const event = cluster.event({ type: 'backup' })
   await root.apply(keyEvent(event))
   for (const half of halves) await half.apply(registryProposal(wordOf(root), [event]))
@@ -99,8 +99,8 @@ test('each group of a restored cluster has nothing of what the group start lists
     drivers.map(({ ledger }) =>
       names.filter(
         (name) =>
-          servesPlace(ledger.range!, placeOf('orders', keyOf(name))) &&
-          ledger.value('orders', keyOf(name)) !== undefined,
+          rangeContains(ledger.range!, routingKeyOf('orders', keyOf(name))) &&
+          ledger.reads.value('orders', keyOf(name)) !== undefined,
       ),
     )
   const before = valuesIn(halves)
@@ -108,7 +108,7 @@ test('each group of a restored cluster has nothing of what the group start lists
   expect(before.flat().sort()).toEqual(names)
   expect(valuesIn(restored).flat()).toEqual(['a'])
   for (const { ledger } of restored) {
-    expect(ledger.envelope(ofAda.id)!.wraps).toHaveLength(0)
+    expect(ledger.reads.envelope(ofAda.id)!.wraps).toHaveLength(0)
     expect(ledger.erasures.newest).toEqual({ generation: ledger.generation, leaf: 0, command: 0 })
   }
 })
@@ -128,6 +128,6 @@ test('a group that operators begin anew has nothing of what their event lists', 
   await root.apply(keyEvent(cluster.event({ type: 'restoreGroup', start, members: [idOf('r1')], erasures })))
   await root.mark()
   const { ledger } = await group.restoredGroup(root, restoredSuccessor(root.ledger.registry, idOf('behind it'))!)
-  expect(ledger.value('orders', keyOf('a'))).toBeUndefined()
-  expect(ledger.value('orders', keyOf('b'))).toBeDefined()
+  expect(ledger.reads.value('orders', keyOf('a'))).toBeUndefined()
+  expect(ledger.reads.value('orders', keyOf('b'))).toBeDefined()
 })

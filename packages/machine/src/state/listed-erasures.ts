@@ -4,9 +4,9 @@
  */
 import { encode, toHex, utf8 } from '@cipherlog/core'
 import { storedErasure, suites, type ListedErasures, type StoredErasure } from '@cipherlog/format'
-import { placeOf as placeOfKey, servesPlace, type PlaceRange, type Registry } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains, type KeyRange, type Registry } from '@cipherlog/registry'
 import { envelope } from './envelopes.ts'
-import { eraseEnvelope, placeOf } from './erasures.ts'
+import { eraseEnvelope, positionOf } from './erasures.ts'
 import { stateKeys } from './state-keys.ts'
 import { decodeStored, mapKey, type State } from './state.ts'
 
@@ -17,7 +17,7 @@ const letters = { erasures: utf8('z'), subjects: utf8('y') }
 interface BeginningLog {
   readonly generation: number
   /** Places that it serves. The root log of a cluster with many logs has none. */
-  readonly range: PlaceRange | undefined
+  readonly range: KeyRange | undefined
 }
 
 /** Carries out the listed erasures in the state with which a log begins. */
@@ -29,7 +29,7 @@ export async function eraseListed(
 ): Promise<void> {
   const { range } = log
   if (listed === undefined || range === undefined) return
-  const place = placeOf(log, 0)
+  const place = positionOf(log, 0)
   const record = encode(storedErasure, place)
   // An application's own machine may have records under the same keys, and keeps them.
   const sealed = registry.namespaces().filter((each) => each.suite === suites.hpkeXwing && !each.application)
@@ -37,7 +37,7 @@ export async function eraseListed(
   const keysets = new Set(sealed.map(({ keyset }) => toHex(keyset)))
   let isAny = false
   for (const [namespace, key] of listed.names) {
-    if (!names.has(namespace) || !servesPlace(range, placeOfKey(namespace, key))) continue
+    if (!names.has(namespace) || !rangeContains(range, routingKeyOf(namespace, key))) continue
     state.delete(stateKeys.value(namespace, key))
     state.put(stateKeys.erasure(namespace, key), record)
     isAny = true
@@ -69,7 +69,7 @@ export async function* erasedAtStart(
   state: Pick<State, 'get' | 'iterate'>,
   log: Pick<BeginningLog, 'generation'>,
 ): AsyncGenerator<{ readonly key: Uint8Array } | { readonly envelope: Uint8Array }> {
-  const first = placeOf(log, 0)
+  const first = positionOf(log, 0)
   const isFirst = ({ generation, leaf }: StoredErasure): boolean => generation === first.generation && leaf === 0
   for await (const [record, value] of state.iterate(letters.erasures)) {
     if (isFirst(decodeStored(storedErasure, value))) yield { key: record.slice(record.indexOf(0) + 1) }

@@ -27,7 +27,7 @@ test('an ordered namespace takes names that are text, and gives them in order; a
   const list = async (prefix: string, after = '') => {
     const found: string[] = []
     const range = { prefix: utf8(prefix), after: utf8(after) }
-    for await (const [key] of driver.ledger.values('cities', range)) found.push(utf8ToString(key))
+    for await (const [key] of driver.ledger.reads.values('cities', range)) found.push(utf8ToString(key))
     return found
   }
   expect(await list('')).toEqual(names.toSorted())

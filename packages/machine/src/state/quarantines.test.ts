@@ -46,7 +46,7 @@ describe('an entry that operators have set aside', () => {
     const differing = (await contentsOf(driver.state)).split('\n').filter((line) => !before.includes(line))
     // The session's last bundle, and the record of the quarantine.
     expect(differing.map((line) => line.slice(0, 2))).toEqual(['73', '75'])
-    expect(driver.ledger.value('orders', alice.put('a', envelope).head.key!)).toBeUndefined()
+    expect(driver.ledger.reads.value('orders', alice.put('a', envelope).head.key!)).toBeUndefined()
     expect(await driver.commit(bundle)).toMatchObject({ outcome: 'duplicate', answer: { verdicts: [12, 12] } })
     await driver.drive({ kind: 33, logTime: driver.now })
     expect(await driver.commit(quarantine)).toMatchObject({ outcome: 'applied', leaf: { kind: leafKinds.quarantine } })
@@ -57,7 +57,7 @@ describe('an entry that operators have set aside', () => {
     const opening = alice.open()
     setAside(opening)
     expect(await driver.apply(opening)).toEqual([verdicts.quarantined])
-    expect(driver.ledger.sessions(alice.id)).toMatchObject({ highWaterMark: 2, open: [{ number: 1 }] })
+    expect(driver.ledger.reads.sessions(alice.id)).toMatchObject({ highWaterMark: 2, open: [{ number: 1 }] })
 
     const { head } = driver.ledger.registry
     const event = keyEvent(cluster.event(cluster.addClient('zoe', []), { keep: false }))

@@ -6,7 +6,7 @@
  * Invariant: the newest value of a name never falls out.
  */
 import { storedValue, type CommandBundle, type CommandHead, type NamespaceDefinition } from '@cipherlog/format'
-import { placeOf, servesPlace, type Registry } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains, type Registry } from '@cipherlog/registry'
 import { type Erasures } from './erasures.ts'
 import { type LogRole } from '../logs/log-role.ts'
 import { isGone } from './newest-value.ts'
@@ -66,7 +66,7 @@ export class Retention {
   #knows({ namespace, key }: CommandHead, generation: number): boolean {
     const { kept } = this.#context.log
     if (key === undefined || generation === this.#context.generation) return true
-    return kept !== undefined && servesPlace(kept, placeOf(namespace, key))
+    return kept !== undefined && rangeContains(kept, routingKeyOf(namespace, key))
   }
 
   /** Time after which the body of a command can fall out; undefined: it stays for ever. */

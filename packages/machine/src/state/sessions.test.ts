@@ -33,7 +33,7 @@ describe('a session', () => {
     expect(alice.nextSequence).toBe(2)
     const three = alice.bundle(['a', 'b', 'c'].map((name) => alice.put(name, envelope.id)))
     await driver.apply(three)
-    expect(driver.ledger.sessions(alice.id)).toEqual({ highWaterMark: 1, open: [{ number: 1, lastSequence: 4 }] })
+    expect(driver.ledger.reads.sessions(alice.id)).toEqual({ highWaterMark: 1, open: [{ number: 1, lastSequence: 4 }] })
   })
 
   test('answers the same bytes with the first answer and no leaf, for a bundle and for an opening', async () => {
@@ -109,7 +109,7 @@ describe('an opening', () => {
     expect(await driver.apply(alice.open({ number: 1000 }))).toEqual([0])
     expect(codeOf(await driver.commit(alice.open({ number: 6 })))).toBe('ERR_SESSION_EXPIRED')
     expect(await driver.apply(alice.open({ number: 1001 }))).toEqual([0])
-    expect(driver.ledger.sessions(alice.id).highWaterMark).toBe(1001)
+    expect(driver.ledger.reads.sessions(alice.id).highWaterMark).toBe(1001)
   })
 
   test('of a number that other bytes have opened is used up, and the first opening itself once a bundle has followed', async () => {
@@ -145,19 +145,19 @@ describe('an opening', () => {
     await driver.apply(bob.open())
 
     await driver.apply(alice.open({ number: 4 }))
-    expect(driver.ledger.sessions(alice.id).open.map(({ number }) => number)).toEqual([1, 3, 4])
+    expect(driver.ledger.reads.sessions(alice.id).open.map(({ number }) => number)).toEqual([1, 3, 4])
     // The session was evicted: neither its bundles nor its opening are accepted. The highest number stays.
     const inTwo = alice.bundle([alice.add('x')], { session: 2, firstSequence: 1 })
     expect(codeOf(await driver.commit(inTwo))).toBe('ERR_SESSION_EXPIRED')
     expect(codeOf(await driver.commit(openings[1]!))).toBe('ERR_SESSION_EXPIRED')
 
     await driver.apply(alice.open({ number: 5 }))
-    expect(driver.ledger.sessions(alice.id).open.map(({ number }) => number)).toEqual([1, 4, 5])
+    expect(driver.ledger.reads.sessions(alice.id).open.map(({ number }) => number)).toEqual([1, 4, 5])
     // A replay of bytes that were applied once is refused after eviction and never applied again.
     await driver.apply(alice.open({ number: 6 }))
-    expect(driver.ledger.sessions(alice.id).open.map(({ number }) => number)).toEqual([4, 5, 6])
+    expect(driver.ledger.reads.sessions(alice.id).open.map(({ number }) => number)).toEqual([4, 5, 6])
     expect(codeOf(await driver.commit(lastOfOne))).toBe('ERR_SESSION_EXPIRED')
-    expect(driver.ledger.sessions(bob.id)).toEqual({ highWaterMark: 1, open: [{ number: 1, lastSequence: 0 }] })
+    expect(driver.ledger.reads.sessions(bob.id)).toEqual({ highWaterMark: 1, open: [{ number: 1, lastSequence: 0 }] })
   })
 
   test('leaves the high-water mark behind in the persisted state', async () => {
@@ -166,6 +166,6 @@ describe('an opening', () => {
     await driver.mark()
     await driver.reopen()
     expect(codeOf(await driver.commit(alice.open({ number: 8 })))).toBe('ERR_SESSION_EXPIRED')
-    expect(driver.ledger.sessions(new Writer(cluster, 'nobody').id)).toEqual({ highWaterMark: 0, open: [] })
+    expect(driver.ledger.reads.sessions(new Writer(cluster, 'nobody').id)).toEqual({ highWaterMark: 0, open: [] })
   })
 })

@@ -1,6 +1,6 @@
 import { equalBytes } from '@cipherlog/core'
 import { suites, verdicts, type KeyOperation } from '@cipherlog/format'
-import { placeOf, servesPlace } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { expect, test } from 'vitest'
@@ -140,13 +140,13 @@ test('groups of a cluster have counted each command once, however they are split
   const { cluster, root, group, envelope } = await firstGroup()
   const before = useIn(group).entries
   expect([before, root.ledger.usedVersions]).toEqual([2, []])
-  const [left, right] = await split(root, group, 1, placeOf('orders', Uint8Array.of(0x80)))
+  const [left, right] = await split(root, group, 1, routingKeyOf('orders', Uint8Array.of(0x80)))
   expect([useIn(left), useIn(right)]).toEqual([used(before), used(0)])
   const writers = [left, right].map((half) => new Writer(cluster, 'alice', half.ledger))
   const write = async (i: number, count: number) => {
     const half = [left, right][i]!
     const names = Array.from({ length: 99 }, (_, n) => `${n}`).filter((name) =>
-      servesPlace(half.ledger.range!, placeOf('orders', opaque(`key ${name}`, 33))),
+      rangeContains(half.ledger.range!, routingKeyOf('orders', opaque(`key ${name}`, 33))),
     )
     return half.apply(writers[i]!.bundle(names.slice(0, count).map((name) => writers[i]!.put(name, envelope))))
   }

@@ -11,7 +11,7 @@ import { roles, type KeyOperation } from '@cipherlog/format'
 import { clientKeyClaim } from '@cipherlog/format/client-key'
 import { checkKeyUses, checkLiveClient } from './check-client.ts'
 import { provesPossession } from '../model/claims.ts'
-import { type EventPlace } from '../model/key-versions.ts'
+import { type EventStamp } from '../model/key-versions.ts'
 import { useOfClient } from '../model/key-uses.ts'
 import { refuse } from '../model/refusal.ts'
 import { type ClientEntry, type RegistryState } from '../registry-state.ts'
@@ -76,7 +76,7 @@ export function checkNotChangedLately({ keyChangedAt }: ClientEntry, logTime: nu
 }
 
 /** The client under its next key. */
-export function withKey(entry: ClientEntry, publicKey: Uint8Array, { logTime }: EventPlace): ClientEntry {
+export function withKey(entry: ClientEntry, publicKey: Uint8Array, { logTime }: EventStamp): ClientEntry {
   const earlierKeys = [entry.publicKey, ...(entry.earlierKeys ?? [])]
   return { ...entry, publicKey, earlierKeys, keyChangedAt: logTime }
 }

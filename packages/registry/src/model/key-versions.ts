@@ -10,7 +10,7 @@ import { endsAt } from './key-life.ts'
 import { type KeysetMember, type KeyState, type KeyVersion, type Suite, suites } from '@cipherlog/format'
 
 /** The place of an event. A client that folds a proven chain knows its number only. */
-export interface EventPlace {
+export interface EventStamp {
   readonly number: number
   readonly leafIndex: number | undefined
   /** Milliseconds. */
@@ -108,7 +108,7 @@ export function readersOf(suite: Suite, { memberKeys, publicKey, shares }: KeyVe
 }
 
 /** The keyset with a further reader of its current version. */
-export function withReader(keyset: KeysetEntry, reader: KeysetMember, { number }: EventPlace): KeysetEntry {
+export function withReader(keyset: KeysetEntry, reader: KeysetMember, { number }: EventStamp): KeysetEntry {
   const entry = keyset.current
   // A reader who was left out and comes back keeps the place.
   const known = entry.members.findIndex(({ signingKey }) => equalBytes(signingKey, reader.signingKey))
@@ -118,13 +118,13 @@ export function withReader(keyset: KeysetEntry, reader: KeysetMember, { number }
 }
 
 /** A keyset with its first version, which is pending. */
-export function createdKeyset(keyset: NewKeyset, version: KeyVersion, place: EventPlace): KeysetEntry {
+export function createdKeyset(keyset: NewKeyset, version: KeyVersion, place: EventStamp): KeysetEntry {
   const first = { keyEpoch: 1, version, members: keyset.members, addedBy: place.number }
   return withVersions(keyset, new Map([[1, first]]))
 }
 
 /** The keyset with a further, pending version. */
-export function withVersion(keyset: KeysetEntry, version: KeyVersion, place: EventPlace): KeysetEntry {
+export function withVersion(keyset: KeysetEntry, version: KeyVersion, place: EventStamp): KeysetEntry {
   const keyEpoch = keyset.versions.size + 1
   const members = version.members ?? keyset.members
   return withEntry(keyset, { keyEpoch, version, members, addedBy: place.number })
@@ -134,7 +134,7 @@ export function withVersion(keyset: KeysetEntry, version: KeyVersion, place: Eve
  * The keyset with `keyEpoch` active. The version before is in grace for `graceMs`, and no older version is in grace for
  * longer. So a rotation without grace ends writing under all older versions.
  */
-export function withActivated(keyset: KeysetEntry, keyEpoch: number, graceMs: number, place: EventPlace): KeysetEntry {
+export function withActivated(keyset: KeysetEntry, keyEpoch: number, graceMs: number, place: EventStamp): KeysetEntry {
   const { number, logTime } = place
   const graceUntil = logTime === undefined ? undefined : logTime + graceMs
   const versions = new Map<number, KeyVersionEntry>()
@@ -162,7 +162,7 @@ export function withCompromised(keyset: KeysetEntry, keyEpoch: number, ending: E
 export function withRules(
   keyset: KeysetEntry,
   rules: Omit<SetKeyRules, 'keyset'>,
-  { number: setBy, logTime: since }: EventPlace,
+  { number: setBy, logTime: since }: EventStamp,
 ): KeysetEntry {
   const next = { ...keyset, rules: { ...rules, setBy, since } }
   const active = activeVersion(keyset)

@@ -21,7 +21,7 @@ import {
   rootOf,
   trustPolicyOf,
 } from '../example-cluster.fixture.ts'
-import { placeOf, servesPlace, successorId } from './group-directory.ts'
+import { routingKeyOf, rangeContains, successorId } from './group-directory.ts'
 import { verifyReceipt } from './receipt.ts'
 
 const group = successorId(cluster, 0, 0)
@@ -126,13 +126,13 @@ describe('the receipt of a group', () => {
 })
 
 test('a range ends before its last place, and commands without a key have the empty one', () => {
-  const at = placeOf('orders', Uint8Array.of(7))
-  expect(servesPlace({ from: new Uint8Array(0) }, at)).toBe(true)
-  expect(servesPlace({ from: at }, at)).toBe(true)
-  expect(servesPlace({ from: new Uint8Array(0), to: at }, at)).toBe(false)
-  expect(servesPlace({ from: new Uint8Array(0), to: at }, placeOf('orders'))).toBe(true)
-  expect(placeOf('orders')).toEqual(utf8('orders\0'))
-  expect(servesPlace({ from: placeOf('orders') }, placeOf('order'))).toBe(false)
+  const at = routingKeyOf('orders', Uint8Array.of(7))
+  expect(rangeContains({ from: new Uint8Array(0) }, at)).toBe(true)
+  expect(rangeContains({ from: at }, at)).toBe(true)
+  expect(rangeContains({ from: new Uint8Array(0), to: at }, at)).toBe(false)
+  expect(rangeContains({ from: new Uint8Array(0), to: at }, routingKeyOf('orders'))).toBe(true)
+  expect(routingKeyOf('orders')).toEqual(utf8('orders\0'))
+  expect(rangeContains({ from: routingKeyOf('orders') }, routingKeyOf('order'))).toBe(false)
 })
 
 test('successors have ids of their own', () => {

@@ -20,15 +20,15 @@ import { type VerifiedCheckpoint, verifyCheckpoint } from './checkpoint-policy.t
 import { type PolicyView } from './policy-chain.ts'
 
 /** The places that a group serves. */
-export type PlaceRange = Pick<GroupEntry, 'from' | 'to'>
+export type KeyRange = Pick<GroupEntry, 'from' | 'to'>
 
 /** Where a command belongs. Commands without a key belong to the empty key. */
-export function placeOf(namespace: string, key: Uint8Array = new Uint8Array(0)): Uint8Array {
+export function routingKeyOf(namespace: string, key: Uint8Array = new Uint8Array(0)): Uint8Array {
   return concatBytes(utf8(namespace), Uint8Array.of(0), key)
 }
 
 /** Whether a place lies in a range. */
-export function servesPlace({ from, to }: PlaceRange, place: Uint8Array): boolean {
+export function rangeContains({ from, to }: KeyRange, place: Uint8Array): boolean {
   return compareBytes(from, place) <= 0 && (to === undefined || compareBytes(place, to) < 0)
 }
 
@@ -38,7 +38,7 @@ export function successorId(cluster: Uint8Array, order: number, which: 0 | 1): U
 }
 
 /** The word of the root log at one checkpoint. */
-export interface RootWord {
+export interface RootAttestation {
   readonly batchRecord: BatchRecord
   readonly checkpoint: VerifiedCheckpoint
 }
@@ -47,11 +47,11 @@ export interface RootWord {
  * Verifies a checkpoint of the root log and the batch record that is its last leaf.
  * @throws as {@link PolicyView.verifyCheckpoint}; VerificationError `ERR_VERIFY_INCLUSION`; DecodeError.
  */
-export function openRootWord(
+export function openRootAttestation(
   policy: Pick<PolicyView, 'verifyCheckpoint'>,
   batchRecord: Uint8Array,
   tlogProof: string,
-): RootWord {
+): RootAttestation {
   const { index, proof, checkpoint: note } = parseTlogProof(tlogProof)
   const checkpoint = policy.verifyCheckpoint(note)
   const { size: treeSize, rootHash } = checkpoint
@@ -81,7 +81,7 @@ export function openEntry(
 }
 
 /** Who signs for a group, with all that proves it under a policy chain. Base64, because JSON files keep it. */
-export interface GroupWord {
+export interface GroupAttestation {
   /** The encoded {@link EntryProof}. */
   readonly entry: string
   /** The last leaf of the checkpoint in `rootTlogProof`. */
@@ -90,12 +90,12 @@ export interface GroupWord {
   readonly rootTlogProof: string
 }
 
-/** @throws as {@link openRootWord} and {@link openEntry}. */
-export function openGroupWord(
+/** @throws as {@link openRootAttestation} and {@link openEntry}. */
+export function openGroupAttestation(
   policy: Pick<PolicyView, 'verifyCheckpoint'>,
-  { entry, rootBatchRecord, rootTlogProof }: GroupWord,
+  { entry, rootBatchRecord, rootTlogProof }: GroupAttestation,
 ): GroupEntry {
-  const { batchRecord } = openRootWord(policy, fromBase64(rootBatchRecord), rootTlogProof)
+  const { batchRecord } = openRootAttestation(policy, fromBase64(rootBatchRecord), rootTlogProof)
   return openEntry(decode(entryProof, fromBase64(entry)), batchRecord)
 }
 

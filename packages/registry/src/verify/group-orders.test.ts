@@ -22,7 +22,7 @@ import {
   nodesEvent,
   rootOf,
 } from '../example-cluster.fixture.ts'
-import { placeOf, successorId } from './group-directory.ts'
+import { routingKeyOf, successorId } from './group-directory.ts'
 import { checkGroupCheckpoint, membersAfter, openedOrder, problemOfOrder, successorsOf } from './group-orders.ts'
 
 const root = new ExampleCluster()
@@ -35,10 +35,10 @@ const leaves = Array.from({ length: 9 }, (_, i) =>
   }),
 )
 const entry: GroupEntry = {
-  ...{ number: 1, group, generation: 1, height: 1, from: placeOf('m'), to: placeOf('t') },
+  ...{ number: 1, group, generation: 1, height: 1, from: routingKeyOf('m'), to: routingKeyOf('t') },
   members: cosignerSetOf(['r1', 'r2', 'r3']),
   recorded: { treeSize: 5, rootHash: rootOf(leaves.slice(0, 5)) },
-  order: { number: 3, change: { type: 'split', at: placeOf('p') } },
+  order: { number: 3, change: { type: 'split', at: routingKeyOf('p') } },
 }
 const { order: _, ...idle } = entry
 
@@ -99,28 +99,28 @@ describe('a split', () => {
   const split = (at: Uint8Array) => ({ type: 'split', at }) as const
   const problem = (at: Uint8Array, changes: Partial<GroupEntry> = {}) =>
     problemOfOrder({ ...idle, ...changes }, { version: 1, number: 1, group, change: split(at) }, root.registry)
-  const open = { number: 1, change: split(placeOf('p')), generation: 4 }
+  const open = { number: 1, change: split(routingKeyOf('p')), generation: 4 }
 
   test('is for a group that serves the place inside its range, cuts no partition, and has no other order', () => {
-    expect(problem(placeOf('p'))).toBeUndefined()
-    expect(problem(placeOf('p', new Uint8Array(16)))).toBeUndefined()
-    expect(problem(placeOf('p', new Uint8Array(17)))).toMatch(/cut a partition/)
-    for (const at of [placeOf('a'), entry.from, entry.to!, placeOf('z')]) expect(problem(at)).toMatch(/range/)
-    expect(problem(placeOf('p'), { order: open })).toMatch(/has not answered/)
-    expect(problem(placeOf('p'), { successors: [group] })).toMatch(/has ended/)
+    expect(problem(routingKeyOf('p'))).toBeUndefined()
+    expect(problem(routingKeyOf('p', new Uint8Array(16)))).toBeUndefined()
+    expect(problem(routingKeyOf('p', new Uint8Array(17)))).toMatch(/cut a partition/)
+    for (const at of [routingKeyOf('a'), entry.from, entry.to!, routingKeyOf('z')]) expect(problem(at)).toMatch(/range/)
+    expect(problem(routingKeyOf('p'), { order: open })).toMatch(/has not answered/)
+    expect(problem(routingKeyOf('p'), { successors: [group] })).toMatch(/has ended/)
   })
 
   test('gives two groups that share the range', () => {
     expect(successorsOf(cluster, { ...entry, order: open })).toEqual([
-      { group: successorId(cluster, 1, 0), generation: 4, height: 2, from: entry.from, to: placeOf('p') },
-      { group: successorId(cluster, 1, 1), generation: 5, height: 2, from: placeOf('p'), to: entry.to },
+      { group: successorId(cluster, 1, 0), generation: 4, height: 2, from: entry.from, to: routingKeyOf('p') },
+      { group: successorId(cluster, 1, 1), generation: 5, height: 2, from: routingKeyOf('p'), to: entry.to },
     ])
   })
 })
 
 describe('a merge', () => {
   const other = successorId(cluster, 0, 1)
-  const right: GroupEntry = { ...idle, number: 2, group: other, height: 4, from: idle.to!, to: placeOf('x') }
+  const right: GroupEntry = { ...idle, number: 2, group: other, height: 4, from: idle.to!, to: routingKeyOf('x') }
   const merge = { type: 'merge', with: other } as const
   const problem = (changes: Partial<GroupEntry>) =>
     problemOfOrder(idle, { version: 1, number: 1, group, change: merge }, root.registry, { ...right, ...changes })
@@ -130,7 +130,7 @@ describe('a merge', () => {
     expect(problem({ members: cosignerSetOf(['r3', 'r1', 'r2']) })).toBeUndefined()
     expect(problem({ members: cosignerSetOf(['r1', 'r2', 'r4']) })).toMatch(/other members/)
     expect(problem({ members: cosignerSetOf(['r1', 'r2', 'r3'], 3) })).toMatch(/other members/)
-    expect(problem({ from: placeOf('u') })).toMatch(/does not begin where/)
+    expect(problem({ from: routingKeyOf('u') })).toMatch(/does not begin where/)
     expect(problem({ order: entry.order! })).toMatch(/has not answered/)
     expect(problem({ successors: [group] })).toMatch(/has ended/)
     const order = { version: 1, number: 1, group, change: merge } as const

@@ -49,7 +49,7 @@ export function problemOfOrder(
   if (compareBytes(entry.from, at) >= 0 || (entry.to !== undefined && compareBytes(at, entry.to) >= 0)) {
     return 'The place does not lie inside the range of the group'
   }
-  if (splitPlace(at, registry).length === at.length) return undefined
+  if (alignSplitKey(at, registry).length === at.length) return undefined
   return `The place has more than ${splitKeyBytesMax} bytes of a hidden key, which would cut a partition`
 }
 
@@ -135,7 +135,7 @@ export function answerKind({ change }: Pick<OpenOrder, 'change'>): number {
 }
 
 /** The last place up to this one at which a group can be split. */
-export function splitPlace(place: Uint8Array, registry: Pick<Registry, 'namespace'>): Uint8Array {
+export function alignSplitKey(place: Uint8Array, registry: Pick<Registry, 'namespace'>): Uint8Array {
   const separator = place.indexOf(0)
   if (separator === -1) return place
   // Names of namespaces are ASCII, and these bytes are only looked up.

@@ -15,7 +15,7 @@ import {
 } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { formatTlogProof, parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
-import { openEntry, openRootWord, verifyGroupCheckpoint } from './group-directory.ts'
+import { openEntry, openRootAttestation, verifyGroupCheckpoint } from './group-directory.ts'
 import { ownCopy } from '../model/own-copy.ts'
 import { openPolicyChain, splitView, type PolicyView } from './policy-chain.ts'
 import { openLeaf, type VerifiedReceipt } from './receipt-leaf.ts'
@@ -95,7 +95,7 @@ function openGroupReceipt(
   { trustPolicy, bundle }: { readonly trustPolicy: TrustPolicy; readonly bundle?: Uint8Array },
 ): (command?: number) => VerifiedReceipt {
   const policy = openPolicyChain(policyChain, trustPolicy)
-  const { batchRecord } = openRootWord(policy, rootBatchRecord, rootTlogProof)
+  const { batchRecord } = openRootAttestation(policy, rootBatchRecord, rootTlogProof)
   const entry = openEntry(entryProof, batchRecord)
   const { index: leafIndex, proof, checkpoint: note } = parseTlogProof(tlogProof)
   const checkpoint = verifyGroupCheckpoint(policy, entry, note)

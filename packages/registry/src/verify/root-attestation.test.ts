@@ -4,7 +4,7 @@ import { formatTlogProof } from '@cipherlog/merkle/verify'
 import { describe, expect, test } from 'vitest'
 import { addClient, codeOf, cosignerSetEvent, ExampleCluster, idOf, signedEvent } from '../example-cluster.fixture.ts'
 import { Registry } from '../registry.ts'
-import { followRoot } from './root-attestation.ts'
+import { syncRegistry } from './root-attestation.ts'
 
 /** The last batch record under a checkpoint of its tree, signed by two of three replicas. */
 function leafOf(root: ExampleCluster, replicas: readonly string[] = ['r1', 'r2']): RegistryLeaf {
@@ -28,7 +28,7 @@ function after(...operations: readonly KeyOperation[]) {
 describe('a group follows the root log', () => {
   test('by its events and their head, and changes nothing before it takes them over', () => {
     const { root, events, group, logTime } = after(addClient('alice'), addClient('bob'))
-    const followed = followRoot(group, leafOf(root), events, logTime)
+    const followed = syncRegistry(group, leafOf(root), events, logTime)
     expect(followed.events.map(({ event }) => event.number)).toEqual([1, 2])
     expect(followed).toMatchObject({ treeSize: root.leaves.length, heardAt: Math.floor(root.logTime / 1000) * 1000 })
     expect(group.head.number).toBe(0)
@@ -52,10 +52,10 @@ describe('a group follows the root log', () => {
       ...{ version: 1, rootBatchRecord: root.leaves[end - 1]!, policyChain: root.policyChain() },
       tlogProof: formatTlogProof({ index: end - 1, proof: root.inclusionProof(end - 1), checkpoint }),
     })
-    const first = followRoot(group, wordAt(size), events, logTime)
+    const first = syncRegistry(group, wordAt(size), events, logTime)
     expect(first).toMatchObject({ treeSize: size, heardAt: time })
     group.takeOver(first.registry)
-    const last = followRoot(group, wordAt(root.leaves.length), [later], logTime)
+    const last = syncRegistry(group, wordAt(root.leaves.length), [later], logTime)
     group.takeOver(last.registry)
     expect(last.heardAt).toBeGreaterThan(time + 80_000)
     expect(group.head).toEqual(root.registry.head)
@@ -63,7 +63,7 @@ describe('a group follows the root log', () => {
 
   test('without events too, which shows how fresh it is', () => {
     const { root, group, logTime } = after()
-    expect(followRoot(group, leafOf(root), [], logTime).registry).toBe(group)
+    expect(syncRegistry(group, leafOf(root), [], logTime).registry).toBe(group)
   })
 
   test('to another set of cosigners, with the policy chain', () => {
@@ -71,25 +71,25 @@ describe('a group follows the root log', () => {
     const size = root.leaves.length
     const both = ['r1', 'r2', 'r4']
     root.notes.set(size, root.note(size, { replicas: both }))
-    expect(codeOf(() => followRoot(group, leafOf(root, both), events, logTime))).toBe('ERR_REGISTRY_COSIGNERS')
+    expect(codeOf(() => syncRegistry(group, leafOf(root, both), events, logTime))).toBe('ERR_REGISTRY_COSIGNERS')
     const leaf = { ...leafOf(root, both), policyChain: root.policyChain() }
-    group.takeOver(followRoot(group, leaf, events, logTime).registry)
+    group.takeOver(syncRegistry(group, leaf, events, logTime).registry)
     expect(group.cosignerSets).toEqual(root.registry.cosignerSets)
     root.addLeaf(3, new Uint8Array(0), [])
     root.closeBatch()
-    expect(codeOf(() => followRoot(group, leafOf(root, ['r2', 'r4']), [], logTime))).toBeUndefined()
-    expect(codeOf(() => followRoot(group, leafOf(root, ['r2', 'r3']), [], logTime))).toBe('ERR_POLICY_QUORUM')
+    expect(codeOf(() => syncRegistry(group, leafOf(root, ['r2', 'r4']), [], logTime))).toBeUndefined()
+    expect(codeOf(() => syncRegistry(group, leafOf(root, ['r2', 'r3']), [], logTime))).toBe('ERR_POLICY_QUORUM')
   })
 
   test.each<[string, (parts: ReturnType<typeof after>) => void, string]>([
     [
       'the last event is missing',
-      ({ root, events, group, logTime }) => followRoot(group, leafOf(root), events.slice(0, 1), logTime),
+      ({ root, events, group, logTime }) => syncRegistry(group, leafOf(root), events.slice(0, 1), logTime),
       'ERR_REGISTRY_NUMBER',
     ],
     [
       'the first event is missing',
-      ({ root, events, group, logTime }) => followRoot(group, leafOf(root), events.slice(1), logTime),
+      ({ root, events, group, logTime }) => syncRegistry(group, leafOf(root), events.slice(1), logTime),
       'ERR_REGISTRY_NUMBER',
     ],
     [
@@ -98,21 +98,21 @@ describe('a group follows the root log', () => {
         const other = group.copy()
         const checked = other.checkUnplaced(events[0]!)
         if (checked.kind === 'new') other.applyUnplaced(checked)
-        followRoot(group, leafOf(root), [events[0]!, signedEvent(other, addClient('eve'))], logTime)
+        syncRegistry(group, leafOf(root), [events[0]!, signedEvent(other, addClient('eve'))], logTime)
       },
       'ERR_REGISTRY_NUMBER',
     ],
     [
       'an event came with the leaf before',
       ({ root, events, group, logTime }) => {
-        group.takeOver(followRoot(group, leafOf(root), events, logTime).registry)
-        followRoot(group, leafOf(root), events.slice(1), logTime)
+        group.takeOver(syncRegistry(group, leafOf(root), events, logTime).registry)
+        syncRegistry(group, leafOf(root), events.slice(1), logTime)
       },
       'ERR_REGISTRY_NUMBER',
     ],
     [
       'too few replicas signed',
-      ({ root, events, group, logTime }) => followRoot(group, leafOf(root, ['r1']), events, logTime),
+      ({ root, events, group, logTime }) => syncRegistry(group, leafOf(root, ['r1']), events, logTime),
       'ERR_POLICY_QUORUM',
     ],
   ])('not if %s', (_, follow, code) => {
@@ -124,7 +124,7 @@ describe('a group follows the root log', () => {
 test('a registry takes over only a copy that went on from it', () => {
   const { root, events, group, logTime } = after(addClient('alice'))
   const copy = group.copy()
-  group.takeOver(followRoot(group, leafOf(root), events, logTime).registry)
+  group.takeOver(syncRegistry(group, leafOf(root), events, logTime).registry)
   expect(equalBytes(copy.head.digest, group.head.digest)).toBe(false)
   expect(() => group.takeOver(copy)).toThrow(/went on/)
 })

@@ -23,10 +23,10 @@ import { openPolicyChain, type PolicyView } from './policy-chain.ts'
 import { refuse } from '../model/refusal.ts'
 
 /** A registry that has followed the root log. */
-export interface FollowedRoot extends Word {
+export interface SyncedRegistry extends Word {
   /** The registry after the events: a copy, if there are any. */
   readonly registry: Registry
-  readonly events: readonly FollowedEvent[]
+  readonly events: readonly SyncedEvent[]
   /** The entries of the directory that came with the word. */
   readonly entries: readonly GroupEntry[]
 }
@@ -41,7 +41,7 @@ interface Word {
 }
 
 /** A key event that now holds in a group. */
-export interface FollowedEvent extends Pick<CheckedKeyEvent, 'event' | 'signed'> {
+export interface SyncedEvent extends Pick<CheckedKeyEvent, 'event' | 'signed'> {
   /** Of a cosigner set: the leaf of its event in the root log, and the size that the old and the new set signed. */
   readonly transition?: { readonly eventLeaf: number; readonly transitionSize: number }
 }
@@ -52,12 +52,12 @@ export interface FollowedEvent extends Pick<CheckedKeyEvent, 'event' | 'signed'>
  * @param logTime - of the group: the events hold there from this time on.
  * @throws RefusedError `ERR_REGISTRY_*`; VerificationError, PolicyError, DecodeError.
  */
-export function followRoot(
+export function syncRegistry(
   registry: Registry,
   { rootBatchRecord, tlogProof, policyChain, entries = [] }: RegistryLeaf,
   signed: readonly Uint8Array[],
   logTime: number,
-): FollowedRoot {
+): SyncedRegistry {
   const next = signed.length === 0 ? registry : registry.copy()
   const policy = policyChain === undefined ? undefined : openedPolicy(policyChain, registry)
   const events = signed.map((event) => follow(next, event, policy, logTime))
@@ -87,12 +87,7 @@ function openedPolicy(policyChain: Uint8Array, { cluster, generation }: Registry
   return openPolicyChain(policyChain, { ...trust, witnesses: [], witnessesRequired: 0 })
 }
 
-function follow(
-  registry: Registry,
-  signed: Uint8Array,
-  policy: PolicyView | undefined,
-  logTime: number,
-): FollowedEvent {
+function follow(registry: Registry, signed: Uint8Array, policy: PolicyView | undefined, logTime: number): SyncedEvent {
   const checked = registry.checkUnplaced(signed)
   if (checked.kind === 'duplicate') refuse('ERR_REGISTRY_NUMBER', `The group has key event ${checked.number} already.`)
   const { event, digest } = checked

@@ -19,7 +19,7 @@ import {
   type VerifierKey,
 } from '@cipherlog/merkle/verify'
 import { clusterOfSigned } from '../model/genesis.ts'
-import { openGroupWord, verifyGroupCheckpoint, type GroupWord } from './group-directory.ts'
+import { openGroupAttestation, verifyGroupCheckpoint, type GroupAttestation } from './group-directory.ts'
 import { openPolicyChain } from './policy-chain.ts'
 
 /** What somebody was shown. */
@@ -29,7 +29,7 @@ export interface SignedView {
   /** Encoded, if the log is one of Cipherlog: it says whose signatures count. */
   readonly policyChain?: Uint8Array | undefined
   /** If the log is that of a group: who signed for it then, as the root log says. */
-  readonly group?: GroupWord | undefined
+  readonly group?: GroupAttestation | undefined
 }
 
 export interface SplitView {
@@ -127,7 +127,7 @@ function openView(
   const checkpoint =
     group === undefined
       ? policy.verifyCheckpoint(note)
-      : verifyGroupCheckpoint(policy, openGroupWord(policy, group), note)
+      : verifyGroupCheckpoint(policy, openGroupAttestation(policy, group), note)
   return { cluster, checkpoint, signers: new Array<string>() }
 }
 
@@ -140,7 +140,7 @@ function parse(text: string): SplitView {
       readonly views: readonly {
         readonly checkpoint: unknown
         readonly policyChain?: unknown
-        readonly group?: Readonly<Record<keyof GroupWord, unknown>>
+        readonly group?: Readonly<Record<keyof GroupAttestation, unknown>>
       }[]
       readonly prefix?: { readonly rootHash: unknown; readonly proof: readonly unknown[] }
     }
@@ -165,7 +165,11 @@ function parse(text: string): SplitView {
   }
 }
 
-const wordOf = ({ entry, rootBatchRecord, rootTlogProof }: Readonly<Record<keyof GroupWord, unknown>>): GroupWord => ({
+const wordOf = ({
+  entry,
+  rootBatchRecord,
+  rootTlogProof,
+}: Readonly<Record<keyof GroupAttestation, unknown>>): GroupAttestation => ({
   entry: textOf(entry),
   rootBatchRecord: textOf(rootBatchRecord),
   rootTlogProof: textOf(rootTlogProof),

@@ -103,7 +103,7 @@ it('lets the end of one log pause the snapshots of another', async () => {
   const [node] = [...cluster.running.values()] as [RunningNode]
   await expect.poll(() => groupOf(node)?.snapshotIndex ?? 0).toBeGreaterThan(0)
   expect(node.member.ledger.hasEnded).toBe(true)
-  const ofRootLog = watch.mock.contexts[watch.mock.calls.findIndex(([log]) => log === node.member.ledger)]
+  const ofRootLog = watch.mock.contexts[watch.mock.calls.findIndex(([log]) => log === node.member.ledger.role)]
   expect(ofRootLog).toBeInstanceOf(SnapshotPauses)
   expect(paced).toHaveBeenCalled()
   for (const pauses of paced.mock.contexts) expect(pauses).toBe(ofRootLog)

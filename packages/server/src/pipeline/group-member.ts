@@ -484,7 +484,7 @@ export class GroupMember implements GroupEndpoint {
     this.#exchange.tick()
     if (this.#phase !== 'running' || this.#installer.isReplacing) return
     this.#following?.tick()
-    this.#options.snapshotPauses?.watch(this.#applied.ledger)
+    this.#options.snapshotPauses?.watch(this.#applied.ledger.role)
     this.#background.filling.tick()
     this.#background.publishing.tick()
     this.#background.lag.tick()

@@ -299,7 +299,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     }
     this.#publisher.resume({ treeSize, checkpoint: this.#publication.resumedAt })
     // A replica that began with a snapshot behind a backup's cut has no part in that.
-    const cut = trail.trailFrom === 0 ? ledger.cut?.size : undefined
+    const cut = trail.trailFrom === 0 ? ledger.backupPoint?.size : undefined
     for (const size of [...ledger.signers.sets.map(({ transitionSize }) => transitionSize), cut]) {
       if (size === undefined || size <= this.#publisher.publishedSize || size >= treeSize) continue
       // The note was published before this replica joined, which has received it.
@@ -376,8 +376,8 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
    * is published, false after `waitMs`.
    */
   transitionPublished(treeSize: number, waitMs: number): Promise<boolean> {
-    const { signers, cut } = this.#options.ledger
-    const sizes = [cut?.size ?? 0, ...signers.sets.map(({ transitionSize }) => transitionSize ?? 0)]
+    const { signers, backupPoint } = this.#options.ledger
+    const sizes = [backupPoint?.size ?? 0, ...signers.sets.map(({ transitionSize }) => transitionSize ?? 0)]
     return this.#publisher.published(Math.max(...sizes.filter((size) => size <= treeSize)), waitMs)
   }
 
@@ -424,8 +424,8 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
 
   /** The checkpoint at which the newest backup cuts this log, if this replica has it. */
   cutNote(): string | undefined {
-    const { cut } = this.#options.ledger
-    return cut && this.#publication.transitionNote(cut.size)
+    const { backupPoint } = this.#options.ledger
+    return backupPoint && this.#publication.transitionNote(backupPoint.size)
   }
 
   policyChain(): Uint8Array {
@@ -546,9 +546,9 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     const { ledger } = this.#options
     return this.#guarded(() => {
       const origin = ended && this.#reads.endedOrigin(ended)
-      const last = number === undefined ? undefined : ledger.lastAnswer(client, number, ended)
+      const last = number === undefined ? undefined : ledger.reads.lastAnswer(client, number, ended)
       return {
-        ...ledger.sessions(client, ended),
+        ...ledger.reads.sessions(client, ended),
         lastAnswer: last && this.#proposing.answer(last, true, origin).applied,
       }
     })

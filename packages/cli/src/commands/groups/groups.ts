@@ -135,9 +135,9 @@ async function split(
   { name, at }: { readonly name: string; readonly at: string | undefined },
 ): Promise<GroupInfo[]> {
   const { listGroups } = await import('@cipherlog/client/operator')
-  const { placeOf } = await import('@cipherlog/registry')
+  const { routingKeyOf } = await import('@cipherlog/registry')
   const { group } = groupNamed(name, await listGroups(log))
-  await admin.splitGroup(fromHex(group), at === undefined ? undefined : placeOf(at))
+  await admin.splitGroup(fromHex(group), at === undefined ? undefined : routingKeyOf(at))
   output.progress('The group hands its data over …')
   const end = performance.now() + splitMsMax
   for (;;) {

@@ -13,7 +13,7 @@ import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { concatBytes, encode, errorCode, toBase64, toHex, utf8, writeU32 } from '@cipherlog/core'
 import { backedUpEnvelopes, envelopesPerFile, group0, type BackedUpEnvelope } from '@cipherlog/format'
-import { groupsAtCut, readCut, storedEnvelopes } from '@cipherlog/machine'
+import { groupsAtBackupPoint, readBackupPoint, storedEnvelopes } from '@cipherlog/machine'
 import { type TrailStore } from '@cipherlog/storage'
 import { type GroupMember } from '../../pipeline/group-member.ts'
 import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
@@ -107,12 +107,12 @@ export class BackupSource {
       return { replica, logs, missing: [], serving: [toHex(group0)] }
     }
     const serving = groups.members.slice(1).flatMap(({ ledger }) => (ledger.range ? [toHex(ledger.group)] : []))
-    const cut = readCut(root.state)
+    const cut = readBackupPoint(root.state)
     const ofRoot = cut && cut.size > 0 ? await publicationAt(dataDir, cut.size) : undefined
     if (cut === undefined || ofRoot === undefined) return { replica, logs: [], event: 0, missing: [], serving }
     add('trail', ofRoot)
     const missing: string[] = []
-    for (const { group: id, endedSize } of await groupsAtCut(root.state)) {
+    for (const { group: id, endedSize } of await groupsAtBackupPoint(root.state)) {
       const group = toHex(id)
       const folder = `groups/${group}/trail`
       const found =
@@ -127,7 +127,7 @@ export class BackupSource {
 
   /** Undefined if the group has not reached the cut here, or is not whole. */
   async #cutOf(member: GroupMember | undefined, group: string, event: number): Promise<Publication | undefined> {
-    const cut = member && readCut(member.state)
+    const cut = member && readBackupPoint(member.state)
     if (member?.trail.trailFrom !== 0 || cut?.event !== event || cut.size === 0) return undefined
     return publicationAt(join(this.#options.dataDir, 'groups', group), cut.size)
   }

@@ -10,7 +10,7 @@ import { readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, decode, encode, toHex, utf8ToString } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
-import { groupsAtCut, hasDirectory, readCut } from '@cipherlog/machine'
+import { groupsAtBackupPoint, hasDirectory, readBackupPoint } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
 import {
   archivedDisk,
@@ -103,7 +103,7 @@ export interface RootCut {
   /** Leaves of the root log up to there. */
   readonly size: number
   /** All groups that a backup needs. */
-  readonly wanted: Awaited<ReturnType<typeof groupsAtCut>>
+  readonly wanted: Awaited<ReturnType<typeof groupsAtBackupPoint>>
 }
 
 /**
@@ -112,9 +112,9 @@ export interface RootCut {
  * @throws CipherlogError `ERR_BACKUP_TRAIL` if it has many, and the key event is missing.
  */
 export async function rootCutOf(state: StateStore): Promise<RootCut | undefined> {
-  const cut = readCut(state)
+  const cut = readBackupPoint(state)
   if (cut !== undefined && cut.size > 0) {
-    return { event: cut.event, size: cut.size, wanted: await groupsAtCut(state) }
+    return { event: cut.event, size: cut.size, wanted: await groupsAtBackupPoint(state) }
   }
   if (!hasDirectory(state)) return undefined
   throw new CipherlogError(
@@ -160,7 +160,7 @@ async function copyServing(
   if (!existsSync(join(folder, 'state', 'generation')) || (await isPartial(join(folder, 'trail')))) return false
   const state = await createLevelStateStore(join(folder, 'state'))
   try {
-    const cut = readCut(state)
+    const cut = readBackupPoint(state)
     if (cut?.event !== event || cut.size === 0 || !(await copyCutTrail(folder, to, cut.size))) return false
     await onState(state)
     return true

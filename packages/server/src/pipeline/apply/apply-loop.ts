@@ -9,7 +9,7 @@
 import { CipherlogError, errorCode, invariant, toHex, sleep, type Logger, type TimedClock } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { decodeMembershipChange, entryKinds, mark, markReasons, verdicts, type NamedAddress } from '@cipherlog/format'
-import { type ClosedBatch, type EntryPlace, type Leaf, type Ledger } from '@cipherlog/machine'
+import { type ClosedBatch, type EntryStamp, type Leaf, type Ledger } from '@cipherlog/machine'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { snapshotsByBytesSince } from '@cipherlog/registry'
 import { type CommittedEntry, type Replicator } from '../../replicator.ts'
@@ -169,7 +169,7 @@ export class ApplyLoop {
   async #setAside(entry: CommittedEntry): Promise<boolean> {
     const { ledger, clock, logger } = this.#options
     const digest = digestOf(entry)
-    while (digest === undefined || !ledger.isSetAside({ index: entry.index, digest })) {
+    while (digest === undefined || !ledger.isQuarantined({ index: entry.index, digest })) {
       if (this.#ending) return false
       if (this.#paused === undefined) {
         this.#paused = { index: entry.index, kind: entry.kind, digest }
@@ -221,7 +221,7 @@ export class ApplyLoop {
 
   async #apply(entry: CommittedEntry): Promise<void> {
     const { ledger } = this.#options
-    const place: EntryPlace = { logIndex: entry.index, logTime: entry.time }
+    const place: EntryStamp = { logIndex: entry.index, logTime: entry.time }
     if (proposalKinds.has(entry.kind)) return this.#applyProposal(entry, place)
     switch (entry.kind) {
       case entryKinds.noOp:
@@ -250,14 +250,14 @@ export class ApplyLoop {
   }
 
   /** Only a faulty leader appends such an entry. It produces no leaf and no state, on every replica. */
-  #undecodable(place: EntryPlace): void {
+  #undecodable(place: EntryStamp): void {
     const { ledger, logger, onRefused } = this.#options
     logger.warn({ logIndex: place.logIndex }, 'an undecodable entry has no effect')
     ledger.skip(place)
     onRefused('ERR_DECODE')
   }
 
-  async #applyProposal(entry: CommittedEntry, place: EntryPlace): Promise<void> {
+  async #applyProposal(entry: CommittedEntry, place: EntryStamp): Promise<void> {
     const { ledger, verifier, proposals, onApplied, onRefused, onLeaf, clock } = this.#options
     const start = clock.monotonic()
     const found = proposalIn(entry)
@@ -299,7 +299,7 @@ export class ApplyLoop {
     }
   }
 
-  async #close(place: EntryPlace, wantsSnapshot = false): Promise<void> {
+  async #close(place: EntryStamp, wantsSnapshot = false): Promise<void> {
     const { ledger, onLeaf, onClosed, onSnapshotWanted } = this.#options
     const closed = await ledger.close(place)
     if (closed !== undefined) {

@@ -94,7 +94,7 @@ it('no byte of an erased body or wrap stays on the disk of a replica, and after 
 
   const second = await disks.start()
   expect(second.member.ledger.treeSize).toBeGreaterThanOrEqual(treeSize)
-  const names = ['a', 'b', 'c'].map((name) => second.member.ledger.value('orders', opaque(`key ${name}`, 33)))
+  const names = ['a', 'b', 'c'].map((name) => second.member.ledger.reads.value('orders', opaque(`key ${name}`, 33)))
   expect(names.map((value) => value !== undefined)).toEqual([false, true, false])
   await second.propose(alice.bundle([put('a', opaque('again', 80))]))
   for (const gone of [bodies.old, bodies.new, bodies.ada, wrap]) expect(await disks.holding(gone)).toEqual([])

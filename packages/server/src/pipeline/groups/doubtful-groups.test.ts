@@ -1,4 +1,4 @@
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, expect, test } from 'vitest'
 import { has, leaderOf, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
@@ -27,7 +27,7 @@ test('a group begins although the disks of most nodes have once lost records, wh
   }
   const root = await leaderOf(many.nodes, ({ groups }) => groups.root)
   const { groups } = many.nodes.find((node) => node.groups.root === root)!
-  await groups.split(groups.members[1]!.ledger.group, placeOf('orders', Uint8Array.of(0x80)))
+  await groups.split(groups.members[1]!.ledger.group, routingKeyOf('orders', Uint8Array.of(0x80)))
   await until(
     () => many.faults.length > 0 || many.nodes.every((node) => node.groups.members.length === 4),
     'each node has both halves',

@@ -1,5 +1,5 @@
 import { toHex } from '@cipherlog/core'
-import { placeOf, servesPlace } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { afterEach, expect, it } from 'vitest'
 import { keepEndedMs } from './ended-replicas.ts'
 import { keyOf, leaderOf, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
@@ -25,7 +25,9 @@ it('a node deletes the state of an ended group once each member has its end, and
   const { group } = (await many.group()).ledger
   await third.stop()
   const root = await leaderOf(many.up, (node) => node.groups.root)
-  await many.up.find(({ groups }) => groups.root === root)!.groups.split(group, placeOf('orders', Uint8Array.of(0x80)))
+  await many.up
+    .find(({ groups }) => groups.root === root)!
+    .groups.split(group, routingKeyOf('orders', Uint8Array.of(0x80)))
   await until(() => many.up.every((node) => node.groups.members.length === 4), 'two nodes have both halves')
   await wait()
   // The third could not begin the halves without them.
@@ -50,7 +52,7 @@ it('a node deletes the state of an ended group once each member has its end, and
   expect([first.begun.length, first.arrivals]).toEqual([3, 0])
   const half = first.groups.members
     .slice(1)
-    .find(({ ledger }) => servesPlace(ledger.range!, placeOf('orders', keyOf('a'))))!
+    .find(({ ledger }) => rangeContains(ledger.range!, routingKeyOf('orders', keyOf('a'))))!
   const { value } = await half.replica.value({ namespace: 'orders', key: keyOf('a'), linearizable: false })
   expect(value?.tlogProof).toContain(`/${name}/`)
   expect(first.groups.trailOf(name)?.trailFrom).toBe(0)

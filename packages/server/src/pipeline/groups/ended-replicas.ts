@@ -18,7 +18,7 @@ export const keepEndedMs = 60_000
 
 /** The replica of an ended group on this node. */
 export interface EndedReplica {
-  readonly ledger: Pick<Ledger, 'hasEnded' | 'logTime' | 'cut'>
+  readonly ledger: Pick<Ledger, 'hasEnded' | 'logTime' | 'backupPoint'>
   readonly replica: { status(): { readonly publishedSize: number } }
 }
 
@@ -28,7 +28,7 @@ export interface EndedReplicaOptions {
   readonly entry: GroupEntry
   /** The directory. */
   readonly entries: readonly GroupEntry[]
-  readonly root: Pick<Ledger, 'logTime' | 'cut'>
+  readonly root: Pick<Ledger, 'logTime' | 'backupPoint'>
   /** The clock of this node. The time of the root log stands still while nothing is written there. */
   readonly now: number
   /** Whether an erasure waits for this replica to go. */
@@ -45,7 +45,10 @@ export function mayGo({ ledger, replica }: EndedReplica, options: EndedReplicaOp
   if (successors === undefined || recorded === undefined || successors.some(isToCome)) return false
   if (Math.max(root.logTime, now) < ledger.logTime + keepEndedMs) return false
   // The newest backup has a copy of the group as it served then, and the wrapped keys in it come from the state.
-  const isInBackup = ledger.cut !== undefined && ledger.cut.size > 0 && ledger.cut.event === root.cut?.event
+  const isInBackup =
+    ledger.backupPoint !== undefined &&
+    ledger.backupPoint.size > 0 &&
+    ledger.backupPoint.event === root.backupPoint?.event
   if (isInBackup && !holdsErased) return false
   const goesOn = new Set(heirsOf(entry, entries).flatMap(({ members }) => members.members.map(idOf)))
   if (goesOn.has(selfId) && !(ledger.hasEnded && replica.status().publishedSize >= recorded.treeSize)) return false

@@ -1,6 +1,6 @@
 import { decode, toHex } from '@cipherlog/core'
 import { erasureStatement, signedErasureStatement } from '@cipherlog/format'
-import { placeOf, servesPlace } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, expect, it } from 'vitest'
 import { appliedOf, idOf, opaque } from '../fixtures/cluster.fixture.ts'
@@ -73,10 +73,12 @@ it('the halves of a split group carry out its erasures and their own, in the fil
   await letErase('dpo')
   const { group } = (await many.group()).ledger
   await erase((node) => node.group, 'name 0')
-  await (await leading()).groups.split(group, placeOf('orders', Uint8Array.of(0x80)))
+  await (await leading()).groups.split(group, routingKeyOf('orders', Uint8Array.of(0x80)))
   await until(() => many.nodes.every(({ groups }) => groups.members.length === 4), 'each node has both halves')
   const halfOf = (name: string) => (node: MemoryNode) =>
-    node.groups.members.find(({ ledger }) => ledger.range && servesPlace(ledger.range, placeOf('orders', keyOf(name))))
+    node.groups.members.find(
+      ({ ledger }) => ledger.range && rangeContains(ledger.range, routingKeyOf('orders', keyOf(name))),
+    )
   const leaf = await erase(halfOf('name 1'), 'name 1')
   await new Promise((resolve) => setTimeout(resolve, 2_000))
   // The replicas of the ended group still have their logs.
@@ -104,11 +106,13 @@ it('an erasure after a split ends on a quiet cluster, also behind a backup, and 
   for (const name of ['secret', 'kept']) await many.write(alice, name)
   const { ledger } = await many.group()
   await many.toRoot(many.cluster.event({ type: 'backup' }))
-  await until(() => ledger.cut !== undefined, 'the group follows the backup')
-  await node.groups.split(ledger.group, placeOf('orders', Uint8Array.of(0x80)))
+  await until(() => ledger.backupPoint !== undefined, 'the group follows the backup')
+  await node.groups.split(ledger.group, routingKeyOf('orders', Uint8Array.of(0x80)))
   await until(() => node.groups.members.length === 4, 'the node has both halves')
   const half = ({ groups }: MemoryNode) =>
-    groups.members.find(({ ledger: { range } }) => range && servesPlace(range, placeOf('orders', keyOf('secret'))))
+    groups.members.find(
+      ({ ledger: { range } }) => range && rangeContains(range, routingKeyOf('orders', keyOf('secret'))),
+    )
   const leaf = await erase(half, 'secret')
   await until(() => half(node)!.erasures().step === 'earlier logs', 'only the ended group has the value', 40_000)
   // Nothing is written to the root log any more.
@@ -127,7 +131,7 @@ it('a replaced value falls out of the last pack of an ended log, which never fil
   for (const value of ['replaced', 'newest']) {
     await replica.propose({ ...alice.bundle(alice.put('name', value)), receipt: false })
   }
-  await node.groups.split(ledger.group, placeOf('orders', Uint8Array.of(0x80)))
+  await node.groups.split(ledger.group, routingKeyOf('orders', Uint8Array.of(0x80)))
   await until(() => node.groups.members.length === 4, 'the node has both halves')
   const isInTrail = async (value: string) => (await placesOf(value)).some((place) => place.includes('trail'))
   expect(await isInTrail('replaced')).toBe(true)
@@ -146,7 +150,7 @@ longTest('values from before a split fall out of a namespace that keeps the newe
     replica.propose({ ...alice.bundle(alice.put(name, value)), receipt: false })
   await write('rare', 'rare')
   for (let i = 0; i < 600; i++) await write(`${i % 5}`, `${i}`)
-  await (await leading()).groups.split(group, placeOf('orders', Uint8Array.of(0x80)))
+  await (await leading()).groups.split(group, routingKeyOf('orders', Uint8Array.of(0x80)))
   await until(() => many.nodes.every(({ groups }) => groups.members.length === 4), 'each node has both halves')
   const kept = async ({ groups }: MemoryNode): Promise<number> => {
     const trail = groups.trailOf(toHex(group))!

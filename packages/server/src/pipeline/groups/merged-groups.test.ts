@@ -1,5 +1,5 @@
 import { toHex } from '@cipherlog/core'
-import { placeOf } from '@cipherlog/registry'
+import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, describe, expect, it } from 'vitest'
 import { type GroupMember } from '../group-member.ts'
 import { keyOf, leaderOf, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
@@ -23,7 +23,7 @@ describe('two groups of a node become one', () => {
     const alice = await many.writer()
     for (const name of names) await many.write(alice, name)
     const { groups } = await rootNode()
-    await groups.split((await many.group()).ledger.group, placeOf('orders', Uint8Array.of(0x80)))
+    await groups.split((await many.group()).ledger.group, routingKeyOf('orders', Uint8Array.of(0x80)))
     await until(() => many.nodes.every((node) => node.groups.members.length === 4), 'each node has both halves')
     await until(() => groups.root.ledger.directory!.entries.length === 4, 'the root log has recorded the split')
     const [, , left, right] = groups.members
@@ -43,7 +43,7 @@ describe('two groups of a node become one', () => {
     for (const node of many.nodes) {
       const { ledger } = mergedIn(node)!
       expect(ledger.range).toEqual({ from: new Uint8Array(0) })
-      for (const name of [...names, 'before']) expect(ledger.value('orders', keyOf(name))).toBeDefined()
+      for (const name of [...names, 'before']) expect(ledger.reads.value('orders', keyOf(name))).toBeDefined()
     }
     const [first, second] = many.nodes[0]!.groups.members.map(({ ledger }) => ledger.origin)
     for (const [name, origin] of [

@@ -1,6 +1,6 @@
 import { NotLeaderError, sleep, systemClock, toHex } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
-import { placeOf, servesPlace } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, describe, expect, it } from 'vitest'
 import { idOf, type Writer } from '../fixtures/cluster.fixture.ts'
@@ -52,7 +52,7 @@ async function move(group: Uint8Array, { comes, goes }: { comes?: string; goes?:
 
 /** Splits a group in the middle of the hidden keys. @returns the entries of both halves. */
 async function split(group: Uint8Array, at: number): Promise<[GroupEntry, GroupEntry]> {
-  const leader = await ordered(({ groups }) => groups.split(group, placeOf('orders', new Uint8Array(16).fill(at))))
+  const leader = await ordered(({ groups }) => groups.split(group, routingKeyOf('orders', new Uint8Array(16).fill(at))))
   await until(() => entryOf(leader, group).successors !== undefined, 'the group has ended')
   const [lower, upper] = entryOf(leader, group).successors!.map((next) => entryOf(leader, next))
   return [lower!, upper!]
@@ -83,7 +83,7 @@ describe('a node takes a group', () => {
     for (const entry of [lower, last]) {
       const { replica, ledger } = replicaOf(fourth, entry)!
       for (const name of [...names, 'before']) {
-        if (!servesPlace(ledger.range!, placeOf('orders', keyOf(name)))) continue
+        if (!rangeContains(ledger.range!, routingKeyOf('orders', keyOf(name)))) continue
         const { value } = await replica.value({ namespace: 'orders', key: keyOf(name), linearizable: false })
         expect(value?.tlogProof).toContain(name === 'before' ? '/0\n' : `/${toHex(group)}/1\n`)
         found++
@@ -207,7 +207,10 @@ describe('a move', () => {
     await leader.groups.move(group, { comes: idOf('r4'), goes: idOf('r1') })
     await until(() => entryOf(leader, group).order !== undefined, 'the directory has the order')
     await expect(leader.groups.move(group, { comes: idOf('r5') })).rejects.toMatchObject({ code: 'ERR_GROUP_ORDER' })
-    await until(() => many!.up.every(({ group: log }) => log!.ledger.openOrder !== undefined), 'the group knows it')
+    await until(
+      () => many!.up.every(({ group: log }) => log!.ledger.role.openOrder !== undefined),
+      'the group knows it',
+    )
     await until(
       () => many!.up.some((node) => node.group!.replicator.status().configuration.learners.length > 0),
       'it waits',

@@ -1,6 +1,6 @@
 import { compareBytes, decode, errorCode, toHex } from '@cipherlog/core'
 import { group0, groupEntry, verdicts, type GroupEntry, type TrustPolicy } from '@cipherlog/format'
-import { placeOf, verifyReceipt } from '@cipherlog/registry'
+import { routingKeyOf, verifyReceipt } from '@cipherlog/registry'
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest'
 import { appliedOf, idOf } from '../fixtures/cluster.fixture.ts'
 import { type GroupMember } from '../group-member.ts'
@@ -132,14 +132,14 @@ describe('a node in a cluster with many logs', () => {
     expect(await nodes.find(({ groups }) => groups.root === leader)!.groups.split(group)).toBe(1)
     await until(() => nodes.every(({ groups }) => groups.members.length === 4), 'each node has both halves')
     const at = nodes[0]!.groups.members[3]!.ledger.range!.from
-    const isLower = (name: string): boolean => compareBytes(placeOf('orders', keyOf(name)), at) < 0
+    const isLower = (name: string): boolean => compareBytes(routingKeyOf('orders', keyOf(name)), at) < 0
     expect(new Set(names.map(isLower))).toEqual(new Set([true, false]))
     for (const { groups } of nodes) {
       const [, old, lower, upper] = groups.members as [GroupMember, GroupMember, GroupMember, GroupMember]
       expect(old.ledger.range).toBeUndefined()
       for (const name of names) {
         const half = isLower(name) ? lower : upper
-        expect(half.ledger.value('orders', keyOf(name))).toBeDefined()
+        expect(half.ledger.reads.value('orders', keyOf(name))).toBeDefined()
       }
     }
     const root = await leaderOf(nodes, (node) => node.groups.root)
@@ -154,7 +154,7 @@ describe('a node in a cluster with many logs', () => {
     expect(await strayKeysOf(node)).toBe(0)
     for (const name of names) {
       const { ledger } = node.groups.members[isLower(name) ? 2 : 3]!
-      expect(ledger.value('orders', keyOf(name))).toBeDefined()
+      expect(ledger.reads.value('orders', keyOf(name))).toBeDefined()
     }
     expect(many.faults).toEqual([])
   })
@@ -217,7 +217,7 @@ describe('a node in a cluster with many logs', () => {
 
     await first.groups.move(group, { goes: idOf('r4') })
     await until(() => entryOf(1).members.members.length === 2, 'the fourth has left the group')
-    await first.groups.split(group, placeOf('orders', new Uint8Array(16).fill(0x80)))
+    await first.groups.split(group, routingKeyOf('orders', new Uint8Array(16).fill(0x80)))
     await until(() => entryOf(1).successors !== undefined, 'the root log has recorded the split')
     expect(first.groups.root.replicator.leadingSince()).toBeDefined()
     expect([first.groups.members.length, many.faults]).toEqual([1, []])

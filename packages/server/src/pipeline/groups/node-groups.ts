@@ -136,7 +136,7 @@ export class NodeGroups {
 
   /** A place near the middle of a group's keys. Undefined if it has no replica here, or its keys cannot be divided. */
   async middleOf(group: Uint8Array): Promise<Uint8Array | undefined> {
-    return (await this.find(toHex(group))?.ledger.middle())?.at
+    return (await this.find(toHex(group))?.ledger.splitPoint())?.at
   }
 
   /**
@@ -175,7 +175,7 @@ export class NodeGroups {
 
   async #order(group: Uint8Array, change: OrderedChange): Promise<number> {
     const { ledger, replica } = this.#options.root
-    const number = (ledger.lastOrder ?? 0) + 1
+    const number = (ledger.role.lastOrder ?? 0) + 1
     // The group learns of the order once the batch is closed.
     await replica.propose({ ...orderProposal({ version: 1, number, group, change }), receipt: true })
     return number

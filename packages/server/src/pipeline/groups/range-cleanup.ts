@@ -14,7 +14,7 @@ const keysMax = 1_000
 const pauseMs = 100
 
 export interface StrayDataOptions {
-  readonly ledger: Pick<Ledger, 'strayKeys' | 'deleteLapsed'>
+  readonly ledger: Pick<Ledger, 'outOfRangeKeys' | 'deleteExpired'>
   readonly state: Pick<StateStore, 'delete' | 'takeOver'>
   /** Writes the state soon. */
   readonly persist: () => void
@@ -33,12 +33,12 @@ export async function deleteStrayData({ ledger, state, persist, clock, stopped }
   }
   try {
     while (!stopped() && (await state.takeOver())) await sleep(clock, pauseMs)
-    for await (const key of ledger.strayKeys()) {
+    for await (const key of ledger.outOfRangeKeys()) {
       if (stopped()) return deleted
       state.delete(key)
       await rest()
     }
-    for await (const _ of ledger.deleteLapsed()) {
+    for await (const _ of ledger.deleteExpired()) {
       if (stopped()) return deleted
       await rest()
     }

@@ -327,7 +327,7 @@ export class RunningGroups {
   async #leave(group: Uint8Array, member: GroupMember | ArrivingMember): Promise<void> {
     const { places, root, logger } = this.#options
     const name = toHex(group)
-    const order = root.ledger.lastOrder ?? 0
+    const order = root.ledger.role.lastOrder ?? 0
     await places.leave(group, order)
     this.#left.set(name, order)
     this.#routes.get(name)?.()

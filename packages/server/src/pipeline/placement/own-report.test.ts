@@ -1,5 +1,5 @@
 import { CipherlogError, silentLogger, toHex } from '@cipherlog/core'
-import { type Middle } from '@cipherlog/machine'
+import { type SplitPoint } from '@cipherlog/machine'
 import { expect, test } from 'vitest'
 import { type GroupMember } from '../group-member.ts'
 import { limitsOf } from './limits.ts'
@@ -17,7 +17,7 @@ class Node {
     ledger: {
       group,
       successors: [] as unknown[],
-      middle: (): Promise<Middle | undefined> => {
+      splitPoint: (): Promise<SplitPoint | undefined> => {
         this.looked++
         this.now += 1000
         return this.middle instanceof Error ? Promise.reject(this.middle) : Promise.resolve(this.middle)
@@ -26,7 +26,7 @@ class Node {
     replicator: { leadingSince: (): number | undefined => 5, status: () => ({ term: 3 }) },
     stateBytes: 1e6,
   }
-  middle: Middle | Error | undefined = { at: Uint8Array.of(9), bytes: 2.5e9 }
+  middle: SplitPoint | Error | undefined = { at: Uint8Array.of(9), bytes: 2.5e9 }
   looked = 0
   readonly load = new NodeLoad({ clock: { monotonic: () => this.now }, cpuMs: () => this.cpuMs })
   readonly #report = new OwnReport({

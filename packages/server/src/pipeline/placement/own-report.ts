@@ -1,7 +1,7 @@
 /** What this node reports to the leader of the root log: its load and its disk, and what each of its groups costs. */
 import { errorCode, toHex, type Clock, type Logger } from '@cipherlog/core'
 import { type GroupReport } from '@cipherlog/format/peer-frame'
-import { type Middle } from '@cipherlog/machine'
+import { type SplitPoint } from '@cipherlog/machine'
 import { type GroupMember } from '../group-member.ts'
 import { type NodeReport } from './cluster-view.ts'
 import { type Limits } from './limits.ts'
@@ -29,7 +29,7 @@ export interface OwnReportOptions {
 }
 
 interface Looked {
-  readonly middle: Middle | undefined
+  readonly middle: SplitPoint | undefined
   /** From then on the leader looks again. */
   readonly until: number
 }
@@ -68,7 +68,7 @@ export class OwnReport {
   }
 
   /** Where this leader would split a group, as it was found last. */
-  #middle(member: GroupMember): Middle | undefined {
+  #middle(member: GroupMember): SplitPoint | undefined {
     const { clock } = this.#options
     const known = this.#looked.get(member)
     if (!this.#looking && clock.monotonic() >= (known?.until ?? 0)) void this.#look(member)
@@ -80,7 +80,7 @@ export class OwnReport {
     const start = clock.monotonic()
     this.#looking = true
     try {
-      const middle = await member.ledger.middle()
+      const middle = await member.ledger.splitPoint()
       const now = clock.monotonic()
       this.#looked.set(member, { middle, until: now + (now - start) * restFactor })
     } catch (error) {

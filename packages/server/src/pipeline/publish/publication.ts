@@ -62,7 +62,7 @@ export class Publication {
     this.resumedAt = checkpoint
     this.#transitions = new Map(transitions.map((note) => [sizeOfNote(note), note]))
     const size = checkpoint === undefined ? undefined : sizeOfNote(checkpoint)
-    if (size !== undefined && size === options.ledger.cut?.size) this.#transitions.set(size, checkpoint!)
+    if (size !== undefined && size === options.ledger.backupPoint?.size) this.#transitions.set(size, checkpoint!)
   }
 
   /** The published checkpoint of a transition size. */
@@ -85,7 +85,7 @@ export class Publication {
 
   async publish(size: number, note: string): Promise<void> {
     const { trail, ledger, clock, onPublished } = this.#options
-    if (ledger.signers.setsFor(size).length > 1 || ledger.cut?.size === size) this.#transitions.set(size, note)
+    if (ledger.signers.setsFor(size).length > 1 || ledger.backupPoint?.size === size) this.#transitions.set(size, note)
     await trail.publish({ checkpoint: note, size, policyChain: this.policyChain() })
     const closedAt = this.#closedAt.get(size)
     onPublished(size, closedAt === undefined ? undefined : clock.monotonic() - closedAt)

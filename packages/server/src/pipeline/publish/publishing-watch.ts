@@ -94,8 +94,8 @@ export class PublishingWatch {
 
   /** Transition sizes, and where the newest backup cuts the log. */
   get #sizes(): readonly number[] {
-    const { signers, cut } = this.#options.ledger()
-    return [...signers.sets.map(({ transitionSize }) => transitionSize), cut?.size].filter(isSet)
+    const { signers, backupPoint } = this.#options.ledger()
+    return [...signers.sets.map(({ transitionSize }) => transitionSize), backupPoint?.size].filter(isSet)
   }
 
   #keepNotes(): void {

@@ -17,7 +17,7 @@ export async function listEnvelopes(
   const envelopes: ListedEnvelope[] = []
   let bytes = 0
   let last: Uint8Array | undefined
-  for await (const { id, envelope, wraps, offered } of ledger.envelopes(query.after)) {
+  for await (const { id, envelope, wraps, offered } of ledger.reads.envelopes(query.after)) {
     if (!equalBytes(envelope.keyset, keyset)) continue
     if (envelopes.length === query.max || bytes > pageBytesMax) return { envelopes, next: last }
     envelopes.push({ fixed: encode(keyEnvelope, envelope), wraps, offered })

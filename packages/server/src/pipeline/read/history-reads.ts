@@ -109,7 +109,7 @@ export class HistoryReads {
     const { generation, leaf, command } = before ?? { generation: ledger.generation, leaf: Infinity, command: 0 }
     const size = this.#sizeOf(generation)
     const start = leaf < size ? { generation, leaf, command } : { generation, leaf: size, command: 0 }
-    const stored = ledger.value(namespace, key)
+    const stored = ledger.reads.value(namespace, key)
     if (stored === undefined) return start
     const { generation: written = 0, ...newest } = decode(storedValue, stored)
     const isLater = (start.generation - written || start.leaf - newest.leaf || start.command - newest.command) > 0

@@ -31,7 +31,7 @@ const stranger: Asker = { client: undefined }
 const operation = 'read'
 
 export interface ReadPermissionOptions {
-  readonly ledger: Pick<Ledger, 'registry' | 'logTime' | 'envelope'>
+  readonly ledger: Pick<Ledger, 'registry' | 'logTime' | 'reads'>
   readonly clock: Pick<Clock, 'now'>
   /** This replica, 16 bytes. */
   readonly self: Uint8Array
@@ -131,7 +131,7 @@ export class ReadPermission {
   #isPublic({ namespace, envelope }: ReadAsked): boolean {
     const { ledger } = this.#options
     if (namespace !== undefined) return ledger.registry.namespace(namespace)?.readPolicy === readPolicies.public
-    const keyset = envelope && ledger.envelope(envelope)?.envelope.keyset
+    const keyset = envelope && ledger.reads.envelope(envelope)?.envelope.keyset
     return keyset !== undefined && this.mayReadKeyset(stranger, keyset)
   }
 

@@ -264,7 +264,7 @@ export class Reads {
     const parts: Uint8Array[] = []
     for (const [command, head] of bundle.heads.entries()) {
       if (head.wraps === undefined || head.args === undefined) continue
-      const stored = this.#options.ledger.envelope(labelledHash(labels.envelopeId, head.args))
+      const stored = this.#options.ledger.reads.envelope(labelledHash(labels.envelopeId, head.args))
       if (stored === undefined) continue
       // Others may have taken their place.
       const isHere = !withheld.includes(command) && stored.wraps.length === head.wraps.bytes
@@ -282,7 +282,7 @@ export class Reads {
     if (linearizable && asker.client === undefined) await caughtUp()
     this.#permission.require(asker, namespace)
     const appliedLeafCount = ledger.treeSize
-    const bytes = ledger.value(namespace, key, steadyNow(clock))
+    const bytes = ledger.reads.value(namespace, key, steadyNow(clock))
     if (bytes === undefined) return { value: undefined, appliedLeafCount }
     const { leaf, command, generation = 0, removed } = decode(storedValue, bytes)
     const place = { leaf, command, removed }
@@ -325,7 +325,7 @@ export class Reads {
       closed = this.#batchOfCells()
     }
     // In the same synchronous step as the check of the batch, so that both belong together.
-    const proven = ledger.cell(namespace, key)
+    const proven = ledger.reads.cell(namespace, key)
     if (proven === undefined) return undefined
     const cell = encode(cellProof, proven)
     if (!(await publisher.published(closed.size, cellMsMax))) {
@@ -351,7 +351,7 @@ export class Reads {
     const { ledger, root, caughtUp } = this.#options
     // A writer relies on this answer when its command goes to another group, which cannot know the key.
     if (root !== undefined && !ledger.hasEnded) await caughtUp()
-    const use = ledger.firstUse(client, namespace, idempotencyKey)
+    const use = ledger.reads.firstUse(client, namespace, idempotencyKey)
     return use && { generation: use.generation ?? 0, leaf: use.leaf, command: use.command }
   }
 
@@ -365,7 +365,7 @@ export class Reads {
   ): Promise<{ readonly fixed: Uint8Array; readonly wraps: Uint8Array }> {
     const { ledger } = this.#options
     const asker = await this.#permission.identify(reader, { call: readCalls.envelope, envelope: id })
-    const stored = ledger.envelope(id)
+    const stored = ledger.reads.envelope(id)
     if (stored === undefined) throw new CipherlogError('ERR_NOT_FOUND', 'There is no such key envelope.')
     if (!this.#permission.mayReadKeyset(asker, stored.envelope.keyset)) throw notGranted('The key envelope', asker)
     if (stored.erased !== undefined) {

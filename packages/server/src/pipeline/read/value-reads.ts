@@ -56,7 +56,7 @@ export class ValueReads {
     const appliedLeafCount = ledger.treeSize
     const now = steadyNow(clock)
     const places = keys.map((key) => {
-      const stored = ledger.value(namespace, key, now)
+      const stored = ledger.reads.value(namespace, key, now)
       return stored && decode(storedValue, stored)
     })
     return { appliedLeafCount, values: await this.#commands(places, bytesMax, new Set(knownLeaves)) }
@@ -69,7 +69,7 @@ export class ValueReads {
     await permission.admit(reader, asked)
     const appliedLeafCount = ledger.treeSize
     const found: { readonly key: Uint8Array; readonly place: Place }[] = []
-    for await (const [key, stored] of ledger.values(namespace, { prefix, after }, steadyNow(clock))) {
+    for await (const [key, stored] of ledger.reads.values(namespace, { prefix, after }, steadyNow(clock))) {
       found.push({ key, place: decode(storedValue, stored) })
       if (found.length > max) break
     }
@@ -83,7 +83,7 @@ export class ValueReads {
     const { ledger, permission } = this.#options
     const { namespace, after, max } = query
     await permission.admit(reader, { call: readCalls.cells, ...query })
-    const found = ledger.cellNames(namespace, after, max + 1)
+    const found = ledger.reads.cellNames(namespace, after, max + 1)
     return { appliedLeafCount: ledger.treeSize, cells: found.slice(0, max), more: found.length > max }
   }
 

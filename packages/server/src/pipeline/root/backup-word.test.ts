@@ -25,16 +25,16 @@ test('every replica publishes the checkpoints at which a backup cuts the logs, w
     // A later event comes to the group with a leaf of its own.
     await many!.toRoot(many!.cluster.event(many!.cluster.addClient(`zoe ${before}`, [])))
     const haveCut = (): boolean =>
-      logs().every(({ ledger, replica }) => ledger.cut?.event === before + 1 && replica.cutNote() !== undefined)
+      logs().every(({ ledger, replica }) => ledger.backupPoint?.event === before + 1 && replica.cutNote() !== undefined)
     await until(haveCut, 'all logs are cut')
   }
   await backUp()
-  const first = logs().map(({ ledger }) => ledger.cut!.size)
+  const first = logs().map(({ ledger }) => ledger.backupPoint!.size)
   await backUp()
   isWriting = false
   await writes
   const sizes = logs().map(({ replica }) => parseCheckpoint(parseNote(replica.cutNote()!).text).size)
-  expect(sizes).toEqual(logs().map(({ ledger }) => ledger.cut!.size))
+  expect(sizes).toEqual(logs().map(({ ledger }) => ledger.backupPoint!.size))
   // Both logs went on in between.
   sizes.forEach((size, i) => expect(size).toBeGreaterThan(first[i]!))
   await until(
@@ -47,7 +47,7 @@ test('every replica publishes the checkpoints at which a backup cuts the logs, w
   await node!.start()
   await until(() => node!.groups.members.length === 2, 'the group runs again')
   for (const { ledger, replica } of node!.groups.members) {
-    expect(parseCheckpoint(parseNote(replica.cutNote()!).text).size).toBe(ledger.cut!.size)
+    expect(parseCheckpoint(parseNote(replica.cutNote()!).text).size).toBe(ledger.backupPoint!.size)
   }
   expect(many.faults).toEqual([])
 })

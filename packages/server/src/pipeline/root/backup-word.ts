@@ -17,23 +17,23 @@ export async function backupWord(
   { ledger, replica, trail }: Pick<GroupMember, 'ledger' | 'replica' | 'trail'>,
   known: number,
 ): Promise<RootWord | undefined> {
-  const { cut, signers } = ledger
-  if (cut === undefined || known >= cut.event) return undefined
+  const { backupPoint, signers } = ledger
+  if (backupPoint === undefined || known >= backupPoint.event) return undefined
   const { checkpoint: newest, policyChain } = await replica.checkpoint()
   // A replica that joined later lacks the checkpoint of the cut. The newest one proves the same leaf.
   const note = replica.cutNote() ?? newest
   const checkpoint = parseCheckpoint(parseNote(note).text)
-  if (checkpoint.size < cut.size) {
+  if (checkpoint.size < backupPoint.size) {
     throw new CipherlogError('ERR_NOT_PUBLISHED', 'The root log has not published the newest backup yet; ask again.')
   }
-  const index = cut.size - 1
+  const index = backupPoint.size - 1
   const batchRecord = await trail.readEntry(index)
   const proof = await proveLeaf(trail, index, batchRecord, checkpoint)
   return {
     batchRecord,
     tlogProof: formatTlogProof({ index, proof, checkpoint: note }),
     policyChain,
-    registryNumber: cut.event,
+    registryNumber: backupPoint.event,
     cosignersNumber: signers.sets.at(-1)!.eventNumber,
     entry: undefined,
     neighbour: undefined,

@@ -27,7 +27,7 @@ export function newestCheckpoint(
   const checkpoint = parseCheckpoint(parseNote(note).text)
   const { size } = checkpoint
   if (size <= treeSize) return undefined
-  const { answeredOrder: answered } = ledger
+  const { answeredOrder: answered } = ledger.role
   const leafIndex =
     answered !== undefined && answered.leaf >= treeSize && answered.leaf < size ? answered.leaf : undefined
   if (order !== (leafIndex === undefined ? undefined : answered?.order)) return undefined

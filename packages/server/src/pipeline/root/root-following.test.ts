@@ -25,7 +25,14 @@ function leaderWith({
   }
   const registry = { head: { number: 1 } }
   const signers = { sets: [{ set: { members: [] } }] }
-  const ledger = { logTime, heardAt: logTime - ageMs, registry, hasEnded, signers, group: new Uint8Array(16) }
+  const ledger = {
+    logTime,
+    role: { attestedAt: logTime - ageMs },
+    registry,
+    hasEnded,
+    signers,
+    group: new Uint8Array(16),
+  }
   const root = {
     registryNumber: 1,
     orderOf: () => undefined,
@@ -90,7 +97,7 @@ it('a command after a pause waits for a second word if the first was signed befo
   const logTime = 1_700_000_000_000
   const ledger = {
     logTime,
-    heardAt: logTime - 10 * minute,
+    role: { attestedAt: logTime - 10 * minute },
     registry: { head: { number: 1 } },
     hasEnded: false,
     signers: { sets: [{ set: { members: [] } }] },
@@ -111,10 +118,10 @@ it('a command after a pause waits for a second word if the first was signed befo
     move: { prepare: () => Promise.resolve(undefined), isFinished: () => true, finish: () => Promise.resolve() },
     isLeader: () => true,
     propose: () => {
-      if (++words === 2) ledger.heardAt = logTime
+      if (++words === 2) ledger.role.attestedAt = logTime
       return Promise.resolve()
     },
-    admit: () => Promise.resolve(ledger.heardAt) as never,
+    admit: () => Promise.resolve(ledger.role.attestedAt) as never,
     clock: systemClock,
     logger: silentLogger,
   })
@@ -126,9 +133,9 @@ it('a command after a pause waits for a second word if the first was signed befo
 it('a group leaves the joint configuration of its last move before it hands over', async () => {
   const asked: string[] = []
   const ledger = {
-    ...{ logTime: 1, heardAt: 1, hasEnded: false, group: new Uint8Array(16), registry: { head: { number: 1 } } },
+    ...{ logTime: 1, hasEnded: false, group: new Uint8Array(16), registry: { head: { number: 1 } } },
     signers: { sets: [{ set: { members: [] } }] },
-    openOrder: { number: 2, change: { type: 'split', at: new Uint8Array(1) } },
+    role: { attestedAt: 1, openOrder: { number: 2, change: { type: 'split', at: new Uint8Array(1) } } },
   }
   const following = new RootFollowing({
     ledger: () => ledger as unknown as Ledger,
@@ -154,7 +161,8 @@ describe('a bundle that names a newer key event than its group follows', () => {
   /** A group that follows event 1. The root log has event 2. */
   function leader(clock = systemClock) {
     const ledger = {
-      ...{ logTime: 1, heardAt: 1, hasEnded: false, group: new Uint8Array(16), registry: { head: { number: 1 } } },
+      ...{ logTime: 1, hasEnded: false, group: new Uint8Array(16), registry: { head: { number: 1 } } },
+      role: { attestedAt: 1 },
       signers: { sets: [{ set: { members: [] } }] },
     }
     const word = { batchRecord: new Uint8Array(9), tlogProof: 'proof', cosignersNumber: 1, registryNumber: 2 }
@@ -204,9 +212,9 @@ it('the right group of a merge serves until the left one has copied the values o
     let now = steps[0]!
     const proposed: Proposal[] = []
     const ledger = {
-      ...{ logTime: 1, heardAt: Infinity, registry: { head: { number: 1 } }, group: right },
+      ...{ logTime: 1, registry: { head: { number: 1 } }, group: right },
       signers: { sets: [{ set: { members: [] } }] },
-      openOrder: { number: 7, change: { type: 'merge', with: right } },
+      role: { attestedAt: Infinity, openOrder: { number: 7, change: { type: 'merge', with: right } } },
     }
     const root = { registryNumber: 1, isLeftCopying: () => now.isCopying }
     const following = new RootFollowing({

@@ -5,7 +5,14 @@
  */
 import { decode, equalBytes, RefusedError, sleep, toHex, type Logger, type TimedClock } from '@cipherlog/core'
 import { entryKinds, groupEntry } from '@cipherlog/format'
-import { handOverProposal, membersProposal, registryProposal, type Ledger, type Proposal } from '@cipherlog/machine'
+import {
+  handOverProposal,
+  membersProposal,
+  registryProposal,
+  type Ledger,
+  type LogRole,
+  type Proposal,
+} from '@cipherlog/machine'
 import { isRightOf } from '@cipherlog/registry'
 import { type GroupMove } from '../membership/group-move.ts'
 import { admit } from '../propose/admission.ts'
@@ -106,11 +113,11 @@ export class RootFollowing {
    */
   get #age(): number {
     const { ledger, clock } = this.#options
-    const { logTime, heardAt = 0 } = ledger()
+    const { logTime, role } = ledger()
     const now = clock.monotonic()
     if (logTime !== this.#newest.logTime) this.#newest = { logTime, since: this.#lookedAt }
     this.#lookedAt = now
-    return logTime + now - this.#newest.since - heardAt
+    return logTime + now - this.#newest.since - (role.attestedAt ?? 0)
   }
 
   tick(): void {
@@ -131,7 +138,8 @@ export class RootFollowing {
   /** Begins what is due now. @param age - of the newest word. */
   #next(age: number): Promise<void> | undefined {
     const { ledger, root, move } = this.#options
-    const { registry, group, hasEnded, openOrder, answeredOrder, isMoving, signers, waitsForNeighbour } = ledger()
+    const { registry, group, hasEnded, signers, role } = ledger()
+    const { openOrder, answeredOrder, isMoving, waitsForNeighbour } = role
     // Nothing follows the answer that ends a group.
     if (hasEnded) return undefined
     const isDue = registry.head.number < root.registryNumber || (this.#isWritten && age >= renewMs)
@@ -155,7 +163,7 @@ export class RootFollowing {
    * The successor of a merge would first have to finish what the left group still copies, and nobody would serve meanwhile.
    * So the right group, which ends first, serves until that is done.
    */
-  #isTooEarly({ number, change }: NonNullable<Ledger['openOrder']>): boolean {
+  #isTooEarly({ number, change }: NonNullable<LogRole['openOrder']>): boolean {
     const { ledger, root, clock } = this.#options
     if (!isRightOf({ change }, ledger().group)) return false
     if (this.#merge.order !== number) this.#merge = { order: number, since: clock.monotonic() }
@@ -163,7 +171,7 @@ export class RootFollowing {
   }
 
   /** A group answers only while it hears from the root log, which must record the answer. */
-  async #answer({ number: order, change }: NonNullable<Ledger['openOrder']>): Promise<void> {
+  async #answer({ number: order, change }: NonNullable<LogRole['openOrder']>): Promise<void> {
     const { propose, move, clock } = this.#options
     const accepted = change.type === 'move' ? await move.prepare({ number: order, change }) : true
     if (accepted === undefined) {

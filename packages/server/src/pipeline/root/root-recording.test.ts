@@ -76,7 +76,7 @@ class Leader {
       wishedRecords: this.wishedRecords,
     }
     const member = {
-      ledger: Object.assign(this.group, { group }),
+      ledger: { group, role: this.group },
       trail: {
         checkpoint: () => note,
         readTile: (_level: number, _index: number, width: number) =>

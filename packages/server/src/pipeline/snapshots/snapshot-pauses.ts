@@ -5,7 +5,7 @@
  * Invariant: a snapshot pauses for {@link pausedMsMax} at most, however many groups change.
  */
 import { sleep, type TimedClock } from '@cipherlog/core'
-import { type Ledger } from '@cipherlog/machine'
+import { type LogRole } from '@cipherlog/machine'
 
 /** The time in which a successor should serve. */
 export const pauseMs = 5_000
@@ -15,7 +15,7 @@ const stepMs = 50
 /** Pairs between two looks at the clock. A snapshot with fewer holds nobody up. */
 export const pairsAtOnce = 256
 
-type WatchedLog = Pick<Ledger, 'hasEnded' | 'openOrder'>
+type WatchedLog = Pick<LogRole, 'hasEnded' | 'openOrder'>
 
 /** One for all logs of a node. */
 export class SnapshotPauses {

@@ -7,7 +7,7 @@
 import { equalBytes, errorCode, RefusedError, toHex } from '@cipherlog/core'
 import { Operator } from '@cipherlog/client/operator'
 import { type GroupEntry, type KeyOperation } from '@cipherlog/format'
-import { placeOf, servesPlace } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { type NodeGroups } from '@cipherlog/server/pipeline'
 import { type Prng } from '../../prng.ts'
 import { namespaces, type Blueprint } from '../world/blueprint.ts'
@@ -163,9 +163,9 @@ export class ManyLogs {
   #split(entry: GroupEntry): Order | undefined {
     const { prng } = this.#world
     const inside = [
-      ...Object.values(namespaces).map((name) => placeOf(name)),
-      ...[0x40, 0x80, 0xc0].map((first) => placeOf(namespaces.kv, Uint8Array.of(nameKeyVersion, first))),
-    ].filter((place) => servesPlace(entry, place) && toHex(place) !== toHex(entry.from))
+      ...Object.values(namespaces).map((name) => routingKeyOf(name)),
+      ...[0x40, 0x80, 0xc0].map((first) => routingKeyOf(namespaces.kv, Uint8Array.of(nameKeyVersion, first))),
+    ].filter((place) => rangeContains(entry, place) && toHex(place) !== toHex(entry.from))
     if (inside.length === 0) return undefined
     const at = prng.pick(inside)
     return { what: 'group split', entries: [entry], give: (groups) => groups.split(entry.group, at) }

@@ -51,7 +51,7 @@ export class Poison {
   applying(ledger: GroupMember['ledger']): void {
     const entry = this.#entry
     if (entry?.index !== ledger.appliedIndex + 1 || entry.group !== toHex(ledger.group)) return
-    if (!ledger.isSetAside(entry)) throw new PoisonError()
+    if (!ledger.isQuarantined(entry)) throw new PoisonError()
   }
 
   /** Runs until the entry is set aside, if needed after the faults have ended. */

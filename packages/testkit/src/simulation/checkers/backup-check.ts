@@ -5,7 +5,7 @@
 import { rebuildState, trailFiles, type TrailSource } from '@cipherlog/audit'
 import { decode, encode, fromHex, invariant, toHex, utf8ToString } from '@cipherlog/core'
 import { group0, policyChain, roles } from '@cipherlog/format'
-import { groupsAtCut, Ledger, storedEnvelopes, takeRootRegistry } from '@cipherlog/machine'
+import { groupsAtBackupPoint, Ledger, storedEnvelopes, takeRootRegistry } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { buildGroupStart, cosignerMemberOf, majorityOf, possessionOf, signGroupStart } from '@cipherlog/registry'
 import { createMemoryDisk, createMemoryStateStore, openMemoryTrail, type MemoryDisk } from '@cipherlog/storage'
@@ -34,21 +34,21 @@ export async function checkBackup(
   { blueprint, counts, history }: BackupWorld,
 ): Promise<void> {
   const [first] = replicas
-  const { cut, directory } = first?.running?.member.ledger ?? {}
-  if (first === undefined || cut === undefined) return
+  const { backupPoint, directory } = first?.running?.member.ledger ?? {}
+  if (first === undefined || backupPoint === undefined) return
   const sizes = new Map<number, number>()
   const trails: TrailSource[] = []
-  for (const { group, endedSize } of await groupsAtCut(createMemoryStateStore(first.disk.state))) {
+  for (const { group, endedSize } of await groupsAtBackupPoint(createMemoryStateStore(first.disk.state))) {
     const trail =
       endedSize === undefined
-        ? await cutTrail(replicas, group, cut.event)
+        ? await cutTrail(replicas, group, backupPoint.event)
         : await endedTrail(replicas, group, endedSize)
     // Nodes still fetch the first leaves of a group that came to them.
     if (trail === undefined) return counts.add('backup not at hand')
     trails.push(trail.files)
     sizes.set(directory!.present(group)!.generation, trail.size)
   }
-  const root = await cutTrail(replicas, group0, cut.event)
+  const root = await cutTrail(replicas, group0, backupPoint.event)
   if (root === undefined) return counts.add('backup not at hand')
   sizes.set(0, root.size)
   history.checkCopy((generation, leaf) => leaf < (sizes.get(generation) ?? 0))
@@ -77,7 +77,7 @@ async function cutTrail(
 ): Promise<CutTrail | undefined> {
   for (const { running, disk } of replicas) {
     const member = running?.groups.find(toHex(group))
-    const note = member?.ledger.cut?.event === event ? member.replica.cutNote() : undefined
+    const note = member?.ledger.backupPoint?.event === event ? member.replica.cutNote() : undefined
     if (note === undefined || member!.trail.trailFrom > 0) continue
     return copyTrail((disk.groups.get(toHex(group)) ?? disk).stores.trail, note)
   }

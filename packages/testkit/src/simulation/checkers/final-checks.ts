@@ -110,7 +110,7 @@ export async function stateOf(
   const { state } = disk.groups.get(toHex(group)) ?? disk
   const own = new Map(state)
   const hasOthers = running!.member.ledger.directory !== undefined
-  for (const keys of [...(hasOthers ? [member.ledger.strayKeys()] : []), member.ledger.deleteLapsed()]) {
+  for (const keys of [...(hasOthers ? [member.ledger.outOfRangeKeys()] : []), member.ledger.deleteExpired()]) {
     for await (const key of keys) own.delete(Buffer.from(key).toString('latin1'))
   }
   return { replica: name, state: own }

@@ -20,7 +20,7 @@ import {
   verdicts,
   type SuccessorStart,
 } from '@cipherlog/format'
-import { placeOf, servesPlace, type PlaceRange } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
 import { type TrailStore } from '@cipherlog/storage'
 
 interface Leaf {
@@ -80,7 +80,7 @@ export class LogsChecker {
           if (given?.[at] !== verdicts.applied || op === 'envelope') continue
           const range = starts.get(origin)
           invariant(
-            range === undefined || servesPlace(range, placeOf(namespace, key)),
+            range === undefined || rangeContains(range, routingKeyOf(namespace, key)),
             'A group applied a command that belongs to another one.',
             where,
           )
@@ -97,7 +97,7 @@ export class LogsChecker {
 const noBundle = { kind: undefined, verdicts: undefined }
 
 /** Checks that each place lies in exactly one range. */
-export function checkRanges(serving: readonly PlaceRange[]): void {
+export function checkRanges(serving: readonly KeyRange[]): void {
   let next: Uint8Array | undefined = emptyBytes
   for (const { from, to } of serving.toSorted((a, b) => compareBytes(a.from, b.from))) {
     invariant(next !== undefined && equalBytes(next, from), 'A place is served by two groups, or by none.', {

@@ -4,7 +4,7 @@
  */
 import { blindName } from '@cipherlog/crypto/seal'
 import { type GroupEntry } from '@cipherlog/format'
-import { placeOf, servesPlace } from '@cipherlog/registry'
+import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { namespaces, type Blueprint } from '../world/blueprint.ts'
 import { type ClientHistory } from './client-history.ts'
 import { type Counts } from '../world/counts.ts'
@@ -53,6 +53,6 @@ export function nameIn(entry: GroupEntry, { cluster, keyring }: Blueprint): stri
   const { key: nameKey, version: nameKeyVersion } = keyring().nameKey(cluster)!
   const namespace = namespaces.kv
   return Array.from({ length: namesTried }, (_, i) => `${canaryText} service ${i}`).find((name) =>
-    servesPlace(entry, placeOf(namespace, blindName({ nameKey, nameKeyVersion, cluster, namespace, name }))),
+    rangeContains(entry, routingKeyOf(namespace, blindName({ nameKey, nameKeyVersion, cluster, namespace, name }))),
   )
 }

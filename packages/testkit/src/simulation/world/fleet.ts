@@ -81,9 +81,9 @@ export class Fleet {
   get directory(): KnownDirectory {
     for (const { running } of this.replicas) {
       if (running === undefined) continue
-      const { appliedIndex, lastOrder = 0, directory } = running.member.ledger
+      const { appliedIndex, role, directory } = running.member.ledger
       if (directory === undefined || appliedIndex < this.#directory.appliedIndex) continue
-      this.#directory = { appliedIndex, lastOrder, entries: [...directory.entries] }
+      this.#directory = { appliedIndex, lastOrder: role.lastOrder ?? 0, entries: [...directory.entries] }
     }
     return this.#directory
   }

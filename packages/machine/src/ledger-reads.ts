@@ -1,0 +1,111 @@
+import { storedValue, type CellProof, type StoredEnvelope, type StoredKeyUse } from '@cipherlog/format'
+import { givenNames } from './cells/cell-names.ts'
+import { isGone, newestValue } from './state/newest-value.ts'
+import { checkServes, type PlanContext } from './plan/context.ts'
+import { listEnvelopes, readableEnvelope, type ListedEnvelope } from './plan/rewrap.ts'
+import { openSessions, session, type StoredAnswer } from './state/sessions.ts'
+import { placedPairs } from './logs/served-pairs.ts'
+import { stateKeys } from './state/state-keys.ts'
+import { decodeStored } from './state/state.ts'
+
+/** Reads of the replicated state. A log answers only while it serves data, and only for the keys in its range. */
+export class LedgerReads {
+  readonly #context: PlanContext
+  readonly #logTime: () => number
+
+  constructor(context: PlanContext, logTime: () => number) {
+    this.#context = context
+    this.#logTime = logTime
+  }
+
+  /**
+   * The {@link storedValue} of a key in a kv namespace; with `removed` if it is gone and an older one may stand elsewhere.
+   * @param now - the reader's time. Nobody may have written since a value expired, so log time can be older.
+   */
+  value(namespace: string, key: Uint8Array, now = 0): Uint8Array | undefined {
+    this.#checkServes(namespace, key)
+    const value = this.#context.state.get(stateKeys.value(namespace, key))
+    return value && newestValue(value, Math.max(now, this.#logTime()), this.#context.envelopes)
+  }
+
+  /**
+   * Stored keys of a kv namespace with their {@link storedValue}, in order of key, as of the call.
+   * @param range.prefix - only keys that start with it.
+   * @param range.after - begins behind this key, which need not exist.
+   * @param now - as for {@link LedgerReads.value}.
+   */
+  async *values(
+    namespace: string,
+    { prefix, after }: { readonly prefix: Uint8Array; readonly after: Uint8Array },
+    now = 0,
+  ): AsyncGenerator<readonly [key: Uint8Array, value: Uint8Array]> {
+    const { state, log } = this.#context
+    const range = checkServes(log)
+    const start = stateKeys.value(namespace, after)
+    const keyAt = start.length - after.length
+    for await (const [key, value] of placedPairs(state, stateKeys.value(namespace, prefix), start, range)) {
+      const isHere = !isGone(decodeStored(storedValue, value), Math.max(now, this.#logTime()), this.#context.envelopes)
+      if (isHere) yield [key.subarray(keyAt), value]
+    }
+  }
+
+  envelope(id: Uint8Array): StoredEnvelope | undefined {
+    checkServes(this.#context.log)
+    return readableEnvelope(this.#context.state, id)
+  }
+
+  /** The key envelopes in order of id. @param after - begins behind this id, which need not exist. */
+  envelopes(after: Uint8Array): AsyncGenerator<ListedEnvelope> {
+    return listEnvelopes(this.#context, after)
+  }
+
+  cell(namespace: string, key: Uint8Array): CellProof | undefined {
+    this.#checkServes(namespace, key)
+    return this.#context.cells.prove(namespace, key)
+  }
+
+  /**
+   * Stored keys of cells in order, each with the sealed names that clients have given it. Nobody has checked those.
+   * @param after - begins behind this key.
+   */
+  cellNames(namespace: string, after: Uint8Array, max: number): { key: Uint8Array; names: Uint8Array[] }[] {
+    const { cells, state, log } = this.#context
+    checkServes(log)
+    return cells.keys(namespace, after, max).map((key) => ({ key, names: givenNames(state, namespace, key) }))
+  }
+
+  /** A log answers for the places that it serves. @throws RefusedError `ERR_GROUP_ENDED`, `ERR_GROUP_RANGE`. */
+  #checkServes(namespace: string, key: Uint8Array): void {
+    const { log } = this.#context
+    checkServes(log)
+    log.checkKey(namespace, key)
+  }
+
+  /**
+   * Highest session number of a client, and its open sessions with their last sequence.
+   * @param group - default: this log. Of an ended log before it, the sessions are as they were at its end.
+   */
+  sessions(client: Uint8Array, group = this.#context.group): ReturnType<typeof openSessions> {
+    const { state, log } = this.#context
+    checkServes(log)
+    return openSessions(state, { client, group })
+  }
+
+  /**
+   * The answer to the last bundle of a session, or to its opening if it has no bundle. For an ended session, only while
+   * it is in memory.
+   * @param group - as for {@link LedgerReads.sessions}.
+   */
+  lastAnswer(client: Uint8Array, number: number, group = this.#context.group): StoredAnswer | undefined {
+    const { state, log, endedSessions } = this.#context
+    checkServes(log)
+    const stored = session(state, { client, group }, number)
+    return stored ?? (group === this.#context.group ? endedSessions.lastAnswer(client, number) : undefined)
+  }
+
+  /** The first applied command under an idempotency key that still holds. */
+  firstUse(client: Uint8Array, namespace: string, key: Uint8Array): StoredKeyUse | undefined {
+    checkServes(this.#context.log)
+    return this.#context.idempotencyKeys.firstUse(client, namespace, key, this.#logTime())
+  }
+}
