@@ -77,7 +77,7 @@ export const groupsMutants: readonly Mutant[] = [
     source: 'docs/reference/protocol.md "Merging two groups": only the right group may say no',
     patches: [
       {
-        file: pipeline('root/root-following'),
+        file: pipeline('root/root-sync'),
         find: 'await move.prepare({ number: order, change }) : true\n',
         replace:
           "await move.prepare({ number: order, change }) : change.type !== 'merge' || equalBytes(change.with, this.#options.ledger().group)\n",

@@ -228,7 +228,7 @@ export const systemMutants: readonly Mutant[] = [
     patches: [
       {
         file: pipeline('consensus/raft-replicator'),
-        find: 'if (this.#stopped || this.#muted) return\n    try {',
+        find: 'if (this.#stopped || this.#recovering) return\n    try {',
         replace: 'if (this.#stopped) return\n    try {',
       },
     ],

@@ -107,7 +107,7 @@ export interface ReplicatorStatus extends Leadership {
 }
 
 /** The state of the log at one position. */
-export interface Standing {
+export interface TermAndConfiguration {
   readonly term: number
   readonly configuration: Configuration
 }
@@ -181,7 +181,9 @@ export interface Replicator {
    * The term and the configuration at `index`, for a snapshot. `index` must be a committed position from the last
    * compaction or snapshot on. @throws RangeError for other positions.
    */
-  standingAt(index: number): Standing
+  configurationAt(index: number): TermAndConfiguration
+  /** @deprecated Use {@link Replicator.configurationAt}. */
+  standingAt(index: number): TermAndConfiguration
   /** Called after each change of membership that is committed and durable here, in order. */
   onConfigurationChange(
     listener: (configuration: Configuration, index: number, addresses: readonly ReplicaAddress[]) => void,

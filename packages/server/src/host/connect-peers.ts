@@ -21,7 +21,7 @@ import {
   transportMembers,
 } from './peers/known-replicas.ts'
 import { type NodeContext } from './node-context.ts'
-import { type OpenedParts } from './disposables.ts'
+import { type Disposables } from './disposables.ts'
 import { PeerReach } from './health/peer-reach.ts'
 import { type PeerMessageHeader, type PeerTransport } from './peers/peers.ts'
 import { placementObserver } from './telemetry/placement-observer.ts'
@@ -40,7 +40,7 @@ export async function connectPeers(
   groups: NodeGroups,
   router: GroupRouter,
   network: PeerTransport,
-  opened: OpenedParts,
+  opened: Disposables,
 ): Promise<ConnectedPeers> {
   const { selfId, clock, logger, metrics, findings } = context
   const { root: member } = groups

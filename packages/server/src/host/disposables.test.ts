@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { OpenedParts } from './disposables.ts'
+import { Disposables } from './disposables.ts'
 
-test('OpenedParts closes in the opposite order, once, and all parts although one fails', async () => {
-  const parts = new OpenedParts()
+test('Disposables closes in the opposite order, once, and all parts although one fails', async () => {
+  const parts = new Disposables()
   const closed: string[] = []
   const part = (name: string, error?: Error) => ({
     name,

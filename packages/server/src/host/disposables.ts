@@ -1,7 +1,7 @@
 /**
  * What a node has opened, to be closed in the opposite order. `AsyncDisposableStack` does the same, but Node 22 lacks it.
  */
-export class OpenedParts {
+export class Disposables {
   readonly #closers: (() => Promise<void>)[] = []
   #closed: Promise<void> | undefined
 

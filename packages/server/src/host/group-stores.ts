@@ -15,9 +15,9 @@ import {
 } from '@cipherlog/storage'
 import { group0 } from '@cipherlog/format'
 import { valueKeys } from '@cipherlog/machine'
-import { ArrivingMember } from '../pipeline/groups/joining-member.ts'
+import { JoiningMember } from '../pipeline/groups/joining-member.ts'
 import { beginGroup, isUnused } from '../pipeline/groups/begin-log.ts'
-import { type GroupPlaces, type KeptTrailFiles, type LeftGroup } from '../pipeline/groups/group-stores.ts'
+import { type GroupStores, type KeptTrailFiles, type LeftGroup } from '../pipeline/groups/group-stores.ts'
 import { emptyLog, endDoubt, noLaterOrder } from '../pipeline/groups/left-log.ts'
 import { type OlderTrails } from '../pipeline/repair/older-trails.ts'
 import { type NodeContext } from './node-context.ts'
@@ -25,7 +25,7 @@ import { groupLeadershipObserver, metricsOfGroup } from './telemetry/observers.t
 import { openOlderTrail } from './data/older-trails.ts'
 import { openFolder, type NodeData, type NodeDisk } from './data/open-data.ts'
 import { memberOptions, openMember, type MemberSource } from './open-member.ts'
-import { type OpenedParts } from './disposables.ts'
+import { type Disposables } from './disposables.ts'
 import { readIfThere, removeFile, replaceFile } from './data/replace-file.ts'
 import { openSignedHead } from './data/signed-head.ts'
 
@@ -36,17 +36,17 @@ const ownFiles = ['state', 'snapshots', 'join-notes', 'apply-note', 'tidy']
  * @param source - what the members of this node share.
  * @param opened - gets what must be closed after the members have stopped.
  */
-export function groupPlaces(
+export function fileGroupStores(
   context: NodeContext,
   disk: NodeDisk,
   source: Omit<MemberSource, 'data'>,
-  opened: OpenedParts,
-): GroupPlaces {
+  opened: Disposables,
+): GroupStores {
   const { directory, wal } = disk
   const { peerId: self } = context.keys
   const folderOf = (group: Uint8Array): string => directory.groupFolder(toHex(group))
-  const noteOf = (group: Uint8Array): string => join(folderOf(group), 'left')
-  const tidyNoteOf = (group: Uint8Array): string => join(folderOf(group), 'tidy')
+  const leftMarkerOf = (group: Uint8Array): string => join(folderOf(group), 'left')
+  const cleanupMarkerOf = (group: Uint8Array): string => join(folderOf(group), 'tidy')
   const logOf = (group: Uint8Array) => disk.contents.group(group)
   const dataOf = (group: Uint8Array, olderTrails?: OlderTrails): Promise<NodeData> =>
     openFolder(context, disk, opened, { folder: folderOf(group), group, olderTrails, isNew: () => false })
@@ -64,29 +64,29 @@ export function groupPlaces(
     await emptyLog(wal, group, logOf(group))
   }
 
-  const places: GroupPlaces = {
+  const stores: GroupStores = {
     readOnly: disk.contents.readOnly,
     trails: keptTrailFiles(folderOf),
-    tidy: {
-      has: async (group) => (await readIfThere(tidyNoteOf(group))) !== undefined,
+    cleanupMarkers: {
+      has: async (group) => (await readIfThere(cleanupMarkerOf(group))) !== undefined,
       // The root log has no such folder, and so few keys that each run may look through them.
       async add(group) {
-        if (!equalBytes(group, group0)) await replaceFile(tidyNoteOf(group), new Uint8Array(0))
+        if (!equalBytes(group, group0)) await replaceFile(cleanupMarkerOf(group), new Uint8Array(0))
       },
     },
     async known() {
       const known = { whole: [] as Uint8Array[], lacking: [] as Uint8Array[], left: [] as LeftGroup[] }
       for (const name of await directory.groups()) {
         const group = fromHex(name)
-        const note = await readIfThere(noteOf(group))
-        if (note !== undefined && disk.contents.readOnly) {
-          known.left.push({ group, order: orderIn(noteOf(group), note) })
-        } else if (note !== undefined) {
+        const marker = await readIfThere(leftMarkerOf(group))
+        if (marker !== undefined && disk.contents.readOnly) {
+          known.left.push({ group, order: orderIn(leftMarkerOf(group), marker) })
+        } else if (marker !== undefined) {
           const isInDoubt = logOf(group).doubt !== undefined
-          if (isInDoubt) await places.leave(group, noLaterOrder)
+          if (isInDoubt) await stores.leave(group, noLaterOrder)
           await endDoubt(wal, { group, self }, logOf(group))
           await clear(group)
-          known.left.push({ group, order: isInDoubt ? noLaterOrder : orderIn(noteOf(group), note) })
+          known.left.push({ group, order: isInDoubt ? noLaterOrder : orderIn(leftMarkerOf(group), marker) })
         } else known[(await isWhole(group)) ? 'whole' : 'lacking'].push(group)
       }
       return known
@@ -96,17 +96,17 @@ export function groupPlaces(
       const contents = logOf(group)
       if ((await directory.groups()).includes(toHex(group))) throw comesFromOthers(group)
       await directory.createGroup(toHex(group), async (folder) => {
-        const place = join(folder, 'state')
-        const rightPlace = join(folder, 'right')
-        const copies = [from!.copyStateTo(place), right?.copyStateTo(rightPlace) ?? Promise.resolve()]
+        const statePath = join(folder, 'state')
+        const rightPath = join(folder, 'right')
+        const copies = [from!.copyStateTo(statePath), right?.copyStateTo(rightPath) ?? Promise.resolve()]
         // If one fails, the other must not go on in a folder that is removed.
         await Promise.allSettled(copies)
         await Promise.all(copies)
         // The successor begins before the values of the right group are copied, however many there are.
         if (right !== undefined) {
-          await joinLevelStates(place, valueKeys(right.state, from!.state), (target) => rename(rightPlace, target))
+          await joinLevelStates(statePath, valueKeys(right.state, from!.state), (target) => rename(rightPath, target))
         }
-        const state = await createLevelStateStore(place)
+        const state = await createLevelStateStore(statePath)
         const trail = await openFileTrail(join(folder, 'trail'), 0)
         try {
           await openSignedHead(join(folder, 'signed-head'), { isNew: isUnused(contents) })
@@ -119,8 +119,8 @@ export function groupPlaces(
       })
       context.logger.info({ group: toHex(group), after: from!.ledger.origin }, 'a group begins')
     },
-    async arrive(coming) {
-      const { group } = coming
+    async join(toJoin) {
+      const { group } = toJoin
       const name = toHex(group)
       if (!(await directory.groups()).includes(name)) {
         // A node takes part in a group only once that has a folder.
@@ -130,10 +130,10 @@ export function groupPlaces(
           await openSignedHead(join(folder, 'signed-head'), { isNew })
         })
       }
-      await removeFile(noteOf(group))
+      await removeFile(leftMarkerOf(group))
       context.logger.info({ group: name }, 'this replica takes the data of a group from the others')
       const data = await dataOf(group)
-      return ArrivingMember.open(memberOptions(context, { ...source, data }, neverAsked), coming)
+      return JoiningMember.open(memberOptions(context, { ...source, data }, neverAsked), toJoin)
     },
     async open(group, olderTrails) {
       const metrics = metricsOfGroup(context.metrics, toHex(group))
@@ -141,10 +141,10 @@ export function groupPlaces(
       member.replicator.onLeadershipChange(groupLeadershipObserver(metrics, context.logger, toHex(group)))
       return member
     },
-    leave: (group, order) => replaceFile(noteOf(group), utf8(`${order}\n`)),
+    leave: (group, order) => replaceFile(leftMarkerOf(group), utf8(`${order}\n`)),
     clear,
   }
-  return places
+  return stores
 }
 
 /** @param folderOf - the folder of a group. */
@@ -184,9 +184,9 @@ async function hasSnapshot(folder: string): Promise<boolean> {
   }
 }
 
-/** The number in the note of a group that this replica has left. */
-function orderIn(file: string, note: Uint8Array): number {
-  const [, digits] = /^(\d{1,16})\n$/.exec(utf8ToString(note)) ?? []
+/** The number in the marker of a group that this replica has left. */
+function orderIn(file: string, marker: Uint8Array): number {
+  const [, digits] = /^(\d{1,16})\n$/.exec(utf8ToString(marker)) ?? []
   if (digits === undefined) throw new StorageFailedError(file, new Error('it holds no number of an order'))
   return Number(digits)
 }

@@ -25,7 +25,7 @@ import { type Address, type NodeConfig } from './config/config.ts'
 import { connectPeers, type ConnectedPeers } from './connect-peers.ts'
 import { checkMember, readGenesis } from './config/genesis-file.ts'
 import { createApiServer, type ApiServer } from './api/http.ts'
-import { groupPlaces } from './group-stores.ts'
+import { fileGroupStores } from './group-stores.ts'
 import { HostProblems, lookAtHost } from './health/host-problems.ts'
 import { readNodeKeys } from './config/keys.ts'
 import { createLogger, type NodeLogger } from './telemetry/logging.ts'
@@ -44,7 +44,7 @@ import { Findings } from './health/findings.ts'
 import { keyProblems } from './health/key-problems.ts'
 import { openData, openDisk, type NodeData } from './data/open-data.ts'
 import { openMember } from './open-member.ts'
-import { OpenedParts } from './disposables.ts'
+import { Disposables } from './disposables.ts'
 import { advertisedApi, localUrl, missingAddresses } from './config/own-addresses.ts'
 import { PeerTraces } from './telemetry/peer-traces.ts'
 import { createPeerTransport, type PeerTransport } from './peers/peers.ts'
@@ -121,7 +121,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
   const diskTimes = new DiskTimes({ selfId, clock, registry: metrics.registry })
   const seen = { findings, diskTimes, diskDamage: new DiskDamage(selfId, clock), traces: new PeerTraces() }
   const context: NodeContext = { ...parts, ...seen, config, bound: {}, marksOfGroups: new Set() }
-  const opened = new OpenedParts()
+  const opened = new Disposables()
   const faults: unknown[] = []
   let isUp = false
   /** The members share one disk and one set of keys, so a fault in one ends them all. */
@@ -172,7 +172,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
 
     const router = new GroupRouter((from) => metrics.peerStrayFrames.inc({ peer: from }))
     // Each group's files are closed after its member has stopped.
-    const groupFiles = opened.add(new OpenedParts())
+    const groupFiles = opened.add(new Disposables())
     const groups: NodeGroups = new NodeGroups({
       selfId,
       clock,
@@ -180,7 +180,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
       root: member,
       wal: data.stores.wal,
       bytesMax: () => context.config.storage.logBytesMax,
-      places: groupPlaces(
+      stores: fileGroupStores(
         context,
         disk,
         { ...shared, root: rootLogOf(member, (group) => groups.find(group)) },

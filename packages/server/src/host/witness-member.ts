@@ -1,14 +1,20 @@
 /** Joins the collecting of outside witnesses' signatures to the member of the root log and to its node. */
-import { every, toHex } from '@cipherlog/core'
+import { once } from 'node:events'
+import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from 'node:http'
+import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
+import { CipherlogError, every, toHex } from '@cipherlog/core'
 import { noteBytesMax } from '@cipherlog/merkle/verify'
 import { Gauge } from 'prom-client'
 import { type GroupMember } from '../pipeline/group-member.ts'
-import { Witnessing } from '../pipeline/publish/witnessing.ts'
+import { type SendToWitness } from '../pipeline/publish/ask-witness.ts'
+import { WitnessClient } from '../pipeline/publish/witness-client.ts'
 import { type NodeContext } from './node-context.ts'
-import { witnessRequests } from './send-to-witness.ts'
 import { witnessSettings } from './config/witness-settings.ts'
 
 const tickMs = 50
+const answerMsMax = 5_000
+/** Enough for a few signature lines. */
+const answerBytesMax = 65_536
 
 export interface WitnessMember {
   /** Whether the settings name witnesses. */
@@ -25,7 +31,7 @@ export function witnessMember(
   const { clock, logger, keys, metrics, findings } = context
   const self = toHex(keys.peerId)
   const { send, close } = witnessRequests()
-  const witnessing = new Witnessing({
+  const client = new WitnessClient({
     settings: () => witnessSettings(context.config),
     log: () => {
       const { ledger, wholeTrail: trail, replica } = member
@@ -51,7 +57,7 @@ export function witnessMember(
     logger,
     onFatal,
   })
-  findings.add(() => witnessing.problems())
+  findings.add(() => client.problems())
   const registers = [metrics.registry]
   new Gauge({
     name: 'cipherlog_witnessed_size',
@@ -61,13 +67,65 @@ export function witnessMember(
       this.set(member.replica.witnessedReads.checkpoint.publishedSize)
     },
   })
-  const endTicks = every(clock, tickMs, () => witnessing.tick())
+  const endTicks = every(clock, tickMs, () => client.tick())
   return {
     hasWitnesses: () => (context.config.witnesses ?? []).length > 0,
     close: () => {
       endTicks()
       close()
-      return witnessing.stop()
+      return client.stop()
     },
   }
+}
+
+/**
+ * Sends requests to outside witnesses over HTTP, until `close` aborts them all. Any certificate is accepted, because the answers
+ * are signed.
+ */
+export function witnessRequests(): { readonly send: SendToWitness; readonly close: () => void } {
+  const agents = {
+    http: new HttpAgent({ keepAlive: true }),
+    https: new HttpsAgent({ keepAlive: true, rejectUnauthorized: false }),
+  }
+  const closing = new AbortController()
+  return {
+    async send(url, body) {
+      const signal = AbortSignal.any([closing.signal, AbortSignal.timeout(answerMsMax)])
+      const headers = { 'content-type': 'text/plain; charset=utf-8', 'content-length': Buffer.byteLength(body) }
+      try {
+        const target = new URL(`${url.replace(/\/+$/, '')}/add-checkpoint`)
+        const request =
+          target.protocol === 'https:'
+            ? httpsRequest(target, { method: 'POST', headers, signal, agent: agents.https })
+            : httpRequest(target, { method: 'POST', headers, signal, agent: agents.http })
+        // After the headers, reading the body reports a failure. An error event without a listener would end the process.
+        request.on('error', () => undefined)
+        request.end(body)
+        const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
+        return { status: response.statusCode ?? 0, body: await textOf(response) }
+      } catch (cause) {
+        if (cause instanceof CipherlogError) throw cause
+        const why = signal.aborted ? 'does not answer in time' : `cannot be reached (${(cause as Error).message})`
+        const message = `The outside witness at ${url} ${why}; look whether it runs, and at its address in node.toml.`
+        throw new CipherlogError('ERR_WITNESS', message, { cause })
+      }
+    },
+    close() {
+      closing.abort()
+      for (const agent of Object.values(agents)) agent.destroy()
+    },
+  }
+}
+
+async function textOf(response: IncomingMessage): Promise<string> {
+  const chunks: Uint8Array[] = []
+  let bytes = 0
+  for await (const chunk of response as AsyncIterable<Uint8Array>) {
+    bytes += chunk.length
+    if (bytes > answerBytesMax) {
+      throw new CipherlogError('ERR_WITNESS', `An outside witness answers with over ${answerBytesMax} bytes.`)
+    }
+    chunks.push(chunk)
+  }
+  return Buffer.concat(chunks).toString()
 }

@@ -88,19 +88,19 @@ describe('a replica that takes no part', () => {
     await until(() => before.member.replica.status().publishedSize > 2, 'a batch is in its state')
     await before.stop()
 
-    const muted = await voter.start({ readOnly: true })
-    expect(muted.member.replicator.isMuted).toBe(true)
-    expect(muted.member.ledger.appliedIndex).toBeGreaterThan(0)
-    const names = muted.contents.refs.map(({ index, term, digest }) => ({ index, term, digest }))
+    const recovering = await voter.start({ readOnly: true })
+    expect(recovering.member.replicator.isRecovering).toBe(true)
+    expect(recovering.member.ledger.appliedIndex).toBeGreaterThan(0)
+    const names = recovering.contents.refs.map(({ index, term, digest }) => ({ index, term, digest }))
     const unknown = { index: 1_000, term: 9, digest: new Uint8Array(32) }
-    muted.member.receive(
+    recovering.member.receive(
       toHex(idOf('r2')),
       { type: 'payloadRequest', group: group0, entries: [...names, unknown] },
       new Uint8Array(0),
     )
     await until(() => voter.sent.length > 0, 'it answers')
-    expect(voter.sent).toEqual([{ type: 'payloads', group: group0, entries: muted.contents.refs }])
-    await muted.stop()
+    expect(voter.sent).toEqual([{ type: 'payloads', group: group0, entries: recovering.contents.refs }])
+    await recovering.stop()
   })
 })
 

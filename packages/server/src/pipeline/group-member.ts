@@ -23,23 +23,23 @@ import { type Problem } from '../problem.ts'
 import { type AppliedState } from './applied-state.ts'
 import { ClusterControl } from './membership/cluster-control.ts'
 import { type GroupEndpoint, type GroupHeader } from './groups/group-router.ts'
-import { coreStart, openStores, unheardOf, type MemberStores } from './snapshots/installation.ts'
+import { coreStart, openStores, emptyRaftState, type MemberStores } from './snapshots/installation.ts'
 import { payloadAnswer } from './repair/payload-answer.ts'
 import { GroupMove } from './membership/group-move.ts'
-import { LagWatch } from './membership/lag-watch.ts'
+import { LagMonitor } from './membership/lag-monitor.ts'
 import { Members } from './membership/members.ts'
 import { OwnSnapshots } from './snapshots/own-snapshots.ts'
 import { type SnapshotPauses } from './snapshots/snapshot-pauses.ts'
 import { PayloadRepair, type EntryName } from './repair/payload-repair.ts'
 import { type CosigningMessage } from './publish/publisher.ts'
-import { PublishingWatch } from './publish/publishing-watch.ts'
+import { PublishingMonitor } from './publish/publishing-monitor.ts'
 import { RaftReplicator } from './consensus/raft-replicator.ts'
 import { readRaftState } from './consensus/raft-state.ts'
-import { Rejoining } from './repair/rejoining.ts'
-import { Eraser, forgetfulErasureNotes } from './erase/eraser.ts'
+import { Recovery } from './repair/recovery.ts'
+import { Eraser, inMemoryErasureMarker } from './erase/eraser.ts'
 import { erasuresAnswer } from './erase/statement.ts'
 import { Replica, type ReplicaOptions } from './replica.ts'
-import { RootFollowing } from './root/root-following.ts'
+import { RootSync } from './root/root-sync.ts'
 import { type Resumed } from './publish/publication.ts'
 import { type TrailsByGeneration } from './read/ended-logs.ts'
 import { droppedIn } from './read/trail-leaves.ts'
@@ -48,9 +48,9 @@ import { type MemberInfo } from './replica-status.ts'
 import { SnapshotInstaller } from './snapshots/snapshot-installer.ts'
 import { type SnapshotProblem } from './snapshots/snapshot-fetcher.ts'
 import { olderTreesOf } from './repair/older-trails.ts'
-import { deleteStrayData } from './groups/range-cleanup.ts'
+import { cleanUpState } from './groups/range-cleanup.ts'
 import { TrailExchange } from './repair/trail-exchange.ts'
-import { TrailFilling } from './repair/trail-filling.ts'
+import { Backfill } from './repair/backfill.ts'
 import { resumedWith } from './publish/transition-notes.ts'
 
 /** Long enough that the first candidate has its votes before the next one asks. */
@@ -79,7 +79,7 @@ type PassedOn = Pick<
   | 'marksOfNode'
   | 'pendingProposalsMax'
   | 'unappliedCostMsMax'
-  | 'applyNotes'
+  | 'applyMarker'
   | 'votersSupport'
   | 'version'
   | 'onMembersChanged'
@@ -116,14 +116,14 @@ export class GroupMember implements GroupEndpoint {
   readonly #members: Members
   readonly #replicator: RaftReplicator
   readonly #repair: PayloadRepair
-  readonly #rejoining: Rejoining
+  readonly #recovery: Recovery
   readonly #ownSnapshots: OwnSnapshots
   readonly #installer: SnapshotInstaller
   readonly #exchange: TrailExchange
   readonly #background: {
-    readonly filling: TrailFilling
-    readonly publishing: PublishingWatch
-    readonly lag: LagWatch
+    readonly filling: Backfill
+    readonly publishing: PublishingMonitor
+    readonly lag: LagMonitor
     readonly eraser: Eraser
     /** The members of this node, whose erasures can concern this log. */
     neighbours?: () => readonly GroupMember[]
@@ -133,9 +133,9 @@ export class GroupMember implements GroupEndpoint {
   /** Answers from the applied state. After a snapshot a new replica object answers, once the log goes on from there. */
   #replica: Replica
   /** Lets a group follow the root log; undefined for the root log itself. */
-  readonly #following: RootFollowing | undefined
+  readonly #rootSync: RootSync | undefined
   /** Of the root log: groups, in hex, whose newest checkpoint is to be recorded soon, because somebody waits for it. */
-  readonly wishedRecords = new Set<string>()
+  readonly requestedRecords = new Set<string>()
   #phase: 'open' | 'running' | 'stopped' = 'open'
 
   private constructor(
@@ -166,7 +166,7 @@ export class GroupMember implements GroupEndpoint {
       erased: (leaf, bundle, body) => droppedIn(this.ledger, leaf, bundle, body),
       send,
     })
-    const filling = new TrailFilling({
+    const filling = new Backfill({
       ...shared,
       trail: () => this.#applied.trail,
       olderTrails,
@@ -210,7 +210,7 @@ export class GroupMember implements GroupEndpoint {
       begin: (index) => this.#beginFromSnapshot(index),
     })
     replicator.onSnapshotOffer(this.#installer)
-    const publishing = new PublishingWatch({
+    const publishing = new PublishingMonitor({
       ...shared,
       self: keys.peerId,
       replica: () => this.#replica,
@@ -225,16 +225,16 @@ export class GroupMember implements GroupEndpoint {
       olderTrails: () => this.olderTrails,
       publishedSize: () => this.#replica.status().publishedSize,
       snapshots: stores.snapshots,
-      wantSnapshot: () => this.#ownSnapshots.wish(true),
+      wantSnapshot: () => this.#ownSnapshots.request(true),
       dropLog: async (index) => {
-        if (replicator.isMuted) return false
+        if (replicator.isRecovering) return false
         await this.#ownSnapshots.compact()
         await replicator.compactTo(index)
         return stores.wal.purge()
       },
-      notes: stores.erasureNotes ?? forgetfulErasureNotes(),
+      marker: stores.erasureMarker ?? inMemoryErasureMarker(),
     })
-    const lag = new LagWatch({ status: () => this.#replica.status(), monotonic: () => clock.monotonic() })
+    const lag = new LagMonitor({ status: () => this.#replica.status(), monotonic: () => clock.monotonic() })
     this.#background = { filling, publishing, lag, eraser }
     this.cluster = new ClusterControl({
       selfId,
@@ -244,9 +244,9 @@ export class GroupMember implements GroupEndpoint {
       trailFromOf: (peerId) => this.trailFromOf(peerId),
       clock,
     })
-    this.#following =
+    this.#rootSync =
       options.root &&
-      new RootFollowing({
+      new RootSync({
         ledger: () => this.ledger,
         root: options.root,
         move: new GroupMove({ replicator, addressOf: (peerId) => options.root?.addressOf(peerId), clock }),
@@ -257,7 +257,7 @@ export class GroupMember implements GroupEndpoint {
         clock,
         logger,
       })
-    this.#rejoining = new Rejoining({
+    this.#recovery = new Recovery({
       ...shared,
       selfId,
       stores,
@@ -289,7 +289,7 @@ export class GroupMember implements GroupEndpoint {
     const { wal } = stores
     const { state, ledger, trail, created, contents, isCertain } = await openStores(stores, options)
     // The core must know every change of membership before it can take part.
-    const muted = !isCertain || stores.contents.holes.some(({ kind }) => kind === membershipKind)
+    const recovering = !isCertain || stores.contents.holes.some(({ kind }) => kind === membershipKind)
     const { genesis } = ledger.registry
     const repair = new PayloadRepair({
       group: ledger.group,
@@ -309,9 +309,9 @@ export class GroupMember implements GroupEndpoint {
         maxClockErrorMs: genesis.limits.maxClockErrorMs,
         initialTimeMs: ledger.registry.startedAt,
       },
-      muted,
-      state: muted
-        ? unheardOf(ledger, start.confState)
+      recovering,
+      state: recovering
+        ? emptyRaftState(ledger, start.confState)
         : await readRaftState({ group: ledger.group, wal, contents, applied: ledger.appliedIndex, ...start }),
       group: ledger.group,
       wal,
@@ -362,7 +362,7 @@ export class GroupMember implements GroupEndpoint {
   /** Nodes that have leaves of this log. Those of a group may have left it since. */
   get #holders(): TrailHolders {
     return {
-      peers: () => (this.#following === undefined ? this.#members.connected() : this.#members.withTrail()),
+      peers: () => (this.#rootSync === undefined ? this.#members.connected() : this.#members.withTrail()),
       trailFromOf: (peer) => this.#members.trailFromOf(peer),
       source: (peer, generation) => this.#exchange.source(peer, generation),
     }
@@ -412,10 +412,10 @@ export class GroupMember implements GroupEndpoint {
    * Deletes what the state holds of other groups' data, slowly. To be called once all successors are durable here.
    * @returns the number of deleted keys.
    */
-  deleteStrayData(): Promise<number> {
+  cleanUpState(): Promise<number> {
     const { ledger, state } = this.#applied
     const replica = this.#replica
-    return deleteStrayData({
+    return cleanUpState({
       ledger,
       state,
       persist: () => replica.persist(),
@@ -470,7 +470,7 @@ export class GroupMember implements GroupEndpoint {
   start(): void {
     this.#phase = 'running'
     void this.#replica.run()
-    this.#rejoining.start()
+    this.#recovery.start()
     this.#electSoon()
   }
 
@@ -478,12 +478,12 @@ export class GroupMember implements GroupEndpoint {
   tick(): void {
     if (this.#isStopped) return
     this.#replicator.tick()
-    this.#rejoining.tick()
+    this.#recovery.tick()
     this.#repair.tick()
     this.#installer.tick()
     this.#exchange.tick()
     if (this.#phase !== 'running' || this.#installer.isReplacing) return
-    this.#following?.tick()
+    this.#rootSync?.tick()
     this.#options.snapshotPauses?.watch(this.#applied.ledger.role)
     this.#background.filling.tick()
     this.#background.publishing.tick()
@@ -519,7 +519,7 @@ export class GroupMember implements GroupEndpoint {
 
   #endWork(): void {
     const { filling, eraser } = this.#background
-    const parts = [this.#rejoining, this.#replicator, this.#repair, this.#installer, this.#exchange, this.#ownSnapshots]
+    const parts = [this.#recovery, this.#replicator, this.#repair, this.#installer, this.#exchange, this.#ownSnapshots]
     for (const part of [...parts, filling, eraser]) part.stop()
   }
 
@@ -532,7 +532,7 @@ export class GroupMember implements GroupEndpoint {
         ...this.#applied,
         // A group can have lost all members that had its first leaves.
         trail: root === undefined ? trail : fetchedTrail(() => trail, this.#holders),
-        admit: this.#following?.admit ?? this.#options.admit,
+        admit: this.#rootSync?.admit ?? this.#options.admit,
         replicator: this.#replicator,
         signedHead: stores.signedHead,
         olderTrails: stores.olderTrails,
@@ -543,10 +543,10 @@ export class GroupMember implements GroupEndpoint {
         send: (to, message) => this.#sendCosigning(toHex(to), message),
         batchIntervalMs: ledger.registry.genesis.limits.batchIntervalMs,
         members: () => members().map((member) => ({ ...member, trailFrom: this.trailFromOf(member.peerId) })),
-        standing: () => ({
+        condition: () => ({
           membership: this.membership,
           damagedEntries: stores.wal.holes(ledger.group).length,
-          inDoubt: this.#replicator.isMuted,
+          inDoubt: this.#replicator.isRecovering,
         }),
         onClosed: (closed) => this.#ownSnapshots.batchClosed(closed),
         onPersisted: (logIndex) => this.#ownSnapshots.persisted(logIndex),
@@ -603,7 +603,7 @@ export class GroupMember implements GroupEndpoint {
         return
       case 'snapshotWish':
         // The sender has weighed the cost.
-        this.#ownSnapshots.wish(true).catch((error: unknown) => this.fail(error))
+        this.#ownSnapshots.request(true).catch((error: unknown) => this.fail(error))
         return
       case 'snapshotAnswer':
       case 'chunk':
@@ -616,7 +616,7 @@ export class GroupMember implements GroupEndpoint {
         void this.#answerPayloads(from, header.entries)
         return
       case 'payloads':
-        this.#rejoining.missing(from, header)
+        this.#recovery.missing(from, header)
         if (header.entries.length === 0) return
         this.#repair
           .received(from, header.entries, splitPayloads(header.entries, bodies))
@@ -624,7 +624,7 @@ export class GroupMember implements GroupEndpoint {
         return
       case 'doubtQuestion':
       case 'doubtAnswer':
-        this.#rejoining.receive(from, header, bodies)
+        this.#recovery.receive(from, header, bodies)
         return
       case 'replicaStatus':
         this.#members.saysTrailFrom(from, header.trailFrom)

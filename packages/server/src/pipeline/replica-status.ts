@@ -23,7 +23,7 @@ export interface MemberInfo {
   readonly rulesVersionMax: number | undefined
 }
 
-export interface ReplicaStanding {
+export interface ReplicaCondition {
   readonly membership: MembershipState
   readonly damagedEntries: number
   readonly inDoubt: boolean
@@ -37,7 +37,7 @@ export interface ReplicaView {
   /** The members that the host knows, this replica included. */
   readonly members: () => readonly MemberInfo[]
   /** The role of this replica in the group, and the state of its log. */
-  readonly standing: () => ReplicaStanding
+  readonly condition: () => ReplicaCondition
   readonly version: string
 }
 
@@ -50,7 +50,7 @@ export interface ReplicaMoment {
 }
 
 export function statusOf(
-  { ledger, replicator, keys, members, standing, trail, version }: ReplicaView,
+  { ledger, replicator, keys, members, condition, trail, version }: ReplicaView,
   { publishedSize, paused, olderGenerations }: ReplicaMoment,
   { keyUses = false }: StatusQuery = {},
 ): NodeStatus {
@@ -76,7 +76,7 @@ export function statusOf(
     rulesVersion: registry.rulesVersion,
     rulesVersionMax,
     configuration,
-    ...standing(),
+    ...condition(),
     compactedIndex: raft.compactedIndex,
     snapshotIndex: raft.snapshotIndex,
     paused: paused && { index: paused.index, kind: paused.kind, digest: paused.digest && toHex(paused.digest) },
@@ -118,11 +118,11 @@ function provingKeysOf({ circuits }: Registry): NodeStatus['provingKeys'] {
 
 /** What keeps a replica from serving clients, and what it lacks. */
 export function problemsOf(
-  { replicator, trail, standing, keys }: ReplicaView,
+  { replicator, trail, condition, keys }: ReplicaView,
   { publishedSize, paused, stopping }: ReplicaMoment,
 ): Problem[] {
   const { leaderId } = replicator.status()
-  const { membership, inDoubt, damagedEntries } = standing()
+  const { membership, inDoubt, damagedEntries } = condition()
   const of = (code: ProblemCode, severity: Severity, says: string, action?: string): Problem => ({
     ...{ code, severity, says, action },
     subject: code === 'no-leader' ? 'cluster' : `replica ${toHex(keys.peerId)}`,

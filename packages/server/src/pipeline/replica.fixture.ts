@@ -147,7 +147,7 @@ export async function startReplica<R extends Replicator & { stop(): void }>(opti
       pendingProposalsMax: 4096,
       unappliedCostMsMax: 2000,
       members: () => [],
-      standing: () => ({ membership: 'voter', damagedEntries: 0, inDoubt: false }),
+      condition: () => ({ membership: 'voter', damagedEntries: 0, inDoubt: false }),
       version: 'test',
       ...options.overrides,
     },

@@ -60,11 +60,11 @@ import {
 import { readinessOf, type Problem } from '../problem.ts'
 import { type Replicator } from '../replicator.ts'
 import { type admit } from './propose/admission.ts'
-import { forgetfulNotes, type ApplyNotes } from './apply/apply-guard.ts'
+import { inMemoryApplyMarker, type ApplyMarker } from './apply/apply-guard.ts'
 import { ApplyLoop, type AppliedEntry } from './apply/apply-loop.ts'
 import { Marks, type MarksOfNode } from './propose/marks.ts'
 import { Persistence } from './apply/persistence.ts'
-import { Proposing } from './propose/proposing.ts'
+import { Proposer } from './propose/proposer.ts'
 import { Publication, type Resumed } from './publish/publication.ts'
 import { Publisher, type PublisherOptions } from './publish/publisher.ts'
 import { type SignatureLines } from './publish/cosignatures.ts'
@@ -129,7 +129,7 @@ export interface ReplicaOptions extends ReplicaView {
   /** The root log. Undefined if this log is the root log itself. */
   readonly root?: RootLog | undefined
   /** The notes of entries at which this replica has stopped. Default: in memory only. */
-  readonly applyNotes?: ApplyNotes
+  readonly applyMarker?: ApplyMarker
   /** The checks of the leader before it appends. Replicas repeat them, in case the leader is faulty. */
   readonly admit?: typeof admit | undefined
   /** Called after a batch was closed, or if the log wants a snapshot of the newest, and before the next entry is applied. */
@@ -141,7 +141,7 @@ export interface ReplicaOptions extends ReplicaView {
 export class Replica implements Omit<NodeApi, 'erasures'> {
   readonly #options: ReplicaOptions
   readonly #clock: TimedClock
-  readonly #proposing: Proposing
+  readonly #proposer: Proposer
   readonly #apply: ApplyLoop
   readonly #publisher: Publisher
   readonly #publication: Publication
@@ -213,7 +213,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       ofNode: options.marksOfNode,
       openLeaves: () => ledger.openLeaves,
     })
-    this.#proposing = new Proposing({
+    this.#proposer = new Proposer({
       ...options,
       clock: this.#clock,
       answerKey: keys.answer,
@@ -225,20 +225,20 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       ledger,
       replicator,
       verifier: options.verifier,
-      proposals: this.#proposing.pending,
+      proposals: this.#proposer.pending,
       logger,
       onAddresses: (addresses) => putMemberAddresses(state, addresses),
       onLeaf: (leaf) => this.#leaf(leaf),
       onClosed: (closed) => this.#closed(closed),
       onSnapshotWanted: () => options.onClosed?.({ ...this.#closedBatch!.batch, snapshotDue: true }),
-      room: () => this.#persistence.room(),
+      backpressure: () => this.#persistence.backpressure(),
       onApplied: (entry) => {
         observer.applied(entry)
         observer.stage('verified', entry.verifyMs)
       },
       onRefused: (code) => observer.refused(code),
       clock: this.#clock,
-      notes: options.applyNotes ?? forgetfulNotes(),
+      marker: options.applyMarker ?? inMemoryApplyMarker(),
       software: options.version,
     })
     const reading = {
@@ -264,7 +264,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     })
     // The outcome of a deposed leader's proposals is unknown here. Its successor answers a retry.
     replicator.onLeadershipChange(({ role }) => {
-      if (role !== 'leader') this.#proposing.pending.failAll(new ProposalOutcomeUnknownError())
+      if (role !== 'leader') this.#proposer.pending.failAll(new ProposalOutcomeUnknownError())
     })
   }
 
@@ -328,7 +328,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     if (this.#phase === 'open') this.#phase = 'stopping'
     this.#marks.stop()
     this.#apply.stop()
-    this.#proposing.stop()
+    this.#proposer.stop()
     this.#leaves.wake()
   }
 
@@ -419,11 +419,11 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   // --- what writers ask ---
 
   propose(proposal: Proposal): Promise<ProposalAnswer> {
-    return this.#proposing.propose(proposal)
+    return this.#proposer.propose(proposal)
   }
 
   /** The checkpoint at which the newest backup cuts this log, if this replica has it. */
-  cutNote(): string | undefined {
+  backupPointNote(): string | undefined {
     const { backupPoint } = this.#options.ledger
     return backupPoint && this.#publication.transitionNote(backupPoint.size)
   }
@@ -549,7 +549,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       const last = number === undefined ? undefined : ledger.reads.lastAnswer(client, number, ended)
       return {
         ...ledger.reads.sessions(client, ended),
-        lastAnswer: last && this.#proposing.answer(last, true, origin).applied,
+        lastAnswer: last && this.#proposer.answer(last, true, origin).applied,
       }
     })
   }

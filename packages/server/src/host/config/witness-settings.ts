@@ -3,7 +3,7 @@ import { CipherlogError } from '@cipherlog/core'
 import { cosignatureKeyType, parseVkey } from '@cipherlog/merkle/verify'
 import { z } from 'zod'
 import { type NodeConfig } from './config.ts'
-import { type WitnessSettings } from '../../pipeline/publish/witnessing.ts'
+import { type WitnessSettings } from '../../pipeline/publish/witness-client.ts'
 
 /** A note has room for so many lines besides those of the replicas. */
 const witnessesMax = 4

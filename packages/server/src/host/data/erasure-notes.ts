@@ -4,13 +4,13 @@
  */
 import { decode, DecodeError, encode, type Logger } from '@cipherlog/core'
 import { storedErasure } from '@cipherlog/format'
-import { type ErasureNotes } from '../../pipeline/erase/eraser.ts'
+import { type ErasureMarker } from '../../pipeline/erase/eraser.ts'
 import { readIfThere, replaceFile } from './replace-file.ts'
 
 /** Opens the note in `file`, which may be missing. */
-export async function openErasureNotes(file: string, logger: Logger): Promise<ErasureNotes> {
+export async function openErasureNotes(file: string, logger: Logger): Promise<ErasureMarker> {
   const bytes = await readIfThere(file)
-  let current: ReturnType<ErasureNotes['read']>
+  let current: ReturnType<ErasureMarker['read']>
   try {
     current = bytes && decode(storedErasure, bytes)
   } catch (error) {

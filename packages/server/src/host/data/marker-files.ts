@@ -4,11 +4,11 @@
  */
 import { decode, DecodeError, encode, type Logger } from '@cipherlog/core'
 import { applyNote, type ApplyNote } from '@cipherlog/format'
-import { type ApplyNotes } from '../../pipeline/apply/apply-guard.ts'
+import { type ApplyMarker } from '../../pipeline/apply/apply-guard.ts'
 import { readIfThere, replaceFile } from './replace-file.ts'
 
 /** Opens the note in `file`, which may be missing. */
-export async function openApplyNotes(file: string, logger: Logger): Promise<ApplyNotes> {
+export async function openApplyNotes(file: string, logger: Logger): Promise<ApplyMarker> {
   const bytes = await readIfThere(file)
   let current = bytes === undefined ? undefined : parse(bytes, file, logger)
   return {

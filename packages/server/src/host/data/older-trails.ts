@@ -34,7 +34,7 @@ export async function publishedSizeOf(trailDirectory: string): Promise<number | 
 
 /**
  * Opens the trails of older generations in a data directory. The replica can run without them, so a damaged trail
- * counts as missing: it is fetched from a peer, or the node's log says what to do (trail-filling.ts).
+ * counts as missing: it is fetched from a peer, or the node's log says what to do (backfill.ts).
  */
 export async function openOlderTrails(dataDir: string): Promise<OlderTrailFiles> {
   const trails = new OlderTrailFiles(dataDir)

@@ -15,7 +15,7 @@ import {
   type Wal,
   type WalContents,
 } from '@cipherlog/storage'
-import { type ApplyNotes } from '../../pipeline/apply/apply-guard.ts'
+import { type ApplyMarker } from '../../pipeline/apply/apply-guard.ts'
 import { type OlderTrails } from '../../pipeline/repair/older-trails.ts'
 import { type MemberStores } from '../../pipeline/snapshots/installation.ts'
 import { openApplyNotes } from './marker-files.ts'
@@ -24,7 +24,7 @@ import { openErasureNotes } from './erasure-notes.ts'
 import { openJoinNotes } from './join-notes.ts'
 import { type NodeContext } from '../node-context.ts'
 import { openOlderTrails } from './older-trails.ts'
-import { type OpenedParts } from '../disposables.ts'
+import { type Disposables } from '../disposables.ts'
 import { openSignedHead } from './signed-head.ts'
 import { type UsedMark } from './keys-used-marker.ts'
 
@@ -36,7 +36,7 @@ const genesisTreeSize = 2
 
 export interface NodeData {
   readonly stores: MemberStores & Required<Pick<MemberStores, 'readOnly'>>
-  readonly applyNotes: ApplyNotes
+  readonly applyMarker: ApplyMarker
 }
 
 /** What all groups of a node share on its disk. */
@@ -52,7 +52,7 @@ export interface NodeDisk {
  */
 export async function openDisk(
   { config, cluster, keys: { peerId }, logger, metrics, diskTimes, diskDamage }: NodeContext,
-  opened: OpenedParts,
+  opened: Disposables,
 ): Promise<NodeDisk> {
   const { dataDir } = config
   const directory = opened.add(await openDataDirectory(dataDir, { cluster, peerId }))
@@ -78,7 +78,7 @@ export async function openData(
   context: NodeContext,
   disk: NodeDisk,
   usedMark: UsedMark,
-  opened: OpenedParts,
+  opened: Disposables,
 ): Promise<NodeData> {
   const { dataDir } = context.config
   const olderTrails = await openOlderTrails(dataDir)
@@ -101,7 +101,7 @@ export async function openData(
 export async function openFolder(
   { logger, diskTimes }: NodeContext,
   { wal, contents }: NodeDisk,
-  opened: OpenedParts,
+  opened: Disposables,
   parts: {
     readonly folder: string
     readonly group: Uint8Array
@@ -134,9 +134,9 @@ export async function openFolder(
       signedHead: await openSignedHead(at('signed-head'), { isNew: isNew(state) }),
       ...(olderTrails === undefined ? {} : { olderTrails }),
       joinNotes: await openJoinNotes(at('join-notes')),
-      erasureNotes: await openErasureNotes(at('erasure-note'), logger),
+      erasureMarker: await openErasureNotes(at('erasure-note'), logger),
     },
-    applyNotes: await openApplyNotes(at('apply-note'), logger),
+    applyMarker: await openApplyNotes(at('apply-note'), logger),
   }
 }
 

@@ -1,15 +1,15 @@
 import { type ApplyNote } from '@cipherlog/format'
 import { beforeEach, describe, expect, it } from 'vitest'
-import { ApplyGuard, forgetfulNotes, stopsMax, type ApplyNotes } from './apply-guard.ts'
+import { ApplyGuard, inMemoryApplyMarker, stopsMax, type ApplyMarker } from './apply-guard.ts'
 
 const entry = (index: number, digest = index) => ({ index, digest: new Uint8Array(32).fill(digest) })
 
 describe('ApplyGuard', () => {
-  let kept: ApplyNotes
+  let kept: ApplyMarker
   let writes: ApplyNote[]
-  let notes: ApplyNotes
+  let notes: ApplyMarker
   beforeEach(() => {
-    kept = forgetfulNotes()
+    kept = inMemoryApplyMarker()
     writes = []
     notes = {
       read: kept.read,

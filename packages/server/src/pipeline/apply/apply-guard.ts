@@ -17,13 +17,13 @@ import { formatVersion, type ApplyNote, type StoppedEntry } from '@cipherlog/for
 export const stopsMax = 3
 
 /** Where the note is kept: durable when `write` resolves. */
-export interface ApplyNotes {
+export interface ApplyMarker {
   readonly read: () => ApplyNote | undefined
   readonly write: (note: ApplyNote) => Promise<void>
 }
 
 /** Notes in memory, for replicas that do not outlive their process. */
-export function forgetfulNotes(): ApplyNotes {
+export function inMemoryApplyMarker(): ApplyMarker {
   let note: ApplyNote | undefined
   return {
     read: () => note,
@@ -47,7 +47,7 @@ export interface ApplyRun {
 export type GuardedEntry = Pick<StoppedEntry, 'index' | 'digest'>
 
 export class ApplyGuard {
-  readonly #notes: ApplyNotes
+  readonly #marker: ApplyMarker
   readonly #software: string
   readonly #from: number
   /** Entries up to here are noted before they are applied; 0: none. */
@@ -56,19 +56,19 @@ export class ApplyGuard {
   /** The entry that was noted ahead in this run. */
   #counted: number | undefined
 
-  private constructor(notes: ApplyNotes, run: ApplyRun) {
-    this.#notes = notes
+  private constructor(marker: ApplyMarker, run: ApplyRun) {
+    this.#marker = marker
     this.#software = run.software
     this.#from = run.from
-    const last = notes.read()
+    const last = marker.read()
     this.#carefulTo = last !== undefined && !last.ended && last.from === run.from ? run.logTo : 0
     // The noted entry was applied since.
     if (last?.entry !== undefined && last.entry.index > run.from) this.#entry = last.entry
   }
 
   /** Begins a run. */
-  static async begin(notes: ApplyNotes, run: ApplyRun): Promise<ApplyGuard> {
-    const guard = new ApplyGuard(notes, run)
+  static async begin(marker: ApplyMarker, run: ApplyRun): Promise<ApplyGuard> {
+    const guard = new ApplyGuard(marker, run)
     await guard.#write(false)
     return guard
   }
@@ -123,6 +123,6 @@ export class ApplyGuard {
 
   #write(ended: boolean): Promise<void> {
     const note = { version: formatVersion, from: this.#from, ended } as const
-    return this.#notes.write(this.#entry === undefined ? note : { ...note, entry: this.#entry })
+    return this.#marker.write(this.#entry === undefined ? note : { ...note, entry: this.#entry })
   }
 }

@@ -13,7 +13,7 @@ import { createMemoryState, Ledger, type ClosedBatch, type Leaf, type Proposal }
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { batchLeavesMax } from '@cipherlog/registry'
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { forgetfulNotes } from './apply-guard.ts'
+import { inMemoryApplyMarker } from './apply-guard.ts'
 import { ApplyLoop } from './apply-loop.ts'
 import { createdAt, ledgerOptions, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from '../consensus/memory-replicator.fixture.ts'
@@ -60,11 +60,11 @@ describe('ApplyLoop', () => {
         closed.push(batch)
         events.push(`closed ${batch.size}`)
       },
-      room: () => undefined,
+      backpressure: () => undefined,
       onApplied: () => {},
       onRefused: (code) => refused.push(code),
       clock: systemClock,
-      notes: forgetfulNotes(),
+      marker: inMemoryApplyMarker(),
       software: 'test',
     })
     replicator.lead()

@@ -13,7 +13,7 @@ import { type ClosedBatch, type EntryStamp, type Leaf, type Ledger } from '@ciph
 import { type ProofVerifier } from '@cipherlog/proof'
 import { snapshotsByBytesSince } from '@cipherlog/registry'
 import { type CommittedEntry, type Replicator } from '../../replicator.ts'
-import { ApplyGuard, type ApplyNotes } from './apply-guard.ts'
+import { ApplyGuard, type ApplyMarker } from './apply-guard.ts'
 import { proposalIn, tryDecode } from './log-entries.ts'
 import { type PendingProposals } from '../propose/proposals.ts'
 
@@ -34,7 +34,7 @@ const proposalKinds: ReadonlySet<number> = new Set([
 ])
 
 /** Kinds of entries that operators can set aside. */
-const setAsideKinds: ReadonlySet<number> = new Set([
+const quarantinableKinds: ReadonlySet<number> = new Set([
   entryKinds.keyEvent,
   entryKinds.sessionOpening,
   entryKinds.commandBundle,
@@ -67,11 +67,11 @@ export interface ApplyLoopOptions {
   /** Called with the addresses in an entry, before the next entry is applied. */
   readonly onAddresses: (addresses: readonly NamedAddress[]) => void
   /** Awaited after every entry. It bounds how far the writes to disk may lag behind the answers. */
-  readonly room: () => Promise<void> | undefined
+  readonly backpressure: () => Promise<void> | undefined
   readonly onApplied: (entry: AppliedEntry) => void
   readonly onRefused: (code: string) => void
   readonly clock: TimedClock
-  readonly notes: ApplyNotes
+  readonly marker: ApplyMarker
   /** Version of this software. Another version tries an entry again at which this one stopped. */
   readonly software: string
 }
@@ -104,9 +104,9 @@ export class ApplyLoop {
 
   /** Runs until {@link stop} or until the replicator stops; rejects when the node must stop. */
   async run(): Promise<void> {
-    const { ledger, replicator, room, notes, software } = this.#options
+    const { ledger, replicator, backpressure, marker, software } = this.#options
     const logTo = replicator.status().lastIndex
-    const guard = await ApplyGuard.begin(notes, { from: ledger.appliedIndex, logTo, software })
+    const guard = await ApplyGuard.begin(marker, { from: ledger.appliedIndex, logTo, software })
     while (!this.#ending) {
       const entries = await replicator.committed(ledger.appliedIndex + 1, piecesBytesMax, this.#stopped.signal)
       if (entries.length === 0) break
@@ -115,7 +115,7 @@ export class ApplyLoop {
         invariant(entry.index === ledger.appliedIndex + 1, 'Committed entries came with a gap.', { index: entry.index })
         const guarded = { index: entry.index, digest: entry.digest }
         await this.#lookAhead(entry.index)
-        if (guard.refuses(guarded) && !(await this.#setAside(entry))) break
+        if (guard.refuses(guarded) && !(await this.#awaitQuarantine(entry))) break
         await guard.before(guarded)
         try {
           await this.#apply(entry)
@@ -128,7 +128,7 @@ export class ApplyLoop {
         replicator.appliedUpTo(entry.index)
         this.#reached = entry.index
         this.#wake()
-        await room()
+        await backpressure()
       }
       await guard.passed()
     }
@@ -166,7 +166,7 @@ export class ApplyLoop {
   }
 
   /** Waits until operators have quarantined this very entry. False if it was stopped before. */
-  async #setAside(entry: CommittedEntry): Promise<boolean> {
+  async #awaitQuarantine(entry: CommittedEntry): Promise<boolean> {
     const { ledger, clock, logger } = this.#options
     const digest = digestOf(entry)
     while (digest === undefined || !ledger.isQuarantined({ index: entry.index, digest })) {
@@ -221,24 +221,24 @@ export class ApplyLoop {
 
   async #apply(entry: CommittedEntry): Promise<void> {
     const { ledger } = this.#options
-    const place: EntryStamp = { logIndex: entry.index, logTime: entry.time }
-    if (proposalKinds.has(entry.kind)) return this.#applyProposal(entry, place)
+    const stamp: EntryStamp = { logIndex: entry.index, logTime: entry.time }
+    if (proposalKinds.has(entry.kind)) return this.#applyProposal(entry, stamp)
     switch (entry.kind) {
       case entryKinds.noOp:
-        ledger.skip(place)
+        ledger.skip(stamp)
         return
       case entryKinds.membership:
         // The core has already applied the change of membership. Only the addresses remain to be kept.
         this.#options.onAddresses(decodeMembershipChange(entry.payload).addresses)
-        ledger.skip(place)
+        ledger.skip(stamp)
         return
       case entryKinds.mark: {
         const reason = tryDecode(mark, entry.payload)?.reason
         const wantsSnapshot = reason === markReasons.snapshot
         // Software that knows no later rules does not know this reason.
         if (reason === undefined || (wantsSnapshot && ledger.registry.rulesVersion < snapshotsByBytesSince)) {
-          this.#undecodable(place)
-        } else await this.#close(place, wantsSnapshot)
+          this.#undecodable(stamp)
+        } else await this.#close(stamp, wantsSnapshot)
         return
       }
       default:
@@ -250,38 +250,38 @@ export class ApplyLoop {
   }
 
   /** Only a faulty leader appends such an entry. It produces no leaf and no state, on every replica. */
-  #undecodable(place: EntryStamp): void {
+  #undecodable(stamp: EntryStamp): void {
     const { ledger, logger, onRefused } = this.#options
-    logger.warn({ logIndex: place.logIndex }, 'an undecodable entry has no effect')
-    ledger.skip(place)
+    logger.warn({ logIndex: stamp.logIndex }, 'an undecodable entry has no effect')
+    ledger.skip(stamp)
     onRefused('ERR_DECODE')
   }
 
-  async #applyProposal(entry: CommittedEntry, place: EntryStamp): Promise<void> {
+  async #applyProposal(entry: CommittedEntry, stamp: EntryStamp): Promise<void> {
     const { ledger, verifier, proposals, onApplied, onRefused, onLeaf, clock } = this.#options
     const start = clock.monotonic()
     const found = proposalIn(entry)
     if (found === undefined) {
-      this.#undecodable(place)
+      this.#undecodable(stamp)
       return
     }
     const { proposal, opened } = found
-    const plan = ledger.plan(proposal, place, opened)
+    const plan = ledger.plan(proposal, stamp, opened)
     switch (plan.outcome) {
       case 'refused':
-        ledger.skip(place)
+        ledger.skip(stamp)
         onRefused(plan.error.code)
-        proposals.settle(sha256(proposal.signed), place.logIndex, { outcome: 'refused', error: plan.error })
+        proposals.settle(sha256(proposal.signed), stamp.logIndex, { outcome: 'refused', error: plan.error })
         return
       case 'duplicate':
-        ledger.skip(place)
-        proposals.settle(plan.answer.digest, place.logIndex, { outcome: 'duplicate', answer: plan.answer })
+        ledger.skip(stamp)
+        proposals.settle(plan.answer.digest, stamp.logIndex, { outcome: 'duplicate', answer: plan.answer })
         return
       case 'accepted': {
         const verifyStart = clock.monotonic()
         const proofsGood = await verifier.verify(plan.proofs)
         const verifyMs = clock.monotonic() - verifyStart
-        const leaf = ledger.apply(entry.kind, plan, proofsGood, place)
+        const leaf = ledger.apply(entry.kind, plan, proofsGood, stamp)
         onLeaf(leaf)
         onApplied({
           digest: leaf.digest,
@@ -289,9 +289,9 @@ export class ApplyLoop {
           durationMs: clock.monotonic() - start,
           verifyMs,
         })
-        if (ledger.batchDue) await this.#close(place)
+        if (ledger.batchDue) await this.#close(stamp)
         const { leafIndex, digest } = leaf
-        proposals.settle(digest, place.logIndex, {
+        proposals.settle(digest, stamp.logIndex, {
           outcome: 'applied',
           answer: { leaf: leafIndex, digest, verdicts: leaf.verdicts },
         })
@@ -299,9 +299,9 @@ export class ApplyLoop {
     }
   }
 
-  async #close(place: EntryStamp, wantsSnapshot = false): Promise<void> {
+  async #close(stamp: EntryStamp, wantsSnapshot = false): Promise<void> {
     const { ledger, onLeaf, onClosed, onSnapshotWanted } = this.#options
-    const closed = await ledger.close(place)
+    const closed = await ledger.close(stamp)
     if (closed !== undefined) {
       onLeaf(closed.leaf)
       onClosed({ ...closed, snapshotDue: closed.snapshotDue || wantsSnapshot })
@@ -311,6 +311,6 @@ export class ApplyLoop {
 
 /** SHA-256 of the signed array inside an entry; undefined if operators cannot set such an entry aside. */
 function digestOf(entry: CommittedEntry): Uint8Array | undefined {
-  const proposal = setAsideKinds.has(entry.kind) ? proposalIn(entry)?.proposal : undefined
+  const proposal = quarantinableKinds.has(entry.kind) ? proposalIn(entry)?.proposal : undefined
   return proposal && sha256(proposal.signed)
 }

@@ -112,16 +112,16 @@ describe('Persistence', () => {
   })
 
   it('holds applying back while too many bytes wait for the disk', async () => {
-    expect(persistence.room()).toBeUndefined()
+    expect(persistence.backpressure()).toBeUndefined()
     const release = holdFlush()
     close(2)
     persistence.leaf(100)
-    expect(persistence.room()).toBeUndefined()
+    expect(persistence.backpressure()).toBeUndefined()
     persistence.leaf(1)
-    let room = false
-    const waiting = persistence.room()!.then(() => (room = true))
+    let isReleased = false
+    const waiting = persistence.backpressure()!.then(() => (isReleased = true))
     await turns()
-    expect(room).toBe(false)
+    expect(isReleased).toBe(false)
     release()
     await waiting
   })

@@ -3,7 +3,7 @@
  * written at batch records only, when no batch is open: first the trail, then the database in one atomic write. A trail
  * is therefore never shorter than its database says.
  *
- * Batches that close during a write share the next one. The waiting bytes are bounded: {@link room} holds the apply
+ * Batches that close during a write share the next one. The waiting bytes are bounded: {@link backpressure} holds the apply
  * loop back when the disk is slower.
  */
 import { type StateStore, type TrailStore } from '@cipherlog/storage'
@@ -12,7 +12,7 @@ import { type StateStore, type TrailStore } from '@cipherlog/storage'
 const behindBytesMax = 64 * 1024 * 1024
 
 /** A batch record, by the size of the tree and the log entry that closed it. */
-export interface PersistedPlace {
+export interface PersistedPosition {
   readonly treeSize: number
   readonly logIndex: number
 }
@@ -21,9 +21,9 @@ export interface PersistenceOptions {
   readonly trail: Pick<TrailStore, 'flush'>
   readonly state: Pick<StateStore, 'checkpoint' | 'persist'>
   /** The positions of ledger and trail if they are at a batch record; undefined within a batch. */
-  readonly atBatchRecord: () => PersistedPlace | undefined
-  /** State and trail as of this place are on disk. */
-  readonly onPersisted: (place: PersistedPlace) => void
+  readonly atBatchRecord: () => PersistedPosition | undefined
+  /** State and trail as of this position are on disk. */
+  readonly onPersisted: (position: PersistedPosition) => void
   readonly onFatal: (error: unknown) => void
   readonly behindBytesMax?: number
 }
@@ -52,7 +52,7 @@ export class Persistence {
   }
 
   /** Resolves when applying may go on; undefined: at once. */
-  room(): Promise<void> | undefined {
+  backpressure(): Promise<void> | undefined {
     return this.#behindBytes > (this.#options.behindBytesMax ?? behindBytesMax) ? this.#working : undefined
   }
 
@@ -69,12 +69,12 @@ export class Persistence {
   #start(): void {
     const { state, atBatchRecord, onFatal } = this.#options
     if (this.#working !== undefined || !this.#due || this.#stopped) return
-    const place = atBatchRecord()
+    const position = atBatchRecord()
     // Within a batch nothing is written. Its record will start the write.
-    if (place === undefined) return
+    if (position === undefined) return
     this.#due = false
     this.#behindBytes = 0
-    this.#working = this.#persist(state.checkpoint(), place).then(
+    this.#working = this.#persist(state.checkpoint(), position).then(
       () => {
         this.#working = undefined
         this.#start()
@@ -87,10 +87,10 @@ export class Persistence {
     )
   }
 
-  async #persist(batch: ReturnType<StateStore['checkpoint']>, place: PersistedPlace): Promise<void> {
+  async #persist(batch: ReturnType<StateStore['checkpoint']>, position: PersistedPosition): Promise<void> {
     const { trail, state, onPersisted } = this.#options
     await trail.flush({ sync: true })
     await state.persist(batch)
-    onPersisted(place)
+    onPersisted(position)
   }
 }

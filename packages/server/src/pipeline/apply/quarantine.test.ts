@@ -3,7 +3,7 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { entryKinds, logEntry, suites, unsignedLeaf, verdicts } from '@cipherlog/format'
 import { builtInMachines, type Proposal, type StateMachine } from '@cipherlog/machine'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { forgetfulNotes, stopsMax, type ApplyNotes } from './apply-guard.ts'
+import { inMemoryApplyMarker, stopsMax, type ApplyMarker } from './apply-guard.ts'
 import { appliedOf, createdAt, ledgerOptions, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from '../consensus/memory-replicator.fixture.ts'
 import { createReplicaDisk, startReplica, until, type ReplicaBench, type ReplicaDisk } from '../replica.fixture.ts'
@@ -26,7 +26,7 @@ describe('a replica that stops again and again at one entry', () => {
   let cluster: TestCluster
   let log: MemoryLog
   let disk: ReplicaDisk
-  let notes: ApplyNotes
+  let notes: ApplyMarker
   let bench: ReplicaBench<MemoryReplicator>
   let writer: Writer
   let poison: Proposal
@@ -39,7 +39,7 @@ describe('a replica that stops again and again at one entry', () => {
       disk,
       replicator: () => Promise.resolve(replicator),
       ledgerOptions: { ...ledgerOptions, machines: [faulty] },
-      overrides: { applyNotes: notes, version },
+      overrides: { applyMarker: notes, version },
     })
     replicator.lead()
   }
@@ -64,7 +64,7 @@ describe('a replica that stops again and again at one entry', () => {
     cluster = await TestCluster.build(['r1'], 'all', 2)
     log = { entries: [], term: 0 }
     disk = createReplicaDisk()
-    notes = forgetfulNotes()
+    notes = inMemoryApplyMarker()
     await start()
     for (const event of cluster.setup) await propose(event)
     await propose(cluster.event(cluster.applicationNamespace('bids', faulty)))
@@ -115,7 +115,7 @@ describe('a replica that stops again and again at one entry', () => {
     const record = await bench.trail.readEntry(treeSize - 1)
     await bench.stop()
     disk = createReplicaDisk()
-    notes = forgetfulNotes()
+    notes = inMemoryApplyMarker()
     await start()
     await until(() => bench.ledger.treeSize >= treeSize, 'the log is replayed')
     // A batch record covers the batch before it.
@@ -139,13 +139,13 @@ it('a leader that applies its log admits no quarantine, and one that did stops a
   const log: MemoryLog = { entries: [], term: 0 }
   const replicator = new MemoryReplicator({ log, id: 'me', now: () => createdAt })
   const disk = createReplicaDisk()
-  const notes = forgetfulNotes()
+  const notes = inMemoryApplyMarker()
   const bench = await startReplica({
     cluster,
     name: 'r1',
     disk,
     replicator: () => Promise.resolve(replicator),
-    overrides: { applyNotes: notes },
+    overrides: { applyMarker: notes },
   })
   try {
     replicator.lead()

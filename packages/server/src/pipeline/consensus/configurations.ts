@@ -7,7 +7,7 @@ export type ConfigurationListener = (
   addresses: readonly ReplicaAddress[],
 ) => void
 
-interface InForce {
+interface ActiveConfiguration {
   readonly index: number
   readonly configuration: Configuration
 }
@@ -16,7 +16,7 @@ export class Configurations {
   /** By the index of the entry that names them. */
   readonly #addresses: Map<number, readonly ReplicaAddress[]>
   /** Configurations that were not announced yet. */
-  #news: InForce[] = []
+  #news: ActiveConfiguration[] = []
   readonly #listeners: ConfigurationListener[] = []
 
   constructor(addresses: ReadonlyMap<number, readonly ReplicaAddress[]>) {
@@ -28,7 +28,7 @@ export class Configurations {
   }
 
   /** Takes part in the group again, with this log. `first` is announced to all listeners. */
-  begin(first: InForce, addresses: ReadonlyMap<number, readonly ReplicaAddress[]>): void {
+  begin(first: ActiveConfiguration, addresses: ReadonlyMap<number, readonly ReplicaAddress[]>): void {
     for (const [index, named] of addresses) this.#addresses.set(index, named)
     this.#news.push(first)
   }
@@ -38,7 +38,7 @@ export class Configurations {
     this.#addresses.clear()
   }
 
-  changed(change: InForce): void {
+  changed(change: ActiveConfiguration): void {
     this.#news.push(change)
   }
 

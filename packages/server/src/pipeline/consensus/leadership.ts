@@ -9,7 +9,7 @@ interface Transfer {
   readonly reject: (error: unknown) => void
 }
 
-export class LeadershipWatch {
+export class LeadershipTracker {
   readonly #listeners: ((leadership: Leadership) => void)[] = []
   #hasChanged = false
   #transfer: Transfer | undefined
@@ -52,7 +52,7 @@ export class LeadershipWatch {
     this.#transfer = undefined
   }
 
-  letGo(): void {
+  abortAll(): void {
     this.since = undefined
     this.#transfer?.reject(new NotLeaderError(undefined))
     this.#transfer = undefined

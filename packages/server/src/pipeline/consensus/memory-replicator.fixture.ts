@@ -15,7 +15,7 @@ import {
   type Replicator,
   type ReplicatorStatus,
   type SnapshotOffer,
-  type Standing,
+  type TermAndConfiguration,
 } from '../../replicator.ts'
 
 /** The log on the disk, which survives a restart. */
@@ -212,7 +212,12 @@ export class MemoryReplicator implements Replicator {
     this.#configurationListeners.push(listener)
   }
 
-  standingAt(index: number): Standing {
+  /** @deprecated Use `configurationAt`. */
+  standingAt(index: number): TermAndConfiguration {
+    return this.configurationAt(index)
+  }
+
+  configurationAt(index: number): TermAndConfiguration {
     if (index < this.#compactedIndex || index > this.#appliedIndex) throw new RangeError(`position ${index}`)
     const { configuration } = this.#configurations.findLast((each) => each.index <= index)!
     return { term: this.#log.term, configuration }
@@ -236,7 +241,7 @@ export class MemoryReplicator implements Replicator {
   }
 
   offerSnapshot({ index }: SnapshotOffer): void {
-    this.standingAt(index)
+    this.configurationAt(index)
     this.#snapshotIndex = Math.max(this.#snapshotIndex, index)
   }
 

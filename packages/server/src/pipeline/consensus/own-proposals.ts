@@ -83,7 +83,7 @@ export class OwnProposals {
   }
 
   /** Settles all of them as unknown. */
-  letGo(): void {
+  abortAll(): void {
     for (const { settle } of this.#waiting.values()) settle({ outcome: 'unknown' })
     this.#gathered = []
     this.#waiting.clear()

@@ -18,7 +18,7 @@ import { Prng } from '@cipherlog/testkit'
 import { createdAt, idOf } from '../fixtures/cluster.fixture.ts'
 import { RaftReplicator } from './raft-replicator.ts'
 import { readRaftState, type RaftState } from './raft-state.ts'
-import { Rejoining, type RejoiningOptions } from '../repair/rejoining.ts'
+import { Recovery, type RecoveryOptions } from '../repair/recovery.ts'
 
 const cluster = new Uint8Array(32)
 
@@ -41,7 +41,7 @@ export interface RaftNode {
   readonly replicator: RaftReplicator
   readonly wal: Wal
   readonly faults: unknown[]
-  readonly rejoining: Rejoining
+  readonly recovery: Recovery
 }
 
 export class RaftCluster {
@@ -101,7 +101,7 @@ export class RaftCluster {
         ...config,
       },
       state: log.doubt === undefined ? await this.#stateOf(wal, log, applied) : unknown,
-      muted: log.doubt !== undefined,
+      recovering: log.doubt !== undefined,
       group: group0,
       wal,
       clock: this.clock,
@@ -111,10 +111,10 @@ export class RaftCluster {
       send: (to, message, payloads) => this.#deliver(name, to, message, payloads),
       onFatal: (error) => faults.push(error),
     })
-    const rejoining = this.#rejoiningOf({ name, id, replicator, wal, faults }, log, applied)
-    const node = { name, id, disk, replicator, wal, faults, rejoining }
+    const recovery = this.#rejoiningOf({ name, id, replicator, wal, faults }, log, applied)
+    const node = { name, id, disk, replicator, wal, faults, recovery }
     this.nodes.set(name, node)
-    rejoining.start()
+    recovery.start()
     return node
   }
 
@@ -135,10 +135,10 @@ export class RaftCluster {
   }
 
   #rejoiningOf(
-    { name, id, replicator, wal, faults }: Omit<RaftNode, 'disk' | 'rejoining'>,
+    { name, id, replicator, wal, faults }: Omit<RaftNode, 'disk' | 'recovery'>,
     contents: WalGroupContents,
     appliedIndex: number,
-  ): Rejoining {
+  ): Recovery {
     const members = this.#names.map((other) => ({ peerId: idOf(other) }))
     // The replica uses no other part of the stores and the ledger here, since there are no snapshots.
     const options = {
@@ -149,13 +149,13 @@ export class RaftCluster {
       repair: { filled: () => Promise.reject(new Error('no repair here')) },
       peers: () => [...this.nodes.values()].flatMap((other) => (other.id === id ? [] : [other.id])),
       send: (to, header, bodies) =>
-        this.#carry(name, to, (target) => target.rejoining.receive(id, header, concatBytes(...bodies))),
+        this.#carry(name, to, (target) => target.recovery.receive(id, header, concatBytes(...bodies))),
       install: () => Promise.reject(new Error('no snapshots here')),
       random: this.#random.float,
       logger: silentLogger,
       onFatal: (error) => faults.push(error),
-    } satisfies Partial<Record<keyof RejoiningOptions, unknown>> & Pick<RejoiningOptions, 'send' | 'onFatal'>
-    return new Rejoining(options as unknown as RejoiningOptions)
+    } satisfies Partial<Record<keyof RecoveryOptions, unknown>> & Pick<RecoveryOptions, 'send' | 'onFatal'>
+    return new Recovery(options as unknown as RecoveryOptions)
   }
 
   #deliver(from: string, to: string, message: Message, payloads: readonly Uint8Array[]): void {
@@ -190,7 +190,7 @@ export class RaftCluster {
     this.clock.ms += 100
     for (const name of names) {
       this.nodes.get(name)?.replicator.tick()
-      this.nodes.get(name)?.rejoining.tick()
+      this.nodes.get(name)?.recovery.tick()
     }
   }
 
@@ -216,8 +216,8 @@ export class RaftCluster {
   }
 
   async stop(): Promise<void> {
-    for (const { replicator, rejoining, wal } of this.nodes.values()) {
-      rejoining.stop()
+    for (const { replicator, recovery, wal } of this.nodes.values()) {
+      recovery.stop()
       replicator.stop()
       await wal.close()
     }

@@ -221,27 +221,27 @@ describe('RaftReplicator', () => {
     const leader = await raft.elect()
     raft.tick([leader.name])
     await raft.settle()
-    const [muted, third] = others(leader).map((name) => raft.nodes.get(name)!) as [RaftNode, RaftNode]
-    const { configuration: confState, term, commitIndex: index } = muted.replicator.status()
+    const [recovering, third] = others(leader).map((name) => raft.nodes.get(name)!) as [RaftNode, RaftNode]
+    const { configuration: confState, term, commitIndex: index } = recovering.replicator.status()
     const [hardState, base] = [
       { term, votedFor: undefined, commit: index },
       { index, term, time: createdAt },
     ]
     const persisted = { hardState, base, refs: [], applied: index, confState, confIndex: index }
-    muted.replicator.suspend({ persisted, addresses: new Map() })
+    recovering.replicator.suspend({ persisted, addresses: new Map() })
     const offers: number[] = []
-    muted.replicator.onSnapshotOffer({
+    recovering.replicator.onSnapshotOffer({
       fetch: ({ index }) => Promise.resolve(offers.push(index) === 0),
       install: () => Promise.resolve(),
       installed: () => undefined,
     })
     const meta = { index: 9, term, time: createdAt, confState, digest: sha256(utf8('snapshot')) }
-    muted.replicator.receive({ type: 'snapshot', from: leader.id, to: muted.id, term, meta }, [])
+    recovering.replicator.receive({ type: 'snapshot', from: leader.id, to: recovering.id, term, meta }, [])
     expect(offers).toEqual([])
 
     raft.cut(leader.name)
     for (let tick = 0; tick < 60; tick++) {
-      raft.tick([muted.name, third.name])
+      raft.tick([recovering.name, third.name])
       await raft.settle(8)
     }
     expect(third.replicator.status().leaderId).toBeUndefined()

@@ -43,11 +43,11 @@ import {
   type ReplicatorStatus,
   type SnapshotOffer,
   type SnapshotReceiver,
-  type Standing,
+  type TermAndConfiguration,
 } from '../../replicator.ts'
 import { CommittedEntries } from './committed-entries.ts'
 import { Configurations } from './configurations.ts'
-import { LeadershipWatch } from './leadership.ts'
+import { LeadershipTracker } from './leadership.ts'
 import { Outbox } from './outbox.ts'
 import { dropped } from './outcomes.ts'
 import { OwnProposals } from './own-proposals.ts'
@@ -75,7 +75,7 @@ export interface RaftReplicatorOptions {
    * Set if the log may have lost acknowledged entries, or cannot be written. Then this replica is down for the others
    * until {@link RaftReplicator.begin}, and `state` is not used.
    */
-  readonly muted?: boolean
+  readonly recovering?: boolean
   readonly group: Uint8Array
   readonly wal: Wal
   readonly clock: TimedClock
@@ -98,7 +98,7 @@ export class RaftReplicator implements Replicator {
   readonly #options: RaftReplicatorOptions
   #raft: Raft
   /** Set while the core takes no part in the group and gets no input. */
-  #muted: boolean
+  #recovering: boolean
   #stopped = false
   /** The core handles one input at a time, and its effects are carried out in order. No effect may call back. */
   #stepping = false
@@ -106,7 +106,7 @@ export class RaftReplicator implements Replicator {
   readonly #proposals: OwnProposals
   readonly #reads: ReadBarriers
   readonly #committed: CommittedEntries
-  readonly #leadership = new LeadershipWatch()
+  readonly #leadership = new LeadershipTracker()
   readonly #configurations: Configurations
   readonly #outbox: Outbox
   #receiver: SnapshotReceiver | undefined
@@ -115,9 +115,9 @@ export class RaftReplicator implements Replicator {
 
   constructor(options: RaftReplicatorOptions) {
     this.#options = options
-    const { config, state, clock, muted = false, payloadCacheBytesMax = payloadCacheBytesMaxDefault } = options
+    const { config, state, clock, recovering = false, payloadCacheBytesMax = payloadCacheBytesMaxDefault } = options
     this.#raft = new Raft(config, state.persisted)
-    this.#muted = muted
+    this.#recovering = recovering
     this.#payloads = new PayloadCache(payloadCacheBytesMax)
     this.#proposals = new OwnProposals((proposals) => {
       this.#step({ type: 'propose', proposals, clockMs: steadyNow(clock) })
@@ -143,17 +143,17 @@ export class RaftReplicator implements Replicator {
 
   /** Joins the group with a log that is certain again. */
   begin(state: RaftState): void {
-    invariant(this.#muted, 'The core takes part already.')
+    invariant(this.#recovering, 'The core takes part already.')
     this.#startCore(state)
     this.#configurations.begin(configurationOf(state), state.addresses)
-    this.#muted = false
+    this.#recovering = false
     this.#announce()
   }
 
   /** Takes no part in the group until {@link begin}. `state` holds only certain facts. */
   suspend(state: RaftState): void {
-    this.#letGo()
-    this.#muted = true
+    this.#abortAll()
+    this.#recovering = true
     this.#startCore(state)
     this.#payloads.clear()
     this.#leadership.changed()
@@ -231,7 +231,7 @@ export class RaftReplicator implements Replicator {
   }
 
   get #takesPart(): boolean {
-    return !this.#stopped && !this.#muted
+    return !this.#stopped && !this.#recovering
   }
 
   committed(from: number, bytesMax: number, signal?: AbortSignal): Promise<readonly CommittedEntry[]> {
@@ -312,7 +312,12 @@ export class RaftReplicator implements Replicator {
     this.#configurations.onChange(listener)
   }
 
-  standingAt(index: number): Standing {
+  /** @deprecated Use `configurationAt`. */
+  standingAt(index: number): TermAndConfiguration {
+    return this.configurationAt(index)
+  }
+
+  configurationAt(index: number): TermAndConfiguration {
     const { firstIndex } = this.#raft.status
     const term = this.#raft.log.term(index)
     const configuration = this.#raft.confStateAt(index)
@@ -361,7 +366,7 @@ export class RaftReplicator implements Replicator {
     const { base } = this.#raft.log
     // A snapshot from a leader may have replaced the log in the meantime, including the position of this snapshot.
     if (this.#stopped || index <= snapshotIndex || index < base.index) return
-    const { term, configuration } = this.standingAt(index)
+    const { term, configuration } = this.configurationAt(index)
     // The first snapshot of a group is as of the entry after which its log begins.
     const { time } = index === base.index ? base : this.#raft.log.ref(index)
     this.#step({ type: 'snapshotAvailable', meta: { index, term, time, confState: configuration, digest } })
@@ -377,8 +382,8 @@ export class RaftReplicator implements Replicator {
   }
 
   /** Whether the core takes no part in the group. */
-  get isMuted(): boolean {
-    return this.#muted
+  get isRecovering(): boolean {
+    return this.#recovering
   }
 
   /** Term of an entry; undefined if the log does not hold it. The last compacted entry is still known. */
@@ -388,7 +393,7 @@ export class RaftReplicator implements Replicator {
 
   /** True if the log does not hold this entry, and never had it committed. */
   lacks({ index, term }: EntryName): boolean {
-    return !this.#muted && index > this.#compactedIndex && this.#raft.log.term(index) !== term
+    return !this.#recovering && index > this.#compactedIndex && this.#raft.log.term(index) !== term
   }
 
   /**
@@ -431,12 +436,12 @@ export class RaftReplicator implements Replicator {
   }
 
   /**
-   * Reads an entry from memory or disk. The disk knows more than the core of a muted replica. Undefined if it is
+   * Reads an entry from memory or disk. The disk knows more than the core of a recovering replica. Undefined if it is
    * damaged or gone.
    */
   async #wholeEntry({ index, term, digest }: EntryName): Promise<{ ref: EntryRef; payload: Uint8Array } | undefined> {
     const { wal, group } = this.#options
-    const isKnown = !this.#muted && index > this.#compactedIndex && this.#raft.log.term(index) === term
+    const isKnown = !this.#recovering && index > this.#compactedIndex && this.#raft.log.term(index) === term
     const known = isKnown ? this.#raft.log.ref(index) : undefined
     const cached = known && this.#payloads.get(known)
     if (known !== undefined && cached !== undefined) return { ref: known, payload: cached }
@@ -453,16 +458,16 @@ export class RaftReplicator implements Replicator {
   stop(): void {
     if (this.#stopped) return
     this.#stopped = true
-    this.#letGo()
+    this.#abortAll()
     this.#committed.stop()
   }
 
   /** Settles every waiting call. */
-  #letGo(): void {
+  #abortAll(): void {
     this.#outbox.drop()
-    this.#leadership.letGo()
-    this.#proposals.letGo()
-    this.#reads.letGo()
+    this.#leadership.abortAll()
+    this.#proposals.abortAll()
+    this.#reads.abortAll()
   }
 
   /** A leader offers a snapshot. The core gets the message once the whole snapshot is here, or is not needed. */
@@ -472,7 +477,7 @@ export class RaftReplicator implements Replicator {
     const step = (): void => {
       this.#step({ type: 'message', message, clockMs: steadyNow(this.#options.clock) })
     }
-    if (this.#muted) return
+    if (this.#recovering) return
     const { commit } = this.#raft.status
     if (meta.index <= commit || this.#raft.log.term(meta.index) === meta.term) {
       step()
@@ -490,7 +495,7 @@ export class RaftReplicator implements Replicator {
   }
 
   #step(input: Input, payloads: readonly Uint8Array[] = []): void {
-    if (this.#stopped || this.#muted) return
+    if (this.#stopped || this.#recovering) return
     try {
       invariant(!this.#stepping, 'An effect of the Raft core called back into it.')
       this.#stepping = true

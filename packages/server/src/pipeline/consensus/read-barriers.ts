@@ -71,7 +71,7 @@ export class ReadBarriers {
     this.#reads.delete(context)
   }
 
-  letGo(): void {
+  abortAll(): void {
     for (const context of [...this.#reads.keys()]) this.failed(context, undefined)
   }
 }

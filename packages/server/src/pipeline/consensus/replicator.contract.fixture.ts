@@ -153,8 +153,8 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       expect(told).toEqual([leader, ...cluster.followers].map(() => [[newcomer], index, [...learner.addresses]]))
       expect(leader.status().configuration).toEqual({ ...before, learners: [newcomer] })
       leader.appliedUpTo(index)
-      expect(leader.standingAt(index - 1).configuration).toEqual(before)
-      expect(leader.standingAt(index).configuration.learners).toEqual([newcomer])
+      expect(leader.configurationAt(index - 1).configuration).toEqual(before)
+      expect(leader.configurationAt(index).configuration.learners).toEqual([newcomer])
       expect(indexOf(await propose('goes on'))).toBeGreaterThan(index)
     })
 
@@ -184,7 +184,7 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       const kept = await leader.committed(last - 1, 1024)
       expect(kept.map(({ payload }) => utf8ToString(payload))).toEqual(['b', 'c'])
       expect(await codeOf(leader.compactTo(last))).toBe('ERR_INVARIANT')
-      expect(() => leader.standingAt(last - 3)).toThrow(RangeError)
+      expect(() => leader.configurationAt(last - 3)).toThrow(RangeError)
     })
 
     it('gives up waiting for entries when its caller does', async () => {

@@ -27,7 +27,7 @@ import {
 import { type TrailsByGeneration } from '../read/ended-logs.ts'
 import { type EarlierErasures, type ErasedPack } from './earlier-logs.ts'
 import { patternsAtStart } from './erased-leaves.ts'
-import { Overwriting } from './overwriting.ts'
+import { OverwritePass } from './overwrite-pass.ts'
 
 /** Ticks until a step that has to wait is tried again. */
 const waitTicks = 10
@@ -46,13 +46,13 @@ export interface ErasingProgress {
 }
 
 /** Says where the newest erasure stands whose records are gone from the disk. Durable when `write` resolves. */
-export interface ErasureNotes {
+export interface ErasureMarker {
   read(): StoredErasure | undefined
   write(done: StoredErasure): Promise<void>
 }
 
 /** In memory only. */
-export function forgetfulErasureNotes(): ErasureNotes {
+export function inMemoryErasureMarker(): ErasureMarker {
   let current: StoredErasure | undefined
   return {
     read: () => current,
@@ -80,7 +80,7 @@ export interface EraserOptions {
    * @param index - of a snapshot.
    */
   readonly dropLog: (index: number) => Promise<boolean>
-  readonly notes: ErasureNotes
+  readonly marker: ErasureMarker
   readonly logger: Logger
   readonly onFatal: (error: unknown) => void
 }
@@ -91,7 +91,7 @@ export class Eraser {
   #step: ErasingStep | undefined
   #leaves: readonly [number, number] = [0, 0]
   /** A pass that an error has interrupted is finished first, so that new erasures cannot restart it for ever. */
-  #pass: Overwriting | undefined
+  #pass: OverwritePass | undefined
   /** Bodies in the trails are overwritten up to this erasure. */
   #overwritten: { readonly upTo: StoredErasure; readonly earlier: EarlierErasures } | undefined
   /** This log's own files are done up to this erasure. */
@@ -106,9 +106,9 @@ export class Eraser {
   }
 
   get progress(): ErasingProgress {
-    const { applied, notes } = this.#options
+    const { applied, marker } = this.#options
     const { generation } = applied().ledger
-    const done = notes.read()
+    const done = marker.read()
     const isOwn = done !== undefined && (done.generation ?? 0) === generation
     return { done: isOwn ? done.leaf : undefined, step: this.#step, leaves: this.#leaves }
   }
@@ -117,7 +117,7 @@ export class Eraser {
     if (this.#pause > 0) this.#pause--
     if (this.#working !== undefined || this.#stopped || this.#pause > 0) return
     const newest = newestFor(this.#options.applied().ledger)
-    if (newest === undefined || !isBehind(newest, this.#options.notes.read())) return
+    if (newest === undefined || !isBehind(newest, this.#options.marker.read())) return
     this.#pause = waitTicks
     this.#working = this.#erase(this.#pass?.upTo ?? newest)
       .catch((error: unknown) => {
@@ -139,7 +139,7 @@ export class Eraser {
 
   /** Goes on as far as it can. */
   async #erase(newest: StoredErasure): Promise<void> {
-    const { applied, olderTrails, publishedSize, notes, logger } = this.#options
+    const { applied, olderTrails, publishedSize, marker, logger } = this.#options
     this.#step = 'checkpoint'
     if (publishedSize() <= newest.leaf) return
     this.#step = 'trail'
@@ -161,7 +161,7 @@ export class Eraser {
     }
     this.#step = 'earlier logs'
     if ((await olderTrails().forget?.(this.#overwritten.earlier)) === false) return
-    await notes.write(newest)
+    await marker.write(newest)
     this.#step = undefined
     this.#pause = 0
     logger.info({ leaf: newest.leaf }, 'erased records are gone from this disk')
@@ -227,9 +227,9 @@ export class Eraser {
 
   /** @returns what is erased in earlier logs. */
   async #overwrite(upTo: StoredErasure): Promise<ErasedPack[]> {
-    const { applied, olderTrails, notes } = this.#options
+    const { applied, olderTrails, marker } = this.#options
     const { ledger, trail, state } = applied()
-    const done = notes.read()
+    const done = marker.read()
     const isFirst = done === undefined || (done.generation ?? 0) !== ledger.generation
     const older = [...olderTrails().keys()].flatMap((generation) => {
       const found = olderTrails().get(generation)
@@ -239,7 +239,7 @@ export class Eraser {
     const own = { generation: ledger.generation, trail, end: upTo.leaf + 1, erasuresFrom: isFirst ? 0 : done.leaf }
     const trails = [own, ...older]
     if (this.#pass?.isFor(trails) !== true) {
-      this.#pass = new Overwriting(upTo, trails, isFirst ? await patternsAtStart(state, ledger) : [])
+      this.#pass = new OverwritePass(upTo, trails, isFirst ? await patternsAtStart(state, ledger) : [])
     }
     const pass = this.#pass
     do this.#leaves = pass.leaves

@@ -38,7 +38,7 @@ export interface SweptLog {
   /** The trail is that of an earlier log, whose last pack never fills. */
   readonly isEnded?: boolean
   readonly replica: { status(): { readonly publishedSize: number } }
-  readonly ownSnapshots: { readonly oldestTreeSize: number; wish(): Promise<boolean> }
+  readonly ownSnapshots: { readonly oldestTreeSize: number; request(): Promise<boolean> }
 }
 
 export interface RetentionSweepOptions {
@@ -79,7 +79,7 @@ export class RetentionSweep {
   /** Log time of the last round. */
   #roundAt = 0
   /** Log time of the last wish for a snapshot. */
-  #wishedAt: number
+  #requestedAt: number
   #working: Promise<void> | undefined
   #pause = 0
   #stopped = false
@@ -87,7 +87,7 @@ export class RetentionSweep {
   constructor(log: SweptLog, options: RetentionSweepOptions) {
     this.#log = log
     this.#options = options
-    this.#wishedAt = log.ledger.logTime
+    this.#requestedAt = log.ledger.logTime
   }
 
   /** Does the next step, if there is one. */
@@ -134,7 +134,7 @@ export class RetentionSweep {
       this.#round = [...this.#kept.keys()]
     }
     if (this.#round.length > 0) return this.#look(this.#round.slice(0, packsAtOnce), true)
-    return this.#isSnapshotDue(keepMs) ? this.#wish() : undefined
+    return this.#isSnapshotDue(keepMs) ? this.#requestSnapshot() : undefined
   }
 
   #beginAnew(): void {
@@ -162,11 +162,11 @@ export class RetentionSweep {
   #isSnapshotDue(keepMs: number): boolean {
     const { treeSize, logTime } = this.#log.ledger
     if (this.#log.isEnded === true) return false
-    return treeSize >= (this.#end + 2) * packLeaves && logTime > this.#wishedAt + waitMs(keepMs)
+    return treeSize >= (this.#end + 2) * packLeaves && logTime > this.#requestedAt + waitMs(keepMs)
   }
 
-  async #wish(): Promise<void> {
-    if (await this.#log.ownSnapshots.wish()) this.#wishedAt = this.#log.ledger.logTime
+  async #requestSnapshot(): Promise<void> {
+    if (await this.#log.ownSnapshots.request()) this.#requestedAt = this.#log.ledger.logTime
   }
 
   async #look(numbers: readonly number[], isRound: boolean): Promise<void> {

@@ -12,7 +12,7 @@ async function loseRecords(node: MemoryNode): Promise<void> {
   node.loseLastRecords()
   await node.start()
   const isCertain = (): boolean =>
-    node.groups.members.length === 2 && node.groups.members.every(({ replicator }) => !replicator.isMuted)
+    node.groups.members.length === 2 && node.groups.members.every(({ replicator }) => !replicator.isRecovering)
   await until(isCertain, 'the others have settled the doubt')
 }
 
@@ -53,7 +53,7 @@ test('a node that may not write its damaged log stays up although a group is to 
   third.loseLastRecords()
 
   await third.start('alertAndContinue')
-  expect(third.groups.root.replicator.isMuted).toBe(true)
+  expect(third.groups.root.replicator.isRecovering).toBe(true)
   await many.write(writer, 'meanwhile')
   expect(third.groups.root.ledger.successors, 'it would begin').toHaveLength(1)
   expect([third.faults, third.begun.length, third.group]).toEqual([[], 1, undefined])

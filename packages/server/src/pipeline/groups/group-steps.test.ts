@@ -44,7 +44,7 @@ function stepOf(view: Partial<NodeView>): string {
     selfId: toHex(idOf('r1')),
     entries: [],
     running: nothing,
-    arriving: nothing,
+    joining: nothing,
     left: nothing,
     lacking: nothing,
   }
@@ -53,7 +53,7 @@ function stepOf(view: Partial<NodeView>): string {
     const from = step.before.map(({ ledger }) => ledger.origin).join(' and ')
     return `begin ${step.successor.group[0]} after ${from}`
   }
-  return step?.type === 'arrive' ? `take ${step.entry.number}` : (step?.type ?? 'none')
+  return step?.type === 'join' ? `take ${step.entry.number}` : (step?.type ?? 'none')
 }
 
 const all = ['r1', 'r2', 'r3']
@@ -68,7 +68,7 @@ describe('the next step of a node', () => {
     expect(stepOf({ running: new Map([log(0, [ended], 9)]) })).toBe('wait')
     expect(stepOf({ running: new Map([log(0, [successor(1, others, 0)])]) })).toBe('none')
     expect(stepOf({ running: new Map([...first, log(1)]) })).toBe('none')
-    expect(stepOf({ running: first, arriving: new Set([nameOf(1)]) })).toBe('none')
+    expect(stepOf({ running: first, joining: new Set([nameOf(1)]) })).toBe('none')
   })
 
   it('begins the successor of two logs from both', () => {

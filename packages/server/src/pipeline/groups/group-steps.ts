@@ -24,7 +24,7 @@ export interface NodeView<Log extends RunningLog = RunningLog> {
   /** The root log is the first. */
   readonly running: ReadonlyMap<string, Log>
   /** Groups whose state comes from the others now. */
-  readonly arriving: { has(group: string): boolean }
+  readonly joining: { has(group: string): boolean }
   /** Groups that this node has left, with the number of the newest order that it knew then. */
   readonly left: ReadonlyMap<string, number>
   /** Groups that cannot begin here, because data are missing. */
@@ -34,7 +34,7 @@ export interface NodeView<Log extends RunningLog = RunningLog> {
 export type GroupStep<Log> =
   /** `before`: the logs that the group goes on from. */
   | { readonly type: 'begin'; readonly successor: Successor; readonly before: readonly Log[] }
-  | { readonly type: 'arrive'; readonly entry: GroupEntry }
+  | { readonly type: 'join'; readonly entry: GroupEntry }
   /** A group begins as soon as the ends of the logs before it are published. */
   | { readonly type: 'wait' }
 
@@ -59,7 +59,7 @@ export function nextStep<Log extends RunningLog>(view: NodeView<Log>): GroupStep
       !isHere(view, each.group) &&
       comes(view, each),
   )
-  if (entry !== undefined) return { type: 'arrive', entry }
+  if (entry !== undefined) return { type: 'join', entry }
   return isWaiting ? { type: 'wait' } : undefined
 }
 
@@ -90,8 +90,8 @@ function logsBefore<Log extends RunningLog>(
   return before.length === predecessors.length ? before : undefined
 }
 
-const isHere = ({ running, arriving }: NodeView, group: Uint8Array): boolean =>
-  running.has(toHex(group)) || arriving.has(toHex(group))
+const isHere = ({ running, joining }: NodeView, group: Uint8Array): boolean =>
+  running.has(toHex(group)) || joining.has(toHex(group))
 
 /** Whether this node is to take a group from the others. Only a later order brings a node back that has left. */
 function comes(view: NodeView, entry: GroupEntry): boolean {
@@ -105,7 +105,7 @@ function willEndHere(view: NodeView, group: Uint8Array): boolean {
   const before = view.entries.filter(({ successors = [] }) => successors.some((next) => equalBytes(next, group)))
   return before.some((entry) => {
     const name = toHex(entry.group)
-    if (view.arriving.has(name)) return true
+    if (view.joining.has(name)) return true
     const log = view.running.get(name)
     if (log === undefined) {
       const begins = takesPart(view, entry) && !view.left.has(name) && !view.lacking.has(name)

@@ -3,10 +3,10 @@ import { type GroupEntry } from '@cipherlog/format'
 import { type Ledger, type Successor } from '@cipherlog/machine'
 import { type ReplicaAddress } from '../../replicator.ts'
 import { type KnownTree, type TrailSource, type TrailStore } from '@cipherlog/storage'
-import { type ArrivingMember } from './joining-member.ts'
+import { type JoiningMember } from './joining-member.ts'
 import { type GroupMember } from '../group-member.ts'
 import { type OlderTrails } from '../repair/older-trails.ts'
-import { type TidyNotes } from './range-cleanup.ts'
+import { type CleanupMarkers } from './range-cleanup.ts'
 
 /** The groups of which this node has something. */
 export interface KnownGroups {
@@ -25,7 +25,7 @@ export interface LeftGroup {
 }
 
 /** A group whose state comes from its members. */
-export interface ComingGroup extends Pick<GroupEntry, 'group' | 'members'> {
+export interface GroupToJoin extends Pick<GroupEntry, 'group' | 'members'> {
   /** Where the nodes of the cluster are. */
   readonly addresses: readonly ReplicaAddress[]
   /** Of the root log. */
@@ -33,7 +33,7 @@ export interface ComingGroup extends Pick<GroupEntry, 'group' | 'members'> {
 }
 
 /** The data of groups on this node. */
-export interface GroupPlaces {
+export interface GroupStores {
   /** The node's log is damaged and may not be written. So what is here is opened, and no group begins, comes or goes. */
   readonly readOnly?: boolean
   /** To be called once, before anything else. Ends what a crash has interrupted. */
@@ -48,7 +48,7 @@ export interface GroupPlaces {
    * Opens a replica without state, and takes a snapshot of the group. A group that this node had left counts as lacking
    * from now on.
    */
-  arrive(group: ComingGroup): Promise<ArrivingMember>
+  join(group: GroupToJoin): Promise<JoiningMember>
   /**
    * Opens the replica of a group.
    * @param olderTrails - of the logs before it. More may be added later.
@@ -63,7 +63,7 @@ export interface GroupPlaces {
   clear(group: Uint8Array): Promise<void>
   readonly trails: KeptTrailFiles
   /** Default: each run looks for data of other groups in all states. */
-  readonly tidy?: TidyNotes
+  readonly cleanupMarkers?: CleanupMarkers
 }
 
 /** Trails of logs that have no replica here. */

@@ -17,7 +17,7 @@ import { toPeerHeader, toRaftMessage } from '../consensus/peer-messages.ts'
 import { RaftReplicator } from '../consensus/raft-replicator.ts'
 import { readRaftState } from '../consensus/raft-state.ts'
 import { type GroupMemberOptions } from '../group-member.ts'
-import { type ComingGroup } from './group-stores.ts'
+import { type GroupToJoin } from './group-stores.ts'
 import { type GroupEndpoint, type GroupHeader } from './group-router.ts'
 import { Members } from '../membership/members.ts'
 import { SnapshotInstaller } from '../snapshots/snapshot-installer.ts'
@@ -40,10 +40,10 @@ interface Parts extends Pick<GroupMemberOptions, 'send' | 'onFatal'> {
   readonly installer: SnapshotInstaller
   readonly receiver: SnapshotReceiver
   readonly applied: () => AppliedState
-  readonly arrived: Promise<void>
+  readonly joined: Promise<void>
 }
 
-export class ArrivingMember implements GroupEndpoint {
+export class JoiningMember implements GroupEndpoint {
   readonly #parts: Parts
   #installing: Promise<void> | undefined
   #ticks = 0
@@ -53,15 +53,15 @@ export class ArrivingMember implements GroupEndpoint {
   }
 
   /** Resolves once the state, the trail and the beginning of the log are durable. */
-  get arrived(): Promise<void> {
-    return this.#parts.arrived
+  get joined(): Promise<void> {
+    return this.#parts.joined
   }
 
   /** @param options - as for the member that goes on after it. Its stores are empty, but for an earlier attempt. */
   static async open(
     options: GroupMemberOptions,
-    { group, members: { members }, addresses, root }: ComingGroup,
-  ): Promise<ArrivingMember> {
+    { group, members: { members }, addresses, root }: GroupToJoin,
+  ): Promise<JoiningMember> {
     const { stores, keys, raft, clock, logger, send, connected, memberObserver, onFatal } = options
     const { wal, contents } = stores
     const isInDoubt = contents.doubt !== undefined || stores.readOnly === true
@@ -88,8 +88,8 @@ export class ArrivingMember implements GroupEndpoint {
     })
     // Files of an earlier trail stay as they are: the new one takes from them what fits.
     let applied: AppliedState = { state: stores.state, trail: await openMemoryTrail(0), ledger: root }
-    let arrive = (): void => {}
-    const arrived = new Promise<void>((resolve) => (arrive = resolve))
+    let onJoined = (): void => {}
+    const joined = new Promise<void>((resolve) => (onJoined = resolve))
     const known = new Members({ selfId, replicator, addresses, connected, logger })
     const installer = new SnapshotInstaller({
       ...options,
@@ -107,7 +107,7 @@ export class ArrivingMember implements GroupEndpoint {
       enter: (next) => {
         applied = next
       },
-      begin: () => Promise.resolve(arrive()),
+      begin: () => Promise.resolve(onJoined()),
     })
     /**
      * The members that the directory names now confirm a snapshot. Those of its own time may all have left: a group without
@@ -124,8 +124,8 @@ export class ArrivingMember implements GroupEndpoint {
       installed: (offer) => installer.installed(offer),
     }
     replicator.onSnapshotOffer(receiver)
-    return new ArrivingMember({
-      ...{ selfId, receiver, group, members: known, isInDoubt, replicator, installer, arrived, send, onFatal },
+    return new JoiningMember({
+      ...{ selfId, receiver, group, members: known, isInDoubt, replicator, installer, joined, send, onFatal },
       applied: () => applied,
     })
   }

@@ -9,7 +9,7 @@ import { type GroupAnswer } from './group-questions.ts'
 import { type GroupEndpoint, type GroupHeader } from './group-router.ts'
 import { fetchedTrail, type TrailHolders } from '../read/fetched-trail.ts'
 import { TrailExchange, type TrailExchangeOptions } from '../repair/trail-exchange.ts'
-import { TrailFilling } from '../repair/trail-filling.ts'
+import { Backfill } from '../repair/backfill.ts'
 
 /** What ends a fetch from one peer, so that another is asked. */
 const faultsOfSource = ['ERR_TRAIL_BACKFILL', 'ERR_SNAPSHOT_TRAIL', 'ERR_UNAVAILABLE']
@@ -27,7 +27,7 @@ export interface KeptTrailOptions {
 export class KeptTrail implements GroupEndpoint {
   readonly #options: KeptTrailOptions
   readonly #exchange: TrailExchange
-  readonly #filling: TrailFilling
+  readonly #backfill: Backfill
   #store: TrailStore | undefined
   #beginning: Promise<void> | undefined
   #stopped = false
@@ -49,7 +49,7 @@ export class KeptTrail implements GroupEndpoint {
       source: (peer) => this.#exchange.source(peer),
     }
     this.trail = fetchedTrail(() => this.#store!, holders)
-    this.#filling = new TrailFilling({
+    this.#backfill = new Backfill({
       ...options,
       ...holders,
       trail: () => this.#store!,
@@ -104,7 +104,7 @@ export class KeptTrail implements GroupEndpoint {
 
   tick(): void {
     this.#exchange.tick()
-    if (this.#store !== undefined) this.#filling.tick()
+    if (this.#store !== undefined) this.#backfill.tick()
   }
 
   receive(from: string, header: GroupHeader, bodies: Uint8Array): void {
@@ -116,11 +116,11 @@ export class KeptTrail implements GroupEndpoint {
   /** Resolves when the files are closed. */
   async stop(): Promise<void> {
     this.#stopped = true
-    this.#filling.stop()
+    this.#backfill.stop()
     this.#exchange.stop()
     await this.#beginning
     if (this.#store === undefined) return
     await this.#store.close()
-    await this.#filling.idle()
+    await this.#backfill.idle()
   }
 }

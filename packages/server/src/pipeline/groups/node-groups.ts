@@ -10,7 +10,7 @@ import { type Readiness } from '../../node-api.ts'
 import { readinessOf, type Problem } from '../../problem.ts'
 import { type GroupMember } from '../group-member.ts'
 import { type GroupHeader, type GroupRouter } from './group-router.ts'
-import { RootRecording, type CheckpointFrame } from '../root/root-recording.ts'
+import { CheckpointRecorder, type CheckpointFrame } from '../root/checkpoint-recorder.ts'
 import { RetentionSweeps } from '../erase/retention-sweeps.ts'
 import { LogLength, type LogLengthOptions } from '../snapshots/log-length.ts'
 import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './running-groups.ts'
@@ -29,14 +29,14 @@ export interface NodeGroupsOptions
 export class NodeGroups {
   readonly #options: NodeGroupsOptions
   readonly #running: RunningGroups
-  readonly #recording: RootRecording
+  readonly #recording: CheckpointRecorder
   readonly #logLength: LogLength
   readonly #sweeps = new Map<GroupMember, RetentionSweeps>()
 
   constructor(options: NodeGroupsOptions) {
     this.#options = options
     this.#running = new RunningGroups(options)
-    this.#recording = new RootRecording({ ...options, find: (group) => this.find(group) })
+    this.#recording = new CheckpointRecorder({ ...options, find: (group) => this.find(group) })
     this.#logLength = new LogLength({ ...options, members: () => this.members })
   }
 

@@ -195,9 +195,9 @@ export class NodeTrails {
 
   /**
    * Begins the trails that are missing here, and deletes those that only others need. No log may be opened meanwhile.
-   * @param arriving - groups whose replica takes its state and trail from others now, by their ids in hex.
+   * @param joining - groups whose replica takes its state and trail from others now, by their ids in hex.
    */
-  look(arriving: { has(group: string): boolean }): void {
+  look(joining: { has(group: string): boolean }): void {
     const { running, entries, questions, nodes, clock } = this.#options
     if (clock.monotonic() < this.#lookAt) return
     this.#lookAt = clock.monotonic() + lookMs
@@ -207,7 +207,7 @@ export class NodeTrails {
     for (const entry of entries()) {
       const { group, recorded } = entry
       const name = toHex(group)
-      if (here.has(name) || arriving.has(name) || recorded === undefined) continue
+      if (here.has(name) || joining.has(name) || recorded === undefined) continue
       if (needed.has(name)) {
         const kept = this.#keptOf(group)
         if (kept.size >= recorded.treeSize && kept.trailFrom === 0) continue

@@ -1,6 +1,6 @@
 import { silentLogger, toHex } from '@cipherlog/core'
 import { describe, expect, it, vi } from 'vitest'
-import { StrayDataOfLogs } from './range-cleanup.ts'
+import { RangeCleanup } from './range-cleanup.ts'
 
 /** @param keys - of other groups in its state, on the disk. */
 function logWith(keys: number) {
@@ -10,25 +10,25 @@ function logWith(keys: number) {
     ledger: { group, hasEnded: false },
     disk,
     snapshotIndex: 1,
-    deleteStrayData: vi.fn(() => Promise.resolve(disk.keys)),
+    cleanUpState: vi.fn(() => Promise.resolve(disk.keys)),
     fail: (error: unknown): void => expect.fail(String(error)),
   }
 }
 
 describe('the search for data of other groups', () => {
   const noted = new Set<string>()
-  const notes = {
+  const markers = {
     has: (group: Uint8Array) => Promise.resolve(noted.has(toHex(group))),
     add: (group: Uint8Array) => Promise.resolve(void noted.add(toHex(group))),
   }
   async function run(log: ReturnType<typeof logWith>, isStopped = false): Promise<number> {
-    log.deleteStrayData.mockClear()
-    const tidying = new StrayDataOfLogs<typeof log>({ logger: silentLogger, notes, stopped: () => isStopped })
+    log.cleanUpState.mockClear()
+    const tidying = new RangeCleanup<typeof log>({ logger: silentLogger, markers, stopped: () => isStopped })
     for (let i = 0; i < 3; i++) {
       tidying.tick([log], () => false)
       await new Promise((resolve) => setImmediate(resolve))
     }
-    return log.deleteStrayData.mock.calls.length
+    return log.cleanUpState.mock.calls.length
   }
 
   it('ends for ever with the first run that finds none', async () => {
@@ -46,13 +46,13 @@ describe('the search for data of other groups', () => {
 
   it('goes on after each snapshot, for what the log time has made void', async () => {
     const log = logWith(0)
-    const tidying = new StrayDataOfLogs<typeof log>({ logger: silentLogger, notes: undefined, stopped: () => false })
+    const tidying = new RangeCleanup<typeof log>({ logger: silentLogger, markers: undefined, stopped: () => false })
     const calls: number[] = []
     for (const snapshotIndex of [0, 1, 1, 5, 5, 9]) {
       log.snapshotIndex = snapshotIndex
       tidying.tick([log], () => false)
       await new Promise((resolve) => setImmediate(resolve))
-      calls.push(log.deleteStrayData.mock.calls.length)
+      calls.push(log.cleanUpState.mock.calls.length)
     }
     expect(calls).toEqual([0, 1, 1, 2, 2, 3])
   })

@@ -13,7 +13,7 @@ const keysMax = 1_000
 /** Time between two deletions, so that clients notice nothing. */
 const pauseMs = 100
 
-export interface StrayDataOptions {
+export interface StateCleanupOptions {
   readonly ledger: Pick<Ledger, 'outOfRangeKeys' | 'deleteExpired'>
   readonly state: Pick<StateStore, 'delete' | 'takeOver'>
   /** Writes the state soon. */
@@ -24,7 +24,7 @@ export interface StrayDataOptions {
 }
 
 /** Resolves with the number of deleted keys, once there are no others or the log has stopped. */
-export async function deleteStrayData({ ledger, state, persist, clock, stopped }: StrayDataOptions): Promise<number> {
+export async function cleanUpState({ ledger, state, persist, clock, stopped }: StateCleanupOptions): Promise<number> {
   let deleted = 0
   const rest = async (): Promise<void> => {
     if (++deleted % keysMax !== 0) return
@@ -51,26 +51,26 @@ export async function deleteStrayData({ ledger, state, persist, clock, stopped }
 }
 
 /** A log whose state may hold data of other groups. */
-interface TidyLog {
+interface CleanedLog {
   readonly ledger: Pick<Ledger, 'group' | 'hasEnded'>
   /** Entry up to which the newest snapshot reaches; 0 if there is none. */
   readonly snapshotIndex: number
   /** Resolves with the number of deleted keys. */
-  deleteStrayData(): Promise<number>
+  cleanUpState(): Promise<number>
   fail(error: unknown): void
 }
 
 /** Notes of groups whose state has no data of others, for ever. Looking for them reads all keys. */
-export interface TidyNotes {
+export interface CleanupMarkers {
   has(group: Uint8Array): Promise<boolean>
   /** Durable when it resolves. */
   add(group: Uint8Array): Promise<void>
 }
 
-export interface StrayDataOfLogsOptions {
+export interface RangeCleanupOptions {
   readonly logger: Logger
   /** Default: each run looks again. */
-  readonly notes: TidyNotes | undefined
+  readonly markers: CleanupMarkers | undefined
   /** The node stops, so a log may not have been read to its end. */
   readonly stopped: () => boolean
 }
@@ -79,13 +79,13 @@ export interface StrayDataOfLogsOptions {
  * Does this for the states of a node's logs, one after the other: once in each run, and after each snapshot, which has left out
  * what the log time has made void.
  */
-export class StrayDataOfLogs<Log extends TidyLog> {
-  readonly #options: StrayDataOfLogsOptions
+export class RangeCleanup<Log extends CleanedLog> {
+  readonly #options: RangeCleanupOptions
   /** What there was to do then. */
-  readonly #tidied = new WeakMap<Log, string>()
+  readonly #cleaned = new WeakMap<Log, string>()
   #isWorking = false
 
-  constructor(options: StrayDataOfLogsOptions) {
+  constructor(options: RangeCleanupOptions) {
     this.#options = options
   }
 
@@ -97,26 +97,26 @@ export class StrayDataOfLogs<Log extends TidyLog> {
       const { group, hasEnded } = ledger
       // A group makes a snapshot when it begins, and its replica goes when it has ended. The root log goes on without its data.
       if ((hasEnded || snapshotIndex === 0) && !equalBytes(group, group0)) continue
-      const [tidied, due] = [this.#tidied.get(log), `${snapshotIndex} ${hasEnded}`]
-      if (tidied === due || mayBegin(log)) continue
+      const [cleaned, due] = [this.#cleaned.get(log), `${snapshotIndex} ${hasEnded}`]
+      if (cleaned === due || mayBegin(log)) continue
       this.#isWorking = true
-      this.#tidy(log, tidied === undefined)
+      this.#clean(log, cleaned === undefined)
         .catch((error: unknown) => log.fail(error))
         .finally(() => {
           this.#isWorking = false
-          this.#tidied.set(log, due)
+          this.#cleaned.set(log, due)
         })
       return
     }
   }
 
-  async #tidy(log: Log, isFirst: boolean): Promise<void> {
-    const { logger, notes, stopped } = this.#options
+  async #clean(log: Log, isFirst: boolean): Promise<void> {
+    const { logger, markers, stopped } = this.#options
     const { group } = log.ledger
-    if (isFirst && (await notes?.has(group)) === true) return
-    const keys = await log.deleteStrayData()
+    if (isFirst && (await markers?.has(group)) === true) return
+    const keys = await log.cleanUpState()
     if (keys > 0) logger.info({ group: toHex(group), keys }, 'void data and those of other groups were deleted')
     // Deletions are durable only with the next batch. So the next run looks once more.
-    else if (isFirst && !stopped()) await notes?.add(group)
+    else if (isFirst && !stopped()) await markers?.add(group)
   }
 }

@@ -1,23 +1,23 @@
 /**
  * The logs of which this node has a replica: the root log, and each group in which the directory gives the node a part. It
  * begins the successors of ended logs from a copy of their state, takes other groups from their members (group-steps.ts), and
- * leaves those that have other members in its place or have ended (ended-replicas.ts).
+ * leaves those that have other members in its place or have ended (ended-group.ts).
  */
 import { emptyBytes, equalBytes, errorCode, fromHex, Semaphore, toHex, type Clock, type Logger } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
 import { type Successor } from '@cipherlog/machine'
-import { type ArrivingMember } from './joining-member.ts'
-import { mayGo } from './ended-replicas.ts'
+import { type JoiningMember } from './joining-member.ts'
+import { mayLeave } from './ended-group.ts'
 import { type ErasureFrame } from '../erase/earlier-logs.ts'
 import { type GroupMember } from '../group-member.ts'
-import { type GroupPlaces } from './group-stores.ts'
+import { type GroupStores } from './group-stores.ts'
 import { GroupQuestions, type GroupAnswer, type GroupQuestion } from './group-questions.ts'
 import { type GroupRouter } from './group-router.ts'
 import { isExchanged, isToCome, mayBegin, nextStep, type NodeView } from './group-steps.ts'
 import { NodeTrails } from './node-trails.ts'
 import { type TrailStore, type Wal } from '@cipherlog/storage'
 import { type TrailPiece, type TrailRequest } from '../repair/trail-exchange.ts'
-import { StrayDataOfLogs } from './range-cleanup.ts'
+import { RangeCleanup } from './range-cleanup.ts'
 
 /** Time until the node looks again whether it has still its part in each group. */
 const lookMs = 1_000
@@ -32,7 +32,7 @@ export interface RunningGroupsOptions {
   /** Peer id of this replica, in hex. */
   readonly selfId: string
   readonly root: GroupMember
-  readonly places: GroupPlaces
+  readonly stores: GroupStores
   readonly router: Pick<GroupRouter, 'add'>
   readonly connected: (peerId: string) => boolean
   /** @returns false if the frame was dropped. */
@@ -47,16 +47,16 @@ export class RunningGroups {
   readonly #options: RunningGroupsOptions
   /** The root log's comes first, then the others by generation. */
   #members: ReadonlyMap<string, GroupMember> = new Map()
-  readonly #arriving = new Map<string, ArrivingMember>()
+  readonly #joining = new Map<string, JoiningMember>()
   /** Groups whose state has come from the others, and that can be opened. */
-  readonly #arrived = new Set<Uint8Array>()
+  readonly #joined = new Set<Uint8Array>()
   readonly #left = new Map<string, number>()
   readonly #lacking = new Set<string>()
   /** Ends the frames to a member. */
   readonly #routes = new Map<string, () => void>()
   readonly #questions: GroupQuestions
   readonly #trails: NodeTrails
-  readonly #strayData: StrayDataOfLogs<GroupMember>
+  readonly #cleanup: RangeCleanup<GroupMember>
   #work: Promise<void> | undefined
   #isKnown = false
   #looked = { changes: '', until: 0 }
@@ -67,16 +67,20 @@ export class RunningGroups {
   constructor(options: RunningGroupsOptions) {
     this.#options = options
     this.#questions = new GroupQuestions(options)
-    this.#strayData = new StrayDataOfLogs({ ...options, notes: options.places.tidy, stopped: () => this.#stopped })
+    this.#cleanup = new RangeCleanup({
+      ...options,
+      markers: options.stores.cleanupMarkers,
+      stopped: () => this.#stopped,
+    })
     this.#trails = new NodeTrails({
       ...options,
-      files: options.places.trails,
+      files: options.stores.trails,
       questions: this.#questions,
       running: () => this.members,
       find: (group) => this.#members.get(group),
       entries: () => this.#view.entries,
       nodes: () => this.#nodes(),
-      canPurge: () => this.#isKnown && options.places.readOnly !== true,
+      canPurge: () => this.#isKnown && options.stores.readOnly !== true,
     })
     this.#add(options.root)
   }
@@ -102,7 +106,7 @@ export class RunningGroups {
       selfId,
       entries: root.ledger.directory?.entries ?? [],
       running: this.#members,
-      arriving: this.#arriving,
+      joining: this.#joining,
       left: this.#left,
       lacking: this.#lacking,
     }
@@ -130,9 +134,9 @@ export class RunningGroups {
     if (this.#stopped) return
     this.#trails.tick()
     // A log that is about to be opened has the same files as a trail without a replica.
-    if (this.#isKnown && this.#work === undefined && this.#arrived.size === 0) this.#trails.look(this.#arriving)
+    if (this.#isKnown && this.#work === undefined && this.#joined.size === 0) this.#trails.look(this.#joining)
     const view = this.#view
-    this.#strayData.tick(this.#members.values(), (member) => this.#isNeeded(view, member))
+    this.#cleanup.tick(this.#members.values(), (member) => this.#isNeeded(view, member))
     if (this.#work === undefined && this.#isDue()) void this.openAll()
   }
 
@@ -147,7 +151,7 @@ export class RunningGroups {
       if (isDue || !member.replicator.isAsleep) member.tick()
       else member.replicator.tick()
     }
-    for (const arriving of this.#arriving.values()) arriving.tick()
+    for (const joining of this.#joining.values()) joining.tick()
   }
 
   /** Whether a group may still begin here with the data of a log. */
@@ -164,7 +168,7 @@ export class RunningGroups {
     let changes = `${root.ledger.treeSize}`
     for (const { ledger } of this.#members.values()) changes += ledger.successors.length
     const now = clock.monotonic()
-    if (this.#arrived.size === 0 && changes === this.#looked.changes && now < this.#looked.until) return false
+    if (this.#joined.size === 0 && changes === this.#looked.changes && now < this.#looked.until) return false
     this.#looked = { changes, until: now + lookMs }
     return true
   }
@@ -183,15 +187,15 @@ export class RunningGroups {
 
   async #openAll(): Promise<void> {
     if (!this.#isKnown) await this.#openKnown()
-    if (this.#options.places.readOnly === true) return
-    for (const group of this.#arrived) await this.#open(group)
+    if (this.#options.stores.readOnly === true) return
+    for (const group of this.#joined) await this.#open(group)
     await this.#leaveMoved()
     while (!this.#stopped) {
       const beginning = this.#beginAll()
       await allOf(beginning)
       if (beginning.length > 0) continue
       const step = nextStep(this.#view)
-      if (step?.type === 'arrive') await this.#arrive(step.entry)
+      if (step?.type === 'join') await this.#join(step.entry)
       else {
         if (step !== undefined) this.#looked.until = 0
         return
@@ -203,8 +207,8 @@ export class RunningGroups {
   #beginAll(): Promise<void>[] {
     const beginning = new Map<string, Promise<void>>()
     while (beginning.size < opensAtOnceMax) {
-      const arriving = { has: (group: string) => this.#arriving.has(group) || beginning.has(group) }
-      const step = nextStep({ ...this.#view, arriving })
+      const joining = { has: (group: string) => this.#joining.has(group) || beginning.has(group) }
+      const step = nextStep({ ...this.#view, joining })
       if (step?.type !== 'begin') break
       beginning.set(toHex(step.successor.group), this.#begin(step.successor, step.before))
     }
@@ -213,7 +217,7 @@ export class RunningGroups {
 
   /** Opens what earlier runs have left here. */
   async #openKnown(): Promise<void> {
-    const { whole, lacking, left } = await this.#options.places.known()
+    const { whole, lacking, left } = await this.#options.stores.known()
     for (const group of lacking) this.#lacking.add(toHex(group))
     for (const { group, order } of left) this.#left.set(toHex(group), order)
     for (const group of [...lacking, ...left.map((each) => each.group)]) await this.#trails.keep(group)
@@ -223,9 +227,9 @@ export class RunningGroups {
   }
 
   async #open(group: Uint8Array): Promise<void> {
-    const { places, connected } = this.#options
-    const member = await places.open(group, this.#trails.before(group))
-    this.#arrived.delete(group)
+    const { stores, connected } = this.#options
+    const member = await stores.open(group, this.#trails.before(group))
+    this.#joined.delete(group)
     this.#lacking.delete(toHex(group))
     this.#add(member)
     if (this.#stopped) return
@@ -236,7 +240,7 @@ export class RunningGroups {
 
   async #begin(successor: Successor, before: readonly GroupMember[]): Promise<void> {
     try {
-      await this.#options.places.begin(successor, before)
+      await this.#options.stores.begin(successor, before)
     } catch (error) {
       if (errorCode(error) !== 'ERR_GROUP_STATE') throw error
       this.#lacking.add(toHex(successor.group))
@@ -246,23 +250,23 @@ export class RunningGroups {
   }
 
   /** Takes the state of a group from its members. */
-  async #arrive({ group, members }: GroupEntry): Promise<void> {
-    const { places, router, root, onFatal } = this.#options
+  async #join({ group, members }: GroupEntry): Promise<void> {
+    const { stores, router, root, onFatal } = this.#options
     const name = toHex(group)
     await this.#trails.release(group)
-    const arriving = await places.arrive({ group, members, addresses: [...root.addresses.values()], root: root.ledger })
+    const joining = await stores.join({ group, members, addresses: [...root.addresses.values()], root: root.ledger })
     this.#left.delete(name)
     this.#lacking.add(name)
-    const leave = router.add(group, arriving)
+    const leave = router.add(group, joining)
     this.#routes.set(name, leave)
-    this.#arriving.set(name, arriving)
+    this.#joining.set(name, joining)
     const goOn = async (): Promise<void> => {
-      await arriving.arrived
+      await joining.joined
       leave()
-      if (this.#stopped || this.#arriving.get(name) !== arriving) return
-      await arriving.stop()
-      this.#arriving.delete(name)
-      this.#arrived.add(group)
+      if (this.#stopped || this.#joining.get(name) !== joining) return
+      await joining.stop()
+      this.#joining.delete(name)
+      this.#joined.add(group)
     }
     goOn().catch(onFatal)
   }
@@ -270,7 +274,7 @@ export class RunningGroups {
   /** Leaves the groups that the directory gives to other nodes, once their members have this one no more. */
   async #leaveMoved(): Promise<void> {
     const { root } = this.#options
-    for (const name of [...this.#members.keys(), ...this.#arriving.keys()].slice(1)) {
+    for (const name of [...this.#members.keys(), ...this.#joining.keys()].slice(1)) {
       // The note names the newest order that the directory shows. An open batch can have a later one that brings the node back.
       if (root.ledger.openLeaves > 0) return
       const view = this.#view
@@ -280,13 +284,13 @@ export class RunningGroups {
       // Operators have begun the group anew: no order has ended it.
       const isLost = entry.successors !== undefined && entry.order === undefined
       const member = this.#members.get(name)
-      if (member !== undefined && this.#mayGo(view, member, entry)) {
+      if (member !== undefined && this.#mayLeave(view, member, entry)) {
         await this.#leave(group, member)
         continue
       }
       if (!isLost && !isExchanged(view, group)) continue
-      const arriving = this.#arriving.get(name)
-      if (arriving !== undefined) await this.#leave(group, arriving)
+      const joining = this.#joining.get(name)
+      if (joining !== undefined) await this.#leave(group, joining)
       else if (member !== undefined && (isLost || this.#isRemoved(member, entry))) {
         await this.#leave(group, member)
         // Only its members learn what a group erases in its own log, so this cannot wait for an erasure.
@@ -296,9 +300,9 @@ export class RunningGroups {
   }
 
   /** Whether the group has ended, and nobody needs its replica here any more. */
-  #mayGo(view: NodeView, member: GroupMember, entry: GroupEntry): boolean {
+  #mayLeave(view: NodeView, member: GroupMember, entry: GroupEntry): boolean {
     if (entry.successors === undefined) return false
-    return mayGo(member, {
+    return mayLeave(member, {
       selfId: view.selfId,
       entry,
       entries: view.entries,
@@ -321,23 +325,23 @@ export class RunningGroups {
     const { membership, replicator } = member
     // A replica that was started again after its removal does not know that it ever was a member.
     const wasRemoved = membership === 'joining' && removals.some((index) => index >= replicator.status().commitIndex)
-    return (membership === 'removed' || wasRemoved) && !replicator.isMuted
+    return (membership === 'removed' || wasRemoved) && !replicator.isRecovering
   }
 
-  async #leave(group: Uint8Array, member: GroupMember | ArrivingMember): Promise<void> {
-    const { places, root, logger } = this.#options
+  async #leave(group: Uint8Array, member: GroupMember | JoiningMember): Promise<void> {
+    const { stores, root, logger } = this.#options
     const name = toHex(group)
     const order = root.ledger.role.lastOrder ?? 0
-    await places.leave(group, order)
+    await stores.leave(group, order)
     this.#left.set(name, order)
     this.#routes.get(name)?.()
     await this.#trails.leftEntries.during(async () => {
       this.#members = new Map([...this.#members].filter(([other]) => other !== name))
-      for (const known of [this.#routes, this.#arriving, this.#lacking]) known.delete(name)
+      for (const known of [this.#routes, this.#joining, this.#lacking]) known.delete(name)
       await member.stop()
       // First, because nobody can read the trail until then.
       await this.#trails.keep(group)
-      await places.clear(group)
+      await stores.clear(group)
     })
     logger.info({ group: name }, 'this node has left a group')
   }
@@ -387,7 +391,7 @@ export class RunningGroups {
     this.#stopped = true
     await this.#work
     await idle()
-    for (const arriving of this.#arriving.values()) await arriving.stop()
+    for (const joining of this.#joining.values()) await joining.stop()
     for (const member of this.members.slice(1).reverse()) await member.stop()
     await this.#trails.stop()
   }

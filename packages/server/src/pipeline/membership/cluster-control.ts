@@ -82,7 +82,7 @@ export class ClusterControl implements ClusterApi {
     for (;;) {
       const { configuration, commitIndex } = replicator.status()
       const isJoint = configuration.votersOutgoing.length > 0
-      if (commitIndex >= index && isJoint === staysJoint && isInForce(configuration, changes)) return configuration
+      if (commitIndex >= index && isJoint === staysJoint && hasTakenEffect(configuration, changes)) return configuration
       if (clock.monotonic() > deadline) {
         throw new CipherlogError('ERR_TIMEOUT', 'The change is committed, and not over yet; look at the status.', {
           details: { index },
@@ -121,7 +121,7 @@ export class ClusterControl implements ClusterApi {
 }
 
 /** A committed change takes effect here only once it is on this disk. */
-function isInForce({ voters, learners }: Configuration, changes: MembershipChange['changes']): boolean {
+function hasTakenEffect({ voters, learners }: Configuration, changes: MembershipChange['changes']): boolean {
   return changes.every(({ type, peer }) => {
     if (type === 'remove') return !voters.includes(peer) && !learners.includes(peer)
     return type === 'addVoter' ? voters.includes(peer) : [...voters, ...learners].includes(peer)

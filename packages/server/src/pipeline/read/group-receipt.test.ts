@@ -22,12 +22,14 @@ function receiptWith(named: CosignerSet, signing: readonly CosignerSet[]): Promi
   const entry = encode(groupEntry, { number: 1, group, generation: 1, height: 1, from: bytes(0, 0), members: named })
   const text = formatCheckpoint({ origin: 'example/1', size: 9, rootHash: bytes(32, 9) })
   const note = `${text}\n— example ${Buffer.alloc(68, 1).toString('base64')}\n`
-  const word = {
+  const attestation = {
     ...{ batchRecord: bytes(3, 1), tlogProof: 'root', policyChain: bytes(3, 2), registryNumber: 4, cosignersNumber: 0 },
     ...{ entry: { entry, entryCount: 2, path: [bytes(32, 3)] }, neighbour: undefined },
   }
   const proven = { leafRecord: bytes(3, 4), tlogProof: formatTlogProof({ index: 4, proof: [], checkpoint: note }) }
-  return groupReceiptOf({ word: () => Promise.resolve(word) }, group, proven, (size) => (size === 9 ? signing : []))
+  return groupReceiptOf({ attestation: () => Promise.resolve(attestation) }, group, proven, (size) =>
+    size === 9 ? signing : [],
+  )
 }
 
 it('a receipt names members who have signed its checkpoint, before, during and after a move', async () => {

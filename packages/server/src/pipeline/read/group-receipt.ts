@@ -1,5 +1,5 @@
 /**
- * Receipts of commands in groups (docs/reference/formats/receipt.md): the group's checkpoint, with the root log's word about who signs
+ * Receipts of commands in groups (docs/reference/formats/receipt.md): the group's checkpoint, with the root log's attestation about who signs
  * it.
  */
 import { CipherlogError, decode, encode, equalBytes } from '@cipherlog/core'
@@ -18,12 +18,12 @@ export interface ProvenRecord {
  * @throws CipherlogError `ERR_NOT_PUBLISHED` while the root log names other members, during a move.
  */
 export async function groupReceiptOf(
-  root: Pick<RootLog, 'word'>,
+  root: Pick<RootLog, 'attestation'>,
   group: Uint8Array,
   { leafRecord, tlogProof }: ProvenRecord,
   setsFor?: (size: number) => readonly CosignerSet[],
 ): Promise<Uint8Array> {
-  const { entry, batchRecord: rootBatchRecord, tlogProof: rootTlogProof, policyChain } = await root.word(group)
+  const { entry, batchRecord: rootBatchRecord, tlogProof: rootTlogProof, policyChain } = await root.attestation(group)
   if (entry === undefined) throw notYet('The root log does not name the group yet; ask again.')
   const { size } = parseCheckpoint(parseNote(parseTlogProof(tlogProof).checkpoint).text)
   const named = encode(cosignerSet, decode(groupEntry, entry.entry).members)

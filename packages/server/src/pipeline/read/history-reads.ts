@@ -1,5 +1,5 @@
 /**
- * Finds the commands that wrote or deleted one key, the newest first. The state has only the place of the newest value,
+ * Finds the commands that wrote or deleted one key, the newest first. The state has only the position of the newest value,
  * so older ones are searched for in the signed bundles of the trail, where the key stands as it is. This keeps nothing
  * for keys that nobody asks about.
  *
@@ -67,7 +67,7 @@ export class HistoryReads {
     return { appliedLeafCount, values: found, next: undefined }
   }
 
-  /** Commands from the newest to the oldest, and after each and each pack the place before which the search goes on. */
+  /** Commands from the newest to the oldest, and after each and each pack the position before which the search goes on. */
   async *#search(
     { namespace, key, before }: Pick<HistoryRequest, 'namespace' | 'key' | 'before'>,
     known: ReadonlySet<number>,
@@ -78,7 +78,7 @@ export class HistoryReads {
     while (next !== undefined) {
       const { generation } = next
       const tree = leaves.tree(generation)
-      // The last leaf that may hold a command before this place.
+      // The last leaf that may hold a command before this position.
       const last = next.command === 0 ? next.leaf - 1 : next.leaf
       if (last < 0) {
         next = this.#endOfOlder(generation)
@@ -103,7 +103,7 @@ export class HistoryReads {
     }
   }
 
-  /** Nothing stands between the newest value and a later place, so the search begins at the value. */
+  /** Nothing stands between the newest value and a later position, so the search begins at the value. */
   #start(namespace: string, key: Uint8Array, before: CommandPlace | undefined): CommandPlace {
     const { ledger } = this.#options
     const { generation, leaf, command } = before ?? { generation: ledger.generation, leaf: Infinity, command: 0 }

@@ -266,7 +266,7 @@ export class Reads {
       if (head.wraps === undefined || head.args === undefined) continue
       const stored = this.#options.ledger.reads.envelope(labelledHash(labels.envelopeId, head.args))
       if (stored === undefined) continue
-      // Others may have taken their place.
+      // Others may have taken their position.
       const isHere = !withheld.includes(command) && stored.wraps.length === head.wraps.bytes
       parts.push(isHere ? stored.wraps : new Uint8Array(head.wraps.bytes))
     }
@@ -285,24 +285,24 @@ export class Reads {
     const bytes = ledger.reads.value(namespace, key, steadyNow(clock))
     if (bytes === undefined) return { value: undefined, appliedLeafCount }
     const { leaf, command, generation = 0, removed } = decode(storedValue, bytes)
-    const place = { leaf, command, removed }
+    const position = { leaf, command, removed }
     if (generation !== ledger.generation) {
-      return { appliedLeafCount, value: await this.#writtenBefore(generation, place) }
+      return { appliedLeafCount, value: await this.#writtenBefore(generation, position) }
     }
     const covered = leaf < publisher.publishedSize && publisher.publishedSize <= trail.size
     const value = await this.#semaphore.take(async () => {
-      const value = await written(ledger, trail, place)
+      const value = await written(ledger, trail, position)
       return { ...value, tlogProof: covered ? await this.#tlogProof(leaf, value.record) : '' }
     })
     return { appliedLeafCount, value }
   }
 
   /** A value from a generation before a restore, proven by the checkpoint from which the next generation goes on. */
-  async #writtenBefore(generation: number, place: WrittenPlace): Promise<StoredValue> {
+  async #writtenBefore(generation: number, position: ValuePosition): Promise<StoredValue> {
     const ended = this.#ended.of(generation)
     return this.#semaphore.take(async () => {
-      const value = await written(this.#options.ledger, ended.trail, place)
-      return { ...value, tlogProof: await proofInEnded(ended, place.leaf, value.record) }
+      const value = await written(this.#options.ledger, ended.trail, position)
+      return { ...value, tlogProof: await proofInEnded(ended, position.leaf, value.record) }
     })
   }
 
@@ -527,7 +527,7 @@ function joined(a: readonly number[], b: readonly number[]): readonly number[] {
   return b.length === 0 ? a : [...new Set([...a, ...b])].sort((x, y) => x - y)
 }
 
-interface WrittenPlace {
+interface ValuePosition {
   readonly leaf: number
   readonly command: number
   /** The value is gone. The command shows that no older one counts. */
@@ -538,7 +538,7 @@ interface WrittenPlace {
 async function written(
   ledger: Ledger,
   trail: TrailStore,
-  { leaf, command, removed }: WrittenPlace,
+  { leaf, command, removed }: ValuePosition,
 ): Promise<Omit<StoredValue, 'tlogProof'>> {
   const { record, signed, bundle } = await readLeaf(trail, leaf)
   if (removed === true) return { leaf, command, ciphertext: nothing, record, signed }

@@ -9,7 +9,7 @@ import { RecordedCheckpoint } from './recorded-checkpoint.ts'
 test('all who wait for a group share one look into the root log', async () => {
   let looks = 0
   const root = {
-    witnessedWord() {
+    witnessedAttestation() {
       looks++
       return Promise.resolve({})
     },
@@ -35,7 +35,7 @@ test("the note of a recorded checkpoint is this replica's own one, or is searche
   }
   let [size, own, searches] = [5, noteOf(7), 0]
   const root = {
-    witnessedWord() {
+    witnessedAttestation() {
       const recorded = { treeSize: size, rootHash: new Uint8Array(32).fill(size) }
       const place = { number: 1, group, generation: 1, height: 1, from: new Uint8Array(0) }
       return Promise.resolve({ entry: { entry: encode(groupEntry, { ...place, members, recorded }) } })

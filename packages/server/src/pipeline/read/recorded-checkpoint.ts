@@ -5,7 +5,7 @@
 import { decode, equalBytes, sleep, type TimedClock } from '@cipherlog/core'
 import { groupEntry, type Seen } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import { type RootLog, type RootWord } from '../root/root-log.ts'
+import { type RootLog, type RootAttestation } from '../root/root-log.ts'
 
 const lookMs = 500
 
@@ -19,7 +19,7 @@ export interface RecordedCheckpointOptions {
 
 export class RecordedCheckpoint {
   readonly #options: RecordedCheckpointOptions
-  #seen: { readonly word: RootWord; readonly size: number; readonly note: string } | undefined
+  #seen: { readonly attestation: RootAttestation; readonly size: number; readonly note: string } | undefined
   /** One for all who wait. */
   #looking: Promise<void> | undefined
   /** Size of the recorded checkpoint whose note was not in the root log's newest leaves. Later leaves do not have it either. */
@@ -37,12 +37,12 @@ export class RecordedCheckpoint {
     return this.#seen?.note
   }
 
-  /** The root log, whose word names the same checkpoint as {@link note}. */
+  /** The root log, whose attestation names the same checkpoint as {@link note}. */
   get root(): RootLog {
     const { root } = this.#options
-    const word = (group: Uint8Array): Promise<RootWord> =>
-      this.#seen === undefined ? root.witnessedWord(group) : Promise.resolve(this.#seen.word)
-    return { ...root, word }
+    const attestation = (group: Uint8Array): Promise<RootAttestation> =>
+      this.#seen === undefined ? root.witnessedAttestation(group) : Promise.resolve(this.#seen.attestation)
+    return { ...root, attestation }
   }
 
   /** As for published checkpoints. */
@@ -64,11 +64,11 @@ export class RecordedCheckpoint {
 
   async #look(): Promise<void> {
     const { root, group } = this.#options
-    const word = await root.witnessedWord(group)
-    const recorded = word.entry && decode(groupEntry, word.entry.entry).recorded
+    const attestation = await root.witnessedAttestation(group)
+    const recorded = attestation.entry && decode(groupEntry, attestation.entry.entry).recorded
     if (recorded === undefined || recorded.treeSize === this.#seen?.size) return
     const note = this.#ownNote(recorded) ?? (await this.#searched(recorded))
-    if (note !== undefined) this.#seen = { word, size: recorded.treeSize, note }
+    if (note !== undefined) this.#seen = { attestation, size: recorded.treeSize, note }
   }
 
   /** A group that does not grow was recorded long ago, and this replica has its newest checkpoint. */

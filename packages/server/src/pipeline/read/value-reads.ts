@@ -32,7 +32,7 @@ export interface ValueReadsOptions {
 const aheadMax = 16
 
 /** A command on the log. */
-interface Place {
+interface Position {
   readonly leaf: number
   readonly command: number
   /** Absent: 0. */
@@ -55,11 +55,11 @@ export class ValueReads {
     await permission.admit(reader, asked)
     const appliedLeafCount = ledger.treeSize
     const now = steadyNow(clock)
-    const places = keys.map((key) => {
+    const positions = keys.map((key) => {
       const stored = ledger.reads.value(namespace, key, now)
       return stored && decode(storedValue, stored)
     })
-    return { appliedLeafCount, values: await this.#commands(places, bytesMax, new Set(knownLeaves)) }
+    return { appliedLeafCount, values: await this.#commands(positions, bytesMax, new Set(knownLeaves)) }
   }
 
   async list({ reader, bytesMax, knownLeaves, ...query }: ListRequest): Promise<ListedValues> {
@@ -68,12 +68,12 @@ export class ValueReads {
     const asked = { call: readCalls.list, namespace, key: prefix, after, max, linearizable }
     await permission.admit(reader, asked)
     const appliedLeafCount = ledger.treeSize
-    const found: { readonly key: Uint8Array; readonly place: Place }[] = []
+    const found: { readonly key: Uint8Array; readonly position: Position }[] = []
     for await (const [key, stored] of ledger.reads.values(namespace, { prefix, after }, steadyNow(clock))) {
-      found.push({ key, place: decode(storedValue, stored) })
+      found.push({ key, position: decode(storedValue, stored) })
       if (found.length > max) break
     }
-    const page = found.slice(0, max).map(({ place }) => place)
+    const page = found.slice(0, max).map(({ position }) => position)
     const values = (await this.#commands(page, bytesMax, new Set(knownLeaves))) as ProvenCommand[]
     const next = values.length < found.length ? found[values.length - 1]!.key : undefined
     return { appliedLeafCount, values, next }
@@ -88,11 +88,11 @@ export class ValueReads {
   }
 
   /**
-   * The commands at the first of these places: as many as fit `bytesMax`, and at least one.
+   * The commands at the first of these positions: as many as fit `bytesMax`, and at least one.
    * @param known - leaves of the present generation that the client has.
    */
   async #commands(
-    places: readonly (Place | undefined)[],
+    positions: readonly (Position | undefined)[],
     bytesMax: number,
     known: ReadonlySet<number>,
   ): Promise<(ProvenCommand | undefined)[]> {
@@ -100,27 +100,27 @@ export class ValueReads {
     const trees = new Map<number, ProvingTree>()
     const proven = new Map<ValueLeaf, ProvenLeaf>()
     const commands: (ProvenCommand | undefined)[] = []
-    const treeOf = ({ generation = 0 }: Place): ProvingTree => {
+    const treeOf = ({ generation = 0 }: Position): ProvingTree => {
       let tree = trees.get(generation)
       if (tree === undefined) trees.set(generation, (tree = leaves.tree(generation)))
       return tree
     }
     let [bytes, ahead] = [0, 0]
-    for (const [i, place] of places.entries()) {
-      for (; ahead < i + aheadMax && ahead < places.length; ahead++) {
-        const next = places[ahead]
+    for (const [i, position] of positions.entries()) {
+      for (; ahead < i + aheadMax && ahead < positions.length; ahead++) {
+        const next = positions[ahead]
         // Its own turn meets the same error.
         if (next !== undefined) leaves.read(treeOf(next), next.leaf).catch(() => undefined)
       }
-      if (place === undefined) {
+      if (position === undefined) {
         commands.push(undefined)
         continue
       }
-      const { generation = 0, command } = place
-      const tree = treeOf(place)
-      const leaf = await leaves.read(tree, place.leaf)
-      const ciphertext = place.removed === true ? emptyBytes : leaves.ciphertext(leaf, command)
-      const isKnown = generation === ledger.generation && known.has(place.leaf)
+      const { generation = 0, command } = position
+      const tree = treeOf(position)
+      const leaf = await leaves.read(tree, position.leaf)
+      const ciphertext = position.removed === true ? emptyBytes : leaves.ciphertext(leaf, command)
+      const isKnown = generation === ledger.generation && known.has(position.leaf)
       bytes += ciphertext.length
       if (!isKnown && !proven.has(leaf)) bytes += leaf.record.length + leaf.signed.length
       if (bytes > bytesMax && commands.length > 0) break

@@ -24,7 +24,7 @@ export async function answerDoubt(
   snapshots: Pick<SnapshotStore, 'list'>,
 ): Promise<DoubtReply | undefined> {
   const leads = await replicator.isConfirmedLeader()
-  const inDoubt = replicator.isMuted
+  const inDoubt = replicator.isRecovering
   // All values are of one moment. A leader that is deposed while it reads payloads still led when its log had this end.
   const { term: currentTerm, lastIndex, compactedIndex } = replicator.status()
   const possible = replicator.possibleConfigurations()

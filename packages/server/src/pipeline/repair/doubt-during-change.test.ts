@@ -70,7 +70,7 @@ describe('a replica in doubt whose vote a change of membership needs', () => {
     raft = new RaftCluster(Object.keys(disks))
     for (const [name, disk] of Object.entries(disks)) await raft.startNode(name, disk)
     const nodes = [...raft.nodes.values()]
-    expect(nodes.filter(({ replicator }) => replicator.isMuted).map(({ name }) => name)).toEqual([inDoubt])
+    expect(nodes.filter(({ replicator }) => replicator.isRecovering).map(({ name }) => name)).toEqual([inDoubt])
     const leader = await raft.elect()
     const outcome = await leader.replicator.propose(entryKinds.commandBundle, utf8('at last'))
     expect(outcome.outcome).toBe('committed')

@@ -13,14 +13,14 @@ export interface PayloadAnswer {
 
 /** Undefined if there is no answer. */
 export async function payloadAnswer(
-  replicator: Pick<RaftReplicator, 'payloadsFor' | 'lacks' | 'status' | 'isMuted'>,
+  replicator: Pick<RaftReplicator, 'payloadsFor' | 'lacks' | 'status' | 'isRecovering'>,
   group: Uint8Array,
   entries: readonly EntryName[],
 ): Promise<PayloadAnswer | undefined> {
   const found = await replicator.payloadsFor(entries)
   const lacking = entries.filter((name) => replicator.lacks(name))
   const { term: currentTerm, compactedIndex } = replicator.status()
-  const isCompacted = !replicator.isMuted && entries.some(({ index }) => index <= compactedIndex)
+  const isCompacted = !replicator.isRecovering && entries.some(({ index }) => index <= compactedIndex)
   if (found.length + lacking.length === 0 && !isCompacted) return undefined
   return {
     header: {

@@ -113,7 +113,7 @@ export class TrailExchange {
     let size = 0
     let piece: Uint8Array = new Uint8Array(0)
     try {
-      const { generation, name } = placeOf(path)
+      const { generation, name } = splitGeneration(path)
       const file = isTrailPath(name) ? await trail(generation)?.file(name) : undefined
       if (file !== undefined && offset < file.size) {
         size = file.size
@@ -132,7 +132,7 @@ export class TrailExchange {
 }
 
 /** Splits a path into the generation of its trail and the path within it. */
-function placeOf(path: string): { readonly generation?: number; readonly name: string } {
+function splitGeneration(path: string): { readonly generation?: number; readonly name: string } {
   const [, generation, name] = /^older\/(0|[1-9]\d{0,14})\/(.*)$/.exec(path) ?? []
   return generation === undefined ? { name: path } : { generation: Number(generation), name: name! }
 }

@@ -14,7 +14,7 @@ import { rootLogOf } from './root-log.ts'
 
 const bytes = (fill: number): Uint8Array => new Uint8Array(32).fill(fill)
 
-/** The newest published word of a root log whose directory has this root. */
+/** The newest published attestation of a root log whose directory has this root. */
 function published(directoryRoot: Uint8Array) {
   const lastLeaf = encode(batchRecord, {
     kind: leafKinds.batchRecord,
@@ -36,7 +36,7 @@ function published(directoryRoot: Uint8Array) {
 it('a group gets its entry also while a change of the directory is not published yet', async () => {
   const group = new Uint8Array(16).fill(7)
   const proven = { entry: bytes(1), entryCount: 2, path: [] }
-  let word = published(bytes(1))
+  let attestation = published(bytes(1))
   const member = {
     ledger: {
       directory: {
@@ -47,15 +47,15 @@ it('a group gets its entry also while a change of the directory is not published
       signers: { sets: [{ eventNumber: 0 }] },
     },
     replica: {
-      checkpoint: () => Promise.resolve(word),
+      checkpoint: () => Promise.resolve(attestation),
       groups() {
-        word = published(bytes(2))
-        return Promise.resolve(word)
+        attestation = published(bytes(2))
+        return Promise.resolve(attestation)
       },
     },
   }
   const root = rootLogOf(member as unknown as Parameters<typeof rootLogOf>[0])
-  expect(await root.word(group)).toMatchObject({ entry: proven, batchRecord: published(bytes(2)).lastLeaf })
+  expect(await root.attestation(group)).toMatchObject({ entry: proven, batchRecord: published(bytes(2)).lastLeaf })
 })
 
 it('a recorded note is searched for in the newest leaves, however long the log is', async () => {

@@ -1,8 +1,8 @@
 /**
- * What the groups of a node need from the root log: its newest published word, and its key events. The member of the root
+ * What the groups of a node need from the root log: its newest published attestation, and its key events. The member of the root
  * log in the same process answers. A node without one could ask others, because each answer proves itself.
  */
-import { decode, equalBytes, toHex, utf8 } from '@cipherlog/core'
+import { CipherlogError, decode, equalBytes, toHex, utf8 } from '@cipherlog/core'
 import {
   batchRecord,
   groupCheckpoints,
@@ -18,7 +18,7 @@ import { originOfGroup } from '@cipherlog/registry'
 import { type TrailStore } from '@cipherlog/storage'
 import { type ProvenAnswers } from '../../node-api.ts'
 import { type ReplicaAddress } from '../../replicator.ts'
-import { backupWord } from './backup-word.ts'
+import { proveLeaf } from '../read/trail-leaves.ts'
 import { type GroupMember } from '../group-member.ts'
 
 /** Leaves that the trail searches at once. */
@@ -30,7 +30,7 @@ const searchedPacksMax = 8
 type ProvenRoot = Required<Pick<ProvenAnswers, 'checkpoint' | 'groups'>>
 
 /** The root log at its newest published checkpoint. */
-export interface RootWord {
+export interface RootAttestation {
   /** The last leaf of the checkpoint. */
   readonly batchRecord: Uint8Array
   /** Proof of that leaf, with the checkpoint. */
@@ -62,9 +62,9 @@ export interface RootLog {
    * Waits until the newest directory is published.
    * @param group - 16 bytes. @throws CipherlogError `ERR_NOT_PUBLISHED`, `ERR_UNAVAILABLE`: ask again soon.
    */
-  word(group: Uint8Array): Promise<RootWord>
-  /** The word at the newest checkpoint that outside witnesses have signed. @throws as {@link RootLog.word} */
-  witnessedWord(group: Uint8Array): Promise<RootWord>
+  attestation(group: Uint8Array): Promise<RootAttestation>
+  /** The attestation at the newest checkpoint that outside witnesses have signed. @throws as {@link RootLog.attestation} */
+  witnessedAttestation(group: Uint8Array): Promise<RootAttestation>
   /** Has the newest checkpoint of a group recorded within seconds instead of a minute. */
   recordSoon(group: Uint8Array): void
   /**
@@ -73,18 +73,18 @@ export interface RootLog {
    */
   recordedNote(group: Uint8Array, recorded: Seen): Promise<string | undefined>
   /**
-   * The word at the newest backup, if that comes behind the key events that a group has. The group then has a cut for it.
+   * The attestation at the newest backup, if that comes behind the key events that a group has. The group then has a cut for it.
    * @param known - number of the newest of these events.
-   * @throws as {@link RootLog.word}
+   * @throws as {@link RootLog.attestation}
    */
-  backupWord(known: number): Promise<RootWord | undefined>
+  backupAttestation(known: number): Promise<RootAttestation | undefined>
   /** Signed key events from number `from` on, at most `count`. */
   keyEvents(from: number, count: number): Promise<readonly Uint8Array[]>
 }
 
 /** @param find - the replica of a group on this node, by its id in hex. */
 export function rootLogOf(
-  member: Pick<GroupMember, 'ledger' | 'replica' | 'trail' | 'addresses' | 'wishedRecords'>,
+  member: Pick<GroupMember, 'ledger' | 'replica' | 'trail' | 'addresses' | 'requestedRecords'>,
   find: (group: string) => Pick<GroupMember, 'isCopying'> | undefined = () => undefined,
 ): RootLog {
   const entryOf = (group: Uint8Array | undefined): GroupEntry | undefined =>
@@ -93,7 +93,7 @@ export function rootLogOf(
     const change = entryOf(group)?.order?.change
     return change?.type === 'merge' && !equalBytes(change.with, group) ? entryOf(change.with) : undefined
   }
-  const wordFrom = async (answers: ProvenRoot, group: Uint8Array): Promise<RootWord> => {
+  const attestationFrom = async (answers: ProvenRoot, group: Uint8Array): Promise<RootAttestation> => {
     const { checkpoint, policyChain, lastLeaf, proof } = await answers.checkpoint()
     const { size } = parseCheckpoint(parseNote(checkpoint).text)
     const { registryHead, stateRoot } = decode(batchRecord, lastLeaf)
@@ -101,7 +101,7 @@ export function rootLogOf(
     if (directory !== undefined && !equalBytes(stateRoot?.[1] ?? new Uint8Array(0), directory.root()[1])) {
       // A newer batch record is published soon, and this waits for it.
       await answers.groups()
-      return wordFrom(answers, group)
+      return attestationFrom(answers, group)
     }
     const prove = (entry: GroupEntry | undefined) => entry && directory!.prove(entry.number)
     return {
@@ -138,11 +138,11 @@ export function rootLogOf(
     },
     policyChain: () => member.replica.policyChain(),
     keyEvents: (from, count) => member.replica.keyEvents(from, count),
-    backupWord: (known) => backupWord(member, known),
-    word: (group) => wordFrom(member.replica, group),
+    backupAttestation: (known) => backupAttestation(member, known),
+    attestation: (group) => attestationFrom(member.replica, group),
     // The root log has all of them.
-    witnessedWord: (group) => wordFrom(member.replica.witnessedReads.answers as ProvenRoot, group),
-    recordSoon: (group) => void member.wishedRecords.add(toHex(group)),
+    witnessedAttestation: (group) => attestationFrom(member.replica.witnessedReads.answers as ProvenRoot, group),
+    recordSoon: (group) => void member.requestedRecords.add(toHex(group)),
     recordedNote: (group, recorded) =>
       noteInTrail(member.trail, originOfGroup(member.ledger.registry, entryOf(group)!), recorded),
   }
@@ -165,4 +165,38 @@ async function noteInTrail(
     }
   }
   return undefined
+}
+
+/**
+ * The attestation of the root log at the newest backup. A group syncs it with a leaf of its own, which becomes the group's backup
+ * point. The attestation names no later tree of the root log, because the backup contains none.
+ * @param known - number of the newest key event that the group has.
+ * @returns undefined if the group has synced the newest backup.
+ * @throws CipherlogError `ERR_NOT_PUBLISHED`, `ERR_UNAVAILABLE`: ask again soon.
+ */
+export async function backupAttestation(
+  { ledger, replica, trail }: Pick<GroupMember, 'ledger' | 'replica' | 'trail'>,
+  known: number,
+): Promise<RootAttestation | undefined> {
+  const { backupPoint, signers } = ledger
+  if (backupPoint === undefined || known >= backupPoint.event) return undefined
+  const { checkpoint: newest, policyChain } = await replica.checkpoint()
+  // A replica that joined later lacks the checkpoint of the cut. The newest one proves the same leaf.
+  const note = replica.backupPointNote() ?? newest
+  const checkpoint = parseCheckpoint(parseNote(note).text)
+  if (checkpoint.size < backupPoint.size) {
+    throw new CipherlogError('ERR_NOT_PUBLISHED', 'The root log has not published the newest backup yet; ask again.')
+  }
+  const index = backupPoint.size - 1
+  const batchRecord = await trail.readEntry(index)
+  const proof = await proveLeaf(trail, index, batchRecord, checkpoint)
+  return {
+    batchRecord,
+    tlogProof: formatTlogProof({ index, proof, checkpoint: note }),
+    policyChain,
+    registryNumber: backupPoint.event,
+    cosignersNumber: signers.sets.at(-1)!.eventNumber,
+    entry: undefined,
+    neighbour: undefined,
+  }
 }

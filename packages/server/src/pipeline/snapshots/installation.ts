@@ -22,7 +22,7 @@ import {
   type WalGroupContents,
 } from '@cipherlog/storage'
 import { confStateOf, type ConfState, type SnapshotMeta } from '@cipherlog/raft'
-import { type ErasureNotes } from '../erase/eraser.ts'
+import { type ErasureMarker } from '../erase/eraser.ts'
 import { type OlderTrails } from '../repair/older-trails.ts'
 import { type SignedHead } from '../publish/publisher.ts'
 import { type RaftState } from '../consensus/raft-state.ts'
@@ -46,7 +46,7 @@ export interface MemberStores {
   /** Notes of transition sizes that were published before this replica joined. Durable when `write` resolves. */
   readonly joinNotes: { read(): readonly string[]; write(notes: readonly string[]): Promise<void> }
   /** Default: in memory only. */
-  readonly erasureNotes?: ErasureNotes
+  readonly erasureMarker?: ErasureMarker
 }
 
 /** The first configuration that the Raft core knows. */
@@ -271,7 +271,7 @@ export async function* statePairs(pairs: AsyncIterable<SnapshotPair>): AsyncGene
 async function* noPairs(): AsyncGenerator<SnapshotPair> {}
 
 /** The initial state of a Raft core that takes no part in the group, and gets no input. */
-export function unheardOf(ledger: Ledger, confState: ConfState): RaftState {
+export function emptyRaftState(ledger: Ledger, confState: ConfState): RaftState {
   const { appliedIndex: index, logTime: time } = ledger
   return {
     persisted: {

@@ -61,15 +61,15 @@ describe('the write-ahead log', () => {
     const { root } = node.groups
     await until(() => root.ledger.openLeaves === 0, 'the batch is closed')
     vi.spyOn(root.trail, 'file').mockRejectedValue(new CipherlogError('ERR_STORAGE_CLOSED', 'The trail is closed.'))
-    expect(await root.ownSnapshots.wish()).toBe(false)
+    expect(await root.ownSnapshots.request()).toBe(false)
   })
 
-  it('stops although its wish for a snapshot has no outcome, as without a quorum', async () => {
+  it('stops although its request for a snapshot has no outcome, as without a quorum', async () => {
     ;({ node } = await startLone())
     const { root } = node.groups
     await until(() => root.ledger.openLeaves === 0, 'the batch is closed')
     const propose = vi.spyOn(root.replicator, 'propose').mockReturnValueOnce(new Promise(() => undefined))
-    expect(await root.ownSnapshots.wish()).toBe(true)
+    expect(await root.ownSnapshots.request()).toBe(true)
     expect(propose).toHaveBeenCalledOnce()
   })
 
@@ -79,7 +79,7 @@ describe('the write-ahead log', () => {
     const { root } = node.groups
     const { snapshotIndex, commitIndex } = root.replicator.status()
     await until(() => root.ledger.openLeaves === 0, 'the batch is closed')
-    expect(await root.ownSnapshots.wish()).toBe(true)
+    expect(await root.ownSnapshots.request()).toBe(true)
     await until(() => root.replicator.status().snapshotIndex >= commitIndex, 'the snapshot is there')
     expect([snapshotIndex, root.ownSnapshots.neededLogBytes < 2000]).toEqual([0, true])
     await node.stop()

@@ -28,7 +28,7 @@ export interface LogLengthOptions {
 
 /** A group's part of the log. */
 export interface LogUser {
-  readonly ownSnapshots: Pick<OwnSnapshots, 'neededLogBytes' | 'wish' | 'compact'>
+  readonly ownSnapshots: Pick<OwnSnapshots, 'neededLogBytes' | 'request' | 'compact'>
   /** Size of its newest snapshot. */
   readonly stateBytes: number
 }
@@ -67,7 +67,8 @@ export class LogLength {
     )
     const needed = logs.reduce((sum, log) => sum + log.needed, 0)
     if (needed > limit / 2) {
-      for (const { ownSnapshots } of logs.toSorted((a, b) => b.needed - a.needed)) if (await ownSnapshots.wish()) break
+      for (const { ownSnapshots } of logs.toSorted((a, b) => b.needed - a.needed))
+        if (await ownSnapshots.request()) break
     }
     if (wal.bytes <= limit) return
     // Entries kept for lagging peers go first, also those of groups that nobody writes to.

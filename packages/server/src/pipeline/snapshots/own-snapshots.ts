@@ -19,7 +19,7 @@ import { type ClosedBatch, type Ledger } from '@cipherlog/machine'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { snapshotsByBytesSince } from '@cipherlog/registry'
 import { readTrailEdge, snapshotsKept, trailEdge, type WalRetention } from '@cipherlog/storage'
-import { type Standing } from '../../replicator.ts'
+import { type TermAndConfiguration } from '../../replicator.ts'
 import { type AppliedState } from '../applied-state.ts'
 import { edgeAsOf, type EdgeTrail } from '../erase/edge-as-of.ts'
 import { type MemberStores } from './installation.ts'
@@ -27,7 +27,7 @@ import { type RaftReplicator } from '../consensus/raft-replicator.ts'
 import { joined, release } from './snapshot-pairs.ts'
 import { type SnapshotPauses } from './snapshot-pauses.ts'
 import { SnapshotServer, type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
-import { SnapshotTurns } from './snapshot-turns.ts'
+import { SnapshotQueue } from './snapshot-queue.ts'
 
 /**
  * Time for the newest cosigners to publish a checkpoint. After it the snapshot is given up, and the next one replaces
@@ -35,7 +35,7 @@ import { SnapshotTurns } from './snapshot-turns.ts'
  */
 const transitionMsMax = 60_000
 /** Time after a wish for a snapshot in which further wishes have no effect. */
-const wishMs = 5_000
+const requestMs = 5_000
 /**
  * A snapshot carries the leaves of the last tile as well. It waits for a new tile while these have more than this part of
  * the log that it lets go.
@@ -71,17 +71,17 @@ interface DueSnapshot {
   readonly taken: ReturnType<Ledger['snapshot']>
   /** Its last leaves as they were then. */
   readonly trail: EdgeTrail
-  readonly standing: Standing
+  readonly raft: TermAndConfiguration
 }
 
 export class OwnSnapshots {
   readonly #options: OwnSnapshotsOptions
-  readonly #turns: SnapshotTurns<DueSnapshot>
+  readonly #queue: SnapshotQueue<DueSnapshot>
   readonly #server: SnapshotServer
   /** Index up to which state and trail are durable. */
   #persistedIndex: number
   #compacting: Promise<void> | undefined
-  #wishedAt = -Infinity
+  #requestedAt = -Infinity
   #stopped = false
 
   constructor(options: OwnSnapshotsOptions) {
@@ -90,7 +90,7 @@ export class OwnSnapshots {
     const { ledger } = applied()
     this.#persistedIndex = ledger.appliedIndex
     this.#server = new SnapshotServer({ group: ledger.group, snapshots: stores.snapshots, send, logger, onFatal })
-    this.#turns = new SnapshotTurns({
+    this.#queue = new SnapshotQueue({
       write: (due) => this.#write(due),
       leaveOut: ({ taken }) => release(taken.pairs),
       onError: (error) => {
@@ -120,15 +120,15 @@ export class OwnSnapshots {
    * @param isNeeded - whatever it costs.
    * @returns false if there can be none now.
    */
-  async wish(isNeeded = false): Promise<boolean> {
+  async request(isNeeded = false): Promise<boolean> {
     const { applied, replicator, clock, send } = this.#options
     const { ledger } = applied()
     const { leaderId } = replicator.status()
-    const isEarly = this.#turns.isBusy || clock.monotonic() < this.#wishedAt + wishMs
+    const isEarly = this.#queue.isBusy || clock.monotonic() < this.#requestedAt + requestMs
     if (isEarly || leaderId === undefined || ledger.registry.rulesVersion < snapshotsByBytesSince) return false
     if (!isNeeded && (await this.#edgeBytes()) > Math.max(edgeBytesMin, this.neededLogBytes * edgeShareMax))
       return false
-    this.#wishedAt = clock.monotonic()
+    this.#requestedAt = clock.monotonic()
     if (replicator.leadingSince() === undefined) send(leaderId, { type: 'snapshotWish', group: ledger.group }, [])
     // Not awaited: without a quorum the mark has no outcome, and a node that stops waits for this call.
     else void replicator.propose(entryKinds.mark, encode(mark, { reason: markReasons.snapshot }))
@@ -160,26 +160,26 @@ export class OwnSnapshots {
    */
   #lacksBeginning(): boolean {
     const { applied, stores } = this.#options
-    return applied().ledger.generation > 0 && !this.#turns.isBusy && stores.snapshots.list().length === 0
+    return applied().ledger.generation > 0 && !this.#queue.isBusy && stores.snapshots.list().length === 0
   }
 
   #take(closed: ClosedBatch): void {
     const { applied, replicator } = this.#options
     const { ledger, trail } = applied()
     // A newer snapshot from a peer is replacing the state and the log.
-    if (replicator.isMuted || ledger.appliedIndex < replicator.status().compactedIndex) return
+    if (replicator.isRecovering || ledger.appliedIndex < replicator.status().compactedIndex) return
     // A consistent view: entries that are applied while it is read do not change it.
     const taken = ledger.snapshot(closed)
     // The first batch of a restored cluster stands before all entries, and a snapshot names one. The next batch makes it.
     if (taken.index === 0) return void release(taken.pairs)
-    this.#turns.add({
+    this.#queue.add({
       taken,
       trail: edgeAsOf(trail, ledger, taken.treeSize),
-      standing: replicator.standingAt(taken.index),
+      raft: replicator.configurationAt(taken.index),
     })
   }
 
-  async #write({ taken, trail, standing: { term, configuration } }: DueSnapshot): Promise<void> {
+  async #write({ taken, trail, raft: { term, configuration } }: DueSnapshot): Promise<void> {
     const { stores, replicator, transitionPublished, snapshotPauses, clock, logger, observer } = this.#options
     // A replica that begins with the snapshot needs the checkpoint of the newest cosigners, and a lagging replica may
     // still have to sign it. Until it is published, the previous snapshot and the log after it are kept instead.
@@ -255,7 +255,7 @@ export class OwnSnapshots {
   /** Removes covered entries from the log, except those kept for lagging peers. */
   compact(): Promise<void> {
     const { stores, replicator, retention, applied, observer, onFatal } = this.#options
-    if (this.#stopped || replicator.isMuted || this.#compacting !== undefined)
+    if (this.#stopped || replicator.isRecovering || this.#compacting !== undefined)
       return this.#compacting ?? Promise.resolve()
     const { compactedIndex } = replicator.status()
     const upTo = this.#coveredIndex
@@ -274,7 +274,7 @@ export class OwnSnapshots {
 
   /** Resolves once no snapshot is being written. Waiting snapshots are dropped. */
   idle(): Promise<void> {
-    return this.#turns.end()
+    return this.#queue.end()
   }
 
   /** Stops offering snapshots and compacting the log. */
@@ -284,6 +284,6 @@ export class OwnSnapshots {
 
   /** Resolves when the disk is not used any more. */
   async ended(): Promise<void> {
-    await Promise.allSettled([this.#turns.end(), this.#compacting])
+    await Promise.allSettled([this.#queue.end(), this.#compacting])
   }
 }

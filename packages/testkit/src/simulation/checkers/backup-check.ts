@@ -77,7 +77,7 @@ async function cutTrail(
 ): Promise<CutTrail | undefined> {
   for (const { running, disk } of replicas) {
     const member = running?.groups.find(toHex(group))
-    const note = member?.ledger.backupPoint?.event === event ? member.replica.cutNote() : undefined
+    const note = member?.ledger.backupPoint?.event === event ? member.replica.backupPointNote() : undefined
     if (note === undefined || member!.trail.trailFrom > 0) continue
     return copyTrail((disk.groups.get(toHex(group)) ?? disk).stores.trail, note)
   }

@@ -68,7 +68,7 @@ export class Fleet {
    */
   get living(): readonly SimulatedReplica[] {
     const here = this.replicas.filter(({ lost }) => !lost)
-    return here.length === this.replicas.length ? here : here.filter(({ isMuted }) => !isMuted)
+    return here.length === this.replicas.length ? here : here.filter(({ isRecovering }) => !isRecovering)
   }
 
   /** True if no disk is damaged, so that the cluster can do without one more voter. */

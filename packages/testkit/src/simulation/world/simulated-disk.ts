@@ -314,7 +314,7 @@ export class SimulatedDisk {
     return this.#record(process, 'left')
   }
 
-  applyNotes(process: SimulatedProcess) {
+  applyMarker(process: SimulatedProcess) {
     return this.#record(process, 'applyNote')
   }
 

@@ -2,14 +2,14 @@
 import { CipherlogError, fromHex, toHex, utf8ToString } from '@cipherlog/core'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import {
-  ArrivingMember,
+  JoiningMember,
   beginGroup,
   emptyLog,
   endDoubt,
   noLaterOrder,
   type GroupMember,
   type GroupMemberOptions,
-  type GroupPlaces,
+  type GroupStores,
   type LeftGroup,
 } from '@cipherlog/server/pipeline'
 import { beginTrail, createMemoryStateStore, openMemoryTrail, type Wal, type WalContents } from '@cipherlog/storage'
@@ -19,7 +19,7 @@ import { type Counts } from './counts.ts'
 import { type SimulatedProcess } from './scheduler.ts'
 import { type SimulatedDisk } from './simulated-disk.ts'
 
-export interface PlacesWorld {
+export interface GroupStoresWorld {
   /** Of the replica. */
   readonly name: string
   /** Its peer id. */
@@ -36,10 +36,10 @@ export interface PlacesWorld {
     folder: SimulatedDisk,
     olderTrails?: GroupMemberOptions['stores']['olderTrails'],
   ) => Promise<GroupMemberOptions>
-  readonly open: (...parts: Parameters<PlacesWorld['optionsOf']>) => Promise<GroupMember>
+  readonly open: (...parts: Parameters<GroupStoresWorld['optionsOf']>) => Promise<GroupMember>
 }
 
-export function simulatedPlaces(world: PlacesWorld): GroupPlaces {
+export function simulatedGroupStores(world: GroupStoresWorld): GroupStores {
   const { name, self, process, disk, wal, contents, checkers, counts } = world
   const folderOf = (group: Uint8Array): SimulatedDisk | undefined => disk.groups.get(toHex(group))
   const madeFolder = async (group: Uint8Array): Promise<SimulatedDisk> => {
@@ -88,13 +88,13 @@ export function simulatedPlaces(world: PlacesWorld): GroupPlaces {
       await disk.keepGroup(process, toHex(group), folder)
       counts.add('group begun')
     },
-    async arrive(coming) {
-      const { group } = coming
+    async join(toJoin) {
+      const { group } = toJoin
       if (folderOf(group) === undefined) await endDoubt(wal, { group, self }, contents.group(group))
       const folder = await madeFolder(group)
       await folder.leftNote(process).write(undefined)
       counts.add('group taken from others')
-      return ArrivingMember.open(await world.optionsOf(group, folder), coming)
+      return JoiningMember.open(await world.optionsOf(group, folder), toJoin)
     },
     open: (group, olderTrails) => world.open(group, folderOf(group)!, olderTrails),
     async leave(group, order) {

@@ -39,7 +39,7 @@ import { instead } from './instead.ts'
 import { type Poison } from '../actors/poison.ts'
 import { type Scheduler, SimulatedProcess } from './scheduler.ts'
 import { SimulatedDisk } from './simulated-disk.ts'
-import { simulatedPlaces } from './simulated-groups.ts'
+import { simulatedGroupStores } from './simulated-groups.ts'
 import { type SimulatedNetwork } from './simulated-network.ts'
 import { type Software } from './software.ts'
 import { oracleVerifier } from './oracle-verifier.ts'
@@ -174,8 +174,8 @@ export class SimulatedReplica {
   }
 
   /** Whether it runs and takes no part. */
-  get isMuted(): boolean {
-    return this.running?.member.replicator.isMuted === true
+  get isRecovering(): boolean {
+    return this.running?.member.replicator.isRecovering === true
   }
 
   /** The error with which it stopped, until it is started again. */
@@ -280,7 +280,7 @@ export class SimulatedReplica {
       onFatal: fatal,
       wal,
       bytesMax: () => logBytesMax,
-      places: simulatedPlaces({
+      stores: simulatedGroupStores({
         ...{ name, self: keys.peerId, process, disk, wal, contents, checkers, counts },
         optionsOf,
         open: async (group, folder, olderTrails) => {
@@ -361,7 +361,7 @@ export class SimulatedReplica {
       snapshotBytesPerSecond,
       retention: { entriesMax: retainedEntriesMax, bytesMax: retainedBytesMax },
       verifier: this.#verifier(process, group),
-      applyNotes: folder.applyNotes(process),
+      applyMarker: folder.applyMarker(process),
       observer,
       crossCheck: (closed) => {
         crossCheckTree(closed)

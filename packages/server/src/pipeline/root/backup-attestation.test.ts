@@ -25,7 +25,9 @@ test('every replica publishes the checkpoints at which a backup cuts the logs, w
     // A later event comes to the group with a leaf of its own.
     await many!.toRoot(many!.cluster.event(many!.cluster.addClient(`zoe ${before}`, [])))
     const haveCut = (): boolean =>
-      logs().every(({ ledger, replica }) => ledger.backupPoint?.event === before + 1 && replica.cutNote() !== undefined)
+      logs().every(
+        ({ ledger, replica }) => ledger.backupPoint?.event === before + 1 && replica.backupPointNote() !== undefined,
+      )
     await until(haveCut, 'all logs are cut')
   }
   await backUp()
@@ -33,7 +35,7 @@ test('every replica publishes the checkpoints at which a backup cuts the logs, w
   await backUp()
   isWriting = false
   await writes
-  const sizes = logs().map(({ replica }) => parseCheckpoint(parseNote(replica.cutNote()!).text).size)
+  const sizes = logs().map(({ replica }) => parseCheckpoint(parseNote(replica.backupPointNote()!).text).size)
   expect(sizes).toEqual(logs().map(({ ledger }) => ledger.backupPoint!.size))
   // Both logs went on in between.
   sizes.forEach((size, i) => expect(size).toBeGreaterThan(first[i]!))
@@ -47,7 +49,7 @@ test('every replica publishes the checkpoints at which a backup cuts the logs, w
   await node!.start()
   await until(() => node!.groups.members.length === 2, 'the group runs again')
   for (const { ledger, replica } of node!.groups.members) {
-    expect(parseCheckpoint(parseNote(replica.cutNote()!).text).size).toBe(ledger.backupPoint!.size)
+    expect(parseCheckpoint(parseNote(replica.backupPointNote()!).text).size).toBe(ledger.backupPoint!.size)
   }
   expect(many.faults).toEqual([])
 })

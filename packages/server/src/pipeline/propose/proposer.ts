@@ -32,7 +32,7 @@ const answerMsMax = 15_000
 /** A new leader must apply the entries of earlier terms before it admits a proposal. Requests wait this long for it. */
 const leaderReadyMsMax = 3_000
 
-export interface ProposingOptions {
+export interface ProposerOptions {
   readonly ledger: Ledger
   readonly replicator: Replicator
   readonly verifier: ProofVerifier
@@ -61,14 +61,14 @@ export interface ProposingOptions {
   readonly onFatal: (error: unknown) => void
 }
 
-export class Proposing {
-  readonly #options: ProposingOptions
+export class Proposer {
+  readonly #options: ProposerOptions
   readonly #budget: CostBudget
   readonly pending: PendingProposals
   #stopping = false
   #endingBatch: Promise<unknown> | undefined
 
-  constructor(options: ProposingOptions) {
+  constructor(options: ProposerOptions) {
     this.#options = options
     this.pending = new PendingProposals(options.clock)
     this.#budget = new CostBudget(options.unappliedCostMsMax, () => options.clock.monotonic())

@@ -13,13 +13,13 @@ import { type Ledger } from '@cipherlog/machine'
 import { type WalGroupContents } from '@cipherlog/storage'
 import { answerDoubt } from './doubt-answers.ts'
 import { DoubtSettlement, type DoubtAnswer, type DoubtfulContents, type DoubtQuestion } from './doubt-settlement.ts'
-import { coreStart, type MemberStores, unheardOf } from '../snapshots/installation.ts'
+import { coreStart, type MemberStores, emptyRaftState } from '../snapshots/installation.ts'
 import { LostEntries } from './lost-entries.ts'
 import { type PayloadRepair } from './payload-repair.ts'
 import { type RaftReplicator } from '../consensus/raft-replicator.ts'
 import { readRaftState } from '../consensus/raft-state.ts'
 
-export interface RejoiningOptions {
+export interface RecoveryOptions {
   readonly selfId: string
   readonly stores: MemberStores
   /** The present ledger. */
@@ -46,8 +46,8 @@ class PayloadGone extends Error {
   }
 }
 
-export class Rejoining {
-  readonly #options: RejoiningOptions
+export class Recovery {
+  readonly #options: RecoveryOptions
   readonly #lostEntries: LostEntries
   #settlement: DoubtSettlement | undefined
   /** The payload that rejoining waits for. */
@@ -56,7 +56,7 @@ export class Rejoining {
   readonly #without = new Map<string, number>()
   #stopped = false
 
-  constructor(options: RejoiningOptions) {
+  constructor(options: RecoveryOptions) {
     const { replicator, stores, ledger, logger } = options
     this.#options = options
     this.#lostEntries = new LostEntries({ replicator, holes: () => stores.wal.holes(ledger().group), logger })
@@ -66,7 +66,7 @@ export class Rejoining {
     const { replicator, stores } = this.#options
     if (stores.readOnly === true) {
       this.#options.logger.error({}, 'the log is damaged, and nothing may be written: this replica takes no part')
-    } else if (replicator.isMuted) {
+    } else if (replicator.isRecovering) {
       this.#run(this.#rejoin(stores.contents))
     }
   }
@@ -95,7 +95,7 @@ export class Rejoining {
     // The others have replaced an uncommitted change of membership by another entry.
     else if (lacking?.some(({ index }) => index === awaited?.index) === true) this.#without.set(from, awaited!.index)
     const isGone = (index: number): boolean => peers().every((peer) => (this.#without.get(peer) ?? 0) >= index)
-    if (replicator.isMuted) {
+    if (replicator.isRecovering) {
       if (awaited !== undefined && isGone(awaited.index)) awaited.gone()
       return
     }
@@ -110,7 +110,7 @@ export class Rejoining {
     )
     if (!isSpare || leaderId === undefined || leaderId === selfId) return
     logger.error({ index: needed.index }, 'an entry is damaged and nobody has it any more: a snapshot takes its place')
-    replicator.suspend(unheardOf(ledger(), configuration))
+    replicator.suspend(emptyRaftState(ledger(), configuration))
     this.#run(stores.wal.distrust(group, needed.index).then((contents) => this.#rejoin(contents)))
   }
 

@@ -4,12 +4,12 @@
  * Invariant: when writing ends, this replica has the newest snapshot that fell due. That snapshot is offered to joining
  * replicas, which accept only one that a majority of the voters has made.
  */
-export class SnapshotTurns<Due> {
-  readonly #options: SnapshotTurnsOptions<Due>
+export class SnapshotQueue<Due> {
+  readonly #options: SnapshotQueueOptions<Due>
   #due: Due[] = []
   #writing: Promise<void> | undefined
 
-  constructor(options: SnapshotTurnsOptions<Due>) {
+  constructor(options: SnapshotQueueOptions<Due>) {
     this.#options = options
   }
 
@@ -42,7 +42,7 @@ export class SnapshotTurns<Due> {
   }
 }
 
-export interface SnapshotTurnsOptions<Due> {
+export interface SnapshotQueueOptions<Due> {
   readonly write: (due: Due) => Promise<void>
   /** Frees the resources of a snapshot that is not written. */
   readonly leaveOut: (due: Due) => Promise<void>

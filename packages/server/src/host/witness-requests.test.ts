@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { createServer, type AddressInfo, type Socket } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { witnessRequests } from './send-to-witness.ts'
+import { witnessRequests } from './witness-member.ts'
 
 const chunked = 'HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n'
 const later = (step: () => void): void => void setTimeout(step, 30)

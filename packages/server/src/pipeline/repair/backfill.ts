@@ -12,7 +12,7 @@ const retryTicks = 10
 /** Ticks before all peers are asked again for an older trail that none of them had. */
 const olderRetryTicks = 600
 
-export interface TrailFillingOptions {
+export interface BackfillOptions {
   /** The present trail. It changes when a snapshot is installed. */
   readonly trail: () => TrailStore
   readonly olderTrails: OlderTrails | undefined
@@ -30,8 +30,8 @@ export interface TrailFillingOptions {
   readonly logger: Logger
 }
 
-export class TrailFilling {
-  readonly #options: TrailFillingOptions
+export class Backfill {
+  readonly #options: BackfillOptions
   #working: Promise<void> | undefined
   #pause = 0
   #asked = 0
@@ -42,7 +42,7 @@ export class TrailFilling {
   #left: TrailStore | undefined
   #stopped = false
 
-  constructor(options: TrailFillingOptions) {
+  constructor(options: BackfillOptions) {
     this.#options = options
   }
 

@@ -33,7 +33,7 @@ export interface WitnessedLog extends CosigningNames {
   readonly witnessed: WitnessedCheckpoint
 }
 
-export interface WitnessingOptions {
+export interface WitnessClientOptions {
   readonly settings: () => WitnessSettings
   readonly log: () => WitnessedLog
   /** Peer id of the leader; `self` if this replica leads; undefined if it is unknown. */
@@ -82,8 +82,8 @@ interface Round extends OfferedCheckpoint {
   waiting: number
 }
 
-export class Witnessing {
-  readonly #options: WitnessingOptions
+export class WitnessClient {
+  readonly #options: WitnessClientOptions
   /** By the name of the witness. */
   readonly #contacts = new Map<string, Contact>()
   #round: Round | undefined
@@ -97,7 +97,7 @@ export class Witnessing {
   #putting: Promise<void> = Promise.resolve()
   #isStopped = false
 
-  constructor(options: WitnessingOptions) {
+  constructor(options: WitnessClientOptions) {
     this.#options = options
   }
 

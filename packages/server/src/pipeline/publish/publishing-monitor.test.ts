@@ -1,12 +1,12 @@
 import { expect, it } from 'vitest'
 import { type Ledger } from '@cipherlog/machine'
 import { type TrailStore } from '@cipherlog/storage'
-import { PublishingWatch } from './publishing-watch.ts'
+import { PublishingMonitor } from './publishing-monitor.ts'
 import { type Replica } from '../replica.ts'
 
-it('PublishingWatch says so once nothing was published for a minute although the tree grew, and not a moment longer', () => {
+it('PublishingMonitor says so once nothing was published for a minute although the tree grew, and not a moment longer', () => {
   let [now, treeSize, publishedSize] = [0, 10, 10]
-  const watch = new PublishingWatch({
+  const watch = new PublishingMonitor({
     self: new Uint8Array(16),
     replica: () => ({ status: () => ({ treeSize, publishedSize }), peerTransition: () => {} }) as unknown as Replica,
     ledger: () => ({ origin: 'o', signers: { sets: [] } }) as unknown as Ledger,

@@ -12,7 +12,7 @@ import { nodeKeysOf, TestCluster } from '../fixtures/cluster.fixture.ts'
 import { olderTreesOf } from './older-trails.ts'
 import { createReplicaDisk, startAlone, until } from '../replica.fixture.ts'
 import { TrailExchange, type TrailExchangeOptions } from './trail-exchange.ts'
-import { TrailFilling } from './trail-filling.ts'
+import { Backfill } from './backfill.ts'
 
 let folder: string
 beforeAll(async () => (folder = await mkdtemp(join(tmpdir(), 'cipherlog-older-'))))
@@ -47,7 +47,7 @@ describe('the trail of a generation before a restore', () => {
     join('without', () => undefined)
     join('with', (generation) => (generation === 3 ? old : undefined))
     const olderTrails = await openOlderTrails(folder)
-    const filling = new TrailFilling({
+    const filling = new Backfill({
       trail: () => old,
       olderTrails,
       olderTrees: () => [{ generation: 3, treeSize, rootHash }],
@@ -119,7 +119,7 @@ describe('the leaves before a snapshot', () => {
       return trail as Partial<TrailStore> as TrailStore
     }
     let present = trailOf('first')
-    const filling = new TrailFilling({
+    const filling = new Backfill({
       trail: () => present,
       olderTrails: undefined,
       olderTrees: () => [],

@@ -19,9 +19,9 @@ const lookMs = 1_000
 /** A quorum signs within seconds. After a start of the whole cluster it takes longer. */
 const behindMsMax = 60_000
 
-export interface PublishingWatchOptions {
+export interface PublishingMonitorOptions {
   readonly self: Uint8Array
-  readonly replica: () => Pick<Replica, 'status' | 'peerTransition' | 'cutNote'>
+  readonly replica: () => Pick<Replica, 'status' | 'peerTransition' | 'backupPointNote'>
   readonly ledger: () => Ledger
   readonly trail: () => TrailStore
   readonly joinNotes: MemberStores['joinNotes']
@@ -29,8 +29,8 @@ export interface PublishingWatchOptions {
   readonly onFatal: (error: unknown) => void
 }
 
-export class PublishingWatch {
-  readonly #options: PublishingWatchOptions
+export class PublishingMonitor {
+  readonly #options: PublishingMonitorOptions
   #lookedAt = -Infinity
   #publishedSize = 0
   #treeSize = 0
@@ -40,7 +40,7 @@ export class PublishingWatch {
   readonly #kept = new Set<string>()
   #keeping: Promise<void> | undefined
 
-  constructor(options: PublishingWatchOptions) {
+  constructor(options: PublishingMonitorOptions) {
     this.#options = options
   }
 
@@ -117,7 +117,9 @@ export class PublishingWatch {
     const { trail, joinNotes, replica } = this.#options
     const before = joinNotes.read()
     const { transitions } = await resumedWith(trail(), origin, before)
-    const notes = new Map([...transitions, replica().cutNote()].filter(isSet).map((note) => [sizeOfNote(note), note]))
+    const notes = new Map(
+      [...transitions, replica().backupPointNote()].filter(isSet).map((note) => [sizeOfNote(note), note]),
+    )
     const others = before.filter((note) => !note.startsWith(`${origin}\n`))
     const kept = [...others, ...sizes.flatMap((size) => notes.get(size) ?? [])]
     if (kept.length !== before.length || kept.some((note) => !before.includes(note))) await joinNotes.write(kept)

@@ -1,7 +1,7 @@
 import { type Ledger } from '@cipherlog/machine'
 import { type TrailStore } from '@cipherlog/storage'
 import { expect, test } from 'vitest'
-import { Overwriting, type SearchedTrail } from './overwriting.ts'
+import { OverwritePass, type SearchedTrail } from './overwrite-pass.ts'
 
 const ledger = {} as Pick<Ledger, 'erasures'>
 const upTo = { leaf: 700, command: 0 }
@@ -21,7 +21,7 @@ test('a pass searches each pack once for erasures and once for bodies, although 
     { generation: 1, trail: trailNamed('own'), end: 701, erasuresFrom: 300 },
     { generation: 0, trail: trailNamed('older'), end: 257, erasuresFrom: 0 },
   ]
-  const pass = new Overwriting(upTo, trails, [Uint8Array.of(1)])
+  const pass = new OverwritePass(upTo, trails, [Uint8Array.of(1)])
   while (await pass.step(ledger, trails).catch(() => calls < 100)) continue
   expect(searched.join(' ')).toBe('own1 own2 older0 older1 own0 own1 own2 older0 older1')
   expect(pass.leaves).toEqual([958, 958])

@@ -1,7 +1,7 @@
 import { toHex } from '@cipherlog/core'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { afterEach, expect, it } from 'vitest'
-import { keepEndedMs } from './ended-replicas.ts'
+import { keepEndedMs } from './ended-group.ts'
 import { keyOf, leaderOf, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
 

@@ -1,12 +1,12 @@
 import { expect, it } from 'vitest'
-import { SnapshotTurns } from './snapshot-turns.ts'
+import { SnapshotQueue } from './snapshot-queue.ts'
 
 function turnsOf() {
   const started: number[] = []
   const leftOut: number[] = []
   const errors: unknown[] = []
   const finish: { readonly resolve: () => void; readonly reject: (error: unknown) => void }[] = []
-  const turns = new SnapshotTurns<number>({
+  const turns = new SnapshotQueue<number>({
     write: (due) => {
       started.push(due)
       return new Promise((resolve, reject) => finish.push({ resolve, reject }))

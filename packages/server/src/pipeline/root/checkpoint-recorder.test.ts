@@ -8,7 +8,7 @@ import { cosignerName, formatCheckpoint, leafHash, origin, verifyInclusion } fro
 import { expect, test } from 'vitest'
 import { type GroupMember } from '../group-member.ts'
 import { until } from '../replica.fixture.ts'
-import { RootRecording, type CheckpointFrame } from './root-recording.ts'
+import { CheckpointRecorder, type CheckpointFrame } from './checkpoint-recorder.ts'
 
 const group = new Uint8Array(16).fill(1)
 const size = 6
@@ -46,8 +46,8 @@ class Leader {
   readonly group: { answeredOrder?: { order: number; leaf: number } } = {}
   readonly recorded: GroupCheckpoint[] = []
   readonly sent: { readonly to: string; readonly frame: CheckpointFrame }[] = []
-  readonly recording: RootRecording
-  readonly wishedRecords = new Set<string>()
+  readonly recording: CheckpointRecorder
+  readonly requestedRecords = new Set<string>()
   /** Node that leads the root log; 1 is this one. */
   leads = 1
 
@@ -73,7 +73,7 @@ class Leader {
         status: () => ({ leaderId: toHex(idOf(this.leads)) }),
       },
       replica: { propose },
-      wishedRecords: this.wishedRecords,
+      requestedRecords: this.requestedRecords,
     }
     const member = {
       ledger: { group, role: this.group },
@@ -85,7 +85,7 @@ class Leader {
         readSigned: (index: number) => Promise.resolve(Uint8Array.of(0x81, index)),
       },
     }
-    this.recording = new RootRecording({
+    this.recording = new CheckpointRecorder({
       selfId: toHex(idOf(1)),
       root: root as unknown as GroupMember,
       find: () => (this.hasReplica ? (member as unknown as GroupMember) : undefined),
@@ -242,7 +242,7 @@ test('a checkpoint for which somebody waits goes to the leader, at most once a s
   const follower = new Leader()
   follower.leads = 3
   for (const laterMs of [0, 100, 1000]) {
-    follower.wishedRecords.add(toHex(group))
+    follower.requestedRecords.add(toHex(group))
     await follower.tick(laterMs)
   }
   const frame = { type: 'checkpointAnswer', checkpoint: { group, checkpoint: note } }

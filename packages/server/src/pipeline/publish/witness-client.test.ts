@@ -19,7 +19,7 @@ import { type SendToWitness, type WitnessAnswer } from './ask-witness.ts'
 import { signLines } from './cosignatures.ts'
 import { names, three, turns } from './publisher.fixture.ts'
 import { WitnessedCheckpoint } from './witnessed-checkpoint.ts'
-import { Witnessing, type WitnessSettings } from './witnessing.ts'
+import { WitnessClient, type WitnessSettings } from './witness-client.ts'
 
 const tree = paperTree(700)
 const clock = new ManualClock()
@@ -82,7 +82,7 @@ class Bench {
   leader: string | undefined = 'self'
   readonly faults: unknown[] = []
   readonly witnessed: WitnessedCheckpoint
-  readonly witnessing: Witnessing
+  readonly witnessing: WitnessClient
   /** Notes of peers. */
   readonly peers = new Map<string, string>()
   settings: WitnessSettings
@@ -103,7 +103,7 @@ class Bench {
       asked.requests.push(request)
       return asked.answer === undefined ? asked.witness.add(utf8(request)) : asked.answer(request)
     }
-    this.witnessing = new Witnessing({
+    this.witnessing = new WitnessClient({
       settings: () => this.settings,
       log: () => ({
         ...names,

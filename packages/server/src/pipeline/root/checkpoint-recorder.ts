@@ -10,16 +10,18 @@ import { CipherlogError, errorCode, toHex, type Clock, type Logger } from '@ciph
 import { type GroupCheckpoint, type GroupEntry } from '@cipherlog/format'
 import { type PeerHeader } from '@cipherlog/format/peer-frame'
 import { checkpointsProposal } from '@cipherlog/machine'
+import { consistencyProof } from '@cipherlog/merkle/tree'
+import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { checkGroupCheckpoint } from '@cipherlog/registry'
 import { type GroupMember } from '../group-member.ts'
-import { newestCheckpoint, type CheckpointQuestion } from './newest-checkpoint.ts'
+import { proveLeaf } from '../read/trail-leaves.ts'
 import { WrongSignatures } from '../publish/wrong-signatures.ts'
 
 const recordMs = 60_000
 /** Time until the next try after a failure, and until the next member is asked. */
 const retryMs = 500
 /** Least time between two records of a group for which somebody waits. */
-const wishMs = 1_000
+const requestMs = 1_000
 /** Groups in one entry of the root log. */
 const groupsMax = 64
 /** Checkpoints that are read for peers at one time. Further questions are dropped, and the peer asks again. */
@@ -30,7 +32,7 @@ export type CheckpointFrame = Extract<PeerHeader, { readonly type: 'checkpointQu
 
 type Question = Extract<CheckpointFrame, { readonly type: 'checkpointQuestion' }>
 
-export interface RootRecordingOptions {
+export interface CheckpointRecorderOptions {
   /** Peer id of this node, in hex. */
   readonly selfId: string
   readonly root: GroupMember
@@ -50,8 +52,8 @@ interface News {
   readonly checkpoint: GroupCheckpoint | Promise<GroupCheckpoint>
 }
 
-export class RootRecording {
-  readonly #options: RootRecordingOptions
+export class CheckpointRecorder {
+  readonly #options: CheckpointRecorderOptions
   #recording: Promise<void> | undefined
   #reading: Promise<unknown> | undefined
   #recordAt = 0
@@ -64,11 +66,11 @@ export class RootRecording {
   readonly #answers = new Map<number, GroupCheckpoint>()
   #readsForPeers = 0
   /** When wishes were last passed on, and when one for a group was last taken, by its number. */
-  #wishedAt = -Infinity
+  #requestedAt = -Infinity
   readonly #takenAt = new Map<number, number>()
   readonly #wrong: WrongSignatures
 
-  constructor(options: RootRecordingOptions) {
+  constructor(options: CheckpointRecorderOptions) {
     this.#options = options
     this.#wrong = new WrongSignatures(options.clock)
   }
@@ -77,7 +79,8 @@ export class RootRecording {
     const { root, clock, logger } = this.#options
     const now = clock.monotonic()
     const { directory } = root.ledger
-    if (directory !== undefined && root.wishedRecords.size > 0 && now >= this.#wishedAt + wishMs) this.#passOn(now)
+    if (directory !== undefined && root.requestedRecords.size > 0 && now >= this.#requestedAt + requestMs)
+      this.#passOn(now)
     if (directory === undefined || this.#recording !== undefined || now < this.#retryAt) return
     if (root.replicator.leadingSince() === undefined) return
     if (now >= this.#recordAt) {
@@ -113,10 +116,10 @@ export class RootRecording {
   /** Sends the newest checkpoints of groups for which somebody waits to the leader, which may be this node. */
   #passOn(now: number): void {
     const { root, find, logger } = this.#options
-    this.#wishedAt = now
+    this.#requestedAt = now
     for (const entry of root.ledger.directory!.entries) {
       const group = toHex(entry.group)
-      const member = root.wishedRecords.delete(group) ? find(group) : undefined
+      const member = root.requestedRecords.delete(group) ? find(group) : undefined
       const checkpoint = member && newestCheckpoint(member, { treeSize: entry.recorded?.treeSize ?? 0 })
       checkpoint?.then(
         (found) => this.#sendToLeader(found),
@@ -124,7 +127,7 @@ export class RootRecording {
         (error: unknown) => logger.debug({ err: error, group }, 'could not prove the checkpoint of a group'),
       )
     }
-    root.wishedRecords.clear()
+    root.requestedRecords.clear()
   }
 
   #sendToLeader(checkpoint: GroupCheckpoint): void {
@@ -227,7 +230,7 @@ export class RootRecording {
     const now = clock.monotonic()
     const takenAt = this.#takenAt.get(number) ?? -Infinity
     const wasAskedSince = (this.#asked.get(number)?.at ?? -Infinity) > takenAt
-    if (!wasAskedSince && now < takenAt + wishMs) return
+    if (!wasAskedSince && now < takenAt + requestMs) return
     if (this.#wrong.areTooMany(from)) return
     try {
       checkGroupCheckpoint(root.ledger.registry, entry, checkpoint)
@@ -246,4 +249,45 @@ export class RootRecording {
   async idle(): Promise<void> {
     await Promise.allSettled([this.#reading])
   }
+}
+
+interface CheckpointQuestion {
+  /** Leaves that the root log has recorded. */
+  readonly treeSize: number
+  /** Only a checkpoint that covers the answer to this order is wanted. */
+  readonly order?: number | undefined
+}
+
+/**
+ * The published checkpoint of a group if it is what the root log wants, else undefined.
+ *
+ * Without the order the root log could not record the answer later, because it takes larger trees only. So a checkpoint
+ * that covers a new answer is given for that order alone.
+ */
+function newestCheckpoint(
+  { trail, ledger }: Pick<GroupMember, 'trail' | 'ledger'>,
+  { treeSize, order }: CheckpointQuestion,
+): Promise<GroupCheckpoint> | undefined {
+  const note = trail.checkpoint()
+  if (note === undefined) return undefined
+  const checkpoint = parseCheckpoint(parseNote(note).text)
+  const { size } = checkpoint
+  if (size <= treeSize) return undefined
+  const { answeredOrder: answered } = ledger.role
+  const leafIndex =
+    answered !== undefined && answered.leaf >= treeSize && answered.leaf < size ? answered.leaf : undefined
+  if (order !== (leafIndex === undefined ? undefined : answered?.order)) return undefined
+
+  const prove = async (): Promise<GroupCheckpoint> => {
+    const consistency = await consistencyProof(treeSize, size, (level, index, width) =>
+      trail.readTile(level, index, width),
+    )
+    const head = { group: ledger.group, checkpoint: note, consistency }
+    if (leafIndex === undefined) return head
+    const leafRecord = await trail.readEntry(leafIndex)
+    const path = await proveLeaf(trail, leafIndex, leafRecord, checkpoint)
+    const answer = { leafRecord, signed: await trail.readSigned(leafIndex), path }
+    return { ...head, answer: leafIndex === size - 2 ? answer : { ...answer, leafIndex } }
+  }
+  return prove()
 }

@@ -18,9 +18,9 @@ import { type GroupMove } from '../membership/group-move.ts'
 import { admit } from '../propose/admission.ts'
 import { type RootLog } from './root-log.ts'
 
-/** Age of the newest word at which the next one is due while clients write. The root log is signed anew as often. */
+/** Age of the newest attestation at which the next one is due while clients write. The root log is signed anew as often. */
 const renewMs = 20_000
-/** Age at which a command waits for the next word. A group that has not heard for a minute may refuse it. */
+/** Age at which a command waits for the next attestation. A group that has not heard for a minute may refuse it. */
 const staleMs = 45_000
 /** Longest wait of a command. The ledger then decides about it. */
 const staleWaitMsMax = 5_000
@@ -32,7 +32,7 @@ const pollMs = 50
 /** Longest time for which a merge is put off because the left group still copies values. */
 const copyingMsMax = 10 * 60_000
 
-export interface RootFollowingOptions {
+export interface RootSyncOptions {
   readonly ledger: () => Ledger
   readonly root: RootLog
   readonly move: Pick<GroupMove, 'prepare' | 'isFinished' | 'finish'>
@@ -45,10 +45,10 @@ export interface RootFollowingOptions {
   readonly logger: Logger
 }
 
-export class RootFollowing {
-  readonly #options: RootFollowingOptions
+export class RootSync {
+  readonly #options: RootSyncOptions
   #telling: Promise<void> | undefined
-  /** Whether clients have written since the last word. */
+  /** Whether clients have written since the last attestation. */
   #isWritten = false
   #retryAt = 0
   /** The newest log time, and the last moment at which this replica did not know it yet. */
@@ -61,7 +61,7 @@ export class RootFollowing {
   /** The merge that this leader saw last, and when it saw it first. */
   #merge = { order: 0, since: 0 }
 
-  constructor(options: RootFollowingOptions) {
+  constructor(options: RootSyncOptions) {
     this.#options = options
     this.#lookedAt = options.clock.monotonic()
   }
@@ -74,7 +74,7 @@ export class RootFollowing {
       const deadline = clock.monotonic() + staleWaitMsMax
       // A group that has ended hears nothing any more, and refuses at once.
       while (this.#age > staleMs && !this.#options.ledger().hasEnded && clock.monotonic() < deadline) {
-        // After a pause, the first word may still have the signatures from before it. Then another one is due.
+        // After a pause, the first attestation may still have the signatures from before it. Then another one is due.
         this.#isWritten = true
         this.tick()
         await (this.#telling ?? sleep(clock, pollMs))
@@ -108,7 +108,7 @@ export class RootFollowing {
   }
 
   /**
-   * Age of the newest word that the group has, in log time as the ledger counts it. The clock of this host may be wrong by
+   * Age of the newest attestation that the group has, in log time as the ledger counts it. The clock of this host may be wrong by
    * any amount. Each term begins with an entry, so a leader knows the log time.
    */
   get #age(): number {
@@ -135,7 +135,7 @@ export class RootFollowing {
       })
   }
 
-  /** Begins what is due now. @param age - of the newest word. */
+  /** Begins what is due now. @param age - of the newest attestation. */
   #next(age: number): Promise<void> | undefined {
     const { ledger, root, move } = this.#options
     const { registry, group, hasEnded, signers, role } = ledger()
@@ -186,19 +186,19 @@ export class RootFollowing {
     const { ledger, root, propose, clock } = this.#options
     const { group, registry } = ledger()
     const known = registry.head.number
-    const word = (await root.backupWord(known)) ?? (await root.word(group))
-    const { entry, neighbour } = word
+    const attestation = (await root.backupAttestation(known)) ?? (await root.attestation(group))
+    const { entry, neighbour } = attestation
     const isNewEntry = entry !== undefined && !equalBytes(entry.entry, this.#toldEntry)
     const entries =
       entry === undefined || (!isNewEntry && neighbour === undefined) ? [] : [entry, neighbour ?? []].flat()
     const leaf = {
       version: 1 as const,
-      rootBatchRecord: word.batchRecord,
-      tlogProof: word.tlogProof,
-      ...(word.cosignersNumber > known ? { policyChain: word.policyChain } : {}),
+      rootBatchRecord: attestation.batchRecord,
+      tlogProof: attestation.tlogProof,
+      ...(attestation.cosignersNumber > known ? { policyChain: attestation.policyChain } : {}),
       ...(entries.length > 0 ? { entries } : {}),
     }
-    await propose(registryProposal(leaf, await root.keyEvents(known + 1, word.registryNumber - known)))
+    await propose(registryProposal(leaf, await root.keyEvents(known + 1, attestation.registryNumber - known)))
     if (entry !== undefined)
       this.#toldOrder = Math.max(this.#toldOrder, decode(groupEntry, entry.entry).order?.number ?? 0)
     if (isNewEntry) this.#toldEntry = entry.entry

@@ -2,7 +2,7 @@ import { RefusedError, silentLogger, systemClock, type TimedClock } from '@ciphe
 import { entryKinds } from '@cipherlog/format'
 import { type Ledger, type Proposal } from '@cipherlog/machine'
 import { describe, expect, it } from 'vitest'
-import { RootFollowing, type RootFollowingOptions } from './root-following.ts'
+import { RootSync, type RootSyncOptions } from './root-sync.ts'
 
 const minute = 60_000
 
@@ -36,15 +36,15 @@ function leaderWith({
   const root = {
     registryNumber: 1,
     orderOf: () => undefined,
-    backupWord: () => Promise.resolve(undefined),
-    word: () => {
-      asked.push('word')
+    backupAttestation: () => Promise.resolve(undefined),
+    attestation: () => {
+      asked.push('attestation')
       return new Promise(() => undefined)
     },
   }
-  const following = new RootFollowing({
+  const following = new RootSync({
     ledger: () => ledger as unknown as Ledger,
-    root: root as unknown as RootFollowingOptions['root'],
+    root: root as unknown as RootSyncOptions['root'],
     move: { prepare: () => Promise.resolve(undefined), isFinished: () => true, finish: () => Promise.resolve() },
     isLeader: () => true,
     propose: () => Promise.resolve(),
@@ -60,7 +60,7 @@ function leaderWith({
     following,
     async command() {
       const proposal = { kind: entryKinds.commandBundle } as Proposal
-      const args = [ledger, undefined, proposal] as unknown as Parameters<RootFollowing['admit']>
+      const args = [ledger, undefined, proposal] as unknown as Parameters<RootSync['admit']>
       void following.admit(...args)
       await Promise.resolve()
     },
@@ -78,22 +78,22 @@ it.each([-10 * minute, 48_000, 10 * minute])(
 )
 
 it.each([-10 * minute, 0, 10 * minute])(
-  'the next word is fetched in time with a clock that is wrong by %d ms',
+  'the next attestation is fetched in time with a clock that is wrong by %d ms',
   async (clockErrorMs) => {
     const { asked, command, following } = leaderWith({ ageMs: 25_000, clockErrorMs })
     await command()
     following.tick()
-    await expect.poll(() => asked).toEqual(['admit', 'word'])
+    await expect.poll(() => asked).toEqual(['admit', 'attestation'])
   },
 )
 
-it('a command for a group that has ended long ago waits for no word', async () => {
+it('a command for a group that has ended long ago waits for no attestation', async () => {
   const { asked, command } = leaderWith({ ageMs: 11 * minute, hasEnded: true })
   await command()
   expect(asked).toEqual(['admit'])
 })
 
-it('a command after a pause waits for a second word if the first was signed before the pause', async () => {
+it('a command after a pause waits for a second attestation if the first was signed before the pause', async () => {
   const logTime = 1_700_000_000_000
   const ledger = {
     logTime,
@@ -103,18 +103,18 @@ it('a command after a pause waits for a second word if the first was signed befo
     signers: { sets: [{ set: { members: [] } }] },
     group: new Uint8Array(16),
   }
-  const word = { batchRecord: new Uint8Array(9), tlogProof: 'proof', cosignersNumber: 1, registryNumber: 1 }
+  const attestation = { batchRecord: new Uint8Array(9), tlogProof: 'proof', cosignersNumber: 1, registryNumber: 1 }
   const root = {
     registryNumber: 1,
     orderOf: () => undefined,
-    backupWord: () => Promise.resolve(undefined),
-    word: () => Promise.resolve(word),
+    backupAttestation: () => Promise.resolve(undefined),
+    attestation: () => Promise.resolve(attestation),
     keyEvents: () => Promise.resolve([]),
   }
   let words = 0
-  const following = new RootFollowing({
+  const following = new RootSync({
     ledger: () => ledger as unknown as Ledger,
-    root: root as unknown as RootFollowingOptions['root'],
+    root: root as unknown as RootSyncOptions['root'],
     move: { prepare: () => Promise.resolve(undefined), isFinished: () => true, finish: () => Promise.resolve() },
     isLeader: () => true,
     propose: () => {
@@ -125,7 +125,7 @@ it('a command after a pause waits for a second word if the first was signed befo
     clock: systemClock,
     logger: silentLogger,
   })
-  const args = [ledger, undefined, { kind: entryKinds.commandBundle }] as unknown as Parameters<RootFollowing['admit']>
+  const args = [ledger, undefined, { kind: entryKinds.commandBundle }] as unknown as Parameters<RootSync['admit']>
   expect(await following.admit(...args)).toBe(logTime)
   expect(words).toBe(2)
 })
@@ -137,9 +137,9 @@ it('a group leaves the joint configuration of its last move before it hands over
     signers: { sets: [{ set: { members: [] } }] },
     role: { attestedAt: 1, openOrder: { number: 2, change: { type: 'split', at: new Uint8Array(1) } } },
   }
-  const following = new RootFollowing({
+  const following = new RootSync({
     ledger: () => ledger as unknown as Ledger,
-    root: { registryNumber: 1 } as unknown as RootFollowingOptions['root'],
+    root: { registryNumber: 1 } as unknown as RootSyncOptions['root'],
     move: {
       prepare: () => Promise.resolve(undefined),
       isFinished: () => asked.includes('finish'),
@@ -165,18 +165,18 @@ describe('a bundle that names a newer key event than its group follows', () => {
       role: { attestedAt: 1 },
       signers: { sets: [{ set: { members: [] } }] },
     }
-    const word = { batchRecord: new Uint8Array(9), tlogProof: 'proof', cosignersNumber: 1, registryNumber: 2 }
+    const attestation = { batchRecord: new Uint8Array(9), tlogProof: 'proof', cosignersNumber: 1, registryNumber: 2 }
     let failures = 1
-    const following = new RootFollowing({
+    const following = new RootSync({
       ledger: () => ledger as unknown as Ledger,
       root: {
         registryNumber: 2,
         orderOf: () => undefined,
-        backupWord: () => Promise.resolve(undefined),
+        backupAttestation: () => Promise.resolve(undefined),
         // The first time the event is not published yet.
-        word: () => (failures-- > 0 ? Promise.reject(new Error('not published')) : Promise.resolve(word)),
+        attestation: () => (failures-- > 0 ? Promise.reject(new Error('not published')) : Promise.resolve(attestation)),
         keyEvents: () => Promise.resolve([]),
-      } as unknown as RootFollowingOptions['root'],
+      } as unknown as RootSyncOptions['root'],
       move: { prepare: () => Promise.resolve(undefined), isFinished: () => true, finish: () => Promise.resolve() },
       isLeader: () => true,
       propose: () => {
@@ -192,7 +192,7 @@ describe('a bundle that names a newer key event than its group follows', () => {
     })
     return (registry: number) => {
       const proposal = { kind: entryKinds.commandBundle, signed: Uint8Array.of(registry) }
-      return following.admit(...([ledger, undefined, proposal] as unknown as Parameters<RootFollowing['admit']>))
+      return following.admit(...([ledger, undefined, proposal] as unknown as Parameters<RootSync['admit']>))
     }
   }
 
@@ -217,9 +217,9 @@ it('the right group of a merge serves until the left one has copied the values o
       role: { attestedAt: Infinity, openOrder: { number: 7, change: { type: 'merge', with: right } } },
     }
     const root = { registryNumber: 1, isLeftCopying: () => now.isCopying }
-    const following = new RootFollowing({
+    const following = new RootSync({
       ledger: () => ledger as unknown as Ledger,
-      root: root as unknown as RootFollowingOptions['root'],
+      root: root as unknown as RootSyncOptions['root'],
       move: { prepare: () => Promise.resolve(undefined), isFinished: () => true, finish: () => Promise.resolve() },
       isLeader: () => true,
       propose: (proposal) => Promise.resolve(proposed.push(proposal)),

@@ -3,7 +3,7 @@ import { entryKinds, group0 } from '@cipherlog/format'
 import { type PeerHeader } from '@cipherlog/format/peer-frame'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { describe, expect, it } from 'vitest'
-import { Rejoining, type RejoiningOptions } from './rejoining.ts'
+import { Recovery, type RecoveryOptions } from './recovery.ts'
 
 const digest = new Uint8Array(32)
 const entry = (index: number, kind: number) => ({ index, term: 2, kind, time: 0, bytes: 9, digest })
@@ -13,7 +13,7 @@ function replicaWith({
   voters = ['self', 'b', 'c'],
   connected = ['b', 'c'],
   kind = entryKinds.commandBundle as number,
-  isMuted = false,
+  isRecovering = false,
   isInstalling = false,
   leader = { leaderId: 'b' as string | undefined },
 }) {
@@ -55,7 +55,7 @@ function replicaWith({
       signers: { sets: [{ set: { members: [member] } }] },
     }),
     replicator: {
-      isMuted,
+      isRecovering,
       isInstalling,
       status: () => ({ commitIndex: 6, ...leader, configuration: { voters, votersOutgoing: [], learners: [] } }),
       suspend: () => calls.push('suspend'),
@@ -67,7 +67,7 @@ function replicaWith({
     logger: silentLogger,
     onFatal: (error: unknown) => calls.push(`fatal ${errorCode(error) ?? String(error)}`),
   }
-  return { rejoining: new Rejoining(options as unknown as RejoiningOptions), calls, asked }
+  return { rejoining: new Recovery(options as unknown as RecoveryOptions), calls, asked }
 }
 
 const answer = (part: object) =>
@@ -111,7 +111,7 @@ describe('a committed entry that is damaged', () => {
 
 describe('a damaged change of membership that was never committed', () => {
   it('is not waited for, once all others say that they have not got it', async () => {
-    const { rejoining, calls, asked } = replicaWith({ kind: entryKinds.membership, isMuted: true })
+    const { rejoining, calls, asked } = replicaWith({ kind: entryKinds.membership, isRecovering: true })
     rejoining.start()
     await eventually(() => {
       for (const peer of ['b', 'c']) rejoining.missing(peer, lacking)

@@ -17,7 +17,7 @@ export interface SearchedTrail {
   readonly erasuresFrom: number
 }
 
-export class Overwriting {
+export class OverwritePass {
   readonly upTo: StoredErasure
   /** The packs of earlier logs that have erased bodies. */
   readonly earlier: ErasedPack[] = []

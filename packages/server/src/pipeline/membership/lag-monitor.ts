@@ -11,18 +11,18 @@ const lateMs = 60_000
 /** With more entries to apply, a replica sends clients elsewhere at once. */
 const unappliedMax = 10_000
 
-export interface LagWatchOptions {
+export interface LagMonitorOptions {
   readonly status: () => Pick<NodeStatus, 'peerId' | 'commitIndex' | 'appliedIndex' | 'paused' | 'peers'>
   readonly monotonic: () => number
 }
 
-export class LagWatch {
-  readonly #options: LagWatchOptions
+export class LagMonitor {
+  readonly #options: LagMonitorOptions
   /** What was committed when, the oldest first. The first one is older than {@link lateMs} if there is such. */
   #commits: readonly { readonly at: number; readonly index: number }[] = []
   #found: readonly Problem[] = []
 
-  constructor(options: LagWatchOptions) {
+  constructor(options: LagMonitorOptions) {
     this.#options = options
   }
 
@@ -42,7 +42,7 @@ export class LagWatch {
 }
 
 function ownLag(
-  { peerId, commitIndex, appliedIndex, paused }: ReturnType<LagWatchOptions['status']>,
+  { peerId, commitIndex, appliedIndex, paused }: ReturnType<LagMonitorOptions['status']>,
   lateIndex: number,
 ): Problem[] {
   const unapplied = commitIndex - appliedIndex
@@ -61,7 +61,7 @@ function ownLag(
 }
 
 /** Replicas that do not answer at all are named elsewhere. */
-function lagOfOthers({ peerId: self, commitIndex, peers }: ReturnType<LagWatchOptions['status']>, lateIndex: number) {
+function lagOfOthers({ peerId: self, commitIndex, peers }: ReturnType<LagMonitorOptions['status']>, lateIndex: number) {
   return peers.flatMap(({ peerId, apiAddress, connected, learner, matchIndex }): Problem[] => {
     if (peerId === self || !connected || matchIndex === undefined || matchIndex >= lateIndex) return []
     return [

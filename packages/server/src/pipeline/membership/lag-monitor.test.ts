@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { type NodePeerStatus } from '../../node-api.ts'
-import { LagWatch, type LagWatchOptions } from './lag-watch.ts'
+import { LagMonitor, type LagMonitorOptions } from './lag-monitor.ts'
 
-type Status = ReturnType<LagWatchOptions['status']>
+type Status = ReturnType<LagMonitorOptions['status']>
 
 /** A leader `a1` with 10 entries a second. */
 function testLog() {
@@ -24,7 +24,7 @@ function testLog() {
       peers: [own, { ...other, connected: world.connected }],
     }
   }
-  const watch = new LagWatch({ status, monotonic: () => world.ms })
+  const watch = new LagMonitor({ status, monotonic: () => world.ms })
   const pass = (seconds: number) => {
     for (const end = world.ms + seconds * 1000; world.ms < end;) {
       world.ms += 500
