@@ -1,37 +1,113 @@
-/** Writes docs/reference/api, the reference of what applications import, from the sources and their doc comments. */
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
-import { entryPage } from './api-docs/page.ts'
-import { fileOf, publicEntries } from './pack/entries.ts'
+/**
+ * Writes docs/reference/api, the reference of what applications import, with TypeDoc.
+ * Usage: `node scripts/api-docs.ts [FOLDER]`
+ */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import {
+  Application,
+  Comment,
+  Converter,
+  ReflectionKind,
+  TSConfigReader,
+  type Context,
+  type DeclarationReflection,
+  type TypeDocOptions,
+} from 'typedoc'
+import { type PluginOptions } from 'typedoc-plugin-markdown'
+import { load as codecTypes } from './api-docs/codec-types.ts'
+import { load as publicSurface } from './api-docs/public-surface.ts'
+import { publicEntries, root } from './pack/entries.ts'
 
-/** Where the pages stand; all of them are generated. */
-export const apiFolder = new URL('../docs/reference/api/', import.meta.url)
+const out = process.argv[2] ?? join(root, 'docs/reference/api')
+/** The import of each entry, by the path of its source. */
+const entries = new Map(publicEntries.map(({ name, source }) => [join(root, source), `cipherlog${name.slice(1)}`]))
 
-const firstSentence = (text: string): string => /^.*?\.(?=\s|$)/s.exec(text)![0].replaceAll(/\s+/g, ' ')
-
-/** Pages by file name. */
-export function apiPages(): ReadonlyMap<string, string> {
-  const pages = new Map<string, string>()
-  const rows = publicEntries.map((entry) => {
-    const specifier = `cipherlog${entry.name.slice(1)}`
-    const { introduction, names, text } = entryPage(specifier, entry.source)
-    const file = `${fileOf(entry)}.md`
-    pages.set(file, text)
-    return `| [${specifier}](${file}) | ${firstSentence(introduction)} | ${names.length} |`
-  })
-  const index = `# API
-
-What the package \`cipherlog\` exports, by the name that an application imports. The pages are generated from the sources:
-\`npm run api-docs\`. Errors are in [ERRORS.md](../../ERRORS.md), commands in [packages/cli](../../../packages/cli/README.md).
-
-| import | what | names |
-| --- | --- | ---: |
-${rows.join('\n')}
-`
-  return pages.set('README.md', index)
+const options: TypeDocOptions & PluginOptions & { placeInternalsInOwningModule: boolean } = {
+  entryPoints: [...entries.keys()],
+  tsconfig: join(root, 'tsconfig.json'),
+  plugin: ['typedoc-plugin-markdown', 'typedoc-plugin-missing-exports', codecTypes, publicSurface],
+  out,
+  name: 'API reference',
+  readme: 'none',
+  highlightLanguages: [],
+  logLevel: 'Error',
+  // `npm run typecheck` does that much faster.
+  skipErrorChecking: true,
+  // Line numbers would change the pages with every edit.
+  disableSources: true,
+  excludeExternals: true,
+  excludeProtected: true,
+  placeInternalsInOwningModule: true,
+  sort: ['source-order'],
+  groupOrder: [
+    'Classes',
+    'Functions',
+    'Variables',
+    'Interfaces',
+    'Type Aliases',
+    'Constructors',
+    'Properties',
+    'Methods',
+    '*',
+  ],
+  router: 'module',
+  flattenOutputFiles: true,
+  hidePageHeader: true,
+  useCodeBlocks: true,
+  expandObjects: true,
+  expandParameters: true,
+  parametersFormat: 'table',
+  interfacePropertiesFormat: 'table',
+  classPropertiesFormat: 'table',
+  typeAliasPropertiesFormat: 'table',
+  typeDeclarationFormat: 'table',
+  propertyMembersFormat: 'table',
+  tableColumnSettings: { hideInherited: true, hideModifiers: true, hideOverrides: true, hideDefaults: true },
 }
 
-if (import.meta.main) {
-  rmSync(apiFolder, { recursive: true, force: true })
-  mkdirSync(apiFolder)
-  for (const [name, page] of apiPages()) writeFileSync(new URL(name, apiFolder), page)
+const app = await Application.bootstrapWithPlugins(options, [new TSConfigReader()])
+// The tsconfig.json includes all tests, which would only cost time.
+app.options.setCompilerOptions([...entries.keys()], app.options.getCompilerOptions(app.logger), undefined)
+app.converter.on(Converter.EVENT_CREATE_DECLARATION, introduceEntry)
+await app.generateOutputs((await app.convert())!)
+if (app.logger.hasErrors()) throw new Error('TypeDoc has reported errors.')
+writeFileSync(join(out, 'README.md'), indexPage())
+
+/** Names a page by its import, and begins it with the comment at the top of the entry's source. */
+function introduceEntry(context: Context, reflection: DeclarationReflection): void {
+  const symbol = context.getSymbolFromReflection(reflection)
+  if (symbol === undefined) return
+  if (reflection.kindOf(ReflectionKind.Module)) {
+    const source = symbol.valueDeclaration!.getSourceFile().fileName
+    reflection.name = entries.get(source)!
+    reflection.comment = new Comment([{ kind: 'text', text: introductionOf(source) }])
+  } else if (reflection.parent!.kindOf(ReflectionKind.Module)) {
+    // TypeDoc would attach that comment to the names of the first export statement.
+    reflection.comment = context.getComment(symbol, reflection.kind)
+  }
+}
+
+function introductionOf(source: string): string {
+  const [, comment] = /^\/\*\*(.*?)\*\//s.exec(readFileSync(source, 'utf8'))!
+  return comment!.replaceAll(/^ \* ?/gm, '').trim()
+}
+
+function indexPage(): string {
+  const rows = [...entries].map(([source, specifier]) => {
+    const [sentence] = /^.*?\.(?=\s|$)/s.exec(introductionOf(source))!
+    return `| [${specifier}](${specifier.replace('/', '.')}.md) | ${sentence.replaceAll(/\s+/g, ' ')} |`
+  })
+  return `# API reference
+
+The exports of the package \`cipherlog\`, with one page for each import. Start with the class
+[Cipherlog](cipherlog.md#cipherlog-1). Error codes and verdicts are in [Errors](../../ERRORS.md), and the numbers of
+suites in [Protocol](../protocol.md#suites-and-namespaces).
+
+| import | contents |
+| --- | --- |
+${rows.join('\n')}
+
+\`npm run api-docs\` generates these pages from the sources.
+`
 }
