@@ -73,13 +73,18 @@ test('the command line lists ranges of an ordered namespace, and shows what was 
   expect(await lines('list', 'cities', '--from', 'Bern', '--to', 'V')).toEqual(['Bern = 4', 'Chur = 4'])
   const first = await run('list', 'cities', '--prefix', 'B', '--limit', '1')
   expect(first).toMatchObject({ code: 0, lines: ['Basel = 5'] })
-  const [, after] = /cipherlog list cities --prefix B --after ([0-9a-f]+)/.exec(first.err)!
+  const [, after] = /cipherlog list cities --prefix B --cursor ([0-9a-f]+)/.exec(first.err)!
   expect(await lines('list', 'cities', '--prefix', 'B', '--after', after!)).toEqual(['Bern = 4'])
+  expect(await lines('list', 'cities', '--prefix', 'B', '--cursor', after!)).toEqual(['Bern = 4'])
   await cities.put('Bern', 'new')
   const versions = await lines('history', 'cities', 'Bern', '--json')
   const found = versions.map((line) => JSON.parse(line) as { readonly value: unknown; readonly position: string })
   expect(found.map(({ value }) => value)).toEqual(['new', 4])
   expect(await lines('get', 'cities', 'Bern', '--at', found[1]!.position)).toEqual(['4'])
+  const short = (await lines('history', 'cities', 'Bern'))[1]!.split('  ')[1]!
+  expect(short).toMatch(/^\d+\.\d+$/)
+  expect(await lines('get', 'cities', 'Bern', '--at', short)).toEqual(['4'])
+  expect(await lines('history', 'cities', 'Bern', '--until', short)).toHaveLength(1)
   for (const args of [
     ['list', 'customers', '--from', 'a'],
     ['list', 'cities', '--after', 'Bern'],

@@ -3,6 +3,7 @@ import type { ReadStream } from 'node:fs'
 import { access, constants, open, readFile, stat, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { CipherlogError, decodeFileText, DecodeError, plainBytes, utf8 } from '@cipherlog/core'
+import type { TrustPolicy } from '@cipherlog/format'
 
 /** @throws CipherlogError `ERR_FILE`, also if it has more than `bytesMax` bytes */
 export async function readBytes(path: string, bytesMax = Infinity): Promise<Uint8Array> {
@@ -97,6 +98,12 @@ export async function readDecoded<T>(path: string, what: string, decode: (bytes:
     if (!(cause instanceof DecodeError)) throw cause
     throw new CipherlogError('ERR_FILE', `${path} is not ${what}: ${cause.message}`, { cause, details: { path } })
   }
+}
+
+/** @throws CipherlogError `ERR_FILE`; PolicyError `ERR_POLICY_WITNESSES` */
+export async function readTrustPolicy(file: string): Promise<TrustPolicy> {
+  const { decodeTrustPolicy } = await import('@cipherlog/registry')
+  return readDecoded(file, 'a trust policy', decodeTrustPolicy)
 }
 
 /**

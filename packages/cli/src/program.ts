@@ -1,4 +1,5 @@
 /** The command line: lists the commands, and turns every outcome into an exit code. */
+import { readFileSync } from 'node:fs'
 import { Command, CommanderError } from 'commander'
 import { addAudit } from './commands/audit/audit.ts'
 import { addBackup } from './commands/cluster/backup.ts'
@@ -7,7 +8,7 @@ import { addClients } from './commands/clients/clients.ts'
 import { addCluster } from './commands/cluster/cluster.ts'
 import { addDemo } from './commands/audit/demo.ts'
 import { addDoctor } from './commands/cluster/doctor.ts'
-import { addDown } from './commands/cluster/down.ts'
+import { addDown, addUp } from './commands/cluster/up.ts'
 import { addErase } from './commands/data/erase.ts'
 import { addExport } from './commands/data/export.ts'
 import { addImport } from './commands/data/import.ts'
@@ -20,69 +21,57 @@ import { addNamespaces } from './commands/data/namespaces.ts'
 import { addReceipt } from './commands/audit/receipt.ts'
 import { addRestore } from './commands/cluster/restore.ts'
 import { addResume } from './commands/data/resume.ts'
-import { addRules } from './commands/cluster/rules.ts'
+import { addRulesAliases } from './commands/cluster/rules.ts'
 import { addStatus } from './commands/cluster/status.ts'
 import { addSums } from './commands/data/sums.ts'
-import { addUp } from './commands/cluster/up.ts'
 import { addValues } from './commands/data/values.ts'
 import { addWatch } from './commands/data/watch.ts'
 import { addWitness } from './commands/audit/witness.ts'
 import { addGlobalOptions, CommandEnded, type Io } from './context.ts'
 import { exitCodeOf, exitCodes, UsageError, type ExitCode } from './exit-codes.ts'
 import { withFileErrors } from './files.ts'
+import { addCompletion } from './help/completion.ts'
+import { addExamples, helpLayout } from './help/format-help.ts'
 import { printError } from './terminal/output.ts'
-import { version } from './version.ts'
 
-/** In the order of the help. */
-const adders = [
-  ...[
-    addInit,
-    addUp,
-    addDown,
-    addStatus,
-    addDoctor,
-    addCluster,
-    addNode,
-    addBackup,
-    addRestore,
-    addRules,
-    addNamespaces,
-    addKeys,
-    addClients,
-    addOperators,
-    addJoin,
-    addCeremony,
-  ],
-  ...[
-    addValues,
-    addErase,
-    addSums,
-    addImport,
-    addExport,
-    addResume,
-    addWatch,
-    addReceipt,
-    addAudit,
-    addWitness,
-    addDemo,
-  ],
-]
+const { version } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8')) as { version: string }
+
+const dataCommands = [addValues, addSums, addWatch, addNamespaces, addImport, addExport, addErase, addResume]
+const clusterCommands = [addUp, addDown, addStatus, addDoctor, addInit, addCluster, addNode, addBackup, addRestore]
+const accessCommands = [addClients, addJoin, addKeys, addOperators, addCeremony]
+const otherCommands = [addReceipt, addAudit, addWitness, addDemo, addCompletion, addRulesAliases]
+
+interface ProgramOptions {
+  /** The help also lists the hidden aliases. */
+  readonly listsAliases?: boolean
+  /** Receives commander's complaints about the command line. */
+  readonly onComplaint?: (text: string) => void
+}
+
+/** Builds the tree of all commands. */
+export function createProgram(io: Io, { listsAliases = false, onComplaint }: ProgramOptions = {}): Command {
+  const program = new Command('cipherlog')
+    .description('a replicated log of encrypted commands: servers order and check what they cannot read')
+    .version(version, '-V, --version', 'print the version')
+    .helpOption('-h, --help', 'show this help')
+    .configureHelp(helpLayout(listsAliases))
+    .configureOutput({
+      writeOut: (text) => io.stdout.write(text),
+      writeErr: (text) => io.stderr.write(text),
+      outputError: (text) => onComplaint?.(text),
+    })
+    .exitOverride()
+  addGlobalOptions(program)
+  for (const add of [...dataCommands, ...clusterCommands, ...accessCommands, ...otherCommands]) add(program, io)
+  addExamples(program)
+  return program
+}
 
 /** Runs one command line, without the name of the program. */
 export async function run(args: readonly string[], io: Io): Promise<ExitCode> {
   let complaint = ''
-  const program = new Command('cipherlog')
-    .description('A replicated log of sealed commands: servers order and check what they cannot read.')
-    .version(version)
-    .configureHelp({ showGlobalOptions: true })
-    .configureOutput({
-      writeOut: (text) => io.stdout.write(text),
-      writeErr: (text) => io.stderr.write(text),
-      outputError: (text) => (complaint += text),
-    })
-    .exitOverride()
-  addGlobalOptions(program)
-  for (const add of adders) add(program, io)
+  const json = args.includes('--json')
+  const program = createProgram(io, { listsAliases: json, onComplaint: (text) => (complaint += text) })
   try {
     await program.parseAsync(args, { from: 'user' })
     return exitCodes.done
@@ -91,7 +80,7 @@ export async function run(args: readonly string[], io: Io): Promise<ExitCode> {
     const error = thrown instanceof CommanderError ? usageErrorOf(complaint) : withFileErrors(thrown)
     if (error === undefined)
       return thrown instanceof CommanderError && thrown.exitCode === 0 ? exitCodes.done : exitCodes.usage
-    printError(error, args.includes('--json'), io)
+    printError(error, json, io)
     return exitCodeOf(error)
   }
 }

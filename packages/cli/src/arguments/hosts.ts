@@ -36,8 +36,11 @@ export function hostArgument(text: string): string {
 /** @param text - hosts separated by commas, or `@` and a file. @throws UsageError, CipherlogError `ERR_FILE` */
 export async function parseHosts(text: string): Promise<Host[]> {
   if (text.startsWith('@')) return parseHostsFile(await readText(text.slice(1)), text.slice(1))
-  return text.split(',').map((name) => ({ name: hostArgument(name.trim()) }))
+  return hostList(text).map((name) => ({ name }))
 }
+
+/** Parses hosts that are separated by commas. */
+export const hostList = (text: string): string[] => text.split(',').map((name) => hostArgument(name.trim()))
 
 /** @param file - its name, for errors. */
 export function parseHostsFile(text: string, file: string): Host[] {

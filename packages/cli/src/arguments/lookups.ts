@@ -1,9 +1,10 @@
 /** Finds a client by what a person types: its id, or its label. */
 import { CipherlogError, toHex } from '@cipherlog/core'
-import { id } from './arguments.ts'
+import { id, integer } from './arguments.ts'
 import type { Context } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
 import { withGuest } from '../session.ts'
+import { nodeNumbered, type NodeFiles } from '../cluster/layout.ts'
 
 /** @throws CipherlogError `ERR_REGISTRY_UNKNOWN`; UsageError if several clients have the label */
 export async function clientNamed(context: Context, text: string): Promise<Uint8Array> {
@@ -18,4 +19,22 @@ export async function clientNamed(context: Context, text: string): Promise<Uint8
     throw new CipherlogError('ERR_REGISTRY_UNKNOWN', `No active client has the label ${text}; see \`clients list\`.`)
   }
   return named[0]!.id
+}
+
+const isPeerId = (name: string): boolean => /^[0-9a-f]{32}$/.test(name)
+
+/** The files of a node here. */
+export function nodeHere({ directory }: Context, name: string): Promise<NodeFiles> {
+  if (isPeerId(name)) {
+    throw new UsageError(
+      `Give the number of the node here, or --member if ${name} runs elsewhere; if its keys are lost too, remove it and add another.`,
+    )
+  }
+  return nodeNumbered(directory, integer(1, 99)(name))
+}
+
+export async function peerIdNamed(context: Context, name: string): Promise<string> {
+  if (isPeerId(name)) return name
+  const { peerIdOf } = await import('../cluster/node-files.ts')
+  return peerIdOf(await nodeHere(context, name))
 }

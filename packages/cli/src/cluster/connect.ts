@@ -1,8 +1,8 @@
 /** Connects the SDK to the cluster of a directory. */
 import { Cipherlog, fileMemory, inMemory, Keyring, type ClientMemory, type ConnectOptions } from '@cipherlog/client'
 import { openProfile } from '@cipherlog/client/cluster-folder'
-import { tlsOf, type Profile } from './profile.ts'
-import { readTrustPolicy } from './trust-policy.ts'
+import { tlsOf, type Profile } from '@cipherlog/client/profile'
+import { readTrustPolicy } from '../files.ts'
 
 export interface ConnectAsOptions {
   /** Default: those of the profile. */

@@ -9,9 +9,9 @@ import { loadConfig, readNodeKeys } from '@cipherlog/server'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createCluster } from './create-cluster.ts'
 import { listNodes } from './layout.ts'
-import type { Profile } from './profile.ts'
+import type { Profile } from '@cipherlog/client/profile'
 import { hasNewZones, setNewZones } from './register.ts'
-import { readTrustPolicy } from './trust-policy.ts'
+import { readTrustPolicy } from '../files.ts'
 
 let root: string
 let profile: Profile

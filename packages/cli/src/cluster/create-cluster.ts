@@ -15,7 +15,7 @@ import { bundledCircuits, isDevelopment } from './circuits.ts'
 import { ignoreInGit } from '../git-ignore.ts'
 import { clusterFiles, hostDirectory } from './layout.ts'
 import { apiUrl, peersAddress, writeHostFolder, writeNodeFiles } from './node-files.ts'
-import { formatProfile, readProfile, type Profile } from './profile.ts'
+import { formatProfile, readProfile, type Profile } from '@cipherlog/client/profile'
 
 export interface NewCluster {
   /** `[a-z0-9.-]+(/[a-z0-9.-]+)*`, at most 128 bytes. It is public and never changes. */

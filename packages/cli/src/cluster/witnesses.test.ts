@@ -8,7 +8,7 @@ import { encodeTrustPolicy } from '@cipherlog/registry'
 import { parse } from 'smol-toml'
 import { expect, onTestFinished, test } from 'vitest'
 import { clusterFiles } from './layout.ts'
-import { readTrustPolicy } from './trust-policy.ts'
+import { readTrustPolicy } from '../files.ts'
 import { linesForHosts, parseWitnesses, useWitnesses } from './witnesses.ts'
 
 const witnessVkey = (name: string): string =>

@@ -7,10 +7,9 @@ import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { parse, stringify } from 'smol-toml'
-import { readText, replaceContent } from '../files.ts'
+import { readText, readTrustPolicy, replaceContent } from '../files.ts'
 import { parsePolicyLines } from '../witness/policy-lines.ts'
 import { clusterFiles } from './layout.ts'
-import { readTrustPolicy } from './trust-policy.ts'
 
 /** As `node.toml` has it. */
 export interface WitnessSettings {

@@ -13,7 +13,7 @@ import type { AuditProgress, RebuiltGroup } from '@cipherlog/audit'
 import { openKeyringFile } from '@cipherlog/client'
 import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import { roles, type KeyQuorum, type NodeKeys } from '@cipherlog/format'
-import { Ledger, type State } from '@cipherlog/machine'
+import { Ledger, takeRootRegistry, type LedgerOptions, type State } from '@cipherlog/machine'
 import {
   buildGroupStart,
   erasuresSince,
@@ -32,6 +32,7 @@ import {
   portProblem,
   writeRestoredData,
   type Backup,
+  type RestoredGroup,
 } from '@cipherlog/server'
 import { rebuildCompleted } from '../backup/completed-backup.ts'
 import { openedBackupAt } from '../backup/decrypted-backup.ts'
@@ -42,9 +43,9 @@ import { fitting, formatErasures, roomBeside, type Erasure } from './erasure-lis
 import { UsageError } from '../exit-codes.ts'
 import { clusterFiles, hostDirectory, listNodes, nodeFiles } from '../cluster/layout.ts'
 import { apiUrl, peersAddress, writeHostFolder, writeNodeFiles } from '../cluster/node-files.ts'
-import { formatProfile, type Profile } from '../cluster/profile.ts'
-import { beginGroups, ledgerOptions } from './restore-groups.ts'
-import { readTrustPolicy } from '../cluster/trust-policy.ts'
+import { formatProfile, type Profile } from '@cipherlog/client/profile'
+import { readTrustPolicy } from '../files.ts'
+import { rootOfBatch } from '@cipherlog/merkle/batch'
 
 export interface RestoreOptions {
   /** Folder of the backup. */
@@ -330,4 +331,28 @@ async function writeNodes(
     else await writeNodeFiles(profile.directory, i + 1, node)
   }
   return plans.map(({ api, host }) => apiUrl(api, host))
+}
+
+/** A start adds nothing to a sum. */
+export const ledgerOptions: LedgerOptions = {
+  evaluator: { add: () => Promise.reject(new Error('nothing is added while a cluster is restored')) },
+  rootOfBatch,
+}
+
+/**
+ * Begins the groups that follow those of the backup.
+ * @param root - the restored root log, which names them.
+ * @param rootState - its state.
+ */
+export async function beginGroups(
+  root: Ledger,
+  rootState: State,
+  groups: readonly RebuiltGroup[],
+): Promise<RestoredGroup[]> {
+  const begun: RestoredGroup[] = []
+  for (const [i, { state }] of groups.entries()) {
+    const successor = await takeRootRegistry(state, rootState, root.successors[i]!)
+    begun.push({ state, started: await Ledger.startSuccessor(state, successor, ledgerOptions) })
+  }
+  return begun
 }

@@ -11,7 +11,7 @@ import { originOfGroup } from '@cipherlog/registry'
 import type { Backup, RestoredGroup } from '@cipherlog/server'
 import { UsageError } from '../exit-codes.ts'
 import { inLists, type Erasure } from './erasure-list.ts'
-import { ledgerOptions } from './restore-groups.ts'
+import { ledgerOptions } from './restore-cluster.ts'
 
 /** The group follows the root log by one entry with all these lists, and perhaps with those of an attempt that has failed. */
 const listsMax = 7

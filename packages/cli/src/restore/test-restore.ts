@@ -10,10 +10,10 @@ import { errorCode, systemRandom, readU32 } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { connectAs } from '../cluster/connect.ts'
 import { listNodes } from '../cluster/layout.ts'
-import { readProfile, type Profile } from '../cluster/profile.ts'
+import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { restoreCluster } from './restore-cluster.ts'
 import { startNodes, stopNodes } from '../cluster/processes/run-nodes.ts'
-import { readTrustPolicy } from '../cluster/trust-policy.ts'
+import { readTrustPolicy } from '../files.ts'
 
 /** Records that are read of each namespace, the newest first. */
 const valuesMax = 20

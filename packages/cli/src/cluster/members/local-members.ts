@@ -46,7 +46,7 @@ import {
   type NodePlan,
 } from '../node-files.ts'
 import { runningPid, stopRunning } from '../processes/pid-file.ts'
-import { formatProfile, readProfile } from '../profile.ts'
+import { formatProfile, readProfile } from '@cipherlog/client/profile'
 import { startNodes } from '../processes/run-nodes.ts'
 
 /** Time to wait for a replica's answer. */

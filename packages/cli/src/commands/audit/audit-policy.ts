@@ -5,9 +5,9 @@ import type { TrustPolicy } from '@cipherlog/format'
 import type { PolicyView } from '@cipherlog/registry'
 import type { Command } from 'commander'
 import { clusterFiles } from '../../cluster/layout.ts'
-import { readProfile } from '../../cluster/profile.ts'
+import { readProfile } from '@cipherlog/client/profile'
 import { contextOf, type Context, type Io } from '../../context.ts'
-import { readBytes } from '../../files.ts'
+import { readBytes, readTrustPolicy } from '../../files.ts'
 import { whateverThereIs, withGuest } from '../../session.ts'
 
 export function addAuditPolicy(audit: Command, io: Io): void {
@@ -16,10 +16,9 @@ export function addAuditPolicy(audit: Command, io: Io): void {
     .description('print the tlog-policy of the log, with its vkeys, for other C2SP tools and for witnesses')
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)
-      const [{ noteKeysOf, PolicyView }, { formatVkey, parseVkey }, { readTrustPolicy }] = await Promise.all([
+      const [{ noteKeysOf, PolicyView }, { formatVkey, parseVkey }] = await Promise.all([
         import('@cipherlog/registry'),
         import('@cipherlog/merkle/verify'),
-        import('../../cluster/trust-policy.ts'),
       ])
       const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
       const { found, size } = await currentPolicy(context, trustPolicy)

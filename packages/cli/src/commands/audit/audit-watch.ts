@@ -3,14 +3,14 @@ import { readFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CipherlogError, formatDuration, toHex, utf8, VerificationError } from '@cipherlog/core'
-import type { Command } from 'commander'
+import { Option, type Command } from 'commander'
 import { oneOf } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../cluster/layout.ts'
-import { readProfile } from '../../cluster/profile.ts'
+import { readProfile } from '@cipherlog/client/profile'
 import { contextOf, type Io } from '../../context.ts'
-import { parseDuration } from '../../arguments/duration.ts'
+import { parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { readText, replaceContent } from '../../files.ts'
+import { readText, replaceContent, readTrustPolicy } from '../../files.ts'
 import type { GroupReport, ReplicaReport, WatchReport, WatchState } from '../../monitor/log-watch.ts'
 
 interface WatchOptions {
@@ -34,7 +34,7 @@ export function addAuditWatch(audit: Command, io: Io): void {
     .argument('[url...]', 'replicas or copies of the trail; default: the endpoints of --dir')
     .option('--policy <file>', 'trust policy; default: that of --dir')
     .option('--state <file>', 'what was seen so far; default: audit-watch.json beside the policy')
-    .option('--every <time>', 'time between two looks', parseDuration, 10_000)
+    .addOption(new Option('--every <time>', 'time between two checks').argParser(parseDuration).default(10_000, '10s'))
     .option('--depth <depth>', 'checkpoints; or records, which also hashes every record', 'records')
     .option('--once', 'look once and end')
     .action(async (urls: readonly string[], options: WatchOptions, command: Command) => {
@@ -45,10 +45,9 @@ export function addAuditWatch(audit: Command, io: Io): void {
       const endpoints = urls.length > 0 ? urls : (await readProfile(directory)).endpoints
       const wrong = endpoints.find((url) => !/^https?:$/.test(URL.canParse(url) ? new URL(url).protocol : ''))
       if (wrong !== undefined) throw new UsageError(`${wrong} is no URL such as https://10.0.0.1:7443.`)
-      const [{ LogWatch }, { remoteTrail }, { readTrustPolicy }] = await Promise.all([
+      const [{ LogWatch }, { remoteTrail }] = await Promise.all([
         import('../../monitor/log-watch.ts'),
         import('../../monitor/remote-trail.ts'),
-        import('../../cluster/trust-policy.ts'),
       ])
       const stop = io.stopSignal()
       const watch = new LogWatch({
@@ -89,10 +88,7 @@ export function addAuditWatch(audit: Command, io: Io): void {
     .option('--policy <file>', 'trust policy of the log; without it, compare the cluster that is printed')
     .action(async (file: string, { policy }: { readonly policy?: string }, command: Command) => {
       const { output } = contextOf(command, io)
-      const [{ describeSplitView, verifySplitView }, { readTrustPolicy }] = await Promise.all([
-        import('@cipherlog/registry'),
-        import('../../cluster/trust-policy.ts'),
-      ])
+      const { describeSplitView, verifySplitView } = await import('@cipherlog/registry')
       const trustPolicy = policy === undefined ? undefined : await readTrustPolicy(policy)
       const found = verifySplitView(await readText(file), { trustPolicy })
       const { origin, cluster, logKeys, checkpoints } = found

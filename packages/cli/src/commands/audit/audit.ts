@@ -9,7 +9,7 @@ import { CipherlogError } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { clusterFiles } from '../../cluster/layout.ts'
 import { contextOf, type Io } from '../../context.ts'
-import { readText } from '../../files.ts'
+import { readText, readTrustPolicy } from '../../files.ts'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
 import { addAuditPolicy } from './audit-policy.ts'
@@ -46,19 +46,13 @@ export function addAudit(program: Command, io: Io): void {
     .option('--files-only', 'check signatures, tree and digests, without computing verdicts and sums again')
     .action(async (trail: string, options: VerifyOptions, command: Command) => {
       const { output, directory } = contextOf(command, io)
-      const [
-        { auditTrail },
-        { createWorkerVerifier, trailDirectory },
-        { readTrustPolicy },
-        { withArchive },
-        { archiveNotePath },
-      ] = await Promise.all([
-        import('@cipherlog/audit'),
-        import('@cipherlog/audit/node'),
-        import('../../cluster/trust-policy.ts'),
-        import('./archived-source.ts'),
-        import('@cipherlog/storage'),
-      ])
+      const [{ auditTrail }, { createWorkerVerifier, trailDirectory }, { withArchive }, { archiveNotePath }] =
+        await Promise.all([
+          import('@cipherlog/audit'),
+          import('@cipherlog/audit/node'),
+          import('./archived-source.ts'),
+          import('@cipherlog/storage'),
+        ])
       const sourceOf = async (folder: string): Promise<TrailSource> => {
         const here = trailDirectory(folder)
         return options.archived === true ? withArchive(here, folder) : here

@@ -6,7 +6,7 @@ import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../cluster/layout.ts'
 import { contextOf, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { readBytes } from '../../files.ts'
+import { readBytes, readTrustPolicy } from '../../files.ts'
 
 interface VerifyOptions {
   readonly policy?: string
@@ -28,10 +28,7 @@ export function addReceipt(program: Command, io: Io): void {
       if (options.command !== undefined && options.bundle === undefined) {
         throw new UsageError('--command counts the commands of a bundle; name it with --bundle.')
       }
-      const [{ verifyReceipt }, { readTrustPolicy }] = await Promise.all([
-        import('@cipherlog/registry'),
-        import('../../cluster/trust-policy.ts'),
-      ])
+      const { verifyReceipt } = await import('@cipherlog/registry')
       const verified = verifyReceipt({
         receipt: await readBytes(file),
         trustPolicy: await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy)),

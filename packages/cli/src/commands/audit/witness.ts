@@ -74,7 +74,7 @@ export function addWitness(program: Command, io: Io): void {
         import('../../cluster/witnesses.ts'),
         import('../../cluster/layout.ts'),
         import('../../cluster/processes/pid-file.ts'),
-        import('../../cluster/profile.ts'),
+        import('@cipherlog/client/profile'),
       ])
       const { settings, changed } = await useWitnesses(directory, file)
       for (const node of await listNodes(directory)) {

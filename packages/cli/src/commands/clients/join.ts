@@ -9,10 +9,10 @@ import { equalBytes, toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { clusterFiles } from '../../cluster/layout.ts'
 import { withLock } from '@cipherlog/client/lock'
-import { formatProfile, readProfile } from '../../cluster/profile.ts'
+import { formatProfile, readProfile } from '@cipherlog/client/profile'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { readText } from '../../files.ts'
+import { readText, readTrustPolicy } from '../../files.ts'
 import { makeSecretFolder } from '../../git-ignore.ts'
 import { lockFile } from '../../session.ts'
 import { shown } from '../cluster/init.ts'
@@ -84,7 +84,6 @@ async function clusterToJoin(
   const there = address === undefined ? undefined : await clusterAt(address)
   if (await isThere(join(directory, clusterFiles.profile))) {
     const { name, trustPolicyFile } = await readProfile(directory)
-    const { readTrustPolicy } = await import('../../cluster/trust-policy.ts')
     const { cluster } = await readTrustPolicy(trustPolicyFile)
     if (there !== undefined && !equalBytes(there.cluster, cluster)) {
       throw new UsageError(`${shown(directory)} belongs to another cluster, ${name}; choose a new folder with --dir.`)

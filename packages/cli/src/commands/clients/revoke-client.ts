@@ -80,7 +80,7 @@ async function openedBy(
   client: Uint8Array,
 ): Promise<{ readonly keyset: Uint8Array; readonly namespaces: readonly string[] }[]> {
   const { keysetsOf } = await import('@cipherlog/client/operator')
-  const { namespacesOf } = await import('../../arguments/opened-namespaces.ts')
+  const { namespacesOf } = await import('../../arguments/keysets.ts')
   const { registry } = view.current
   const reader = registry.client(client)?.reader
   if (reader === undefined) return []

@@ -8,8 +8,8 @@ import { UsageError } from '../../exit-codes.ts'
 import { zoneArgument } from '../../arguments/hosts.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
-import { changeCluster } from './change-cluster.ts'
-import { peerIdNamed } from '../../arguments/named-node.ts'
+import { changeCluster } from './admin-session.ts'
+import { peerIdNamed } from '../../arguments/lookups.ts'
 
 export function addClusterNodes(cluster: Command, io: Io): void {
   const nodes = cluster

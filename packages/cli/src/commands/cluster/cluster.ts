@@ -13,13 +13,12 @@ import { UsageError } from '../../exit-codes.ts'
 import { hostArgument, requireHosts } from '../../arguments/hosts.ts'
 import { table } from '../../terminal/table.ts'
 import { warningLines } from '../../terminal/warnings.ts'
-import { asGuest } from './as-guest.ts'
-import { changeCluster } from './change-cluster.ts'
+import { asGuest, changeCluster } from './admin-session.ts'
 import { addClusterGroups } from '../groups/groups.ts'
 import { addClusterNodes } from './cluster-nodes.ts'
-import { addClusterRules } from './cluster-rules.ts'
+import { addClusterRules } from './rules.ts'
 import { movingSteps, shown } from './init.ts'
-import { nodeHere, peerIdNamed } from '../../arguments/named-node.ts'
+import { nodeHere, peerIdNamed } from '../../arguments/lookups.ts'
 
 /** A replica on another machine: its host, or the output of `cipherlog-node member` there and its addresses. */
 interface RemoteOptions {

@@ -2,10 +2,10 @@
 import { relative } from 'node:path'
 import { isIP } from 'node:net'
 import { modes } from '@cipherlog/format'
-import type { Command } from 'commander'
+import { Option, type Command } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { hostDirectory } from '../../cluster/layout.ts'
-import type { Profile } from '../../cluster/profile.ts'
+import type { Profile } from '@cipherlog/client/profile'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { hostArgument, parseHosts, requireHosts, type Host } from '../../arguments/hosts.ts'
@@ -35,12 +35,12 @@ const modeNames = Object.keys(modes) as (keyof typeof modes)[]
 
 export const initDefaults: InitOptions = { name: 'example.test/dev', nodes: 3, basePort: 7101, mode: 'development' }
 
-/** Option of the commands that create nodes: the hosts on which they will run. */
-export const hostOption = [
-  '--host <address>',
-  'where a replica will run, by name or IP address; once for each replica, instead of --nodes',
-  (text: string, before: readonly string[] = []): readonly string[] => [...before, hostArgument(text)],
-] as const
+/** `--host`, once for each replica: the older spelling of `--hosts`. */
+export function hostAlias(): Option {
+  return new Option('--host <address>', 'an older spelling of --hosts, given once for each replica')
+    .argParser((text: string, before: readonly string[] = []) => [...before, hostArgument(text)])
+    .hideHelp()
+}
 
 export function addInit(program: Command, io: Io): void {
   program
@@ -61,7 +61,7 @@ export function addInit(program: Command, io: Io): void {
       integer(1, 99),
     )
     .option('--token <uri>', 'hardware or a key service that keeps your signing keys (PKCS #11)')
-    .option(...hostOption)
+    .addOption(hostAlias())
     .option(
       '--hosts <list>',
       'the same hosts at once, separated by commas; or @FILE, whose lines are HOST [zone=ZONE] [address=ADDRESS]',

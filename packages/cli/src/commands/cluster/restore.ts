@@ -7,15 +7,15 @@ import { integer } from '../../arguments/arguments.ts'
 import type { DecryptOptions } from '../../backup/decrypted-backup.ts'
 import { clusterFiles, listNodes } from '../../cluster/layout.ts'
 import { runningPid } from '../../cluster/processes/pid-file.ts'
-import { readProfile } from '../../cluster/profile.ts'
+import { readProfile } from '@cipherlog/client/profile'
 import type { Restored } from '../../restore/restore-cluster.ts'
 import { confirm } from '../../terminal/confirm.ts'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
-import { requireHosts } from '../../arguments/hosts.ts'
+import { hostList, requireHosts } from '../../arguments/hosts.ts'
 import { showAuditProgress } from '../audit/audit.ts'
-import { hostOption, shown } from './init.ts'
+import { hostAlias, shown } from './init.ts'
 
 export function addRestore(program: Command, io: Io): void {
   program
@@ -24,7 +24,8 @@ export function addRestore(program: Command, io: Io): void {
     .argument('<backup>', 'folder that `cipherlog backup` made, or one with several: then the newest')
     .option('--identity <file>', 'secret key of age, if the backup is encrypted')
     .option('-n, --nodes <n>', 'replicas of the new generation', integer(1, 7), 3)
-    .option(...hostOption)
+    .option('--hosts <list>', 'hosts of the new replicas, separated by commas; default: this machine', hostList)
+    .addOption(hostAlias().conflicts('hosts'))
     .option('--base-port <port>', 'with --host: first API port there, as for init', integer(1, 65_000))
     .option(
       '--erasures <path...>',
@@ -33,7 +34,7 @@ export function addRestore(program: Command, io: Io): void {
     .action(async (backup: string, options: RestoreArguments, command: Command) => {
       const context = contextOf(command, io)
       const profile = await readProfile(context.directory)
-      const { host: hosts, basePort } = options
+      const { host, hosts = host, basePort } = options
       const nodes = hosts?.length ?? options.nodes
       const nodesGiven = command.getOptionValueSource('nodes') === 'cli'
       if (hosts !== undefined) {
@@ -123,6 +124,7 @@ interface RestoreArguments {
   readonly identity?: string
   readonly nodes: number
   readonly host?: readonly string[]
+  readonly hosts?: readonly string[]
   readonly basePort?: number
   readonly erasures?: readonly string[]
 }

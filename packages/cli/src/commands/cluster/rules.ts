@@ -1,44 +1,115 @@
-/** `cipherlog rules`: shows the log's rules, or raises them (docs/internals/architecture.md "Rules have a number"). */
+/** `cipherlog cluster rules`: shows or raises the version of the rules that the log follows. */
+import type { Cipherlog } from '@cipherlog/client'
+import type { AppliedEvent, Operator } from '@cipherlog/client/operator'
+import { RefusedError } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
-import { contextOf, type Io } from '../../context.ts'
+import { readStatus, withAdmin, type ReplicaRow } from '../../cluster/members/replica-rows.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
 import { withGuest, withOperator } from '../../session.ts'
+import { confirm } from '../../terminal/confirm.ts'
 import { table } from '../../terminal/table.ts'
 
-const news: readonly (readonly [rules: string, bring: string])[] = [
+const features: readonly (readonly [rules: string, adds: string])[] = [
   ['1', 'namespaces of built-in state machines'],
   ['2', "namespaces of an application's own state machine"],
-  ['3', 'idempotency keys; conditions and expiry of values; refunds; ordered namespaces; readers that come and go'],
-  ['4', 'the erasure of a subject holds from its own position on'],
+  ['3', 'idempotency keys; conditions and expiry of values; refunds; ordered namespaces; adding and removing readers'],
+  ['4', 'the erasure of a subject takes effect at its own position'],
 ]
 
-export function addRules(program: Command, io: Io): void {
-  const rules = program.command('rules').description('the rules that the log follows')
-  rules
-    .command('show')
-    .description('the rules in force, and what each version brings')
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
-      const { rulesVersionMax } = await import('@cipherlog/registry')
-      const inForce = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.rulesVersion))
-      const rows = news.map(([version, bring]) => [version, bring, Number(version) <= inForce ? 'in force' : ''])
-      context.output.result({ rulesVersion: inForce, rulesVersionMax }, table(['rules', 'bring', ''], rows))
-      if (inForce < rulesVersionMax)
-        context.output.note(`Raise them once every replica is new: \`cipherlog cluster rules ${rulesVersionMax}\``)
-    })
+const aboutRules = `
+The rules decide which commands the log accepts. They can be raised, but never
+lowered. Clients and auditors that do not know the new rules stop working until
+they are updated.
+`
 
-  rules
-    .command('raise')
-    .description('have the log follow newer rules, for ever; every replica must know them')
-    .option('--to <version>', 'default: the newest that this software knows', integer(2, 0xffff))
-    .action(async ({ to }: { readonly to?: number }, command: Command) => {
+const rulesNumber = integer(2, 0xffff)
+
+export function addClusterRules(cluster: Command, io: Io): void {
+  cluster
+    .command('rules')
+    .description('show the version of the rules, or raise it permanently')
+    .argument('[version]', 'the version to raise the rules to; every node must support it', rulesNumber)
+    .option('--yes', 'do not ask for confirmation')
+    .addHelpText('after', aboutRules)
+    .action(async (version: number | undefined, { yes = false }: { readonly yes?: boolean }, command: Command) => {
       const context = contextOf(command, io)
-      const { rulesVersionMax } = await import('@cipherlog/registry')
-      const rulesVersion = to ?? rulesVersionMax
-      const event = await withOperator(context, (operator) => operator.submit({ type: 'setRules', rulesVersion }))
+      if (version === undefined) return showRules(context)
+      const raised = await withOperator(context, async (operator, log) => {
+        if (log.view.current.registry.rulesVersion >= version) return undefined
+        await confirmRaise(context, log, version, yes)
+        return raise(operator, version)
+      })
       context.output.result(
-        { rulesVersion, ...event },
-        `The log follows rules ${rulesVersion} from leaf ${event.leaf} on.`,
+        { rulesVersion: version, raised: raised !== undefined, ...raised },
+        raised === undefined ? `The log follows rules ${version} or newer already.` : raisedText(version, raised),
       )
     })
+}
+
+/** The older spellings `rules show` and `rules raise`. Scripts rely on the latter to raise the rules without a question. */
+export function addRulesAliases(program: Command, io: Io): void {
+  const rules = program.command('rules', { hidden: true }).description('an older spelling of `cluster rules`')
+  rules
+    .command('show')
+    .description('an older spelling of `cluster rules`')
+    .action((_options: unknown, command: Command) => showRules(contextOf(command, io)))
+  rules
+    .command('raise')
+    .description('an older spelling of `cluster rules VERSION --yes`')
+    .option('--to <version>', 'default: the newest that this software supports', rulesNumber)
+    .action(async ({ to }: { readonly to?: number }, command: Command) => {
+      const context = contextOf(command, io)
+      const rulesVersion = to ?? (await import('@cipherlog/registry')).rulesVersionMax
+      const event = await withOperator(context, (operator) => raise(operator, rulesVersion))
+      context.output.result({ rulesVersion, ...event }, raisedText(rulesVersion, event))
+    })
+}
+
+async function showRules(context: Context): Promise<void> {
+  const { rulesVersionMax } = await import('@cipherlog/registry')
+  const current = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.rulesVersion))
+  const rows = features.map(([version, adds]) => [version, adds, Number(version) <= current ? 'active' : ''])
+  context.output.result({ rulesVersion: current, rulesVersionMax }, table(['rules', 'adds', ''], rows))
+  if (current < rulesVersionMax)
+    context.output.note(`Raise them once every replica is updated: \`cipherlog cluster rules ${rulesVersionMax}\``)
+}
+
+async function confirmRaise(context: Context, log: Cipherlog, rulesVersion: number, yes: boolean): Promise<void> {
+  const { replicas } = await withAdmin(context, log, readStatus)
+  requireKnown(replicas, rulesVersion)
+  context.output.note(
+    `All ${replicas.length} nodes know rules ${rulesVersion}. Clients and auditors of earlier versions that do not know them stop (ERR_KEY_UNPROVEN) until they are updated. This cannot be undone.`,
+  )
+  if (!yes && !(await confirm(context, `Raise the rules to ${rulesVersion}?`))) {
+    throw new UsageError('The rules stay as they are. To raise them without a question, add --yes.')
+  }
+}
+
+function raise(operator: Operator, rulesVersion: number): Promise<AppliedEvent> {
+  return operator.submit({ type: 'setRules', rulesVersion })
+}
+
+function raisedText(rulesVersion: number, { leaf }: AppliedEvent): string {
+  return `The log follows rules ${rulesVersion} from leaf ${leaf} on.`
+}
+
+/** @throws RefusedError `ERR_RULES_UNSUPPORTED` that names the nodes to be updated or started. */
+export function requireKnown(
+  replicas: readonly Pick<ReplicaRow, 'peerId' | 'api' | 'rulesVersionMax' | 'own'>[],
+  rulesVersion: number,
+): void {
+  const behind = replicas
+    .map(({ peerId, api, rulesVersionMax, own }) => ({ peerId, api, knows: own?.rulesVersionMax ?? rulesVersionMax }))
+    .filter(({ knows }) => knows < rulesVersion)
+  if (behind.length === 0) return
+  const names = behind.map(
+    ({ peerId, api, knows }) => `${peerId} (${api}) ${knows === 0 ? 'has not said what it knows' : `knows ${knows}`}`,
+  )
+  throw new RefusedError(
+    'ERR_RULES_UNSUPPORTED',
+    `Not every node knows rules ${rulesVersion}: ${names.join(', ')}; update and start each of them first.`,
+    { details: { rulesVersion, nodes: behind } },
+  )
 }

@@ -3,7 +3,7 @@ import type { LogStatus, ReplicaStatus } from '@cipherlog/client'
 import type { Command } from 'commander'
 import { contextOf, type Io } from '../../context.ts'
 import { whateverThereIs, withGuest } from '../../session.ts'
-import { formatSize } from '../../arguments/size.ts'
+import { formatSize } from '../../arguments/units.ts'
 import { table } from '../../terminal/table.ts'
 import { warningLines } from '../../terminal/warnings.ts'
 

@@ -6,10 +6,10 @@ import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, errorCode, NotLeaderError, toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
-import { clusterFiles, listNodes, nodeFiles, type NodeFiles } from '../../cluster/layout.ts'
+import { clusterFiles, listNodes, nodeFiles, nodeNumbered, type NodeFiles } from '../../cluster/layout.ts'
 import { lastWords, type NodeProcess } from '../../cluster/processes/node-process.ts'
-import { runningPid } from '../../cluster/processes/pid-file.ts'
-import { readProfile, type Profile } from '../../cluster/profile.ts'
+import { runningPid, stopRunning } from '../../cluster/processes/pid-file.ts'
+import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { startWhatCan, stopNodes } from '../../cluster/processes/run-nodes.ts'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
@@ -257,3 +257,21 @@ async function exists(path: string): Promise<boolean> {
     throw error
   }
 }
+
+export function addDown(program: Command, io: Io): void {
+  program
+    .command('down')
+    .description('stop the nodes that `up` has left running, or one of them')
+    .option('--node <n>', 'only this one; hand leadership over first if it leads', integer(1, 99))
+    .action(async ({ node: number }: { node?: number }, command: Command) => {
+      const { output, directory } = contextOf(command, io)
+      const nodes = number === undefined ? await listNodes(directory) : [await nodeNumbered(directory, number)]
+      const stopped = await Promise.all(
+        nodes.map(async (node) => ({ number: node.number, ran: await stopRunning(node) })),
+      )
+      const numbers = stopped.filter(({ ran }) => ran).map(({ number }) => number)
+      output.result({ stopped: numbers }, numbers.length === 0 ? 'No node was running.' : `Stopped ${named(numbers)}.`)
+    })
+}
+
+const named = (numbers: readonly number[]): string => `${numbers.length === 1 ? 'node' : 'nodes'} ${numbers.join(', ')}`

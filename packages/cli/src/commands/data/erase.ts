@@ -2,12 +2,13 @@
 import { resolve } from 'node:path'
 import type { Cipherlog, ErasureStatus, LogStatus } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
-import type { Command } from 'commander'
+import { Option, type Command } from 'commander'
 import { confirm } from '../../terminal/confirm.ts'
 import { formatErasures, hiddenOf, parseErasures } from '../../restore/erasure-list.ts'
 import { listNodes } from '../../cluster/layout.ts'
 import { CommandEnded, contextOf, type Context, type Io } from '../../context.ts'
-import { parseDuration } from '../../arguments/duration.ts'
+import { parseDuration } from '../../arguments/units.ts'
+import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import { exitCodes, UsageError } from '../../exit-codes.ts'
 import { readText, writeNew } from '../../files.ts'
 import type { Output } from '../../terminal/output.ts'
@@ -39,7 +40,11 @@ export function addErase(program: Command, io: Io): void {
     .option('--export <file>', 'erase nothing: write the list of all erasures, for a restore from an older backup')
     .option('--from <folder>', 'with --export: a backup, or the folder of a node; default: the nodes here')
     .option('--status <position...>', 'ask again which replicas are done; an earlier run printed the positions')
-    .option('--timeout <duration>', 'how long to wait for the replicas; 0s: not at all', parseDuration, 60_000)
+    .addOption(
+      new Option('--timeout <duration>', 'how long to wait for the replicas; 0s does not wait')
+        .argParser(parseDuration)
+        .default(60_000, '60s'),
+    )
     .option('--yes', 'do not ask')
     .action(
       async (namespace: string | undefined, name: string | undefined, options: EraseOptions, command: Command) => {
@@ -52,7 +57,10 @@ export function addErase(program: Command, io: Io): void {
           return
         }
         if (status !== undefined) {
-          await withReadOnlyLog(context, (log) => waitFor(context, log, status, timeout))
+          await withReadOnlyLog(context, async (log) => {
+            const positions = await Promise.all(status.map((position) => longPosition(log, position)))
+            await waitFor(context, log, positions, timeout)
+          })
           return
         }
         const listed = list === undefined ? undefined : hiddenOf(parseErasures(await readText(list)))
@@ -168,7 +176,9 @@ export function showErased(
   const rows = status.replicas.map((replica) => [replica.replica.slice(0, 8), stateOf(replica)])
   output.result(status, table(['replica', 'erased'], rows))
   if (status.isDone) return
-  output.note(`Some replicas are not done. Ask again: \`cipherlog erase --status ${status.positions.join(' ')}\``)
+  output.note(
+    `Some replicas are not done. Ask again: \`cipherlog erase --status ${status.positions.map(shortPosition).join(' ')}\``,
+  )
   if (hasWaited) throw new CommandEnded(exitCodes.unavailable)
 }
 

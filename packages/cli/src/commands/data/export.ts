@@ -6,6 +6,7 @@ import type { Cipherlog, CounterReading, Kv } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
+import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { toStrictJson } from '../../arguments/exact-json.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -76,7 +77,7 @@ export function addExport(program: Command, io: Io): void {
         context.output.note(`${unreadable} records are left out, because this client cannot open them.`)
       }
       if (last !== undefined)
-        context.output.note(`To go on from here later: cipherlog export ${namespace} --after ${last}`)
+        context.output.note(`To go on from here later: cipherlog export ${namespace} --after ${shortPosition(last)}`)
     })
 }
 
@@ -105,7 +106,8 @@ async function rowsOf(
   }
   if (machine !== undefined && machine !== 'log')
     throw new UsageError(`${namespace} is a ${machine}. An export takes a log, a kv or a counter.`)
-  return (found, until) => records(log, namespace, { after, until, signal }, found)
+  const start = await longPosition(log, after)
+  return (found, until) => records(log, namespace, { after: start, until, signal }, found)
 }
 
 async function linesOf(file: string): Promise<string[]> {

@@ -3,6 +3,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
+import { shortPosition } from '../../arguments/positions.ts'
 import { contextOf, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { parseSeparator } from '../../import/csv-separator.ts'
@@ -100,7 +101,7 @@ export function addImport(program: Command, io: Io): void {
       const what = plan.isSummed === true ? 'sums' : 'records'
       output.result(
         { records: written, duplicates, last, ...(notes.size === 0 ? {} : { notes: [...notes] }) },
-        `${written} ${what} applied${last === undefined ? '' : `, the last at ${last}`}`,
+        `${written} ${what} applied${last === undefined ? '' : `, the last at ${shortPosition(last)}`}`,
       )
       if (duplicates > 0) output.note(`${duplicates} were on the log before; nothing was changed for them.`)
     })

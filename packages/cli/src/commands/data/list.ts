@@ -1,9 +1,10 @@
 /** `cipherlog list | history`: names with their values or sums, and all that was stored under one name. */
 import type { CellListOptions, Cipherlog, Kv, Listed, ListOptions as RangeOptions, Version } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
+import { Option, type Command } from 'commander'
 import { partitionOf, withPartition, type PartitionOptions } from './partition.ts'
 import { integer } from '../../arguments/arguments.ts'
+import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import { contextOf, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
@@ -14,6 +15,7 @@ interface ListOptions extends PartitionOptions {
   readonly from?: string
   readonly to?: string
   readonly limit?: number
+  readonly cursor?: string
   readonly after?: string
   readonly namesOnly?: true
   readonly allPartitions?: true
@@ -44,7 +46,8 @@ export function addLists(program: Command, io: Io): void {
     .option('--to <name>', 'ordered namespaces: only names before this one')
     .option('--names-only', 'sums: without opening them, which can take seconds and needs their key')
     .option('--limit <n>', 'at most so many; the last line says how to go on', count)
-    .option('--after <cursor>', 'go on behind this entry, as the last line of another list says')
+    .option('--cursor <cursor>', 'continue an earlier list, at the cursor that it printed')
+    .addOption(new Option('--after <cursor>', 'an older spelling of --cursor').conflicts('cursor').hideHelp())
     .action(async (namespace: string | undefined, options: ListOptions, command: Command) => {
       if (namespace === undefined)
         throw new UsageError(
@@ -72,7 +75,7 @@ export function addLists(program: Command, io: Io): void {
           options[name] === undefined ? [] : [` --${name} ${shellWord(options[name])}`],
         )
         if (options.allPartitions) others.push(' --all-partitions')
-        context.output.note(`To go on from here: \`cipherlog list ${namespace}${others.join('')} --after ${cursor}\``)
+        context.output.note(`To go on from here: \`cipherlog list ${namespace}${others.join('')} --cursor ${cursor}\``)
       }
     })
 
@@ -84,8 +87,9 @@ export function addLists(program: Command, io: Io): void {
     .option('--limit <n>', 'at most so many', count)
     .action(async (namespace: string, name: string, options: HistoryOptions, command: Command) => {
       const context = contextOf(command, io)
-      const { until, limit } = options
+      const { limit } = options
       await withReadOnlyLog(context, async (log) => {
+        const until = await longPosition(log, options.until)
         for await (const version of log.kv(namespace, partitionOf(options)).history(name, { until, limit })) {
           context.output.result(version, formatVersion(version))
         }
@@ -99,7 +103,8 @@ async function* entriesOf(
   options: ListOptions,
   { onProblem, onPartitions }: { readonly onProblem: () => void; readonly onPartitions: () => void },
 ): AsyncGenerator<Entry> {
-  const { prefix, from, to, limit, after, namesOnly, allPartitions, partition } = options
+  const { prefix, from, to, limit, namesOnly, allPartitions, partition } = options
+  const after = options.cursor ?? options.after
   const machine = (await log.view.find(({ registry }) => registry.namespace(namespace)))?.machine
   if (machine === 'counter' || machine === 'vector') {
     const wrong = (['partition', 'from', 'to'] as const).find((name) => options[name] !== undefined)
@@ -166,7 +171,9 @@ async function* sumsOf(
 
 function formatVersion({ logTime, position, client, op, value, problem }: Version): string {
   const text = problem !== undefined ? `(not opened: ${problem})` : op === 'delete' ? '(deleted)' : formatValue(value!)
-  return [new Date(logTime).toISOString(), position, toHex(client).slice(0, 8), onOneLine(text)].join('  ')
+  return [new Date(logTime).toISOString(), shortPosition(position), toHex(client).slice(0, 8), onOneLine(text)].join(
+    '  ',
+  )
 }
 
 /** A word as a POSIX shell reads it. */

@@ -15,7 +15,7 @@ import {
 import type { Command } from 'commander'
 import { id, integer, oneOf } from '../../arguments/arguments.ts'
 import { contextOf, type Io } from '../../context.ts'
-import { formatDuration, parseDuration } from '../../arguments/duration.ts'
+import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { withGuest, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'

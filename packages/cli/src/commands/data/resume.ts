@@ -1,5 +1,6 @@
 /** `cipherlog resume`: finds out what happened to a command without an answer. */
 import type { Command } from 'commander'
+import { shortPosition } from '../../arguments/positions.ts'
 import { contextOf, type Io } from '../../context.ts'
 import { readBytes } from '../../files.ts'
 import { withLog } from '../../session.ts'
@@ -27,7 +28,7 @@ export function addResume(program: Command, io: Io): void {
       const { position } = found ?? {}
       context.output.result(
         { applied: found !== undefined, position },
-        position === undefined ? 'not applied so far' : `applied at ${position}`,
+        position === undefined ? 'not applied so far' : `applied at ${shortPosition(position)}`,
       )
       if (found === undefined) context.output.note(`It may still be. To have it applied: cipherlog resume ${file}`)
     })

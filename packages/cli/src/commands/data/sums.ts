@@ -3,6 +3,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { amount, numbers } from '../../arguments/arguments.ts'
+import { shortPosition } from '../../arguments/positions.ts'
 import { contextOf, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import type { Output } from '../../terminal/output.ts'
@@ -54,7 +55,7 @@ export function addSums(program: Command, io: Io): void {
       const { sum, count, position, treeSize } = reading
       context.output.result(reading, Array.isArray(sum) ? `[${sum.join(', ')}]` : String(sum))
       context.output.note(
-        `The sum of ${count} contribution${count === 1 ? '' : 's'} as of ${position}, proven by a checkpoint of ${treeSize} leaves.`,
+        `The sum of ${count} contribution${count === 1 ? '' : 's'} as of ${shortPosition(position)}, proven by a checkpoint of ${treeSize} leaves.`,
       )
     })
 }

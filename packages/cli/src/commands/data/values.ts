@@ -1,19 +1,22 @@
 /** `cipherlog put | get | delete | append`: sealed values by name, and sealed records in order. */
-import type { NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
+import type { Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
-import { contextOf, type Io } from '../../context.ts'
+import { longPosition, shortPosition } from '../../arguments/positions.ts'
+import { contextOf, type Context, type Io } from '../../context.ts'
 import { toExactJson } from '../../arguments/exact-json.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { requireWritable, writeNew } from '../../files.ts'
 import { formatValue } from '../../terminal/format-value.ts'
 import { withLog } from '../../session.ts'
 import { readValue, type ValueForm } from '../../arguments/value-input.ts'
-import { appendLines } from './append-lines.ts'
 import { addLists } from './list.ts'
 import { partitionOf, withPartition, type PartitionOptions } from './partition.ts'
 import { keyOf, withIdempotencyKey, write, type WriteOptions } from './write-receipt.ts'
+import { runImport } from '../../import/import-run.ts'
+import { readRecords, type RecordForm } from '../../import/record-lines.ts'
+import { checkSubjectPlan } from '../../import/record-subject.ts'
 
 interface ValueOptions extends WriteOptions, ValueForm {
   readonly subject?: string
@@ -59,7 +62,9 @@ export function addValues(program: Command, io: Io): void {
         ...subjectOf(options),
         ...(expiresIn === undefined ? {} : { expiresIn }),
       }
-      await write(context, options, (log) => log.kv(namespace, kv).put(name, given.value, putOptions))
+      await write(context, options, async (log) =>
+        log.kv(namespace, kv).put(name, given.value, await withLongPosition(log, putOptions)),
+      )
       context.output.note(given.taken)
     })
 
@@ -105,8 +110,8 @@ export function addValues(program: Command, io: Io): void {
     .option('--receipt <file>', 'wait for the receipt and write it, with the bundle beside it')
     .action(async (namespace: string, name: string, options: DeleteOptions, command: Command) => {
       const nameOptions = optionsOfName(options)
-      await write(contextOf(command, io), options, (log) =>
-        log.kv(namespace, partitionOf(options)).delete(name, nameOptions),
+      await write(contextOf(command, io), options, async (log) =>
+        log.kv(namespace, partitionOf(options)).delete(name, await withLongPosition(log, nameOptions)),
       )
     })
 
@@ -126,7 +131,9 @@ export function addValues(program: Command, io: Io): void {
       const context = contextOf(command, io)
       if (out !== undefined) await requireWritable(out)
       const kv = partitionOf(options)
-      const read = await withLog(context, (log) => log.kv(namespace, kv).get(name, { at, replicas }))
+      const read = await withLog(context, async (log) =>
+        log.kv(namespace, kv).get(name, { at: await longPosition(log, at), replicas }),
+      )
       if (read === undefined) {
         const when = at === undefined ? 'is' : `was, at ${at},`
         throw new CipherlogError('ERR_NOT_FOUND', `Nothing ${when} stored under ${name} in ${namespace}.`)
@@ -162,6 +169,11 @@ function optionsOfName(options: WriteOptions & ConditionOptions): NameWriteOptio
   }
 }
 
+/** Expands a short `--if-position`. */
+async function withLongPosition<T extends NameWriteOptions>(log: Cipherlog, write: T): Promise<T> {
+  return write.ifPosition === undefined ? write : { ...write, ifPosition: await longPosition(log, write.ifPosition) }
+}
+
 const subjectOf = ({ subject }: ValueOptions): SubjectOptions => (subject === undefined ? {} : { subject })
 
 function withWriteOptions(command: Command): Command {
@@ -178,5 +190,32 @@ function fileContent(value: Value): Uint8Array | string {
 }
 
 function provenance({ position, client, treeSize }: Read): string {
-  return `Written at ${position} by ${toHex(client)}, proven by a checkpoint of ${treeSize} leaves.`
+  return `Written at ${shortPosition(position)} by ${toHex(client)}, proven by a checkpoint of ${treeSize} leaves.`
+}
+
+export interface LinesOptions extends RecordForm {
+  /** A file, or `-` for standard input. */
+  readonly lines: string
+  /** The first line to take. */
+  readonly fromLine?: number
+}
+
+export async function appendLines(context: Context, namespace: string, options: LinesOptions): Promise<void> {
+  const { output } = context
+  checkSubjectPlan(options)
+  let isJson = false
+  const { written, duplicates, last } = await runImport(context, {
+    ...{ namespace, source: options.lines, unit: 'line', first: options.fromLine },
+    read: (chunks, name) => readRecords(chunks, name, options),
+    write: (log, record, keyed) => {
+      isJson = record.isJson
+      return log.log(namespace).append(record.value, { ...keyed, ...record.about })
+    },
+  })
+  output.result(
+    { records: written, duplicates, last },
+    `${written} records applied${last === undefined ? '' : `, the last at ${shortPosition(last)}`}`,
+  )
+  if (duplicates > 0) output.note(`${duplicates} were on the log before; nothing was changed for them.`)
+  if (written > 0) output.note(`Sealed as ${isJson ? 'JSON' : 'text'}, one record a line.`)
 }

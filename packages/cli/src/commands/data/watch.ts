@@ -1,11 +1,12 @@
 /** `cipherlog watch` follows the log, and `cipherlog log` prints a part of it. Both open what the keyring can open. */
-import type { WatchEntry } from '@cipherlog/client'
+import type { Cipherlog, WatchEntry } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
+import { isPosition, longPosition, shortPosition } from '../../arguments/positions.ts'
 import { contextOf, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { parseMoment } from '../../arguments/moment.ts'
+import { parseMoment } from '../../arguments/units.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { withReadOnlyLog } from '../../session.ts'
 
@@ -35,15 +36,17 @@ export function addWatch(program: Command, io: Io): void {
     .option('--wait', 'for the namespace, if there is none yet')
     .action(async ({ wait: waitForNamespace, ...options }: WatchOptions, command: Command) => {
       const context = contextOf(command, io)
-      const range = rangeOf(options)
+      const given = rangeOf(options)
       const signal = io.stopSignal()
       await withReadOnlyLog(context, async (log) => {
+        const range = await withLongPositions(log, given)
         let last: string | undefined
         for await (const { receipt: _later, ...entry } of log.watch({ ...range, waitForNamespace, signal })) {
-          context.output.result(entry, formatEntry(entry, log.origin))
+          context.output.result(entry, formatEntry(entry))
           last = entry.resume
         }
-        if (last !== undefined) context.output.note(`To go on from here: cipherlog watch --after ${last}`)
+        if (last !== undefined)
+          context.output.note(`To go on from here: cipherlog watch --after ${shortPosition(last)}`)
       })
     })
   withRange(program.command('log').description('print the commands that are on the log, oldest first'))
@@ -52,19 +55,21 @@ export function addWatch(program: Command, io: Io): void {
     .option('--cursor <position>', 'go on after the last command of an earlier call with the same options')
     .action(async ({ limit = Infinity, backwards, cursor: first, ...options }: LogOptions, command: Command) => {
       const context = contextOf(command, io)
-      const range = rangeOf(options)
+      const given = rangeOf(options)
       await withReadOnlyLog(context, async (log) => {
-        let cursor = first
+        const range = await withLongPositions(log, given)
+        let cursor = await longPosition(log, first)
         let left = limit
         do {
           const page = await log.read({ ...range, backwards, cursor, limit: Math.min(left, pageEntries) })
           for (const { receipt: _later, ...entry } of page.entries) {
-            context.output.result(entry, formatEntry(entry, log.origin))
+            context.output.result(entry, formatEntry(entry))
           }
           left -= page.entries.length
           cursor = page.cursor
         } while (cursor !== undefined && left > 0)
-        if (cursor !== undefined) context.output.note(`There is more: give the same options and --cursor ${cursor}`)
+        if (cursor !== undefined)
+          context.output.note(`There is more: give the same options and --cursor ${shortPosition(cursor)}`)
       })
     })
 }
@@ -94,20 +99,21 @@ function rangeOf({ from, after, since, until, namespace }: RangeOptions) {
     from,
     after,
     since: since === undefined ? undefined : momentOf(since),
-    until: until === undefined || until.includes('#') ? until : momentOf(until),
+    until: until === undefined || isPosition(until) ? until : momentOf(until),
     ...(namespace === undefined ? {} : { namespace }),
   }
 }
 
-/**
- * @param origin - of the newest generation. Entries of other generations show theirs before the leaf, as in `0#12.0`.
- */
-export function formatEntry(entry: Omit<WatchEntry, 'receipt' | 'resume'>, origin?: string): string {
-  const { leaf, command, logTime, verdictName, namespace, op, client, position } = entry
-  const isOlder = origin !== undefined && !position.startsWith(`${origin}#`)
+async function withLongPositions(log: Cipherlog, range: ReturnType<typeof rangeOf>): Promise<typeof range> {
+  const until = typeof range.until === 'string' ? await longPosition(log, range.until) : range.until
+  return { ...range, after: await longPosition(log, range.after), until }
+}
+
+function formatEntry(entry: Omit<WatchEntry, 'receipt' | 'resume'>): string {
+  const { logTime, verdictName, namespace, op, client, position } = entry
   return [
     new Date(logTime).toISOString(),
-    isOlder ? position.slice(position.lastIndexOf('/') + 1) : `${leaf}.${command}`,
+    shortPosition(position),
     toHex(client).slice(0, 8),
     verdictName,
     `${namespace} ${op}`,

@@ -2,6 +2,7 @@
 import type { Cipherlog, Done } from '@cipherlog/client'
 import type { Command } from 'commander'
 import { CipherlogError, errorCode } from '@cipherlog/core'
+import { shortPosition } from '../../arguments/positions.ts'
 import type { Context } from '../../context.ts'
 import { requireWritable, writeNew } from '../../files.ts'
 import type { Output } from '../../terminal/output.ts'
@@ -58,7 +59,7 @@ export async function requireReceiptFiles({ receipt }: WriteOptions): Promise<vo
 export async function keepReceipt(done: Done, { receipt: file }: WriteOptions, output: Output): Promise<void> {
   const { position, verdict, duplicate, command } = done
   if (file === undefined) {
-    output.result({ position, verdict, duplicate }, `applied at ${position}`)
+    output.result({ position, verdict, duplicate }, `applied at ${shortPosition(position)}`)
     if (duplicate) output.note('The log had it before; nothing was changed.')
     return
   }
@@ -69,12 +70,12 @@ export async function keepReceipt(done: Done, { receipt: file }: WriteOptions, o
     await writeNew(bundleFileOf(file), bundle)
   } catch (cause) {
     // The command was applied. If it looked refused, a user would write it again.
-    const message = `The command was applied at ${position}, but its receipt is not kept: ${(cause as Error).message}`
+    const message = `The command was applied at ${shortPosition(position)}, but its receipt is not kept: ${(cause as Error).message}`
     throw new CipherlogError(errorCode(cause) ?? 'ERR_INTERNAL', message, { cause, details: { position } })
   }
   output.result(
     { position, verdict, duplicate, receipt: file, bundle: bundleFileOf(file), command },
-    `published at ${position}`,
+    `published at ${shortPosition(position)}`,
   )
   output.note(
     `Verify it anywhere: cipherlog receipt verify ${file} --bundle ${bundleFileOf(file)} --command ${command}`,

@@ -7,7 +7,7 @@ import type { Command } from 'commander'
 import type { ClusterAdmin } from '../../cluster/members/admin.ts'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { asGuest } from '../cluster/as-guest.ts'
+import { asGuest } from '../cluster/admin-session.ts'
 
 const mergeMsMax = 60_000
 const pollMs = 250

@@ -6,10 +6,10 @@ import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
 import type { ClusterAdmin } from '../../cluster/members/admin.ts'
 import { contextOf, type Context, type Io } from '../../context.ts'
-import { formatDuration } from '../../arguments/duration.ts'
+import { formatDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { asGuest } from '../cluster/as-guest.ts'
-import { peerIdNamed } from '../../arguments/named-node.ts'
+import { asGuest } from '../cluster/admin-session.ts'
+import { peerIdNamed } from '../../arguments/lookups.ts'
 
 /** A group gives up after 10 minutes. */
 const moveMsMax = 11 * 60_000

@@ -5,10 +5,10 @@ import type { PlacementLimits } from '@cipherlog/format'
 import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { contextOf, type Io } from '../../context.ts'
-import { formatDuration, parseDuration } from '../../arguments/duration.ts'
+import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
-import { asGuest } from '../cluster/as-guest.ts'
+import { asGuest } from '../cluster/admin-session.ts'
 
 const aboutLimits = `
 Without options it shows what is set. The limits are signed into the log, so they hold whoever leads the cluster.

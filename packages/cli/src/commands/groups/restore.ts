@@ -7,13 +7,14 @@ import type { GroupInfo } from '@cipherlog/client/operator'
 import { toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
 import type { Erasure } from '../../restore/erasure-list.ts'
-import { readProfile } from '../../cluster/profile.ts'
+import { readProfile } from '@cipherlog/client/profile'
 import { confirm } from '../../terminal/confirm.ts'
 import { contextOf, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
+import { readTrustPolicy } from '../../files.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { dataOf, resting } from '../cluster/backup.ts'
-import { nodeHere } from '../../arguments/named-node.ts'
+import { nodeHere } from '../../arguments/lookups.ts'
 
 interface RestoreOptions {
   readonly from?: string
@@ -56,7 +57,6 @@ export function addGroupsRestore(
       const { openedBackupAt } = await import('../../backup/decrypted-backup.ts')
       const { groupAnew } = await import('../../restore/restore-group.ts')
       const { erasedByGroup } = await import('../../restore/erased-since.ts')
-      const { readTrustPolicy } = await import('../../cluster/trust-policy.ts')
       const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
       const data = await dataOf(node.configFile)
       const { operations, group, treeSize } = await resting(node, async () => {

@@ -6,10 +6,9 @@ import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../terminal/confirm.ts'
 import { contextOf, type Context, type Io } from '../../context.ts'
-import { formatDuration, parseDuration } from '../../arguments/duration.ts'
+import { formatDuration, formatSize, parseDuration, parseSize } from '../../arguments/units.ts'
 import { exitCodeOf, exitCodes, UsageError } from '../../exit-codes.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
-import { formatSize, parseSize } from '../../arguments/size.ts'
 
 const aboutRules = `
 A key is due as soon as one of the limits is reached. Servers cannot replace it, because only a reader can make the next one. So let
@@ -47,7 +46,8 @@ const lookMs = 60_000
 export function addKeyLife(keys: Command, io: Io): void {
   addDestroy(keys, io)
   keys
-    .command('rules')
+    .command('rotation-policy')
+    .alias('rules')
     .description('say when the key of a keyset is due to be replaced')
     .argument('<keyset>', 'as for `keys rotate`')
     .option('--rotate-after <duration>', 'age at which it is due, such as 90d', parseDuration)
@@ -71,7 +71,7 @@ export function addKeyLife(keys: Command, io: Io): void {
         ...byUse,
       }
       if ((Object.keys(rules).length === 0) !== none) throw new UsageError('Give either --rotate-after… or --none.')
-      const { keysetNamed } = await import('../../arguments/keyset-named.ts')
+      const { keysetNamed } = await import('../../arguments/keysets.ts')
       const { keyset, event } = await withOperator(context, async (operator, { view }) => {
         const keyset = keysetNamed(view.current.registry, text)
         return { keyset, event: await operator.setKeyRules(keyset, rules) }
@@ -99,7 +99,7 @@ export function addKeyLife(keys: Command, io: Io): void {
     .addHelpText('after', aboutRetiring)
     .action(async (text: string, keyEpoch: number, { undo = false }: { undo?: boolean }, command: Command) => {
       const context = contextOf(command, io)
-      const { keysetNamed } = await import('../../arguments/keyset-named.ts')
+      const { keysetNamed } = await import('../../arguments/keysets.ts')
       const { keyset, event } = await withOperator(context, async (operator, { view }) => {
         const keyset = keysetNamed(view.current.registry, text)
         return { keyset, event: await operator.retireKeyVersion(keyset, keyEpoch, undo ? 'decryptOnly' : 'retired') }
@@ -160,7 +160,7 @@ function addDestroy(keys: Command, io: Io): void {
     .addHelpText('after', aboutDestroying)
     .action(async (text: string, keyEpoch: number, { yes = false }: { yes?: boolean }, command: Command) => {
       const context = contextOf(command, io)
-      const { keysetNamed } = await import('../../arguments/keyset-named.ts')
+      const { keysetNamed } = await import('../../arguments/keysets.ts')
       if (
         !yes &&
         !(await confirm(

@@ -1,5 +1,5 @@
 /** `cipherlog keys`: keysets and their versions. */
-import type { Cipherlog } from '@cipherlog/client'
+import type { Cipherlog, Rewrapped } from '@cipherlog/client'
 import type { KeyUse } from '@cipherlog/client/operator'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { suiteNames, type KeyState, type Suite } from '@cipherlog/format'
@@ -7,15 +7,14 @@ import type { KeysetEntry, KeyVersionEntry } from '@cipherlog/registry'
 import type { Command } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { contextOf, type Io } from '../../context.ts'
-import { formatDuration, parseDuration } from '../../arguments/duration.ts'
-import { withGuest, withOperator } from '../../session.ts'
-import { formatSize } from '../../arguments/size.ts'
+import { formatDuration, formatSize, parseDuration } from '../../arguments/units.ts'
+import { withGuest, withLog, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { addKeyLife } from './key-life.ts'
-import { addRekey } from './rekey.ts'
-import { addRewrapKeys } from './rewrap-keys.ts'
-import { addRotateNames } from './rotate-names.ts'
 import { addShareKeys } from './share-keys.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { readBytes, writeNew } from '../../files.ts'
+import { progressBar } from '../../terminal/progress-bar.ts'
 
 const suiteNumbers = new Map(Object.entries(suiteNames).map(([number, name]) => [name, Number(number) as Suite]))
 
@@ -48,10 +47,10 @@ export function addKeys(program: Command, io: Io): void {
     .action(async (name: string, { grace, without }: { grace: string; without?: string }, command: Command) => {
       const context = contextOf(command, io)
       const graceMs = parseDuration(grace)
-      const { keysetNamed } = await import('../../arguments/keyset-named.ts')
+      const { keysetNamed } = await import('../../arguments/keysets.ts')
       const { keyset, keyEpoch, event } = await withOperator(context, async (operator, log) => {
         const keyset = keysetNamed(log.view.current.registry, name)
-        const { membersWithout } = await import('../../arguments/opened-namespaces.ts')
+        const { membersWithout } = await import('../../arguments/keysets.ts')
         const members = without === undefined ? {} : { members: membersWithout(log, keyset, without) }
         return { keyset, ...(await operator.rotateKey({ keyset, readers: [log.keyring], graceMs, ...members })) }
       })
@@ -68,7 +67,7 @@ export function addKeys(program: Command, io: Io): void {
     .requiredOption('--reason <text>', 'public, and for ever')
     .action(async (name: string, epoch: number, { reason }: { reason: string }, command: Command) => {
       const context = contextOf(command, io)
-      const { keysetNamed } = await import('../../arguments/keyset-named.ts')
+      const { keysetNamed } = await import('../../arguments/keysets.ts')
       const { keyset, event } = await withOperator(context, async (operator, { view }) => {
         const keyset = keysetNamed(view.current.registry, name)
         return { keyset, event: await operator.compromiseKeyVersion(keyset, epoch, reason) }
@@ -93,7 +92,7 @@ export function addKeys(program: Command, io: Io): void {
       const list = await withGuest(context, async (log) => {
         const { registry, batchRecord } = log.view.current
         const { activeVersionOf, keyStateAt } = await import('@cipherlog/registry')
-        const { namespacesOf } = await import('../../arguments/opened-namespaces.ts')
+        const { namespacesOf } = await import('../../arguments/keysets.ts')
         const { keyAges, keyUses } = await import('@cipherlog/client/operator')
         const [endings, useOf, ages] = [await graceEndings(log), await keyUses(log), await keyAges(log)]
         const writtenUnder = (keyset: Uint8Array, keyEpoch: number): KeyUse => {
@@ -198,4 +197,122 @@ function stateOf(state: KeyState, graceUntil: number, logTime: number) {
   if (state !== 'decrypt-only' || graceUntil <= logTime) return { state }
   const known = Number.isFinite(graceUntil) ? { graceUntilMax: new Date(graceUntil).toISOString() } : {}
   return { state: 'grace or decrypt-only', ...known }
+}
+
+interface RekeyOptions {
+  readonly out?: string
+  readonly with?: string
+}
+
+export function addRekey(keys: Command, io: Io): void {
+  keys
+    .command('rekey')
+    .description('move sums to the key in use, without opening them; can be stopped and run again')
+    .argument('<keyset>', 'as for `keys rotate`')
+    .option('--out <file>', 'of vectors: write key-switching keys for another reader, and move nothing')
+    .option('--with <file>', 'of vectors: the key-switching keys that another reader has made')
+    .action(async (name: string, options: RekeyOptions, command: Command) => {
+      const context = contextOf(command, io)
+      const { out, with: file } = options
+      const { keysetNamed } = await import('../../arguments/keysets.ts')
+      if (out !== undefined && file !== undefined) throw new UsageError('Choose one of --out and --with.')
+      if (out !== undefined) {
+        const bytes = await withLog(context, (log) => log.makeKeySwitches(keysetNamed(log.view.current.registry, name)))
+        await writeNew(out, bytes)
+        const next = `Another reader moves the sums: \`cipherlog keys rekey ${name} --with ${out}\``
+        context.output.result({ keyset: name, file: out, bytes: bytes.length }, `Wrote ${out}.`)
+        return context.output.note(next)
+      }
+      const start = Date.now()
+      const onProgress = ({ moved, total }: { readonly moved: number; readonly total: number }): void =>
+        context.output.progress(`Moving ${progressBar(moved, total, Date.now() - start)}`)
+      const keySwitches = file === undefined ? undefined : await readBytes(file)
+      const { keyset, ...result } = await withLog(context, async (log) => {
+        const keyset = keysetNamed(log.view.current.registry, name)
+        return { keyset, ...(await log.rekey(keyset, { keySwitches, onProgress })) }
+      })
+      const { moved, left, keyEpoch } = result
+      const what = moved === 1 ? '1 sum' : `${moved} sums`
+      context.output.result({ keyset, ...result }, `Moved ${what} to version ${keyEpoch}.`)
+      if (left.length === 0) return context.output.note('No sum is under an older version.')
+      const rows = left.map((slice) => [slice.namespace, slice.cell, String(slice.keyEpoch)])
+      context.output.note(
+        `These stay under older versions, because somebody added to them or they are at their limits. Run it again when the grace period is over:\n${table(['namespace', 'sum', 'version'], rows)}`,
+      )
+    })
+}
+
+const about = `
+Those who read before keep what they have copied. From then on replicas give them no key to older values.
+Another reader confirms it by the same command, so that nobody can put a wrong key in the place of an old one. If it is
+interrupted, run it again.
+`
+
+export function addRewrapKeys(keys: Command, io: Io): void {
+  keys
+    .command('rewrap')
+    .description('encrypt the keys of older values for the present readers, and for nobody else')
+    .argument('<keyset>', 'as for `keys rotate`')
+    .addHelpText('after', about)
+    .action(async (name: string, _options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const { keysetNamed } = await import('../../arguments/keysets.ts')
+      const onProgress = ({ done, unconfirmed }: Rewrapped): void =>
+        context.output.progress(`${done + unconfirmed} content keys …`)
+      const { keyset, ...found } = await withLog(context, async (log) => {
+        const keyset = keysetNamed(log.view.current.registry, name)
+        return { keyset, ...(await log.rewrap(keyset, { onProgress })) }
+      })
+      context.output.result({ keyset, ...found }, rewrappedText(found))
+    })
+}
+
+export function rewrappedText({ keyEpoch, done, unconfirmed, lacking, faulty, damaged = [] }: Rewrapped): string {
+  const keys = (count: number): string => `${count} content ${count === 1 ? 'key' : 'keys'}`
+  return [
+    `${keys(done)} can be opened with version ${keyEpoch} only. Former readers keep what they have copied.`,
+    ...(unconfirmed === 0
+      ? []
+      : [
+          `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then former readers get the old ones.`,
+        ]),
+    ...(lacking === 0 ? [] : [`This keyring cannot open ${keys(lacking)}; another reader can.`]),
+    ...faulty.map(
+      ({ envelope, madeBy }) =>
+        `Reader ${toHex(madeBy).slice(0, 8)} had put a wrong key in the place of ${toHex(envelope).slice(0, 8)}; it was replaced.`,
+    ),
+    ...damaged.map(
+      ({ envelope, client }) =>
+        `Client ${toHex(client)} has stored the damaged envelope ${toHex(envelope).slice(0, 8)}; its values cannot be opened.`,
+    ),
+  ].join('\n')
+}
+
+const aboutNames = `
+Who has the present key recognises names that he knows or guesses. From now on he recognises no name that is written, and no later
+change of an older one. Programs go on by themselves. Keep the rest secret by other means: docs/operating/keys.md "Names".
+`
+
+export function addRotateNames(keys: Command, io: Io): void {
+  keys
+    .command('rotate-names')
+    .description('hide names under a new key, because somebody has left who had the present one')
+    .addHelpText('after', aboutNames)
+    .action(async (_options: unknown, command: Command) => {
+      const context = contextOf(command, io)
+      const { withoutKey, event, version, clients } = await withOperator(context, async (operator, { view }) => ({
+        ...(await operator.replaceNameKey()),
+        clients: view.current.registry.clients(),
+      }))
+      context.output.result(
+        { version, withoutKey, ...event },
+        `Names are hidden under version ${version} of their key.`,
+      )
+      for (const id of withoutKey) {
+        const who = clients.find((client) => equalBytes(client.id, id))?.label ?? toHex(id)
+        context.output.note(
+          `${who} may lack it: \`cipherlog keys share\`, or \`cipherlog join\` and \`clients add\` again.`,
+        )
+      }
+    })
 }

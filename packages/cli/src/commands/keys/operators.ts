@@ -8,12 +8,12 @@ import { equalBytes, toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { hexBytes, integer } from '../../arguments/arguments.ts'
 import { withLock } from '@cipherlog/client/lock'
-import { readProfile } from '../../cluster/profile.ts'
+import { readProfile } from '@cipherlog/client/profile'
 import { confirm } from '../../terminal/confirm.ts'
 import { contextOf, type Context, type Io } from '../../context.ts'
-import { formatDuration, parseDuration } from '../../arguments/duration.ts'
+import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { readText, replaceContent } from '../../files.ts'
+import { readText, replaceContent, readTrustPolicy } from '../../files.ts'
 import { toJson } from '../../terminal/output.ts'
 import { lockFile, withGuest, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
@@ -203,7 +203,6 @@ async function withKeyring<T>(
   const { keyringFile, trustPolicyFile, token } = await readProfile(context.directory)
   const passphrase = await context.passphrase()
   const { openKeyringFile } = await import('@cipherlog/client')
-  const { readTrustPolicy } = await import('../../cluster/trust-policy.ts')
   return withLock(lockFile(context), async () => {
     const { cluster } = await readTrustPolicy(trustPolicyFile)
     return use(await openKeyringFile(keyringFile, { passphrase, token }), cluster)

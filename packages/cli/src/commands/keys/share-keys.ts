@@ -1,7 +1,7 @@
 /** `cipherlog keys share`: a client of this cluster can open what is sealed for a keyset. */
 import { resolve } from 'node:path'
 import type { Command } from 'commander'
-import { readProfile } from '../../cluster/profile.ts'
+import { readProfile } from '@cipherlog/client/profile'
 import { withLock } from '@cipherlog/client/lock'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -57,7 +57,7 @@ async function share(
   const { cluster, keyset, versions, nameKeys } = await withLog(context, async (log) => {
     const { secretOfVersion } = await import('@cipherlog/client/operator')
     const { registry } = log.view.current
-    const { keysetNamed } = await import('../../arguments/keyset-named.ts')
+    const { keysetNamed } = await import('../../arguments/keysets.ts')
     const keyset = keysetNamed(registry, name)
     const entry = registry.keyset(keyset)!
     const versions = []

@@ -1,7 +1,7 @@
 import { toHex } from '@cipherlog/core'
 import type { Registry } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
-import { keysetNamed } from './keyset-named.ts'
+import { keysetNamed } from './keysets.ts'
 
 const idOf = (first: number, second: number) => new Uint8Array(16).fill(7).with(0, first).with(1, second)
 const [orders, sums, spare] = [idOf(0xab, 0xcd), idOf(0xab, 0xce), idOf(0x12, 0x34)]

@@ -5,7 +5,8 @@ import type { Progress } from '../../cluster/members/change-members.ts'
 import { withAdmin } from '../../cluster/members/replica-rows.ts'
 import type { Context } from '../../context.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
-import { ofAnyAge, withLog } from '../../session.ts'
+import { ofAnyAge, whateverThereIs, withGuest, withLog, withReadOnlyLog } from '../../session.ts'
+import { listNodes } from '../../cluster/layout.ts'
 
 /**
  * Changes need the operators' signature on the log and the leader. Until a new cosigner has signed, there may be no new
@@ -38,4 +39,17 @@ function showProgress({ output }: Context): Progress {
         ? steps[step]
         : `${steps[step]} ${progressBar(done, total, performance.now() - start)}`,
     )
+}
+
+/**
+ * Runs a command that changes nothing on the log, even without a quorum. It uses the key of a local node, so that it
+ * need not ask for a passphrase. Without a local node it uses the operator in the keyring.
+ */
+export async function asGuest<T>(
+  context: Context,
+  use: (admin: ClusterAdmin, log: Cipherlog) => Promise<T>,
+): Promise<T> {
+  const withIt = (log: Cipherlog): Promise<T> => withAdmin(context, log, (admin) => use(admin, log))
+  const isHere = (await listNodes(context.directory)).length > 0
+  return isHere ? withGuest(context, withIt, whateverThereIs) : withReadOnlyLog(context, withIt, ofAnyAge)
 }

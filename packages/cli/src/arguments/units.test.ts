@@ -1,0 +1,71 @@
+import { describe, expect, test } from 'vitest'
+import { formatDuration, formatSize, parseDuration, parseMoment, parseSize } from './units.ts'
+
+describe('parseDuration()', () => {
+  test.each([
+    ['0s', 0],
+    ['500ms', 500],
+    ['60s', 60_000],
+    ['5m', 300_000],
+    ['36h', 129_600_000],
+    ['365d', 31_536_000_000],
+  ])('reads %s as %i ms', (text, ms) => {
+    expect(parseDuration(text)).toBe(ms)
+  })
+
+  test.each(['', '60', 's', '-5s', '1.5h', '5 m', '5M', '1h30m', '366d', '1e3s', '9999999999999ms'])(
+    'refuses %j with what it expects',
+    (text) => {
+      expect(() => parseDuration(text)).toThrow(expect.objectContaining({ code: 'ERR_USAGE' }) as Error)
+    },
+  )
+})
+
+test('formatDuration() takes the coarsest exact unit', () => {
+  expect([0, 999, 60_000, 90_000, 86_400_000].map(formatDuration)).toEqual(['0ms', '999ms', '1m', '90s', '1d'])
+})
+
+const now = Date.UTC(2026, 11, 24, 12)
+
+test.each([
+  ['2026-12-24', '2026-12-24T00:00:00.000Z'],
+  ['2026-12-24T18:00', '2026-12-24T18:00:00.000Z'],
+  ['2026-12-24 18:00:05.5', '2026-12-24T18:00:05.500Z'],
+  ['2026-12-24T18:00:00.123Z', '2026-12-24T18:00:00.123Z'],
+  ['2026-12-24T18:00+01:00', '2026-12-24T17:00:00.000Z'],
+  ['2024-02-29', '2024-02-29T00:00:00.000Z'],
+  ['2h', '2026-12-24T10:00:00.000Z'],
+  ['7d', '2026-12-17T12:00:00.000Z'],
+])('%s is %s', (text, time) => {
+  expect(new Date(parseMoment(text, now)).toISOString()).toBe(time)
+})
+
+test.each([
+  '',
+  'yesterday',
+  '24.12.2026',
+  '2026-13-01',
+  '2026-02-30',
+  '2026-12-24T25:00',
+  '2026-12-24T18',
+  '5',
+  '2 h',
+  '3w',
+])('%j is a usage error', (text) => {
+  expect(() => parseMoment(text, now)).toThrow(expect.objectContaining({ code: 'ERR_USAGE' }) as Error)
+})
+
+test('sizes are read as people write them, and nothing else is', () => {
+  expect(['4096', '1B', '10GB', '1.5 gb', '500 MB', '2TB'].map(parseSize)).toEqual([
+    ...[4096, 1, 1e10, 1.5e9, 5e8, 2e12],
+  ])
+  for (const text of ['', '0', '0GB', '-1', '10G', '10 GiB', '1e9', 'GB', '9999999999TB', '1,5GB', '0.1B']) {
+    expect(() => parseSize(text), text).toThrow('write it like 10GB')
+  }
+})
+
+test('sizes are shown short, and never as more than they are', () => {
+  expect([0, 999, 1000, 5_690_000, 123_456_789, 9.99e14].map(formatSize)).toEqual([
+    ...['0 B', '999 B', '1 KB', '5.6 MB', '123 MB', '999 TB'],
+  ])
+})

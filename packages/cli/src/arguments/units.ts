@@ -1,0 +1,58 @@
+/** Durations on the command line: `500ms`, `60s`, `5m`, `36h`, `7d`. */
+import { durationMs, unitMs } from '@cipherlog/core'
+import { UsageError } from '../exit-codes.ts'
+
+/** One year: longer than any duration in the formats. */
+const durationMsMax = 31_536_000_000
+
+/** Milliseconds. @throws UsageError `ERR_USAGE`, also above 365 days. */
+export function parseDuration(text: string): number {
+  const ms = durationMs(text)
+  if (ms === undefined) throw new UsageError(`${JSON.stringify(text)} is not a duration; write it like 60s, 5m or 2h.`)
+  if (ms > durationMsMax) throw new UsageError(`${text} is longer than 365 days, the longest that a log takes.`)
+  return ms
+}
+
+/** The coarsest exact unit: 90000 → `90s`. */
+export function formatDuration(ms: number): string {
+  for (const unit of ['d', 'h', 'm', 's']) {
+    const size = unitMs[unit]!
+    if (ms >= size && ms % size === 0) return `${ms / size}${unit}`
+  }
+  return `${ms}ms`
+}
+
+const dateAndTime = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?)(Z|[+-]\d\d:\d\d)?)?$/
+
+/**
+ * Milliseconds since 1970.
+ * @param now - of this machine's clock, for times ago.
+ * @throws UsageError `ERR_USAGE`
+ */
+export function parseMoment(text: string, now: number): number {
+  if (/^\d{1,12}[a-z]/.test(text)) return now - parseDuration(text)
+  const [, date, time = '00:00', zone = 'Z'] = dateAndTime.exec(text) ?? []
+  const ms = Date.parse(`${date}T${time}${zone}`)
+  // JavaScript takes 30 February for 2 March.
+  const isDay = date !== undefined && new Date(`${date}T00:00Z`).toJSON()?.startsWith(date) === true
+  if (isDay && !Number.isNaN(ms)) return ms
+  throw new UsageError(`${JSON.stringify(text)} is not a time; write it like 2026-12-24, 2026-12-24T18:00 or 2h (ago).`)
+}
+
+const units = ['B', 'KB', 'MB', 'GB', 'TB'] as const
+
+/** Bytes. @throws UsageError `ERR_USAGE` */
+export function parseSize(text: string): number {
+  const [, digits, unit = ''] = /^(\d{1,12}(?:\.\d{1,3})?) ?([KMGT]?B)?$/i.exec(text) ?? []
+  const power = unit === '' ? 0 : units.indexOf(unit.toUpperCase() as (typeof units)[number])
+  const bytes = Math.round(Number(digits) * 1000 ** power)
+  if (bytes > 0 && Number.isSafeInteger(bytes)) return bytes
+  throw new UsageError(`${JSON.stringify(text)} is not a size; write it like 10GB or 500MB.`)
+}
+
+/** Such as `5.6 MB`. */
+export function formatSize(bytes: number): string {
+  const power = Math.min(units.length - 1, Math.floor(Math.log10(Math.max(1, bytes)) / 3))
+  const value = bytes / 1000 ** power
+  return `${power === 0 || value >= 100 ? Math.floor(value) : Math.floor(value * 10) / 10} ${units[power]}`
+}
