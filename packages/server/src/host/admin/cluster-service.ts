@@ -9,7 +9,7 @@ import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { type TLSSocket } from 'node:tls'
 import { create } from '@bufbuild/protobuf'
-import { Code, type ServiceImpl } from '@connectrpc/connect'
+import { type ServiceImpl } from '@connectrpc/connect'
 import { connectNodeAdapter } from '@connectrpc/connect-node'
 import {
   ChangeMembershipResponseSchema,
@@ -19,7 +19,6 @@ import {
   SplitGroupResponseSchema,
   FindMiddleResponseSchema,
   StepDownResponseSchema,
-  toConnectError,
   TransferLeadershipResponseSchema,
   type ChangeMembershipRequest,
   type MergeGroupsRequest,
@@ -33,6 +32,7 @@ import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { type Placement } from '../../pipeline/placement/placement-driver.ts'
 import { type BackupSource } from '../backup/backup-source.ts'
 import { parseAddress } from '../config/config.ts'
+import { badRequest, refusal } from '../api/api-errors.ts'
 import { boundDeadlines } from '../api/deadlines.ts'
 import { endWhenGone } from '../net/keepalive.ts'
 import { placementMessage } from './placement-message.ts'
@@ -67,8 +67,8 @@ export interface ClusterServer {
   close(): Promise<void>
 }
 
-export function createClusterServer({ keys, ...options }: ClusterServerOptions): ClusterServer {
-  const { logger } = options
+export function createClusterServer(options: ClusterServerOptions): ClusterServer {
+  const { keys, logger } = options
   const sessions = new Set<ServerHttp2Session>()
   const server = createServer({ maxSessionMemory: sessionMbMax })
   server.on('session', (session) => {
@@ -124,21 +124,14 @@ async function giveBackup(
   else await pipeline(Readable.from(body), response)
 }
 
-function serviceOf({
-  cluster,
-  groups,
-  placement,
-  logger,
-}: Omit<ClusterServerOptions, 'keys' | 'backups'>): ServiceImpl<typeof ClusterService> {
+function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions): ServiceImpl<typeof ClusterService> {
   const unary =
     <Request, Response>(method: string, handle: (request: Request) => Promise<Response>) =>
     async (request: Request): Promise<Response> => {
       try {
         return await handle(request)
       } catch (error) {
-        const refused = toConnectError(error)
-        if (refused.code === Code.Internal) logger.error({ method, error }, 'A request failed by a fault of this node.')
-        throw refused
+        throw refusal(logger, method, error)
       }
     }
   return {
@@ -164,15 +157,15 @@ function serviceOf({
     }),
     mergeGroups: unary('MergeGroups', async ({ left, right }: MergeGroupsRequest) => {
       for (const [field, group] of Object.entries({ left, right })) {
-        if (group.length !== 16) throw badRequest(field, 'has 16 bytes')
+        if (group.length !== 16) throw badRequest(field, 'must have 16 bytes')
       }
       logger.info({ left: toHex(left), right: toHex(right) }, 'two groups are to become one')
       return create(MergeGroupsResponseSchema, { order: BigInt(await groups.merge(left, right)) })
     }),
     moveGroup: unary('MoveGroup', async ({ group, comes, goes }: MoveGroupRequest) => {
-      if (group.length !== 16) throw badRequest('group', 'has 16 bytes')
+      if (group.length !== 16) throw badRequest('group', 'must have 16 bytes')
       for (const [field, peerId] of Object.entries({ comes, goes })) {
-        if (peerId.length !== 0 && peerId.length !== 16) throw badRequest(field, 'has 16 bytes, or none')
+        if (peerId.length !== 0 && peerId.length !== 16) throw badRequest(field, 'must have 16 bytes, or none')
       }
       logger.info({ group: toHex(group), comes: toHex(comes), goes: toHex(goes) }, 'a group is to exchange a node')
       const order = await groups.move(group, {
@@ -182,15 +175,15 @@ function serviceOf({
       return create(MoveGroupResponseSchema, { order: BigInt(order) })
     }),
     splitGroup: unary('SplitGroup', async ({ group, at }: SplitGroupRequest) => {
-      if (group.length !== 16) throw badRequest('group', 'has 16 bytes')
-      if (at.length > placeBytesMax) throw badRequest('at', `has at most ${placeBytesMax} bytes`)
+      if (group.length !== 16) throw badRequest('group', 'must have 16 bytes')
+      if (at.length > placeBytesMax) throw badRequest('at', `must have at most ${placeBytesMax} bytes`)
       logger.info({ group: toHex(group), at: toHex(at) }, 'a group is to be split')
       return create(SplitGroupResponseSchema, {
         order: BigInt(await groups.split(group, at.length === 0 ? undefined : at)),
       })
     }),
     findMiddle: unary('FindMiddle', async ({ group }: FindMiddleRequest) => {
-      if (group.length !== 16) throw badRequest('group', 'has 16 bytes')
+      if (group.length !== 16) throw badRequest('group', 'must have 16 bytes')
       return create(FindMiddleResponseSchema, { at: (await groups.middleOf(group)) ?? new Uint8Array(0) })
     }),
     getPlacement: unary('GetPlacement', () => {
@@ -211,21 +204,21 @@ const changeTypes = ['addVoter', 'addLearner', 'remove'] as const
 
 function changeOf({ transition: named, changes, force }: ChangeMembershipRequest): RequestedChange {
   const transition = named === '' ? 'auto' : transitions.find((each) => each === named)
-  if (transition === undefined) throw badRequest('transition', `is one of ${transitions.join(', ')}`)
-  if (changes.length > changesMax) throw badRequest('changes', `has at most ${changesMax} items`)
+  if (transition === undefined) throw badRequest('transition', `must be one of ${transitions.join(', ')}`)
+  if (changes.length > changesMax) throw badRequest('changes', `must have at most ${changesMax} items`)
   return {
     transition,
     force,
     changes: changes.map(({ type: name, peerId }) => {
       const type = changeTypes.find((each) => each === name)
-      if (type === undefined) throw badRequest('changes.type', `is one of ${changeTypes.join(', ')}`)
+      if (type === undefined) throw badRequest('changes.type', `must be one of ${changeTypes.join(', ')}`)
       return { type, peer: checkPeerId('changes.peer_id', peerId) }
     }),
     addresses: changes.flatMap(({ peerId, peersAddress: peers, apiAddress: api }) => {
       if (peers === '' && api === '') return []
-      if (parseAddress(peers) === undefined) throw badRequest('changes.peers_address', 'is host:port')
+      if (parseAddress(peers) === undefined) throw badRequest('changes.peers_address', 'must be host:port')
       if (api.length > 272 || !/^https:\/\/[^\s/]+$/.test(api)) {
-        throw badRequest('changes.api_address', 'looks like https://host:port')
+        throw badRequest('changes.api_address', 'must look like https://host:port')
       }
       return [{ peerId, peers, api }]
     }),
@@ -233,9 +226,6 @@ function changeOf({ transition: named, changes, force }: ChangeMembershipRequest
 }
 
 function checkPeerId(field: string, id: string): string {
-  if (!/^[0-9a-f]{32}$/.test(id)) throw badRequest(field, 'has 32 lowercase hex digits')
+  if (!/^[0-9a-f]{32}$/.test(id)) throw badRequest(field, 'must have 32 lowercase hex digits')
   return id
 }
-
-const badRequest = (field: string, problem: string): CipherlogError =>
-  new CipherlogError('ERR_REQUEST_INVALID', `The field ${field} ${problem}.`, { details: { field } })

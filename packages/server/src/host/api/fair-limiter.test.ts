@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { FairBound, networkOf } from './fair-limiter.ts'
+import { FairLimiter, networkOf } from './fair-limiter.ts'
 
 class Connection {
   isOpen = true
@@ -9,10 +9,10 @@ class Connection {
   }
 }
 
-describe('FairBound', () => {
+describe('FairLimiter', () => {
   /** The connections that are still open if at most `max` may be. */
   function left(max: number, addresses: readonly string[]): string[] {
-    const bound = new FairBound<Connection>(max)
+    const bound = new FairLimiter<Connection>(max)
     const connections = addresses.map(() => new Connection())
     for (const [i, connection] of connections.entries()) bound.take(connection, addresses[i])
     return addresses.flatMap((address, i) => (connections[i]!.isOpen ? [`${i} ${address}`] : []))
@@ -35,7 +35,7 @@ describe('FairBound', () => {
   })
 
   it('counts what each connection holds, until it gives it back', () => {
-    const bound = new FairBound<Connection>(4)
+    const bound = new FairLimiter<Connection>(4)
     const [modest, greedy, newcomer] = [new Connection(), new Connection(), new Connection()]
     bound.take(modest, '10.0.0.2')
     for (let i = 0; i < 9; i++) {

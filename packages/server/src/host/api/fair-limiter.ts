@@ -10,7 +10,7 @@ interface Connection {
   destroy(): unknown
 }
 
-export class FairBound<Holder extends Connection> {
+export class FairLimiter<Holder extends Connection> {
   readonly #max: number
   #total = 0
   /** Oldest first. */

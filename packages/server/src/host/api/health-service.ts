@@ -11,8 +11,8 @@ import {
   HealthCheckResponseSchema,
   toConnectError,
 } from '@cipherlog/api'
-import { CipherlogError } from '@cipherlog/core'
 import { type Readiness } from '../../node-api.ts'
+import { replicaStopping } from './api-errors.ts'
 
 /** Longest delay before a change is reported. */
 const lookMs = 500
@@ -44,9 +44,7 @@ export function createHealthService(ready: () => Readiness, draining: AbortSigna
         told = status
         await pause(lookMs, over)
       }
-      if (draining.aborted) {
-        throw toConnectError(new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; go on with another one.'))
-      }
+      if (draining.aborted) throw toConnectError(replicaStopping())
     },
   }
 }

@@ -14,8 +14,8 @@ import {
   type ProposeRequest,
   type ProposeResponse,
 } from '@cipherlog/api'
-import { CipherlogError } from '@cipherlog/core'
 import { type ProposalAnswer } from '../../node-api.ts'
+import { replicaStopping } from './api-errors.ts'
 import { ProposalsInFlight } from './proposals-in-flight.ts'
 import { type RequestBudget } from './request-budget.ts'
 
@@ -85,8 +85,7 @@ export function serveProposals(stream: ServerHttp2Stream, options: ProposeCallOp
     if (!stream.writableEnded) stream.end(writeEnd(error))
   }
 
-  const drain = (): void =>
-    end(new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; go on with another one.'))
+  const drain = (): void => end(replicaStopping())
   stream.on('data', read)
   stream.on('end', () => end())
   stream.on('drain', holdBack)

@@ -4,8 +4,8 @@
  * control of HTTP/2 slows the client down.
  */
 import { type ProposeRequest, type ProposeResponse } from '@cipherlog/api'
-import { CipherlogError } from '@cipherlog/core'
 import { type ProposalAnswer } from '../../node-api.ts'
+import { replicaStopping } from './api-errors.ts'
 import { ProposalsInFlight } from './proposals-in-flight.ts'
 
 /**
@@ -78,7 +78,5 @@ export async function* proposeStream(
     draining.removeEventListener('abort', onSignal)
   }
   if (failure !== undefined) throw failure.error
-  if (reading && draining.aborted) {
-    throw new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; go on with another one.')
-  }
+  if (reading && draining.aborted) throw replicaStopping()
 }

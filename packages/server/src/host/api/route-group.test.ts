@@ -2,7 +2,7 @@ import { groupHeader } from '@cipherlog/api'
 import { utf8 } from '@cipherlog/core'
 import { afterEach, describe, expect, test } from 'vitest'
 import { type NodeApi } from '../../node-api.ts'
-import { askedNode, witnessedNode } from './route-group.ts'
+import { routeToGroup, witnessedNode } from './route-group.ts'
 import { closeAll, codeOf, PlainNode, start } from './http.fixture.ts'
 
 afterEach(closeAll)
@@ -13,11 +13,11 @@ describe('the log that a request is about', () => {
   test('is the root log unless a header names a group', () => {
     const [root, other] = [new PlainNode(), new PlainNode()]
     const nodeOfGroup = (name: string) => (name === group ? other : undefined)
-    expect(askedNode(undefined, root, nodeOfGroup)).toBe(root)
-    expect(askedNode(group, root, nodeOfGroup)).toBe(other)
-    expect(() => askedNode('cd'.repeat(16), root, nodeOfGroup)).toThrow(/takes no part/)
+    expect(routeToGroup(undefined, root, nodeOfGroup)).toBe(root)
+    expect(routeToGroup(group, root, nodeOfGroup)).toBe(other)
+    expect(() => routeToGroup('cd'.repeat(16), root, nodeOfGroup)).toThrow(/takes no part/)
     for (const name of ['', 'ab', group.toUpperCase(), `${group},${group}`]) {
-      expect(() => askedNode(name, root, nodeOfGroup)).toThrow(/32 lower-case hex digits/)
+      expect(() => routeToGroup(name, root, nodeOfGroup)).toThrow(/32 lower-case hex digits/)
     }
   })
 

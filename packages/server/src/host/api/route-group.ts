@@ -22,7 +22,7 @@ export function witnessedNode(node: NodeApi): NodeApi {
  * @param group - of the header `cipherlog-group`; undefined: the root log.
  * @throws CipherlogError `ERR_REQUEST_INVALID` if that can be no group; `ERR_UNAVAILABLE`: clients go on with another replica.
  */
-export function askedNode(group: string | undefined, root: NodeApi, nodeOfGroup?: NodeOfGroup): NodeApi {
+export function routeToGroup(group: string | undefined, root: NodeApi, nodeOfGroup?: NodeOfGroup): NodeApi {
   if (group !== undefined && !/^[0-9a-f]{32}$/.test(group)) {
     throw new CipherlogError('ERR_REQUEST_INVALID', 'The header cipherlog-group is an id of 32 lower-case hex digits.')
   }

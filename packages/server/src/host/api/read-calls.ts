@@ -1,0 +1,304 @@
+/** The unary calls that read. Each checks its request, asks the node, and converts the result to a Protobuf message. */
+import { create, type MessageShape } from '@bufbuild/protobuf'
+import {
+  type CipherlogService,
+  toProvenCommands,
+  valuesMax,
+  GetKeyEventsResponseSchema,
+  GetCheckpointResponseSchema,
+  GetGroupsResponseSchema,
+  GetReceiptResponseSchema,
+  GetLeafResponseSchema,
+  GetValueResponseSchema,
+  GetValuesResponseSchema,
+  ListValuesResponseSchema,
+  GetHistoryResponseSchema,
+  GetCellResponseSchema,
+  ListCellsResponseSchema,
+  GetErasuresResponseSchema,
+  GetEnvelopeResponseSchema,
+  ListEnvelopesResponseSchema,
+  GetSessionResponseSchema,
+  FindCommandResponseSchema,
+} from '@cipherlog/api'
+import { CipherlogError } from '@cipherlog/core'
+import { commandsPerBundleMax, keyBytesMax } from '@cipherlog/format'
+import { type NodeApi } from '../../node-api.ts'
+import { badRequest } from './api-errors.ts'
+import { checkBytes, checkKnownLeaves, checkNamespace, generationOf, readerOf, safeNumber } from './request-checks.ts'
+
+type Methods = (typeof CipherlogService)['method']
+type RequestOf<Name extends keyof Methods> = MessageShape<Methods[Name]['input']>
+type ResponseOf<Name extends keyof Methods> = MessageShape<Methods[Name]['output']>
+
+const receiptWaitMsMax = 30_000
+/** Key events in one answer. */
+const keyEventsMax = 1000
+
+export async function getKeyEvents(
+  { from, max }: RequestOf<'getKeyEvents'>,
+  node: NodeApi,
+  bytesMax: number,
+): Promise<ResponseOf<'getKeyEvents'>> {
+  const count = pageSize(max, keyEventsMax)
+  const events = await node.keyEvents(safeNumber('from', from), count)
+  let bytes = 0
+  const signed = events.filter((event, i) => (bytes += event.length) <= bytesMax || i === 0)
+  return create(GetKeyEventsResponseSchema, { signed })
+}
+
+export async function getCheckpoint(node: NodeApi): Promise<ResponseOf<'getCheckpoint'>> {
+  const { checkpoint, policyChain, lastLeaf, proof } = await node.checkpoint()
+  return create(GetCheckpointResponseSchema, { checkpoint, policyChain, lastLeaf, proof: [...proof] })
+}
+
+export async function getGroups(root: NodeApi): Promise<ResponseOf<'getGroups'>> {
+  if (root.groups === undefined) throw noGroupSupport()
+  const { checkpoint, lastLeaf, proof, entries, nodes } = await root.groups()
+  return create(GetGroupsResponseSchema, {
+    checkpoint,
+    lastLeaf,
+    proof: [...proof],
+    entries: [...entries],
+    nodes: nodes.map(({ peerId, apiAddress }) => ({ peerId, apiAddress })),
+  })
+}
+
+export async function getReceipt(
+  { leaf, waitMs, generation }: RequestOf<'getReceipt'>,
+  node: NodeApi,
+  signal: AbortSignal,
+): Promise<ResponseOf<'getReceipt'>> {
+  const receipt = await node.receipt(
+    safeNumber('leaf', leaf),
+    Math.min(waitMs, receiptWaitMsMax),
+    signal,
+    generationOf(generation),
+  )
+  return create(GetReceiptResponseSchema, { receipt })
+}
+
+export async function getLeaf(
+  { leaf, generation, reader }: RequestOf<'getLeaf'>,
+  node: NodeApi,
+): Promise<ResponseOf<'getLeaf'>> {
+  const { withheld = [], ...stored } = await node.leaf(
+    safeNumber('leaf', leaf),
+    generationOf(generation),
+    readerOf(reader),
+  )
+  return create(GetLeafResponseSchema, { ...stored, withheld: [...withheld] })
+}
+
+export async function getValue(
+  { namespace, key, linearizable, reader }: RequestOf<'getValue'>,
+  node: NodeApi,
+): Promise<ResponseOf<'getValue'>> {
+  checkNamespace(namespace)
+  checkBytes('key', key, 1, keyBytesMax)
+  const { value, appliedLeafCount } = await node.value({
+    namespace,
+    key,
+    linearizable,
+    reader: readerOf(reader),
+  })
+  const head = { found: value !== undefined, appliedLeafCount: BigInt(appliedLeafCount) }
+  if (value === undefined) return create(GetValueResponseSchema, head)
+  return create(GetValueResponseSchema, { ...head, ...value, leaf: BigInt(value.leaf) })
+}
+
+export async function getValues(
+  { namespace, keys, linearizable, reader, knownLeaves }: RequestOf<'getValues'>,
+  node: NodeApi,
+  bytesMax: number,
+): Promise<ResponseOf<'getValues'>> {
+  checkNamespace(namespace)
+  if (keys.length < 1 || keys.length > valuesMax) throw badRequest('keys', `must have 1 to ${valuesMax} keys`)
+  for (const key of keys) checkBytes('keys', key, 1, keyBytesMax)
+  checkKnownLeaves(knownLeaves)
+  const { values, appliedLeafCount } = await node.values({
+    namespace,
+    keys,
+    linearizable,
+    reader: readerOf(reader),
+    knownLeaves,
+    bytesMax,
+  })
+  return create(GetValuesResponseSchema, {
+    found: toProvenCommands(values),
+    answered: values.length,
+    appliedLeafCount: BigInt(appliedLeafCount),
+  })
+}
+
+export async function listValues(
+  { namespace, prefix, after, max, linearizable, reader, knownLeaves }: RequestOf<'listValues'>,
+  node: NodeApi,
+  bytesMax: number,
+): Promise<ResponseOf<'listValues'>> {
+  checkNamespace(namespace)
+  checkBytes('prefix', prefix, 0, keyBytesMax)
+  checkBytes('after', after, 0, keyBytesMax)
+  checkKnownLeaves(knownLeaves)
+  const { values, next, appliedLeafCount } = await node.list({
+    namespace,
+    prefix,
+    after,
+    max: pageSize(max, valuesMax),
+    linearizable,
+    reader: readerOf(reader),
+    knownLeaves,
+    bytesMax,
+  })
+  return create(ListValuesResponseSchema, {
+    found: toProvenCommands(values),
+    ...(next === undefined ? {} : { next }),
+    appliedLeafCount: BigInt(appliedLeafCount),
+  })
+}
+
+export async function getHistory(
+  { namespace, key, before, max, linearizable, reader, knownLeaves }: RequestOf<'getHistory'>,
+  node: NodeApi,
+  bytesMax: number,
+): Promise<ResponseOf<'getHistory'>> {
+  checkNamespace(namespace)
+  checkBytes('key', key, 1, keyBytesMax)
+  checkKnownLeaves(knownLeaves)
+  if (before !== undefined && before.command > commandsPerBundleMax) {
+    throw badRequest('before.command', `must be at most ${commandsPerBundleMax}`)
+  }
+  const { values, next, appliedLeafCount } = await node.history({
+    namespace,
+    key,
+    before: before && {
+      generation: safeNumber('before.generation', before.generation),
+      leaf: safeNumber('before.leaf', before.leaf),
+      command: before.command,
+    },
+    max: pageSize(max, valuesMax),
+    linearizable,
+    reader: readerOf(reader),
+    knownLeaves,
+    bytesMax,
+  })
+  return create(GetHistoryResponseSchema, {
+    found: toProvenCommands(values),
+    ...(next && {
+      next: { generation: BigInt(next.generation), leaf: BigInt(next.leaf), command: next.command },
+    }),
+    appliedLeafCount: BigInt(appliedLeafCount),
+  })
+}
+
+export async function getCell(
+  { namespace, key, reader }: RequestOf<'getCell'>,
+  node: NodeApi,
+): Promise<ResponseOf<'getCell'>> {
+  checkNamespace(namespace)
+  checkBytes('key', key, 0, keyBytesMax)
+  const cell = await node.cell({ namespace, key, reader: readerOf(reader) })
+  return create(GetCellResponseSchema, { found: cell !== undefined, ...cell })
+}
+
+export async function listCells(
+  { namespace, after, max, linearizable, reader }: RequestOf<'listCells'>,
+  node: NodeApi,
+): Promise<ResponseOf<'listCells'>> {
+  checkNamespace(namespace)
+  checkBytes('after', after, 0, keyBytesMax)
+  const { cells, more, appliedLeafCount } = await node.cells({
+    namespace,
+    after,
+    max: pageSize(max, valuesMax),
+    linearizable,
+    reader: readerOf(reader),
+  })
+  return create(ListCellsResponseSchema, {
+    cells: cells.map(({ key, names }) => ({ key, names: [...names] })),
+    more,
+    appliedLeafCount: BigInt(appliedLeafCount),
+  })
+}
+
+export function getErasures(node: NodeApi): Promise<ResponseOf<'getErasures'>> {
+  const { statement = new Uint8Array(0), step = '', leaves } = node.erasures()
+  const [leavesDone, leavesTotal] = leaves.map(BigInt)
+  return Promise.resolve(create(GetErasuresResponseSchema, { statement, step, leavesDone, leavesTotal }))
+}
+
+export async function getEnvelope(
+  { id, reader }: RequestOf<'getEnvelope'>,
+  node: NodeApi,
+): Promise<ResponseOf<'getEnvelope'>> {
+  checkBytes('id', id, 32, 32)
+  return create(GetEnvelopeResponseSchema, { ...(await node.envelope(id, readerOf(reader))) })
+}
+
+export async function listEnvelopes(
+  { namespace, after, max, linearizable, reader }: RequestOf<'listEnvelopes'>,
+  node: NodeApi,
+): Promise<ResponseOf<'listEnvelopes'>> {
+  checkNamespace(namespace)
+  checkBytes('after', after, 0, 32)
+  const { envelopes, next } = await node.envelopes({
+    namespace,
+    after,
+    max: pageSize(max, valuesMax),
+    linearizable,
+    reader: readerOf(reader),
+  })
+  return create(ListEnvelopesResponseSchema, {
+    envelopes: envelopes.map(({ fixed, wraps, offered }) => ({
+      fixed,
+      wraps,
+      ...(offered && { offered: offered.id, offeredWraps: offered.wraps, offeredBy: offered.madeBy }),
+    })),
+    ...(next === undefined ? {} : { next }),
+  })
+}
+
+export async function getSession(
+  { client, session, ended }: RequestOf<'getSession'>,
+  node: NodeApi,
+): Promise<ResponseOf<'getSession'>> {
+  checkBytes('client', client, 16, 16)
+  if (ended.length > 0) {
+    checkBytes('ended', ended, 16, 16)
+    if (node.groups === undefined) throw noGroupSupport()
+  }
+  const number = session === 0n ? undefined : safeNumber('session', session)
+  const { highWaterMark, open, lastAnswer } = await node.session(client, number, ended.length === 0 ? undefined : ended)
+  return create(GetSessionResponseSchema, {
+    highWaterMark: BigInt(highWaterMark),
+    open: (open ?? []).map(({ number, lastSequence }) => ({
+      number: BigInt(number),
+      lastSequence: BigInt(lastSequence),
+    })),
+    ...(lastAnswer === undefined ? {} : { lastAnswer }),
+  })
+}
+
+export async function findCommand(
+  { client, namespace, idempotencyKey }: RequestOf<'findCommand'>,
+  node: NodeApi,
+): Promise<ResponseOf<'findCommand'>> {
+  checkBytes('client', client, 16, 16)
+  checkNamespace(namespace)
+  checkBytes('idempotency_key', idempotencyKey, 32, 32)
+  const position = await node.findCommand({ client, namespace, idempotencyKey })
+  if (position === undefined) return create(FindCommandResponseSchema, { found: false })
+  const { generation, leaf, command } = position
+  return create(FindCommandResponseSchema, {
+    found: true,
+    generation: BigInt(generation),
+    leaf: BigInt(leaf),
+    command,
+  })
+}
+
+/** A request for 0 items asks for as many as the limit allows. */
+const pageSize = (requested: number, limit: number): number => (requested === 0 ? limit : Math.min(requested, limit))
+
+const noGroupSupport = (): CipherlogError =>
+  new CipherlogError('ERR_UNIMPLEMENTED', 'This replica can run no groups; update it.')

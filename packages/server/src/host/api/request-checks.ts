@@ -1,0 +1,41 @@
+/** Checks and converts the fields of requests. Each function throws `ERR_REQUEST_INVALID` for a value out of bounds. */
+import { knownLeavesMax, type GetCellRequest } from '@cipherlog/api'
+import { type SignedReader } from '../../node-api.ts'
+import { badRequest } from './api-errors.ts'
+
+export function checkBytes(field: string, value: Uint8Array, min: number, max: number): void {
+  if (value.length >= min && value.length <= max) return
+  throw badRequest(field, `has ${value.length} bytes; allowed are ${min === max ? min : `${min} to ${max}`}`)
+}
+
+export function checkKnownLeaves(leaves: readonly number[]): void {
+  if (leaves.length > knownLeavesMax) throw badRequest('known_leaves', `must have at most ${knownLeavesMax} leaves`)
+}
+
+/** Checks the length only. The registry checks the grammar of the name. */
+export function checkNamespace(namespace: string): void {
+  if (namespace.length < 1 || namespace.length > 128) throw badRequest('namespace', 'must have 1 to 128 characters')
+}
+
+/** Checks sizes only: a signature can be checked only together with its request. */
+export function readerOf(reader: GetCellRequest['reader']): SignedReader | undefined {
+  if (reader === undefined) return undefined
+  const { client, time, replica, signature } = reader
+  checkBytes('reader.client', client, 16, 16)
+  checkBytes('reader.signature', signature, 64, 64)
+  if (replica.length > 0) checkBytes('reader.replica', replica, 32, 32)
+  return {
+    client,
+    time: safeNumber('reader.time', time),
+    replica: replica.length === 0 ? undefined : replica,
+    signature,
+  }
+}
+
+export const generationOf = (generation: bigint | undefined): number | undefined =>
+  generation === undefined ? undefined : safeNumber('generation', generation)
+
+export function safeNumber(field: string, value: bigint): number {
+  if (value > BigInt(Number.MAX_SAFE_INTEGER)) throw badRequest(field, 'is above 2^53-1')
+  return Number(value)
+}
