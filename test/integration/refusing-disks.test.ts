@@ -18,7 +18,7 @@ const program = `
   import { join } from 'node:path'
   import { silentLogger } from '@cipherlog/core'
   import * as storage from '@cipherlog/storage'
-  import { openApplyNotes } from '${fileURLToPath(new URL('../../packages/server/src/host/data/marker-files.ts', import.meta.url))}'
+  import { openApplyMarker } from '${fileURLToPath(new URL('../../packages/server/src/host/data/marker-files.ts', import.meta.url))}'
   import { openSignedHead } from '${fileURLToPath(new URL('../../packages/server/src/host/data/signed-head.ts', import.meta.url))}'
   const [folder, user] = process.argv.slice(1)
   const identity = { cluster: new Uint8Array(32), peerId: new Uint8Array(16) }
@@ -35,7 +35,7 @@ const program = `
     trail: () => storage.openFileTrail(at('trail'), 0),
     'trail of a snapshot': () => storage.installFileTrail(at('installed'), {}, []),
     'signed head': () => openSignedHead(at('signed-head'), { isNew: true }),
-    notes: async () => (await openApplyNotes(at('apply-note'), silentLogger)).write({ version: 1, from: 0, ended: true }),
+    notes: async () => (await openApplyMarker(at('apply-note'), silentLogger)).write({ version: 1, from: 0, ended: true }),
   }
   if (user !== undefined) process.seteuid(Number(user))
   const found = {}

@@ -13,7 +13,7 @@ export {
   type MemberDescription,
 } from './host/config/keys.ts'
 export { type ClusterApi, type NodeApi, type NodeStatus, type RequestedChange } from './node-api.ts'
-export { freePorts, portProblem } from './host/net/free-ports.ts'
+export { freePorts, portProblem } from './host/net/listen.ts'
 export {
   connectCluster,
   type BackupAnswer,

@@ -70,7 +70,8 @@ export {
 export { copyFolderWithHoles, writeFileWithHoles } from './disk/copy-files.ts'
 export { blockBytes, isZero } from './disk/holes.ts'
 export { createMemoryDisk, type DiskFault, type DiskOperation, type MemoryDisk } from './disk/memory-disk.ts'
-export { type DirectoryEntry, type Disk, type DiskFile } from './disk/disk.ts'
+export { createFileDisk } from './disk/file-disk.ts'
+export { replaceFile, type DirectoryEntry, type Disk, type DiskFile } from './disk/disk.ts'
 export {
   SnapshotDamagedError,
   SnapshotUnknownError,

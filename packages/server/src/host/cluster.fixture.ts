@@ -25,7 +25,7 @@ import { appliedOf } from '../pipeline/fixtures/cluster.fixture.ts'
 import { until } from '../pipeline/replica.fixture.ts'
 import { connectCluster, type ClusterClient } from './admin/cluster-client.ts'
 import { type NodeConfig } from './config/config.ts'
-import { freePorts } from './net/free-ports.ts'
+import { freePorts } from './net/listen.ts'
 import { cosignerMemberOf, generateNodeKeys, writeNodeKeys } from './config/keys.ts'
 import { startNode, type NodeOptions, type RunningNode } from './node.ts'
 

@@ -32,7 +32,7 @@ import { cosignerMemberOf, readNodeKeys } from './config/keys.ts'
 import { listen } from './net/listen.ts'
 import { configuredAddresses, missingAddresses } from './config/own-addresses.ts'
 import { linesOfKeys, valueAt } from './config/toml-lines.ts'
-import { openUsedMark } from './data/keys-used-marker.ts'
+import { openKeysUsedMarker } from './data/keys-used-marker.ts'
 
 const answerMsMax = 5_000
 
@@ -101,7 +101,7 @@ async function tryStart(config: NodeConfig): Promise<Pick<ConfigCheck, 'problems
   if (file !== undefined) await attempt(() => requireLogFile(file))
   const keys = await attempt(() => readNodeKeys(config.keysFile, config.token))
   const opened = await attempt(async () => openGenesis(await readGenesis(config.genesisFile)))
-  if (keys !== undefined) await attempt(() => openUsedMark(config, keys.peerId))
+  if (keys !== undefined) await attempt(() => openKeysUsedMarker(config, keys.peerId))
   if (keys !== undefined && opened !== undefined) {
     await attempt(() => checkMember(keys, opened.genesis.cosigners.members, config))
   }

@@ -10,7 +10,6 @@ import { BackupAge } from './backup/backup-age.ts'
 import { BackupSource } from './backup/backup-source.ts'
 import { createClusterServer } from './admin/cluster-service.ts'
 import { type Address } from './config/config.ts'
-import { openDiskUse } from './health/disk-use.ts'
 import { Introductions } from './peers/introductions.ts'
 import {
   administratorKeys,
@@ -24,7 +23,7 @@ import { type NodeContext } from './node-context.ts'
 import { type Disposables } from './disposables.ts'
 import { PeerReach } from './health/peer-reach.ts'
 import { type PeerMessageHeader, type PeerTransport } from './peers/peers.ts'
-import { placementObserver } from './telemetry/placement-observer.ts'
+import { placementObserver } from './telemetry/observers.ts'
 import { ReplicaClocks } from './health/replica-clocks.ts'
 
 export interface ConnectedPeers {
@@ -63,7 +62,7 @@ export async function connectPeers(
   const placement = new NodePlacement({
     ...{ selfId, groups, load: context.load, clock, logger },
     send: (to, header) => void network.send(to, header),
-    disk: openDiskUse(context.config.dataDir, clock),
+    disk: context.diskSpace,
     observer: placementObserver(metrics),
     onFatal: (error) => member.fail(error),
   })

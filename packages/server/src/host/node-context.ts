@@ -3,7 +3,8 @@ import { type TimedClock } from '@cipherlog/core'
 import { type NodeKeys } from '@cipherlog/format'
 import { type NodeConfig } from './config/config.ts'
 import { type DiskDamage } from './health/disk-damage.ts'
-import { type DiskTimes } from './health/disk-latency.ts'
+import { type DiskSpaceMonitor } from './health/disk-space.ts'
+import { type DiskLatency } from './health/disk-latency.ts'
 import { type Findings } from './health/findings.ts'
 import { type NodeLogger } from './telemetry/logging.ts'
 import { type NodeLoad } from '../pipeline/placement/node-load.ts'
@@ -31,6 +32,7 @@ export interface NodeContext {
   readonly snapshotPauses: SnapshotPauses
   readonly traces: PeerTraces
   readonly findings: Findings
-  readonly diskTimes: DiskTimes
+  readonly diskSpace: DiskSpaceMonitor
+  readonly diskTimes: DiskLatency
   readonly diskDamage: DiskDamage
 }

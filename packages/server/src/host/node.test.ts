@@ -28,7 +28,7 @@ import { createLogger } from './telemetry/logging.ts'
 import { startNode, type NodeOptions, type RunningNode } from './node.ts'
 import { createPeerTransport } from './peers/peers.ts'
 import { openSignedHead } from './data/signed-head.ts'
-import { openUsedMark } from './data/keys-used-marker.ts'
+import { openKeysUsedMarker } from './data/keys-used-marker.ts'
 
 const logger = createLogger({ level: 'silent', pretty: false })
 const operator = generateSigningKey(systemRandom)
@@ -223,12 +223,12 @@ describe('startNode()', () => {
     await cluster(1)
     const mark = join(folder, `${toHex(keys[0]!.peerId)}.used`)
     // In the way of the mark, as a read-only folder would be.
-    await mkdir(`${mark}.next`)
+    await mkdir(`${mark}.tmp`)
     expect(await failure()).toBe('ERR_KEYS_FILE')
     expect(await readdir(join(folder, 'data'))).toContain('identity.json')
     await rm(join(folder, 'data'), { recursive: true })
     expect(await failure()).toBe('ERR_KEYS_FILE')
-    await rm(`${mark}.next`, { recursive: true })
+    await rm(`${mark}.tmp`, { recursive: true })
     expect(await failure()).toBeUndefined()
   })
 
@@ -240,7 +240,7 @@ describe('startNode()', () => {
     })
     await directory.close()
     await openSignedHead(join(folder, 'data', 'signed-head'), { isNew: true })
-    await openUsedMark(config(), keys[0]!.peerId).set()
+    await openKeysUsedMarker(config(), keys[0]!.peerId).set()
     expect(await failure()).toBeUndefined()
   })
 

@@ -29,19 +29,17 @@ import { fileGroupStores } from './group-stores.ts'
 import { HostProblems, lookAtHost } from './health/host-problems.ts'
 import { readNodeKeys } from './config/keys.ts'
 import { createLogger, type NodeLogger } from './telemetry/logging.ts'
-import { observeLog } from './telemetry/log-series.ts'
+import { leadershipObserver, observeLog } from './telemetry/observers.ts'
 import { createMetrics, type Metrics } from './telemetry/metrics.ts'
 import { type NodeContext } from './node-context.ts'
 import { nodeOfEnded } from '../pipeline/groups/ended-group.ts'
 import { nodeOf } from '../pipeline/node-facade.ts'
 import { SnapshotPauses } from '../pipeline/snapshots/snapshot-pauses.ts'
-import { leadershipObserver } from './telemetry/observers.ts'
 import { DiskDamage } from './health/disk-damage.ts'
-import { DiskRoom } from './health/disk-room.ts'
-import { DiskTimes } from './health/disk-latency.ts'
-import { Endings } from './health/expiries.ts'
+import { DiskSpaceMonitor } from './health/disk-space.ts'
+import { DiskLatency } from './health/disk-latency.ts'
+import { Expiries, keyProblems } from './health/expiries.ts'
 import { Findings } from './health/findings.ts'
-import { keyProblems } from './health/key-problems.ts'
 import { openData, openDisk, type NodeData } from './data/open-data.ts'
 import { openMember } from './open-member.ts'
 import { Disposables } from './disposables.ts'
@@ -52,7 +50,7 @@ import { changedSettings, commonSettings, reloaded, type SettingsChange } from '
 import { scrubbingOf } from './data/scrubbing.ts'
 import { trailArchiver, type TrailArchiver } from './data/trail-archiver.ts'
 import { trailOfGroup, trailOfLog } from './api/trail-of-log.ts'
-import { openUsedMark } from './data/keys-used-marker.ts'
+import { openKeysUsedMarker } from './data/keys-used-marker.ts'
 import { createThreadedEvaluator } from './evaluator/vector-evaluator.ts'
 import { witnessMember } from './witness-member.ts'
 import { steadyTimeOf, type SteadyClock } from '../pipeline/steady-clock.ts'
@@ -110,16 +108,22 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
   const keys = await readNodeKeys(config.keysFile, config.token)
   const signedGenesis = await readGenesis(config.genesisFile)
   const { cluster, genesis } = openGenesis(signedGenesis)
-  const usedMark = openUsedMark(config, keys.peerId)
+  const usedMark = openKeysUsedMarker(config, keys.peerId)
   await checkMember(keys, genesis.cosigners.members, config)
 
   const selfId = toHex(keys.peerId)
   const load = new NodeLoad({ clock, cpuMs })
   const parts = { keys, selfId, cluster, clock, logger, metrics, load, snapshotPauses: new SnapshotPauses(clock) }
-  const room = new DiskRoom({ selfId, directory: config.dataDir, clock })
+  const room = new DiskSpaceMonitor({ selfId, directory: config.dataDir, clock })
   const findings = new Findings({ clock, logger, disk: () => room.status() })
-  const diskTimes = new DiskTimes({ selfId, clock, registry: metrics.registry })
-  const seen = { findings, diskTimes, diskDamage: new DiskDamage(selfId, clock), traces: new PeerTraces() }
+  const diskTimes = new DiskLatency({ selfId, clock, registry: metrics.registry })
+  const seen = {
+    findings,
+    diskSpace: room,
+    diskTimes,
+    diskDamage: new DiskDamage(selfId, clock),
+    traces: new PeerTraces(),
+  }
   const context: NodeContext = { ...parts, ...seen, config, bound: {}, marksOfGroups: new Set() }
   const opened = new Disposables()
   const faults: unknown[] = []
@@ -202,7 +206,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
         clock.now(),
       ),
     )
-    const endings = new Endings({ selfId, clock, registry: () => member.ledger.registry })
+    const endings = new Expiries({ selfId, clock, registry: () => member.ledger.registry })
     endings.observe(metrics.registry)
     findings.add(() => endings.problems())
     if (options.processMetrics === true) {
@@ -295,7 +299,7 @@ function startTicks(
   { wal, readOnly }: NodeData['stores'],
   groups: NodeGroups,
   peers: ConnectedPeers,
-  { room, archiver }: { readonly room: DiskRoom; readonly archiver: TrailArchiver | undefined },
+  { room, archiver }: { readonly room: DiskSpaceMonitor; readonly archiver: TrailArchiver | undefined },
 ): () => Promise<void> {
   const { config, metrics, findings } = context
   const { root: member } = groups
@@ -317,7 +321,7 @@ function startTicks(
 async function reload(
   context: NodeContext,
   next: NodeConfig,
-  { http, network, endings }: { readonly http: ApiServer; readonly network: PeerTransport; readonly endings: Endings },
+  { http, network, endings }: { readonly http: ApiServer; readonly network: PeerTransport; readonly endings: Expiries },
 ): Promise<SettingsChange> {
   const change = changedSettings(context.config, next)
   // Steps that can fail come first. The files of a certificate are read again even if their names are unchanged.

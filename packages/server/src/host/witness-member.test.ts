@@ -10,7 +10,7 @@ import { clusterOf, noteKeysOf, verifyReceipt } from '@cipherlog/registry'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { until } from '../pipeline/replica.fixture.ts'
 import { NodeCluster } from './cluster.fixture.ts'
-import { freePorts } from './net/free-ports.ts'
+import { freePorts } from './net/listen.ts'
 
 let cluster: NodeCluster
 let witness: RunningWitness

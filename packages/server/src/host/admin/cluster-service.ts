@@ -8,25 +8,29 @@ import { createServer, type Http2ServerRequest, type Http2ServerResponse, type S
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { type TLSSocket } from 'node:tls'
-import { create } from '@bufbuild/protobuf'
+import { create, type MessageInitShape } from '@bufbuild/protobuf'
 import { type ServiceImpl } from '@connectrpc/connect'
 import { connectNodeAdapter } from '@connectrpc/connect-node'
 import {
   ChangeMembershipResponseSchema,
   ClusterService,
+  FindMiddleResponseSchema,
+  GetPlacementResponseSchema,
   MergeGroupsResponseSchema,
   MoveGroupResponseSchema,
   SplitGroupResponseSchema,
-  FindMiddleResponseSchema,
   StepDownResponseSchema,
   TransferLeadershipResponseSchema,
   type ChangeMembershipRequest,
+  type FindMiddleRequest,
+  type GetPlacementResponse,
   type MergeGroupsRequest,
   type MoveGroupRequest,
+  type PlacementStepSchema,
   type SplitGroupRequest,
-  type FindMiddleRequest,
 } from '@cipherlog/api'
 import { CipherlogError, equalBytes, NotLeaderError, toHex, type Logger } from '@cipherlog/core'
+import { type Order } from '@cipherlog/placement'
 import { type ClusterApi, type RequestedChange } from '../../node-api.ts'
 import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { type Placement } from '../../pipeline/placement/placement-driver.ts'
@@ -35,8 +39,8 @@ import { parseAddress } from '../config/config.ts'
 import { badRequest, refusal } from '../api/api-errors.ts'
 import { boundDeadlines } from '../api/deadlines.ts'
 import { endWhenGone } from '../net/keepalive.ts'
-import { placementMessage } from './placement-message.ts'
 import { configurationMessage, statusMessage } from '../api/status-message.ts'
+import { nodeUses } from '../../pipeline/placement/cluster-view.ts'
 
 /** No request of this service is longer. */
 const messageBytesMax = 65_536
@@ -228,4 +232,42 @@ function changeOf({ transition: named, changes, force }: ChangeMembershipRequest
 function checkPeerId(field: string, id: string): string {
   if (!/^[0-9a-f]{32}$/.test(id)) throw badRequest(field, 'must have 32 lowercase hex digits')
   return id
+}
+
+function placementMessage({ view, plan, paused }: Placement): GetPlacementResponse {
+  const uses = nodeUses(view)
+  return create(GetPlacementResponseSchema, {
+    paused,
+    nodes: view.nodes.map(({ id, zone, retired = false, seenMs, freeBytes }) => ({
+      peerId: id,
+      zone,
+      retired,
+      silentMs: BigInt(Math.round(view.nowMs - seenMs)),
+      freeBytes: BigInt(freeBytes),
+      ...uses.get(id)!,
+    })),
+    groups: view.groups.map(({ id, leader = '', leaderLoad, followerLoad, stateBytes, diskBytes, order }) => ({
+      group: id,
+      leaderId: leader,
+      leaderLoad,
+      followerLoad,
+      stateBytes: BigInt(stateBytes),
+      diskBytes: BigInt(diskBytes),
+      ...(order === undefined ? {} : { order: stepOf(order) }),
+    })),
+    steps: [
+      ...plan.orders.map(stepOf),
+      ...plan.transfers.map(({ group, to, why }) => ({ kind: 'transfer', group, comes: to, why })),
+    ],
+    reasons: plan.reasons.map(({ wish, obstacle, group = '', node = '', says }) => {
+      return { wish, obstacle, group, peerId: node, says }
+    }),
+  })
+}
+
+function stepOf(order: Order & { readonly why?: string }): MessageInitShape<typeof PlacementStepSchema> {
+  const { kind, group, why = '' } = order
+  if (kind === 'merge') return { kind, group, with: order.with, why }
+  if (kind === 'split') return { kind, group, why }
+  return { kind, group, comes: order.comes ?? '', goes: order.goes ?? '', why }
 }

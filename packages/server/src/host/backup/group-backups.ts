@@ -20,7 +20,7 @@ import {
   type DataDirectory,
   type StateStore,
 } from '@cipherlog/storage'
-import { openJoinNotes } from '../data/join-notes.ts'
+import { openJoinNotes } from '../data/marker-files.ts'
 import { publishedSizeOf } from '../data/older-trails.ts'
 import { readIfThere } from '../data/replace-file.ts'
 

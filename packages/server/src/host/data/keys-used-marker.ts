@@ -15,7 +15,7 @@ import { replaceFile } from './replace-file.ts'
 
 const content = 'The replica of this id has run. Never start its keys without its data: see "A disk that is lost".\n'
 
-export interface UsedMark {
+export interface KeysUsedMarker {
   /** Whether the keys have run before this start. */
   readonly isSet: boolean
   /** Durable when it resolves. @throws CipherlogError `ERR_KEYS_FILE` */
@@ -26,7 +26,7 @@ export interface UsedMark {
  * The name contains the id. The mark therefore stays valid if the key file is renamed, and does not apply to later keys
  * in a file of the same name.
  */
-const markOf = ({ keysFile }: NodeConfig, peerId: Uint8Array): string =>
+const markerOf = ({ keysFile }: NodeConfig, peerId: Uint8Array): string =>
   join(dirname(keysFile), `${toHex(peerId)}.used`)
 
 /**
@@ -45,14 +45,14 @@ function isThere(path: string): boolean {
 /** Whether the keys have run and their data is gone. Such keys must never run again. */
 export function isDataLost(config: NodeConfig, peerId: Uint8Array): boolean {
   return (
-    isThere(markOf(config, peerId)) && !['identity.json', 'wal'].some((name) => isThere(join(config.dataDir, name)))
+    isThere(markerOf(config, peerId)) && !['identity.json', 'wal'].some((name) => isThere(join(config.dataDir, name)))
   )
 }
 
 /** To be called before the data directory is created. @throws CipherlogError `ERR_WAL_LOST` if these keys had data. */
-export function openUsedMark(config: NodeConfig, peerId: Uint8Array): UsedMark {
+export function openKeysUsedMarker(config: NodeConfig, peerId: Uint8Array): KeysUsedMarker {
   const { dataDir } = config
-  const file = markOf(config, peerId)
+  const file = markerOf(config, peerId)
   const isSet = isThere(file)
   if (isDataLost(config, peerId)) {
     throw new CipherlogError(

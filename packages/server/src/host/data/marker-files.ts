@@ -1,31 +1,70 @@
-/**
- * The apply note, in a file of its own (docs/reference/formats/apply-note.md). Nothing that is signed depends on it. A damaged
- * note counts as no note, and costs two more stops at an entry.
- */
-import { decode, DecodeError, encode, type Logger } from '@cipherlog/core'
-import { applyNote, type ApplyNote } from '@cipherlog/format'
-import { type ApplyMarker } from '../../pipeline/apply/apply-guard.ts'
+/** Marker files: small files in the folder of a log that each hold one CBOR value, and are replaced as a whole. */
+import { array, decode, DecodeError, encode, text, type Codec, type Logger } from '@cipherlog/core'
+import { applyNote, storedErasure } from '@cipherlog/format'
 import { readIfThere, replaceFile } from './replace-file.ts'
 
-/** Opens the note in `file`, which may be missing. */
-export async function openApplyNotes(file: string, logger: Logger): Promise<ApplyMarker> {
-  const bytes = await readIfThere(file)
-  let current = bytes === undefined ? undefined : parse(bytes, file, logger)
-  return {
-    read: () => current,
-    async write(note) {
-      await replaceFile(file, encode(applyNote, note))
-      current = note
-    },
-  }
+const joinNotes = array(text(65_536), 256)
+const joinNotesBytesMax = 17_000_000
+
+interface MarkerFile<T, Missing = undefined> {
+  read(): T | Missing
+  /** The value is durable when the promise resolves. */
+  write(value: T): Promise<void>
 }
 
-function parse(bytes: Uint8Array, file: string, logger: Logger): ApplyNote | undefined {
+/**
+ * Records where the replica stopped while it applied an entry (docs/reference/formats/apply-note.md). Nothing that is
+ * signed depends on it. A damaged file is ignored, which costs two more stops at that entry.
+ */
+export function openApplyMarker(file: string, logger: Logger) {
+  return openMarkerFile(file, applyNote, {
+    onDamage: (err) => logger.warn({ file, err }, 'the marker file of earlier stops is damaged and is ignored'),
+  })
+}
+
+/**
+ * Records the newest erasure whose records are gone from the disk. A damaged file is ignored: the replica then checks
+ * all erasures again.
+ */
+export function openErasureMarker(file: string, logger: Logger) {
+  return openMarkerFile(file, storedErasure, {
+    onDamage: (err) => logger.warn({ file, err }, 'the marker file of finished erasures is damaged and is ignored'),
+  })
+}
+
+/**
+ * Holds the signed notes of transition sizes that were published before this replica joined. Its policy chain needs
+ * them, and it cannot sign them itself. They were verified before they were written, and every reader of a policy
+ * chain verifies them again.
+ * @throws DecodeError if the file is damaged. Remove it, and let the replica fetch a snapshot again.
+ */
+export async function openJoinNotes(file: string): Promise<MarkerFile<readonly string[], never>> {
+  const marker = await openMarkerFile(file, joinNotes, { bytesMax: joinNotesBytesMax })
+  return { read: () => marker.read() ?? [], write: (notes) => marker.write([...notes]) }
+}
+
+/**
+ * Opens `file`, which may be missing.
+ * @param options.onDamage - if it is given, a damaged file is reported to it and counts as missing.
+ */
+async function openMarkerFile<T>(
+  file: string,
+  codec: Codec<T>,
+  { bytesMax, onDamage }: { readonly bytesMax?: number; readonly onDamage?: (error: DecodeError) => void },
+): Promise<MarkerFile<T>> {
+  const bytes = await readIfThere(file)
+  let current: T | undefined
   try {
-    return decode(applyNote, bytes)
+    current = bytes && decode(codec, bytes, bytesMax)
   } catch (error) {
-    if (!(error instanceof DecodeError)) throw error
-    logger.warn({ file, err: error }, 'the note of earlier stops is damaged and counts as none')
-    return undefined
+    if (!(error instanceof DecodeError) || onDamage === undefined) throw error
+    onDamage(error)
+  }
+  return {
+    read: () => current,
+    async write(value) {
+      await replaceFile(file, encode(codec, value))
+      current = value
+    },
   }
 }

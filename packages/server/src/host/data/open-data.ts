@@ -18,15 +18,12 @@ import {
 import { type ApplyMarker } from '../../pipeline/apply/apply-guard.ts'
 import { type OlderTrails } from '../../pipeline/repair/older-trails.ts'
 import { type MemberStores } from '../../pipeline/snapshots/installation.ts'
-import { openApplyNotes } from './marker-files.ts'
-import { observeDiskSpace } from '../health/disk-space.ts'
-import { openErasureNotes } from './erasure-notes.ts'
-import { openJoinNotes } from './join-notes.ts'
+import { openApplyMarker, openErasureMarker, openJoinNotes } from './marker-files.ts'
 import { type NodeContext } from '../node-context.ts'
 import { openOlderTrails } from './older-trails.ts'
 import { type Disposables } from '../disposables.ts'
 import { openSignedHead } from './signed-head.ts'
-import { type UsedMark } from './keys-used-marker.ts'
+import { type KeysUsedMarker } from './keys-used-marker.ts'
 
 /** Bounds of one file of the write-ahead log. */
 const [segmentBytesMin, segmentBytesMax] = [1024 * 1024, 64 * 1024 * 1024]
@@ -51,12 +48,11 @@ export interface NodeDisk {
  * @throws CipherlogError `ERR_DATA_DIR_*`, `ERR_WAL_*`
  */
 export async function openDisk(
-  { config, cluster, keys: { peerId }, logger, metrics, diskTimes, diskDamage }: NodeContext,
+  { config, cluster, keys: { peerId }, logger, diskTimes, diskDamage }: NodeContext,
   opened: Disposables,
 ): Promise<NodeDisk> {
   const { dataDir } = config
   const directory = opened.add(await openDataDirectory(dataDir, { cluster, peerId }))
-  observeDiskSpace(metrics.registry, dataDir)
   const { onDamage, logBytesMax } = config.storage
   // Only whole segments are removed, so each is a small part of the log.
   const segmentBytes = Math.min(Math.max(Math.ceil(logBytesMax / 4), segmentBytesMin), segmentBytesMax)
@@ -77,7 +73,7 @@ export async function openDisk(
 export async function openData(
   context: NodeContext,
   disk: NodeDisk,
-  usedMark: UsedMark,
+  keysUsed: KeysUsedMarker,
   opened: Disposables,
 ): Promise<NodeData> {
   const { dataDir } = context.config
@@ -91,7 +87,7 @@ export async function openData(
     folder: dataDir,
     group: group0,
     olderTrails,
-    isNew: (state) => !usedMark.isSet && isEmpty && Ledger.isNew(state),
+    isNew: (state) => !keysUsed.isSet && isEmpty && Ledger.isNew(state),
   })
   checkWal(isEmpty, data.stores.signedHead.read()?.size ?? 0)
   return data
@@ -134,9 +130,9 @@ export async function openFolder(
       signedHead: await openSignedHead(at('signed-head'), { isNew: isNew(state) }),
       ...(olderTrails === undefined ? {} : { olderTrails }),
       joinNotes: await openJoinNotes(at('join-notes')),
-      erasureMarker: await openErasureNotes(at('erasure-note'), logger),
+      erasureMarker: await openErasureMarker(at('erasure-note'), logger),
     },
-    applyMarker: await openApplyNotes(at('apply-note'), logger),
+    applyMarker: await openApplyMarker(at('apply-note'), logger),
   }
 }
 

@@ -77,7 +77,7 @@ describe('openSignedHead()', () => {
   it('keeps the old head when a crash leaves the next one half written', async () => {
     const head = await openSignedHead(file, { isNew: true })
     await head.write(2, root)
-    await writeFile(`${file}.next`, new Uint8Array(10))
+    await writeFile(`${file}.tmp`, new Uint8Array(10))
     const again = await openSignedHead(file, { isNew: false })
     expect(again.read()?.size).toBe(2)
     await again.write(5, root)

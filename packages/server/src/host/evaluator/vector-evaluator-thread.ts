@@ -1,7 +1,7 @@
 /** The thread behind {@link createThreadedEvaluator}: one evaluator per suite, jobs in order. */
 import { parentPort } from 'node:worker_threads'
 import { loadBfvEvaluator, type BfvEvaluator, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
-import { type EvaluatorAnswer, type EvaluatorJob } from './vector-evaluator-messages.ts'
+import type { EvaluatorAnswer, EvaluatorJob } from './vector-evaluator.ts'
 
 const evaluators = new Map<number, Promise<BfvEvaluator>>()
 let last: Promise<void> = Promise.resolve()

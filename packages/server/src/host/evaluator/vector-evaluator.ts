@@ -5,7 +5,26 @@
 import { Worker } from 'node:worker_threads'
 import { CipherlogError, invariant } from '@cipherlog/core'
 import { type CellEvaluator } from '@cipherlog/machine'
-import { type EvaluatorAnswer, type EvaluatorJob } from './vector-evaluator-messages.ts'
+import { type Suite } from '@cipherlog/format'
+
+/** A message to the thread. Each job gets one answer, in order. */
+export type EvaluatorJob =
+  | {
+      readonly type: 'add'
+      readonly suite: Suite
+      readonly sum: Uint8Array | undefined
+      readonly contributions: Uint8Array[]
+    }
+  | {
+      readonly type: 'switchKey'
+      readonly suite: Suite
+      readonly keySwitch: Uint8Array
+      readonly sums: readonly Uint8Array[]
+    }
+
+export type EvaluatorAnswer =
+  | { readonly type: 'sums'; readonly sums: readonly Uint8Array[] }
+  | { readonly type: 'failed'; readonly message: string }
 
 export interface ThreadedEvaluator extends CellEvaluator {
   close(): Promise<void>

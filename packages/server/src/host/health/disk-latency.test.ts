@@ -1,11 +1,11 @@
 import { Registry } from 'prom-client'
 import { expect, test } from 'vitest'
-import { DiskTimes, type WrittenStore } from './disk-latency.ts'
+import { DiskLatency, type WrittenStore } from './disk-latency.ts'
 
 function testDisk() {
   const time = { ms: 0 }
   const registry = new Registry()
-  const times = new DiskTimes({ selfId: 'a1', clock: { monotonic: () => time.ms }, registry })
+  const times = new DiskLatency({ selfId: 'a1', clock: { monotonic: () => time.ms }, registry })
   const write = (store: WrittenStore, ms: number) =>
     times.timed(store, () => {
       time.ms += ms

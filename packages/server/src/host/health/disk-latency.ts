@@ -25,22 +25,22 @@ interface Window {
   totalMs: number
 }
 
-export interface DiskTimesOptions {
+export interface DiskLatencyOptions {
   /** Peer id in hex. */
   readonly selfId: string
   readonly clock: Pick<Clock, 'monotonic'>
   readonly registry: Registry
 }
 
-export class DiskTimes {
-  readonly #options: DiskTimesOptions
+export class DiskLatency {
+  readonly #options: DiskLatencyOptions
   readonly #durations: Histogram<'store'>
   /** Begin of each write that has not ended. */
   readonly #open = new Map<symbol, { readonly store: WrittenStore; readonly since: number }>()
   /** The present window, then the one before. */
   readonly #windows = new Map<WrittenStore, readonly Window[]>()
 
-  constructor(options: DiskTimesOptions) {
+  constructor(options: DiskLatencyOptions) {
     this.#options = options
     const registers = [options.registry]
     this.#durations = new Histogram({

@@ -1,11 +1,90 @@
 import { tmpdir } from 'node:os'
 import { Registry } from 'prom-client'
-import { expect, test } from 'vitest'
-import { observeDiskSpace } from './disk-space.ts'
+import { describe, expect, test } from 'vitest'
+import { systemClock } from '@cipherlog/core'
+import { entryKinds } from '@cipherlog/format'
+import { DiskSpaceMonitor } from './disk-space.ts'
+
+const gigabyte = 1_000_000_000
+const hourMs = 3_600_000
+
+/** A disk of 100 GB whose free space the test sets. */
+function testDisk(freeBytes: number) {
+  const disk = { sizeBytes: 100 * gigabyte, freeBytes, now: 0, isGone: false }
+  const clock = { now: () => disk.now, monotonic: () => disk.now }
+  const spaceOf = () => (disk.isGone ? Promise.reject(new Error('gone')) : Promise.resolve({ ...disk }))
+  const monitor = new DiskSpaceMonitor({ selfId: 'a1', directory: '/', clock, spaceOf })
+  const refusal = (kind: number) => {
+    // The admission of the pipeline is not reached with a ledger that refuses everything.
+    const ledger = { plan: () => ({ outcome: 'refused', error: new Error('the ledger was asked') }) }
+    return monitor
+      .admit(...([ledger, {}, { kind }] as unknown as Parameters<DiskSpaceMonitor['admit']>))
+      .catch((e: Error) => e)
+  }
+  return { disk, monitor, refusal }
+}
+
+describe('a disk that is nearly full', () => {
+  test('ends commands and not events of operators, until there is clearly more free space', async () => {
+    const { disk, monitor, refusal } = testDisk(0.4 * gigabyte)
+    await monitor.poll()
+    expect(await refusal(entryKinds.commandBundle)).toMatchObject({ code: 'ERR_DISK_FULL' })
+    expect(await refusal(entryKinds.sessionOpening)).toMatchObject({ code: 'ERR_DISK_FULL' })
+    expect(await refusal(entryKinds.keyEvent)).toMatchObject({ message: 'the ledger was asked' })
+    expect(monitor.problems()).toMatchObject([
+      {
+        code: 'disk-full',
+        subject: 'replica a1',
+        says: expect.stringMatching(/^the disk of this replica has 400 MB left/),
+      },
+    ])
+    disk.freeBytes = 0.6 * gigabyte
+    await monitor.poll()
+    expect(await refusal(entryKinds.commandBundle)).toMatchObject({ code: 'ERR_DISK_FULL' })
+    disk.freeBytes = 0.7 * gigabyte
+    await monitor.poll()
+    expect(await refusal(entryKinds.commandBundle)).toMatchObject({ message: 'the ledger was asked' })
+    expect(monitor.problems()).toMatchObject([
+      { code: 'disk-full-soon', says: 'the disk of this replica has only 700 MB left' },
+    ])
+    disk.freeBytes = 2 * gigabyte
+    await monitor.poll()
+    expect(monitor.problems()).toEqual([])
+  })
+
+  test('is not assumed if the disk cannot be asked', async () => {
+    const { disk, monitor, refusal } = testDisk(0)
+    await monitor.poll()
+    disk.isGone = true
+    await monitor.poll()
+    expect(await refusal(entryKinds.commandBundle)).toMatchObject({ message: 'the ledger was asked' })
+    expect(monitor.status()).toBeUndefined()
+  })
+})
+
+test('status and metrics say how fast the disk fills, and when it is full', async () => {
+  const { disk, monitor } = testDisk(50 * gigabyte)
+  const registry = new Registry()
+  monitor.observe(registry)
+  await monitor.poll()
+  expect(monitor.status()).toEqual(expect.not.objectContaining({ growthPerDay: expect.anything() as number }))
+  // One gigabyte an hour, for ten hours.
+  for (let minutes = 10; minutes <= 600; minutes += 10) {
+    disk.now = minutes * 60_000
+    disk.freeBytes = 50 * gigabyte - (minutes / 60) * gigabyte
+    await monitor.poll()
+  }
+  expect(monitor.status()).toMatchObject({ growthPerDay: 24 * gigabyte, fullAt: 50 * hourMs })
+  expect(monitor.problems()).toMatchObject([
+    { code: 'disk-full-soon', says: 'the disk of this replica is full on 1970-01-03 at its present growth' },
+  ])
+  expect(await registry.metrics()).toMatch(/^cipherlog_disk_growth_bytes_per_day 24000000000$/m)
+  expect(await registry.metrics()).toMatch(/^cipherlog_disk_full_time_seconds 180000$/m)
+})
 
 test('the metrics say how large the disk of the data is and how much of it is free', async () => {
   const registry = new Registry()
-  observeDiskSpace(registry, tmpdir())
+  new DiskSpaceMonitor({ selfId: 'a1', directory: tmpdir(), clock: systemClock }).observe(registry)
   const text = await registry.metrics()
   const [size, free] = ['size', 'free'].map((name) =>
     Number(new RegExp(`^cipherlog_disk_${name}_bytes (\\S+)$`, 'm').exec(text)?.[1]),
@@ -17,6 +96,6 @@ test('the metrics say how large the disk of the data is and how much of it is fr
 
 test('a disk that is gone leaves the other series readable', async () => {
   const registry = new Registry()
-  observeDiskSpace(registry, '/nobody/mounted/this')
+  new DiskSpaceMonitor({ selfId: 'a1', directory: '/nobody/mounted/this', clock: systemClock }).observe(registry)
   expect(await registry.metrics()).toMatch(/^cipherlog_disk_free_bytes nan$/im)
 })

@@ -1,34 +1,220 @@
 /**
- * The room on the disk of a node's data, as Prometheus series. The trail grows for ever, and a full disk stops the node.
+ * Monitors the space on the disk of a node's data, for admission, findings, metrics and the placement driver.
+ *
+ * A full disk would stop the node. A leader therefore refuses commands before that, and accepts them again once space
+ * is free. Followers continue to store what the leader sends them.
  */
-import { statfs } from 'node:fs/promises'
+import { lstat, readdir, statfs } from 'node:fs/promises'
+import { join } from 'node:path'
+import { RefusedError, type Clock } from '@cipherlog/core'
+import { entryKinds } from '@cipherlog/format'
+import { groupFolders } from '@cipherlog/storage'
 import { Gauge, type Registry } from 'prom-client'
+import { type DiskStatus } from '../../node-api.ts'
+import { type DiskUse } from '../../pipeline/placement/own-report.ts'
+import { admit, type Admitted } from '../../pipeline/propose/admission.ts'
+import { type Problem } from '../../problem.ts'
+
+/** Space that stays free: enough for a snapshot and the log of a busy minute. */
+const reservedBytes = 512 * 1024 * 1024
+/** On a small disk, the reserve is at most this share of it. */
+const reservedShare = 0.02
+/** Commands are accepted again only above this multiple of the reserve, so that the node does not flap. */
+const regainedShare = 1.25
+const pollEveryMs = 1_000
+/** Measuring a group is slow, because it visits every file of the group. */
+const measureGroupEveryMs = 10 * 60_000
+/** Growth is measured over the last week, or since the node started if that was at least an hour ago. */
+const sampleEveryMs = 10 * 60_000
+const samplesMax = (7 * 86_400_000) / sampleEveryMs
+const samplesMin = 6
+const dayMs = 86_400_000
+/** The node warns this long before the disk will be full. */
+const warnBeforeMs = 14 * dayMs
+/** It also warns when the free space is below this multiple of the reserve. */
+const warnFactor = 2
 
 export interface DiskSpace {
   readonly sizeBytes: number
-  /** What this node can still use. */
+  /** The bytes that this node can still use. */
   readonly freeBytes: number
 }
 
-/** @throws NodeJS.ErrnoException */
-export async function spaceOfDisk(path: string): Promise<DiskSpace> {
+export interface DiskSpaceMonitorOptions {
+  /** Peer id in hex. */
+  readonly selfId: string
+  readonly directory: string
+  readonly clock: Pick<Clock, 'now' | 'monotonic'>
+  /** Default: asks the system. */
+  readonly spaceOf?: (path: string) => Promise<DiskSpace>
+}
+
+export class DiskSpaceMonitor implements DiskUse {
+  readonly #options: DiskSpaceMonitorOptions
+  /** Free bytes every ten minutes, oldest first. */
+  readonly #samples: { readonly at: number; readonly freeBytes: number }[] = []
+  readonly #groupSizes = new Map<string, { readonly bytes: number; readonly until: number }>()
+  #space: DiskSpace | undefined
+  #isShort = false
+  #polling = false
+  #pollAt = 0
+
+  constructor(options: DiskSpaceMonitorOptions) {
+    this.#options = options
+  }
+
+  /** Call this often. It polls the disk in the background when that is due. */
+  tick(): void {
+    const now = this.#options.clock.monotonic()
+    if (this.#polling || now < this.#pollAt) return
+    this.#pollAt = now + pollEveryMs
+    void this.poll()
+  }
+
+  async poll(): Promise<void> {
+    this.#polling = true
+    this.#space = await this.#measure()
+    this.#polling = false
+    this.#judge()
+  }
+
+  /** Never rejects: a disk that does not answer is not known to be full, and the next write reports what is wrong. */
+  #measure(): Promise<DiskSpace | undefined> {
+    const { directory, spaceOf = spaceOfDisk } = this.#options
+    return spaceOf(directory).catch(() => undefined)
+  }
+
+  #judge(): void {
+    const { clock } = this.#options
+    const { freeBytes = Infinity } = this.#space ?? {}
+    this.#isShort = freeBytes < this.#reserved * (this.#isShort ? regainedShare : 1)
+    const at = clock.monotonic()
+    const last = this.#samples.at(-1)
+    if (this.#space === undefined || (last !== undefined && at < last.at + sampleEveryMs)) return
+    this.#samples.push({ at, freeBytes })
+    if (this.#samples.length > samplesMax) this.#samples.shift()
+  }
+
+  /** The free space at the last poll; 0 if it is unknown. */
+  get freeBytes(): number {
+    return this.#space?.freeBytes ?? 0
+  }
+
+  /** The last known size of a group's folder, or 0. An old value is refreshed in the background. */
+  ofGroup(group: string): number {
+    const { directory, clock } = this.#options
+    const { bytes, until } = this.#groupSizes.get(group) ?? { bytes: 0, until: -Infinity }
+    if (clock.monotonic() >= until) {
+      this.#groupSizes.set(group, { bytes, until: Infinity })
+      void bytesIn(groupFolders(join(directory, 'groups')).groupFolder(group))
+        // A folder that is gone takes no space.
+        .catch(() => 0)
+        .then((found) => this.#groupSizes.set(group, { bytes: found, until: clock.monotonic() + measureGroupEveryMs }))
+    }
+    return bytes
+  }
+
+  /** Undefined if the disk does not answer. */
+  status(): DiskStatus | undefined {
+    if (this.#space === undefined) return undefined
+    const { freeBytes } = this.#space
+    const [first] = this.#samples
+    const last = this.#samples.at(-1)
+    if (first === undefined || last === undefined || this.#samples.length <= samplesMin) return this.#space
+    const growthPerDay = Math.round(((first.freeBytes - last.freeBytes) / (last.at - first.at)) * dayMs)
+    if (growthPerDay <= 0) return { ...this.#space, growthPerDay }
+    return { ...this.#space, growthPerDay, fullAt: this.#options.clock.now() + (freeBytes / growthPerDay) * dayMs }
+  }
+
+  problems(): readonly Problem[] {
+    const { selfId, clock } = this.#options
+    const { freeBytes, fullAt } = this.status() ?? {}
+    const subject = `replica ${selfId}`
+    if (this.#isShort) {
+      const says = `the disk of this replica has ${inMegabytes(freeBytes!)} left: it takes no commands until there is room`
+      const action = 'make room or give it a larger disk, and let another replica lead until then'
+      return [{ code: 'disk-full', severity: 'critical', subject, says, action }]
+    }
+    const isSoon = fullAt !== undefined && fullAt <= clock.now() + warnBeforeMs
+    if (!isSoon && !(freeBytes !== undefined && freeBytes < warnFactor * this.#reserved)) return []
+    const says = isSoon
+      ? `the disk of this replica is full on ${new Date(fullAt).toISOString().slice(0, 10)} at its present growth`
+      : `the disk of this replica has only ${inMegabytes(freeBytes!)} left`
+    return [
+      { code: 'disk-full-soon', severity: 'warning', subject, says, action: 'make room or give it a larger disk' },
+    ]
+  }
+
+  get #reserved(): number {
+    return Math.min(reservedBytes, (this.#space?.sizeBytes ?? 0) * reservedShare)
+  }
+
+  observe(registry: Registry): void {
+    const gauge = (name: string, help: string, read: () => Promise<number | undefined> | number | undefined) =>
+      new Gauge({
+        name,
+        help,
+        registers: [registry],
+        async collect() {
+          this.set((await read()) ?? NaN)
+        },
+      })
+    gauge(
+      'cipherlog_disk_size_bytes',
+      'Size of the file system that holds the data.',
+      async () => (await this.#measure())?.sizeBytes,
+    )
+    gauge(
+      'cipherlog_disk_free_bytes',
+      'Bytes of it that this node can still use.',
+      async () => (await this.#measure())?.freeBytes,
+    )
+    gauge(
+      'cipherlog_disk_growth_bytes_per_day',
+      'Bytes by which the free space of the disk has shrunk a day, over the last week; NaN for the first hour.',
+      () => this.status()?.growthPerDay,
+    )
+    gauge(
+      'cipherlog_disk_full_time_seconds',
+      'Unix time at which the disk is full at its present growth; NaN if it does not grow.',
+      () => {
+        const fullAt = this.status()?.fullAt
+        return fullAt && fullAt / 1000
+      },
+    )
+  }
+
+  /**
+   * As the admission of the pipeline, but takes no commands and sessions while there is no room. Events of operators and
+   * what the log itself needs are small, and may make room.
+   * @throws RefusedError `ERR_DISK_FULL`
+   */
+  readonly admit: typeof admit = async (ledger, verifier, proposal, reserve, context): Promise<Admitted> => {
+    const { kind } = proposal
+    const isCommand = kind === entryKinds.commandBundle || kind === entryKinds.sessionOpening
+    if (!this.#isShort || !isCommand) return admit(ledger, verifier, proposal, reserve, context)
+    throw new RefusedError(
+      'ERR_DISK_FULL',
+      `The disk of the leader has ${inMegabytes(this.#space!.freeBytes)} left, so it takes no commands; make room, or let another replica lead.`,
+      { details: { freeBytes: this.#space!.freeBytes } },
+    )
+  }
+}
+
+const inMegabytes = (bytes: number): string => `${Math.floor(bytes / 1_000_000)} MB`
+
+async function spaceOfDisk(path: string): Promise<DiskSpace> {
   const { bsize, blocks, bavail } = await statfs(path)
   return { sizeBytes: bsize * blocks, freeBytes: bsize * bavail }
 }
 
-/** The disk is asked whenever the series are read. */
-export function observeDiskSpace(registry: Registry, dataDirectory: string): void {
-  const gauge = (name: string, help: string, part: keyof DiskSpace) =>
-    new Gauge({
-      name,
-      help,
-      registers: [registry],
-      async collect() {
-        // A disk that is gone must not take the other series with it.
-        const space = await spaceOfDisk(dataDirectory).catch(() => undefined)
-        this.set(space?.[part] ?? NaN)
-      },
-    })
-  gauge('cipherlog_disk_size_bytes', 'Size of the file system that holds the data.', 'sizeBytes')
-  gauge('cipherlog_disk_free_bytes', 'Bytes of it that this node can still use.', 'freeBytes')
+/** Files that are removed meanwhile do not count. */
+async function bytesIn(folder: string): Promise<number> {
+  let bytes = 0
+  for (const entry of await readdir(folder, { recursive: true, withFileTypes: true })) {
+    if (!entry.isFile()) continue
+    const found = await lstat(join(entry.parentPath, entry.name)).catch(() => undefined)
+    bytes += found?.size ?? 0
+  }
+  return bytes
 }

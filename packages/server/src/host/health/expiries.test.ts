@@ -2,34 +2,34 @@ import { generateKeyPairSync } from 'node:crypto'
 import { Registry as Metrics } from 'prom-client'
 import { expect, test } from 'vitest'
 import { selfSignedCertificate } from '../net/certificate.ts'
-import { Endings } from './expiries.ts'
+import { Expiries } from './expiries.ts'
 
 const day = 86_400_000
 const now = Date.UTC(2026, 11, 1)
 
-function testEndings(clients: readonly object[] = [], keysets: readonly object[] = []) {
+function testExpiries(clients: readonly object[] = [], keysets: readonly object[] = []) {
   const clock = { ms: 0, now: () => now + clock.ms, monotonic: () => clock.ms }
   const registry = () => ({ clients: () => clients as never, keysets: () => keysets as never })
-  const endings = new Endings({ selfId: 'a1', clock, registry })
+  const expiries = new Expiries({ selfId: 'a1', clock, registry })
   const certificate = (days: number) => {
     const { privateKey } = generateKeyPairSync('ed25519')
     const notBefore = new Date(now - 100 * day)
     const content = { commonName: 'a', hosts: ['a.test'], notBefore, notAfter: new Date(now + days * day) }
-    endings.certificates([{ certificate: selfSignedCertificate(privateKey, content), privateKey: '' }], false)
+    expiries.certificates([{ certificate: selfSignedCertificate(privateKey, content), privateKey: '' }], false)
   }
-  return { clock, endings, certificate }
+  return { clock, expiries, certificate }
 }
 
 test('a certificate that ends within two weeks is a finding, and a critical one once it has ended', () => {
-  const { endings, certificate } = testEndings()
+  const { expiries, certificate } = testExpiries()
   certificate(15)
-  expect(endings.problems()).toEqual([])
+  expect(expiries.problems()).toEqual([])
   certificate(13)
-  expect(endings.problems()).toMatchObject([
+  expect(expiries.problems()).toMatchObject([
     { code: 'certificate-ends', severity: 'warning', says: "the certificate of this replica's API ends on 2026-12-14" },
   ])
   certificate(-1)
-  expect(endings.problems()).toMatchObject([
+  expect(expiries.problems()).toMatchObject([
     { severity: 'critical', says: expect.stringContaining('has ended on') as string },
   ])
 })
@@ -40,7 +40,7 @@ test('grants that end within a week are one finding, whatever their number; ende
     grants: [{}, { notAfter: days === undefined ? undefined : now + days * day }],
     ...more,
   })
-  const { endings } = testEndings([
+  const { expiries } = testExpiries([
     client(1, 6),
     client(2, 3, { label: 'ada' }),
     client(3, 2, { revoked: {} }),
@@ -48,7 +48,7 @@ test('grants that end within a week are one finding, whatever their number; ende
     client(5, undefined),
     client(6, 300),
   ])
-  expect(endings.problems()).toMatchObject([
+  expect(expiries.problems()).toMatchObject([
     {
       code: 'grant-ends',
       says: 'a grant of client 02020202020202020202020202020202 (ada) ends on 2026-12-04, and those of 1 other clients within a week',
@@ -59,7 +59,7 @@ test('grants that end within a week are one finding, whatever their number; ende
 test('metrics have the time of the next end of each kind', async () => {
   const rules = { rotateAfterMs: 90 * day, endAfterMs: 30 * day, setBy: 3, since: now }
   const active = { keyEpoch: 1, activatedBy: 2, activatedAt: now }
-  const { endings, certificate } = testEndings(
+  const { expiries, certificate } = testExpiries(
     [{ id: new Uint8Array(16), grants: [{ notAfter: now + day }] }],
     [
       { id: new Uint8Array(16), rules, versions: new Map([[1, active]]) },
@@ -68,7 +68,7 @@ test('metrics have the time of the next end of each kind', async () => {
   )
   certificate(400)
   const metrics = new Metrics()
-  endings.observe(metrics)
+  expiries.observe(metrics)
   const text = await metrics.metrics()
   const at = (what: string) => Number(text.match(new RegExp(`{what="${what}"} (\\S+)`))?.[1]) * 1000 - now
   expect(['certificate', 'grant', 'key-due', 'key'].map((what) => at(what) / day)).toEqual([400, 1, 90, 120])

@@ -1,7 +1,7 @@
 import { type Registry } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import { sentenceOf } from '../../problem.ts'
-import { keyProblems } from './key-problems.ts'
+import { keyProblems } from './expiries.ts'
 
 const day = 86_400_000
 const begun = Date.UTC(2026, 0, 1)

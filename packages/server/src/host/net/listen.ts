@@ -1,5 +1,6 @@
-/** Binds a listening socket. Its errors say how to free or change the address. */
-import { type AddressInfo, type Server } from 'node:net'
+/** Binds listening sockets, and finds ports of the loopback interface that are free for them. */
+import { createServer, type AddressInfo, type Server } from 'node:net'
+import { randomInt } from 'node:crypto'
 import { CipherlogError } from '@cipherlog/core'
 import { type Address } from '../config/config.ts'
 
@@ -47,5 +48,30 @@ export function listen(
     server.once('error', onError)
     server.once('listening', onListening)
     server.listen(address.port, address.host)
+  })
+}
+
+/**
+ * Below the ports that systems use for outgoing connections. Such a connection could take the port of a node while it
+ * restarts.
+ */
+const [lowest, highest] = [10_240, 32_767]
+
+/** `count` different ports that are free at this moment. */
+export async function freePorts(count: number): Promise<number[]> {
+  const ports = new Set<number>()
+  while (ports.size < count) {
+    const port = randomInt(lowest, highest + 1)
+    if ((await portProblem(port)) === undefined) ports.add(port)
+  }
+  return [...ports]
+}
+
+/** The reason why `port` cannot be used now; undefined if it is free. */
+export function portProblem(port: number): Promise<Error | undefined> {
+  return new Promise((resolve) => {
+    const server = createServer()
+    server.once('error', resolve)
+    server.listen(port, '127.0.0.1', () => server.close(() => resolve(undefined)))
   })
 }

@@ -1,12 +1,14 @@
-/** Counts the events of the pipeline as Prometheus series. */
-import { type Gauge } from 'prom-client'
+/** Turns the events and the state of the pipeline into Prometheus series. */
+import { Gauge, type Registry } from 'prom-client'
 import { verdictName, verdicts } from '@cipherlog/format'
 import { type ProofVerifier } from '@cipherlog/proof'
-import { type MemberObserver } from '../../pipeline/group-member.ts'
+import { type GroupMember, type MemberObserver } from '../../pipeline/group-member.ts'
 import { type ReplicaObserver } from '../../pipeline/replica.ts'
 import { type Leadership } from '../../replicator.ts'
 import { type NodeLogger } from './logging.ts'
 import { type Metrics } from './metrics.ts'
+import { nodeUses } from '../../pipeline/placement/cluster-view.ts'
+import { type PlacementDriverOptions } from '../../pipeline/placement/placement-driver.ts'
 
 /** Where the events of one member are counted. */
 export type MemberMetrics = {
@@ -118,5 +120,57 @@ export function countingVerifier(verifier: ProofVerifier, metrics: Metrics): Pro
       return answers
     },
     close: () => verifier.close(),
+  }
+}
+
+/** Registers the series of the root log that are read at each scrape. */
+export function observeLog(registry: Registry, member: Pick<GroupMember, 'replica' | 'replicator'>): void {
+  const gauge = (name: string, help: string, read: () => number) =>
+    new Gauge({
+      name,
+      help,
+      registers: [registry],
+      collect() {
+        this.set(read())
+      },
+    })
+  gauge('cipherlog_term', 'Raft term. It grows with each election.', () => member.replicator.status().term)
+  gauge(
+    'cipherlog_checkpoint_time_seconds',
+    'Unix time at which a quorum had signed the newest published checkpoint. It is renewed every 20 s, and clients accept it for 60 s.',
+    () => member.replica.checkpointTimeSeconds,
+  )
+  new Gauge({
+    name: 'cipherlog_peer_match_index',
+    help: 'On the leader: newest log entry that a peer is known to have stored. What is committed beyond it is missing there.',
+    labelNames: ['peer'],
+    registers: [registry],
+    collect() {
+      this.reset()
+      for (const [peer, { matchIndex }] of Object.entries(member.replicator.status().members)) {
+        this.set({ peer }, matchIndex)
+      }
+    },
+  })
+}
+
+/** Reports the view and the orders of the placement driver. Only the leader of the root log has these series. */
+export function placementObserver(metrics: Metrics): PlacementDriverOptions['observer'] {
+  const { placementNodeLoad, placementNodeGroups, placementNodeLeads, placementOrdersOpen, placementHindrances } =
+    metrics
+  return {
+    planned(placement) {
+      for (const gauge of [placementNodeLoad, placementNodeGroups, placementNodeLeads, placementHindrances])
+        gauge.reset()
+      placementOrdersOpen.set(placement?.view.groups.filter(({ order }) => order !== undefined).length ?? 0)
+      if (placement === undefined) return
+      for (const [node, { load, groups, leads }] of nodeUses(placement.view)) {
+        placementNodeLoad.set({ node }, load)
+        placementNodeGroups.set({ node }, groups)
+        placementNodeLeads.set({ node }, leads)
+      }
+      for (const { wish, obstacle } of placement.plan.reasons) placementHindrances.inc({ wish, obstacle })
+    },
+    ordered: (kind) => metrics.placementSteps.inc({ kind }),
   }
 }

@@ -1,6 +1,6 @@
 import { createServer, type AddressInfo } from 'node:net'
 import { expect, test } from 'vitest'
-import { freePorts, portProblem } from './free-ports.ts'
+import { freePorts, portProblem } from './listen.ts'
 
 test('freePorts() gives different ports that can be used, none that an outgoing connection could take', async () => {
   const ports = await freePorts(8)
