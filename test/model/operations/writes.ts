@@ -151,7 +151,12 @@ function send(scene: Scene, step: Sender, all: readonly Write[], call: (log: Cip
   const content = JSON.stringify(all.map(({ op, partition, name, value }) => [op, partition, name, value]))
   return decide(scene, step, { namespace: all[0]!.namespace, content, all }, call, (done) => {
     const { ciphertexts, wraps } = scene.cluster.wire.take()
-    for (const [i, write] of all.entries()) {
+    const applied = [...all.entries()]
+    // Writes in flight keep the order of their calls, unless the SDK has to seal them again under another key.
+    if (ciphertexts.length > all.length) {
+      applied.sort(([a], [b]) => done[a]!.position.localeCompare(done[b]!.position, 'en', { numeric: true }))
+    }
+    for (const [i, write] of applied) {
       scene.model.apply(write, done[i]!.position)
       // A receipt needs the handle, and only these stay open.
       if (step.by === 'veteran' || step.by === 'admin') scene.kept.writes.set(done[i]!.position, done[i]!)
