@@ -1,6 +1,6 @@
 /**
  * Writes docs/figures/page.png: the page of a node, as the README's cluster shows it after a minute of writes. It takes the
- * picture once the page says that the cluster is well, so run it while the machine has little else to do.
+ * picture once the page says that the cluster is healthy, so run it while the machine has little else to do.
  *
  *     npm run page && node scripts/page-figure.ts [FIRST-PORT]
  */
@@ -14,7 +14,7 @@ const picture = fileURLToPath(new URL('../docs/figures/page.png', import.meta.ur
 const basePort = Number(process.argv[2] ?? 7101)
 const writingMs = 60_000
 /** Until a busy machine has fast disks again. */
-const wellMsMax = 600_000
+const healthyMsMax = 600_000
 
 const cluster = await startProcesses({
   create: (directory, options) => createCluster(directory, { ...options, name: 'example.org/shop', basePort }),
@@ -34,7 +34,7 @@ try {
   const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: { width: 1040, height: 640 } })
   await page.goto(cluster.profile.endpoints[0]!)
   await sleep(writingMs)
-  await page.getByRole('heading', { name: 'The cluster is well' }).waitFor({ timeout: wellMsMax })
+  await page.getByRole('heading', { name: 'The cluster is healthy' }).waitFor({ timeout: healthyMsMax })
   await page.screenshot({ path: picture })
   isWriting = false
   await writing

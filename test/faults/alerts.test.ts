@@ -140,7 +140,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     const found = async () => (await Promise.all(everyone.map(findings))).flat().filter(({ code }) => !ofHost.has(code))
     await expect.poll(found).toEqual([])
     expect([...(await prometheus.firing()).keys()]).toEqual([])
-    await page.getByText(/ leads, and every node that answers is up to date/).waitFor()
+    await page.getByText(/ is the leader, and all reachable nodes are up to date/).waitFor()
   })
 
   test('fills the panels of the dashboard', async () => {

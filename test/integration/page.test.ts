@@ -17,7 +17,7 @@ import { hasBrowser, startBrowser } from '../support/browser.ts'
 import { compareAudits } from '../support/page-audit.ts'
 
 /** A busy machine may have slow disks, which the page then says in its title. */
-const well = /^Port\s\d+ leads, and every node that answers is up to date/
+const well = /^Port\s\d+ is the leader, and all reachable nodes are up to date/
 const dist = join(import.meta.dirname, '../../packages/web/dist')
 
 describeUnless(needs('Chromium', hasBrowser))('the page', () => {
@@ -57,7 +57,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     await page.getByText(well).waitFor()
     expect(await page.locator('.node-list li').count()).toBe(3)
     await page.getByText(/This browser has verified the signatures over \d+ records/).waitFor()
-    expect(await page.getByRole('img').getAttribute('aria-label')).toMatch(/ leads, up to date/)
+    expect(await page.getByRole('img').getAttribute('aria-label')).toMatch(/: leader, up to date/)
     expect(complaints).toEqual([])
 
     // Its policy stops what somebody else may bring into it.
@@ -77,10 +77,10 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     const { page } = opened
     await page.getByText(well).waitFor()
     await press(page, 'Commands')
-    await page.getByText('Somebody else has changed the value before').waitFor()
+    await page.getByText('The value did not match its condition').waitFor()
     expect(await page.locator('.rejected li').first().textContent()).toContain('put in orders')
     await press(page, 'Keys')
-    await page.getByRole('heading', { name: 'Keys and when they end' }).waitFor()
+    await page.getByRole('heading', { name: 'Keys and rotation' }).waitFor()
     expect(await page.getByRole('rowheader', { name: 'orders', exact: true }).count()).toBe(1)
     for (const tab of ['cluster', 'commands', 'keys', 'audit']) {
       await page.evaluate(`location.hash = '${tab}'`)
@@ -116,7 +116,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     const rows = page.getByRole('listbox', { name: 'Records' }).getByRole('option')
     await expect.poll(() => rows.count()).toBe(1)
     await rows.click()
-    await page.getByText('Somebody else has changed the value before.').waitFor()
+    await page.getByText('The value did not match its condition.').waitFor()
     expect(complaints.filter((text) => !text.includes('404'))).toEqual([])
   })
 

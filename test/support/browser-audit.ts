@@ -33,12 +33,12 @@ const watchFrames = `
   }
   requestAnimationFrame(next)`
 
-/** Opens the auditor from a disk, with a trust policy in force. */
+/** Opens the auditor from a disk, with a trust policy loaded. */
 export async function openAuditor(browser: Browser, policy: string): Promise<Page> {
   const page = await browser.newPage({ acceptDownloads: true })
   await page.goto(`${pathToFileURL(singleFile).href}#audit`)
   await page.getByLabel('Choose files').setInputFiles(policy)
-  await page.getByRole('main').getByText('The trust policy is in force').waitFor()
+  await page.getByRole('main').getByText('The trust policy is loaded').waitFor()
   return page
 }
 

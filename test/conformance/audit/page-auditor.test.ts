@@ -139,7 +139,7 @@ test('what was kept of another log proves nothing about this one, and the person
   const end = await one.audit({ ...request, earlier })
   expect(end).toMatchObject({ extended: 0, report: { valid: true } })
   const context = { trail: 'copy', trustedBy: 'user', filesOnly: false, earlier: earlier.length } as const
-  expect(conclude(end, context).notChecked.join()).toContain('what you kept is of another log')
+  expect(conclude(end, context).notChecked.join()).toContain('belongs to a different log')
 })
 
 describe('a trail on a web server', () => {
@@ -230,14 +230,14 @@ test('every command can be found, with its verdict', async () => {
   await one.audit(request)
   const commands = rich.leaves.flatMap(({ record }, leaf) =>
     record[2] === leafKinds.commandBundle
-      ? decode(leafRecord, record).verdicts!.map((verdict, command) => ({ place: `${leaf}.${command}`, verdict }))
+      ? decode(leafRecord, record).verdicts!.map((verdict, command) => ({ position: `${leaf}.${command}`, verdict }))
       : [],
   )
   const { count } = one.select('', { show: 'records' })
   expect(count).toBe(commands.length)
   const rows = await one.rows(0, count)
-  expect(rows.map(({ place, applied }) => [place, applied])).toEqual(
-    commands.map(({ place, verdict }) => [place, verdict === verdicts.applied]),
+  expect(rows.map(({ position, applied }) => [position, applied])).toEqual(
+    commands.map(({ position, verdict }) => [position, verdict === verdicts.applied]),
   )
   const rejected = one.select('', { show: 'rejected', namespace: 'orders' })
   expect(rejected.count).toBeGreaterThan(3)
@@ -292,6 +292,6 @@ describe('a receipt', async () => {
 
   test('names the bundle that it is not about', () => {
     const { steps } = auditor().receipt(receipt, policy, rich.leaves[leaf + 1]!.signed)
-    expect(steps.find(({ outcome }) => outcome === 'fails')!.title).toBe('It is about your bundle')
+    expect(steps.find(({ outcome }) => outcome === 'fails')!.title).toBe('It matches your bundle')
   })
 })

@@ -6,7 +6,7 @@ import { openPolicyChain } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import { type TestLog, testGenesis } from '../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld } from '../../../packages/client/src/fixtures/test-world.fixture.ts'
-import { lookAtGroup, readGroups, type GroupMember, type WatchedGroup } from '../../../packages/web/src/watch/groups.ts'
+import { pollGroup, readGroups, type GroupMember, type WatchedGroup } from '../../../packages/web/src/watch/groups.ts'
 import { LogEndReader, type LogSource } from '../../../packages/web/src/watch/log-ends.ts'
 import { SeenTrees } from '../../../packages/web/src/watch/seen-trees.ts'
 
@@ -56,7 +56,7 @@ test('a node that hides a rejection, or shows another bundle, is not believed', 
   await log.close()
   const honest = await sourceOf(testLog)
   const other = await sourceOf(testLog, { leaf: () => honest.node.leaf(testLog.size - 4) })
-  expect((await new LogEndReader().read([other])).problem).toContain('another bundle')
+  expect((await new LogEndReader().read([other])).problem).toContain('does not match the log')
   const changed = await sourceOf(testLog, {
     async trailFile(path) {
       const file = await honest.node.trailFile(path)
@@ -133,7 +133,7 @@ test('members of a group that show different histories are noticed, also in a la
   let before: WatchedGroup | undefined
   const look = async (trees: SeenTrees, members: Readonly<Record<string, GroupMember>>, now = 1) => {
     const byId = new Map(Object.entries(members))
-    before = await lookAtGroup({ entry: serving[0]!, members: byId, policy, trees, before, now })
+    before = await pollGroup({ entry: serving[0]!, members: byId, policy, trees, before, now })
     return before
   }
   const [honest, other] = [memberOf(testLog.groups[0]!), memberOf(fork.groups[0]!)]
@@ -166,7 +166,7 @@ test('groups are those that the root log names, and their members sign for them'
   const faulty = { ...member, checkpoint: () => connection.checkpoint() }
   const look = (...members: readonly GroupMember[]) => {
     const byId = new Map(members.map((each, i) => [`p${i}`, each]))
-    return lookAtGroup({ entry: serving[0]!, members: byId, policy, trees: new SeenTrees(memoryStore()), now: 1 })
+    return pollGroup({ entry: serving[0]!, members: byId, policy, trees: new SeenTrees(memoryStore()), now: 1 })
   }
   const seen = await look(faulty, member)
   expect([seen.checkpoint?.size, seen.leaderId, [...seen.problems.keys()]]).toEqual([group!.size, 'p', ['p0']])

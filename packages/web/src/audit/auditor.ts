@@ -1,8 +1,8 @@
 /**
- * The auditor without a screen: it runs in a worker, and in tests under Node. Everything that it says of a trail comes from
- * `auditTrail`, which is also behind `cipherlog audit verify`.
+ * The auditor without its user interface. It runs in a worker, and under Node in tests. All its results come from
+ * `auditTrail`, which `cipherlog audit verify` also uses.
  *
- * While an audit runs it pauses every few milliseconds, so that the questions of a person who looks around are answered.
+ * A running audit yields every few milliseconds, so that the user can browse the records meanwhile.
  */
 import { auditTrail, trailFiles, type AuditProgress, type AuditRemark, type TrailSource } from '@cipherlog/audit'
 import { CipherlogError, InvariantViolation } from '@cipherlog/core'
@@ -10,7 +10,7 @@ import { type VerifyBeside } from '@cipherlog/crypto/signature'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { BrowsedLogs } from './browsed-logs.ts'
-import { findTrails, isOfTrail, knowFile, seenIn, trustPolicyName, type FoundTrails } from './dropped-files.ts'
+import { findTrails, isOfTrail, identifyFile, seenIn, trustPolicyName, type FoundTrails } from './dropped-files.ts'
 import { httpTrail } from './http-trail.ts'
 import { checkReceipt, type CheckedReceipt } from './receipt-steps.ts'
 import { type RowFilter } from './record-index.ts'
@@ -26,7 +26,7 @@ import { TimeLeft } from './time-left.ts'
 import { trailsBeside, type TrailsBeside } from './trails-beside.ts'
 import { trustIn } from './trust-in.ts'
 
-/** The audit works for so long before it answers questions. */
+/** How long the audit runs before it yields to pending calls. */
 const breatheEveryMs = 25
 const progressEveryMs = 100
 
@@ -37,7 +37,7 @@ export interface AuditorOptions {
   readonly signatures: () => Promise<VerifyBeside | undefined>
   readonly fetch: typeof fetch
   readonly now: () => number
-  /** Lets the thread answer what waits. */
+  /** Yields, so that the worker can answer pending calls. */
   readonly breathe: () => Promise<void>
   readonly wait: (ms: number, signal: AbortSignal) => Promise<void>
 }
@@ -46,7 +46,7 @@ export interface AuditorOptions {
 class Stopped extends Error {}
 
 interface Running {
-  /** Settles when a paused audit may go on. */
+  /** Settles when a paused audit may resume. */
   gate: PromiseWithResolvers<void> | undefined
   readonly abort: AbortController
   progress: AuditProgress | undefined
@@ -55,7 +55,7 @@ interface Running {
 export class Auditor implements AuditThread {
   readonly #options: AuditorOptions
   readonly #dropped = new Map<string, Blob>()
-  /** Paths of what the browser does not open. */
+  /** Paths of the files that the browser could not open. */
   #unopened: readonly string[] = []
   #found: FoundTrails | undefined
   #running: Running | undefined
@@ -85,14 +85,14 @@ export class Auditor implements AuditThread {
       receipts: [] as Found['receipts'][number][],
       others: [] as Found['others'][number][],
       earlier: [] as Found['earlier'][number][],
-      // Beside a trail a folder may have files that are nobody else's business.
+      // A dropped folder may hold unrelated files, which are not reported.
       unreadable: this.#unopened.filter((path) => !path.includes('/') || isOfTrail(path)),
     }
     let policy: Uint8Array | undefined
     for (const [path, file] of this.#dropped) {
       // A folder may hold keys. Only a trust policy is looked for in it.
       if (path.includes('/') && !path.endsWith(`/${trustPolicyName}`)) continue
-      const known = await knowFile(file)
+      const known = await identifyFile(file)
       if (known?.is === 'policy') policy = known.bytes
       else if (known?.is === 'receipt') found.receipts.push({ name: path, bytes: known.bytes })
       else if (known?.is === 'checkpoint') found.earlier.push(known.seen)
@@ -269,10 +269,10 @@ export class Auditor implements AuditThread {
   }
 }
 
-/** What is left of an error between threads. Any error but ours is a fault of this software. */
+/** The parts of an error that are sent between threads. Anything but a `CipherlogError` is a bug in this software. */
 export function errorParts(error: unknown): { readonly code: string; readonly message: string } {
   const known =
-    error instanceof CipherlogError ? error : new InvariantViolation(`The auditor has a fault: ${String(error)}`)
+    error instanceof CipherlogError ? error : new InvariantViolation(`Internal error in the auditor: ${String(error)}`)
   return { code: known.code, message: known.message }
 }
 

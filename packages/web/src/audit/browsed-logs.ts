@@ -1,4 +1,7 @@
-/** The logs of an audit as a person looks at them: an index of each, and the leaves from the trail when they are shown. */
+/**
+ * Lets the user browse the logs of an audit. Each log has an index, and leaves are read from the trail when they are
+ * shown.
+ */
 import { LeafReader, type AuditedLeaf, type TrailSource } from '@cipherlog/audit'
 import { CipherlogError } from '@cipherlog/core'
 import { keyEventInWords, labelIn } from './key-event-words.ts'
@@ -15,7 +18,7 @@ import {
 import { leafOfRow, RecordIndex, type FilteredRows, type RowFilter, type TimeSpan } from './record-index.ts'
 import { type KeyEventLine, type LogSummary, type Selection } from './thread-api.ts'
 
-/** Key events that are listed in words. */
+/** The most key events that are described. */
 const keyEventsMax = 10_000
 
 interface BrowsedLog {
@@ -27,7 +30,7 @@ interface BrowsedLog {
 
 export class BrowsedLogs {
   readonly #logs = new Map<string, BrowsedLog>()
-  /** Of clients and keysets, from all logs. */
+  /** The labels of clients and keysets, from all logs. */
   readonly #labels = new Map<string, string>()
   #chosen: { readonly log: BrowsedLog; readonly rows: FilteredRows } | undefined
 
@@ -59,7 +62,7 @@ export class BrowsedLogs {
     )
   }
 
-  /** Of the audited log. */
+  /** The key events of the audited log. */
   get keyEvents(): readonly KeyEventLine[] {
     return this.#logs.get('')?.keyEvents ?? []
   }
@@ -119,6 +122,6 @@ export class BrowsedLogs {
 }
 
 const unreadable = (leaf: number): RecordRow => ({
-  ...{ place: String(leaf), logTime: undefined, what: 'This record can no longer be read', client: '' },
+  ...{ position: String(leaf), logTime: undefined, what: 'This record can no longer be read', client: '' },
   ...{ applied: false, reason: 'its file is damaged or gone' },
 })

@@ -1,4 +1,4 @@
-/** What an audit found, in plain words: what is wrong comes first, and what was not checked is said. */
+/** Describes the result of an audit in plain words: first the problems, then what was not checked. */
 import { type AuditRemark, type AuditReport, type FindingCode } from '@cipherlog/audit'
 import { type AuditEnd } from './thread-api.ts'
 import { countOfText, countText } from '../shell/text.ts'
@@ -38,7 +38,7 @@ export interface Conclusion {
   readonly remarks: readonly string[]
 }
 
-/** By error code without `ERR_`, or the beginning of it. The first that fits counts. */
+/** By error code without `ERR_`, or the beginning of it. The first match wins. */
 const problemsInWords: readonly (readonly [code: string, says: string])[] = [
   ['AUDIT_FORK', 'History was rewritten: there are two versions of this log.'],
   ['VERIFY_SPLIT_VIEW', 'History was rewritten: there are two versions of this log.'],
@@ -49,40 +49,40 @@ const problemsInWords: readonly (readonly [code: string, says: string])[] = [
   ['AUDIT_LEAF', 'A record or its hash was changed after replicas had signed it.'],
   ['AUDIT_TILE', 'Hashes of the tree were changed.'],
   ['AUDIT_ROOT', 'These are not the records that replicas have signed.'],
-  ['AUDIT_PACK', 'A file was changed or cut off.'],
-  ['AUDIT_DIGEST', 'What a writer had signed was changed.'],
-  ['AUDIT_BODY', 'The sealed content of a record was changed or is gone.'],
-  ['AUDIT_CHECKPOINT', 'The signed state is not the end of a batch.'],
+  ['AUDIT_PACK', 'A file was changed or truncated.'],
+  ['AUDIT_DIGEST', 'Data that a writer had signed was changed.'],
+  ['AUDIT_BODY', 'The ciphertext of a record was changed or is missing.'],
+  ['AUDIT_CHECKPOINT', 'The checkpoint is not at the end of a batch.'],
   ['AUDIT_POLICY_CHAIN', 'The trail and its list of replicas contradict each other.'],
-  ['AUDIT_GENESIS', 'This is another cluster than the one that you trust.'],
-  ['POLICY_GENESIS', 'This is another cluster than the one that you trust.'],
-  ['POLICY_QUORUM', 'Too few replicas have signed this state of the log.'],
-  ['POLICY_WITNESSES', 'Outside witnesses that you ask for have not signed this state of the log.'],
-  ['POLICY_', 'The signed state of the log is not what you agreed to trust.'],
-  ['VERIFY_', 'A signature is wrong.'],
+  ['AUDIT_GENESIS', 'This is not the cluster that you trust.'],
+  ['POLICY_GENESIS', 'This is not the cluster that you trust.'],
+  ['POLICY_QUORUM', 'Too few replicas have signed this checkpoint.'],
+  ['POLICY_WITNESSES', 'The witnesses that your trust policy requires have not signed this checkpoint.'],
+  ['POLICY_', 'The checkpoint does not satisfy your trust policy.'],
+  ['VERIFY_', 'A signature is invalid.'],
   ['DECODE_', 'A file is damaged.'],
   ['SIGNATURE', 'A record is not signed by the writer that it names.'],
-  ['AUDIT_REPLAY', 'The log records another result than its rules give.'],
+  ['AUDIT_REPLAY', 'Replaying the log gives a different result from the recorded one.'],
   ['more remarks', 'There are more problems than fit here.'],
 ]
 
 const notCheckedInWords: Readonly<Partial<Record<FindingCode, (count: number) => string>>> = {
   erased: () => 'Contents that were erased. Their signatures and verdicts were checked.',
   'bodies not available': () =>
-    'Verdicts and sums: this trail has no sealed contents, so they are the word of the replicas that signed.',
-  'not replayed': () => 'Verdicts and sums: they are the word of the replicas that signed.',
+    'Verdicts and sums: this trail has no ciphertexts, so they rest on the signatures of the replicas.',
+  'not replayed': () => 'Verdicts and sums: they were not replayed, so they rest on the signatures of the replicas.',
   'beyond the checkpoint': () => 'The newest records, which replicas have not signed yet.',
   'not witnessed yet': () => 'The newest records, which outside witnesses have not signed yet.',
   'quarantine not covered yet': (count) =>
-    `${countOfText(count, 'entry', 'entries')} that operators set aside: the signed state does not cover their order yet.`,
-  'older generation not at hand': () => 'What stood in the log before a restore: its older trail was not given.',
-  'group not at hand': (count) => `${countOfText(count, 'group')} of the cluster, whose trails were not given.`,
+    `${countOfText(count, 'entry', 'entries')} in quarantine: the checkpoint does not cover the operators' order yet.`,
+  'older generation not at hand': () => 'The log from before a restore: its trail was not provided.',
+  'group not at hand': (count) => `${countOfText(count, 'group')} of the cluster, whose trails were not provided.`,
   'unknown file': (count) => `${countOfText(count, 'file')} outside the trail.`,
 }
 
 const never = [
-  'What is in the sealed records: an audit has no key.',
-  'Whether this is the newest state. Somebody who keeps the files can show an older one.',
+  'The plaintext of the records: an audit has no decryption keys.',
+  'Whether this is the newest state. The host of the files could be serving an older one.',
 ]
 
 export function conclude(end: AuditEnd, context: AuditContext): Conclusion {
@@ -96,7 +96,9 @@ export function conclude(end: AuditEnd, context: AuditContext): Conclusion {
     notChecked: [
       ...(stoppedAt === undefined ? [] : [whatIsLeft(stoppedAt)]),
       ...(context.trustedBy === 'trail'
-        ? ['Whether this is the cluster that you mean: you gave no trust policy, so the trail itself named it.']
+        ? [
+            'Whether this is the cluster that you mean: without a trust policy, the cluster is taken from the trail itself.',
+          ]
         : []),
       ...new Set([...counted].flatMap(([code, count]) => notCheckedInWords[code as FindingCode]?.(count) ?? [])),
       ...(end.extended === 0 ? [notCompared(context)] : []),
@@ -107,31 +109,37 @@ export function conclude(end: AuditEnd, context: AuditContext): Conclusion {
       .map(({ where, message }) => `${where}: ${message}`),
   }
   if (problems.length > 0) {
-    const more = problems.length === 1 ? 'One thing is' : `${countText(problems.length)} things are`
-    return { tone: 'bad', headline: 'Do not trust this trail', says: `${more} wrong with it.`, ...common }
+    const says = `The audit found ${countOfText(problems.length, 'problem')}.`
+    return { tone: 'bad', headline: 'Do not trust this trail', says, ...common }
   }
   if (failure !== undefined) {
-    return { tone: 'open', headline: 'The audit could not go on', says: failure.message, ...common }
+    return { tone: 'open', headline: 'The audit could not finish', says: failure.message, ...common }
   }
   if (report === undefined) {
-    return { tone: 'open', headline: 'You stopped the audit', says: 'Nothing was wrong up to there.', ...common }
+    return {
+      tone: 'open',
+      headline: 'You stopped the audit',
+      says: 'No problems were found up to that point.',
+      ...common,
+    }
   }
-  return { ...praise(report), ...common }
+  return { ...validConclusion(report), ...common }
 }
 
-function praise(report: AuditReport): Pick<Conclusion, 'tone' | 'headline' | 'says'> {
+function validConclusion(report: AuditReport): Pick<Conclusion, 'tone' | 'headline' | 'says'> {
   const logs = [report, ...(report.groups ?? [])]
   const sum = (counts: readonly Readonly<Record<string, number>>[]): number =>
     counts.flatMap((each) => Object.values(each)).reduce((total, count) => total + count, 0)
   const [commands, leaves] = [sum(logs.map(({ verdicts }) => verdicts)), sum(logs.map((log) => log.leaves))]
   const what = commands === 0 ? countOfText(leaves, 'leaf', 'leaves') : countOfText(commands, 'record')
+  const verb = (commands || leaves) === 1 ? 'is' : 'are'
   const signed =
-    report.cosignedAt === undefined ? '' : `, as replicas signed them on ${momentText(report.cosignedAt * 1000)}`
+    report.cosignedAt === undefined ? '' : `, as signed by the replicas on ${momentText(report.cosignedAt * 1000)}`
   if (report.complete) {
-    const says = `${what} stand there unchanged${signed}. Every verdict and sum was computed again.`
+    const says = `${what} ${verb} unchanged${signed}. Every verdict and sum was recomputed.`
     return { tone: 'good', headline: 'This trail is valid', says }
   }
-  const says = `${what} stand there unchanged${signed}. Not everything could be computed again.`
+  const says = `${what} ${verb} unchanged${signed}. Not everything could be recomputed.`
   return { tone: 'good', headline: 'This trail is valid, as far as it could be checked', says }
 }
 
@@ -149,8 +157,8 @@ export function plainProblem({ code, where, message }: AuditRemark): PlainProble
 
 const notCompared = ({ earlier }: AuditContext): string =>
   earlier === 0
-    ? 'Whether history was rewritten since an earlier audit: keep this report and give it next time.'
-    : 'Whether history was rewritten since an earlier audit: what you kept is of another log.'
+    ? 'Whether history was rewritten since an earlier audit: save this report and add it to the next audit.'
+    : 'Whether history was rewritten since an earlier audit: the checkpoint that you provided belongs to a different log.'
 
 function whatIsLeft({ step, done, total, log }: NonNullable<AuditEnd['stoppedAt']>): string {
   const where = log === undefined ? '' : ` of ${log}`

@@ -1,9 +1,9 @@
 /**
- * Finds out what a person has dropped: the folder of a trail, the data of a node or a backup with the trails of many logs,
- * receipts, a trust policy, a checkpoint or report that was kept.
+ * Identifies dropped files: a trail folder, a node's data or a backup with the trails of many logs, receipts, a trust
+ * policy, or a saved checkpoint or report.
  *
- * Files are known by their content. Of a folder, only names that belong to trails and trust policies are looked at, because a
- * cluster's folder also holds keys.
+ * Files are identified by their content. In a folder, only files with the names of trails and trust policies are read,
+ * because a cluster's folder also holds keys.
  */
 import { CipherlogError, decode, utf8ToString } from '@cipherlog/core'
 import { groupReceipt, receipt, type Seen } from '@cipherlog/format'
@@ -39,16 +39,16 @@ export type KnownFile =
   | { readonly is: 'checkpoint'; readonly seen: Seen & { readonly origin: string } }
   /** Perhaps the bundle that a receipt is about. */
   | { readonly is: 'other'; readonly bytes: Uint8Array }
-  /** It has gone meanwhile, or is a folder that was given as a file. */
+  /** The file was deleted meanwhile, or is a folder that was given as a file. */
   | { readonly is: 'unreadable' }
 
 const trailFile = /^(|.*?\/)(?:checkpoint|checkpoint\.witnessed|policy-chain|tile\/.*)$/s
 export const trustPolicyName = 'trust-policy.cbor'
 
-/** @param path - of a folder with a slash at the end. */
+/** @param path - ends with a slash if it is a folder. */
 export const isOfTrail = (path: string): boolean => trailFile.test(path)
 
-/** Cuts dropped files into trails. Each trail has all files of its folder, as `cipherlog audit verify` sees them. */
+/** Groups dropped files into trails. Each trail has all files of its folder, as `cipherlog audit verify` sees them. */
 export async function findTrails(files: DroppedFiles): Promise<FoundTrails | undefined> {
   const folders = new Map<string, Map<string, Blob>>()
   for (const path of files.keys()) {
@@ -105,8 +105,8 @@ function inRoles(trails: readonly FoundTrail[]): FoundTrails | undefined {
   }
 }
 
-/** What a single file is; undefined if it is too large to be any of them. */
-export async function knowFile(file: Blob): Promise<KnownFile | undefined> {
+/** Identifies a single file. Undefined if it is too large to be of any known kind. */
+export async function identifyFile(file: Blob): Promise<KnownFile | undefined> {
   if (file.size > Math.max(receiptBytesMax, reportBytesMax)) return undefined
   const bytes = await bytesIn(file)
   if (bytes === undefined) return { is: 'unreadable' }

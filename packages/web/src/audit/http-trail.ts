@@ -1,10 +1,10 @@
 /**
  * A trail on a web server: a node's `/trail/`, or a copy on any static host.
  *
- * A web server lists no files. Their names follow from the size in its checkpoint, and each is asked for when the audit comes to
- * it. What the server says is as little trusted as a copied folder.
+ * A web server does not list its files. Their names follow from the size in the checkpoint, and each is fetched when the
+ * audit reaches it. The server is trusted no more than a copied folder.
  *
- * A server that does not answer is no fault of the trail. The audit waits for it.
+ * An unreachable server does not make the trail invalid. The audit waits for it.
  */
 import { CipherlogError, utf8ToString } from '@cipherlog/core'
 import { type TrailFile, type TrailSource } from '@cipherlog/audit'
@@ -22,9 +22,9 @@ import { AnswerTooLong, boundedAnswer } from '../shell/bounded-answer.ts'
 
 /** Bytes that one request asks for. Most files have fewer. */
 const pieceBytes = 4_194_304
-/** Of a file that comes whole, because the server does not know ranges. */
+/** The limit for a whole file, from a server that does not support range requests. */
 const fileBytesMax = 1_073_741_824
-/** Newest pieces of files that stay in memory. A trail of this size is fetched once for both passes. */
+/** The size of the cache of fetched pieces. A trail up to this size is fetched once for both passes. */
 const heldBytesMax = 134_217_728
 /** Tiles that are fetched before the audit asks for them. */
 const tilesAhead = 2
@@ -58,10 +58,10 @@ class HttpTrail implements TrailSource {
   readonly #options: HttpTrailOptions
   #files: Promise<readonly TrailFile[]> | undefined
   #listed: ReadonlySet<string> = new Set()
-  /** Files that may change while the log grows, as they were when they came first. */
+  /** Files that may change while the log grows, as they were first fetched. */
   readonly #kept = new Map<string, Piece>()
   #growing: readonly string[] = []
-  /** The piece that was unused for longest comes first. */
+  /** The least recently used piece comes first. */
   readonly #held = new Map<string, Piece>()
   #heldBytes = 0
   readonly #missing = new Set<string>()
@@ -72,20 +72,20 @@ class HttpTrail implements TrailSource {
     this.#options = options
   }
 
-  /** Always of the same moment. */
+  /** Always returns the same snapshot. */
   list(): Promise<readonly TrailFile[]> {
     return (this.#files ??= this.#list())
   }
 
   async #list(): Promise<readonly TrailFile[]> {
-    // The chain comes after the checkpoint, so it covers what the checkpoint does.
+    // The chain is fetched after the checkpoint, so it covers what the checkpoint does.
     for (const path of ['checkpoint', 'checkpoint.witnessed', 'policy-chain']) {
       const piece = await this.#fetchPiece(path)
       if (piece !== undefined) this.#kept.set(path, piece)
     }
     const note = this.#kept.get('checkpoint')?.bytes
     if (note === undefined) {
-      throw sourceError(`${this.#url} has no file checkpoint; name the address of the folder that holds it`)
+      throw sourceError(`${this.#url} has no file named "checkpoint". Enter the address of the folder that contains it`)
     }
     const size = sizeOfNote(note)
     const paths = pathsOfTree(size)
@@ -142,7 +142,7 @@ class HttpTrail implements TrailSource {
       })
       this.#underWay.set(path, coming)
       const forget = (): void => void this.#underWay.delete(path)
-      // The caller learns of a failure. A file that nobody has asked for yet is asked for again.
+      // The caller gets the failure. A failed prefetch is repeated when the file is needed.
       coming.then(forget, forget)
     }
     return coming
@@ -192,8 +192,8 @@ class HttpTrail implements TrailSource {
         }
         why = `status ${status}`
       } catch (error) {
-        if (error instanceof AnswerTooLong) throw sourceError(`The server sends more of ${path} than it was asked for`)
-        // Browsers say no more than this about a connection, certificate or permission that is missing.
+        if (error instanceof AnswerTooLong) throw sourceError(`The server sent more of ${path} than was requested`)
+        // Browsers report every failure of a connection, a certificate or CORS as a TypeError.
         if (!(error instanceof TypeError)) throw error
         why = 'no answer'
       }

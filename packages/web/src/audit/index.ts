@@ -1,4 +1,4 @@
-/** The auditor's part of the page: drop a trail or a receipt, or name an address, and watch it being verified. */
+/** The Audit tab: the user drops a trail or a receipt, or enters an address, and sees it being verified. */
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
 import { decodeTrustPolicy } from '@cipherlog/registry'
@@ -23,7 +23,7 @@ import {
 } from './thread-api.ts'
 import { ThreadClient } from './thread-client.ts'
 
-const lookingNotice = 'Looking at the files …'
+const lookingNotice = 'Reading the files …'
 
 /** Problems that are shown while an audit runs. */
 const problemsMax = 100
@@ -54,7 +54,7 @@ class AuditTab {
   readonly #page: PageContext
   #client: Promise<ThreadClient> | undefined
   #records: RecordsView | undefined
-  /** What became of the files that were given last. */
+  /** The message about the files that were dropped last. */
   #notice = ''
   #policy: Uint8Array | undefined
   #earlier: readonly KnownCheckpoint[] = []
@@ -79,7 +79,7 @@ class AuditTab {
     const hadFocus = this.#element.contains(document.activeElement)
     render(this.#view(), this.#element)
     if (!hadFocus || this.#element.contains(document.activeElement)) return
-    // The button that was pressed is gone. Who uses the keyboard goes on at the heading of what came instead.
+    // The button that was pressed is gone. Keyboard users continue at the heading of the new view.
     const heading = this.#element.querySelector('h1')
     heading?.setAttribute('tabindex', '-1')
     heading?.focus()
@@ -107,13 +107,13 @@ class AuditTab {
         <h1>${isPaused ? 'The audit is paused' : 'Checking the trail'}</h1>
         <p>${context.trail}</p>
         <div class="line">
-          <button @click=${() => this.#pause(!isPaused)}>${isPaused ? 'Go on' : 'Pause'}</button>
+          <button @click=${() => this.#pause(!isPaused)}>${isPaused ? 'Resume' : 'Pause'}</button>
           <button class="plain" @click=${() => void this.#call('stop')}>Stop</button>
         </div>
         ${
           silence === undefined
             ? nothing
-            : html`<p role="status">The server does not answer (${silence}). The audit goes on when it does.</p>`
+            : html`<p role="status">The server is unavailable (${silence}). The audit resumes when it is back.</p>`
         }
       </section>
       ${problems.length === 0 ? nothing : problemsView(problems, (leaf) => void this.#records?.open(leaf))}
@@ -145,7 +145,7 @@ class AuditTab {
       ${checkedView(conclusion, end)} ${end.logs.length === 0 ? nothing : this.#records?.element}`
   }
 
-  /** Looks at files, and does what they are good for. */
+  /** Identifies the files, and audits, verifies or loads them. */
   async #take(files: AsyncIterable<PickedFile[]>): Promise<void> {
     this.#notice = lookingNotice
     this.draw()
@@ -153,7 +153,7 @@ class AuditTab {
       await this.#lookAt(files)
     } catch (error) {
       // Where the worker itself has failed, the notice says so already.
-      if (this.#notice === lookingNotice) this.#notice = `The files could not be looked at: ${(error as Error).message}`
+      if (this.#notice === lookingNotice) this.#notice = `The files could not be read: ${(error as Error).message}`
       this.#page.announce(this.#notice)
       this.draw()
     }
@@ -185,7 +185,7 @@ class AuditTab {
     this.#page.announce(checked.map(({ receipt }) => receipt.says).join(' '))
   }
 
-  /** What the user gave comes before what this browser has pinned. */
+  /** A policy that the user dropped takes precedence over the pinned one. */
   #trust(): { readonly policy: Uint8Array | undefined; readonly by: AuditContext['trustedBy'] } {
     if (this.#policy !== undefined) return { policy: this.#policy, by: 'user' }
     const { trust } = this.#page
@@ -228,7 +228,7 @@ class AuditTab {
     const running = this.#running
     if (running === undefined) return
     if (event.type === 'progress') {
-      // All leaves are known now, and the longest part begins: there is time to look around.
+      // All leaves are known now, and the longest part begins: the user can browse meanwhile.
       if (event.step === 'replay' && running.progress?.step !== 'replay') {
         void this.#call('logs').then((logs) => this.#showRecords(logs).then(() => this.draw()))
       }
@@ -236,7 +236,7 @@ class AuditTab {
     } else if (event.type === 'silence') running.silence = event.why
     else if (event.type === 'remark' && event.kind === 'problem' && running.problems.length < problemsMax) {
       running.problems.push(plainProblem(event.remark))
-      if (running.problems.length === 1) this.#page.announce(`Something is wrong: ${running.problems[0]!.says}`)
+      if (running.problems.length === 1) this.#page.announce(`The audit found a problem: ${running.problems[0]!.says}`)
     } else return
     this.draw()
   }
@@ -274,10 +274,10 @@ class AuditTab {
           worker,
           (event) => this.#onEvent(event),
           (message) => {
-            // A new one begins with the next call.
+            // The next call starts a new worker.
             this.#client = undefined
             this.#running = undefined
-            this.#notice = `The audit broke off: ${message}. Perhaps this browser has too little memory for it.`
+            this.#notice = `The audit crashed: ${message}. This browser may have run out of memory.`
             this.draw()
           },
         ),
@@ -296,11 +296,11 @@ function noticeOf({ policy, earlier, receipts, trail, others, unreadable }: Foun
   const [first, ...more] = unreadable
   if (first !== undefined) {
     const what = more.length === 0 ? first : `${first} and ${countOfText(more.length, 'other file')}`
-    return `This browser cannot read ${what}. Look whether it is still there, and choose a folder by its own button.`
+    return `This browser cannot read ${what}. Check that it still exists. For a folder, use “Choose a folder”.`
   }
   if (trail !== undefined || receipts.length > 0) return ''
   const parts = [
-    ...(policy === undefined ? [] : ['The trust policy is in force for this page. Now give a trail or a receipt.']),
+    ...(policy === undefined ? [] : ['The trust policy is loaded. Now add a trail or a receipt.']),
     ...(earlier.length === 0 ? [] : ['The next trail must extend the checkpoint that you gave.']),
     ...(others.length === 0 || policy !== undefined || earlier.length > 0
       ? []

@@ -18,14 +18,14 @@ const words: Words = {
     `Changes what ${nameOf(client)} may do: ${listOf(grants.map(grantInWords), 'nothing')}.`,
   revokeClient: ({ client, reason }, nameOf) => `Revokes ${nameOf(client)}${because(reason)}`,
   createKeyset: ({ keyset, label, suite, members }, nameOf) =>
-    `Makes the keyset ${label === undefined ? nameOf(keyset) : quoted(label)} for ${count(members.length, 'reader')} (${suiteNames[suite as Suite]}).`,
+    `Creates the keyset ${label === undefined ? nameOf(keyset) : quoted(label)} for ${count(members.length, 'reader')} (${suiteNames[suite as Suite]}).`,
   addKeyVersion: ({ keyset, keyEpoch }, nameOf) => `Prepares key version ${keyEpoch} of ${nameOf(keyset)}.`,
   activateKeyVersion: ({ keyset, keyEpoch }, nameOf) =>
-    `Puts key version ${keyEpoch} of ${nameOf(keyset)} into use. Writers seal with it from now on.`,
+    `Activates key version ${keyEpoch} of ${nameOf(keyset)}. Writers seal with it from now on.`,
   compromiseKeyVersion: ({ keyset, keyEpoch, reason }, nameOf) =>
-    `Says that key version ${keyEpoch} of ${nameOf(keyset)} may be known to strangers${because(reason)}`,
+    `Marks key version ${keyEpoch} of ${nameOf(keyset)} as compromised${because(reason)}`,
   createNamespace: ({ name, machine, keyset }, nameOf) =>
-    `Makes the namespace ${name} (${machine}), sealed for ${nameOf(keyset)}.`,
+    `Creates the namespace ${name} (${machine}), sealed for ${nameOf(keyset)}.`,
   cosignerSet: ({ set }) => `Changes the replicas: ${set.quorum} of ${set.members.length} must sign each checkpoint.`,
   setRules: ({ rulesVersion, circuits = [] }) =>
     `Sets rules ${rulesVersion}${circuits.length === 0 ? '' : `, and accepts ${listOf(circuits.map(({ id }) => id))}`}.`,
@@ -33,28 +33,28 @@ const words: Words = {
     `Changes the list of nodes: ${count(listed.length, 'node')} new, ${retired.length} retired.`,
   groups: ({ membersMin }) => `Spreads the data over groups with at least ${count(membersMin, 'member')} each.`,
   backup: () => 'Marks the moment of a backup.',
-  restoreGroup: ({ members }) => `Begins a group anew that had lost its majority, on ${count(members.length, 'node')}.`,
+  restoreGroup: ({ members }) => `Restores a group that lost its majority, on ${count(members.length, 'node')}.`,
   listErasures: ({ erasures: { names, subjects } }) =>
-    `Lists ${count(names.length + subjects.length, 'erasure')} for a group that begins anew.`,
+    `Lists ${count(names.length + subjects.length, 'erasure')} for a group that is being restored.`,
   addReader: ({ keyset }, nameOf) => `Adds a reader to ${nameOf(keyset)}.`,
   setOperators: ({ operators }) => `Replaces the operators: ${quorumInWords(operators)} must sign.`,
   announceOperators: ({ operators }) =>
-    `The recovery keys announce new operators: ${quorumInWords(operators)}. The present ones can refuse them.`,
+    `The recovery keys announce new operators: ${quorumInWords(operators)}. The current operators can refuse them.`,
   refuseOperators: ({ reason }) => `Refuses the operators that were announced${because(reason)}`,
   setRetention: ({ namespace, retention: { keepMs } }) =>
     keepMs === undefined
       ? `Keeps everything in ${namespace} from now on.`
-      : `Lets replaced records of ${namespace} fall out after ${days(keepMs)}.`,
+      : `Expires replaced records of ${namespace} after ${days(keepMs)}.`,
   changeClientKey: ({ client }, nameOf) => `Gives ${nameOf(client)} a new signing key.`,
   setKeyRules: ({ keyset, rotateAfterMs }, nameOf) =>
     rotateAfterMs === undefined
-      ? `Sets no age at which keys of ${nameOf(keyset)} are due to be replaced.`
-      : `Has each key version of ${nameOf(keyset)} replaced after ${days(rotateAfterMs)}.`,
+      ? `Sets key rules for ${nameOf(keyset)}, without rotation by age.`
+      : `Makes each key version of ${nameOf(keyset)} due for rotation after ${days(rotateAfterMs)}.`,
   endKeyVersion: ({ keyset, keyEpoch, to }, nameOf) =>
     to === keyEnds.decryptOnly
       ? `Lets readers of ${nameOf(keyset)} use key version ${keyEpoch} again.`
       : `Ends key version ${keyEpoch} of ${nameOf(keyset)}: it is ${to === keyEnds.retired ? 'retired' : 'destroyed'}.`,
-  replaceNameKey: ({ version }) => `Hides names from servers under version ${version} of the name key from now on.`,
+  replaceNameKey: ({ version }) => `Blinds names with version ${version} of the name key from now on.`,
 }
 
 /** One or two sentences. */
@@ -91,7 +91,7 @@ const quorumInWords = ({
   readonly keys: readonly unknown[]
 }): string => `${threshold} of ${keys.length}`
 const because = (reason: string): string => (reason.trim() === '' ? '.' : `: ${quoted(reason)}.`)
-/** Labels and reasons come from the log. Some characters would turn the text around them. */
+/** Labels and reasons come from the log. Control characters could reverse the direction of the text around them. */
 const quoted = (text: string): string => `“${text.replaceAll(/\p{C}/gu, '·')}”`
 const count = (number: number, what: string): string => `${number} ${what}${number === 1 ? '' : 's'}`
 

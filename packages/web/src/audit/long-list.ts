@@ -1,9 +1,9 @@
 /**
- * A list of any length of which only the visible rows exist. It works by scrolling, by keyboard and with a screen reader, which
- * learns how many rows there are and which one is chosen.
+ * A virtual list: only the visible rows are in the DOM. It works with scrolling, the keyboard and screen readers, which
+ * are told the number of rows and the selected one.
  *
- * Browsers lay out about 16 million pixels. A longer list scrolls by less than its rows take, and a small movement still moves by
- * as many pixels as the finger did.
+ * Browsers lay out at most about 16 million pixels. A longer list has a scaled scroll area, but small movements still
+ * scroll pixel for pixel.
  */
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 
@@ -30,7 +30,7 @@ export class LongList<Row> {
   readonly #window = document.createElement('div')
   readonly #portions = new Map<number, readonly Row[] | 'coming'>()
   #count = 0
-  /** Number of the list's content. Answers about an older one are ignored. */
+  /** Counts the changes of content, so that late responses for older content are ignored. */
   #content = 0
   /** The first visible row, and how much of it is hidden: 2.5 shows the second half of row 2. */
   #top = 0

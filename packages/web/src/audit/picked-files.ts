@@ -1,6 +1,6 @@
 /** Files and folders that a person drops or picks, in portions, so that a folder with thousands of files does not hold up the page. */
 
-/** Without a file if the browser does not open it. The path of a folder then ends with a slash. */
+/** The file is undefined if the browser could not open it. The path of such a folder ends with a slash. */
 export type PickedFile = readonly [path: string, file: File | undefined]
 
 /** Files of one portion. A browser takes about 0.1 ms for each. */
@@ -41,7 +41,7 @@ async function* filesBelow(entries: readonly FileSystemEntry[]): AsyncGenerator<
 const entriesOf = (reader: FileSystemDirectoryReader): Promise<FileSystemEntry[] | undefined> =>
   opened((resolve, reject) => reader.readEntries(resolve, reject))
 
-/** Undefined if the browser fails. It says no more than that. */
+/** Undefined if the browser fails. The browser gives no reason. */
 function opened<T>(open: (resolve: (value: T) => void, reject: () => void) => void): Promise<T | undefined> {
   return new Promise((resolve) => open(resolve, () => resolve(undefined)))
 }

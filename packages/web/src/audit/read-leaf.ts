@@ -1,5 +1,5 @@
 /**
- * Leaves of a trail as rows for people. Nothing is verified here: an audit says which leaves are sound.
+ * Turns the leaves of a trail into rows for display. Nothing is verified here; that is the audit's job.
  */
 import { CipherlogError, decode, toHex } from '@cipherlog/core'
 import {
@@ -32,7 +32,7 @@ export interface LeafBytes {
 /** A row of the list of records. */
 export interface RecordRow {
   /** `leaf`, or `leaf.command`. */
-  readonly place: string
+  readonly position: string
   /** Milliseconds; undefined if the leaf cannot be read. */
   readonly logTime: number | undefined
   readonly what: string
@@ -62,14 +62,14 @@ const kindsInWords: Readonly<Record<number, string>> = {
   [leafKinds.keyEvent]: 'Key event',
   [leafKinds.sessionOpening]: 'Session opened',
   [leafKinds.commandBundle]: 'Command bundle',
-  [leafKinds.quarantine]: 'Operators set an entry aside',
+  [leafKinds.quarantine]: 'Entry quarantined by the operators',
   [leafKinds.batchRecord]: 'Batch closed',
-  [leafKinds.groupStart]: 'The log goes on after a restore',
+  [leafKinds.groupStart]: 'The log continues after a restore',
   [leafKinds.handOver]: 'The log hands its data over',
   [leafKinds.checkpoints]: 'Checkpoints of groups',
   [leafKinds.order]: 'Order to a group',
-  [leafKinds.members]: 'Members of the group exchanged',
-  [leafKinds.registry]: 'News of the root log',
+  [leafKinds.members]: 'Group membership changed',
+  [leafKinds.registry]: 'Sync from the root log',
 }
 
 /** @throws DecodeError */
@@ -128,7 +128,7 @@ export function rowOf(leaf: OpenedLeaf, command: number, labels: Labels): Record
   const head = bundle?.heads[command]
   const verdict = record?.verdicts?.[command] ?? verdicts.applied
   return {
-    place: head === undefined ? String(index) : `${index}.${command}`,
+    position: head === undefined ? String(index) : `${index}.${command}`,
     logTime: (record ?? batch!).logTime,
     what:
       head !== undefined
@@ -173,11 +173,8 @@ function fieldsOfHead(head: CommandHead): [string, string | undefined][] {
   const { key, suite, keyset, keyEpoch, ciphertext, proof, circuit, commandId } = head
   return [
     ['Stored key', key && toHex(key)],
-    ['Sealed by', `${suiteNames[suite as Suite]}, key version ${keyEpoch} of ${toHex(keyset)}`],
-    [
-      'Sealed content',
-      ciphertext && `${ciphertext.bytes.toLocaleString('en')} bytes, SHA-256 ${toHex(ciphertext.sha256)}`,
-    ],
+    ['Encryption', `${suiteNames[suite as Suite]}, key version ${keyEpoch} of ${toHex(keyset)}`],
+    ['Ciphertext', ciphertext && `${ciphertext.bytes.toLocaleString('en')} bytes, SHA-256 ${toHex(ciphertext.sha256)}`],
     ['Proof', proof && `${proof.bytes} bytes${circuit === undefined ? '' : ` for ${circuit}`}`],
     ['Command id', toHex(commandId)],
   ]

@@ -27,7 +27,7 @@ export interface ReceiptStep {
   readonly says: string
 }
 
-/** A node on the way from the record to the root, in hex. */
+/** A node on the path from the record to the root, in hex. */
 export interface PathNode {
   readonly hash: string
   /** The hash beside it that the receipt has; none at the root. */
@@ -59,7 +59,7 @@ interface Parts {
 }
 
 /**
- * @param policy - undefined: the receipt itself says which cluster it is of.
+ * @param policy - undefined: the cluster is taken from the receipt itself.
  * @param bundle - the signed bundle that the receipt should be about.
  */
 export function checkReceipt(bytes: Uint8Array, policy: TrustPolicy | undefined, bundle?: Uint8Array): CheckedReceipt {
@@ -114,29 +114,29 @@ function stepsOf(context: {
     [
       'The file is a receipt',
       parts !== undefined,
-      'It has a record, its place in a tree, and a signed checkpoint.',
+      'It contains a record, an inclusion proof, and a signed checkpoint.',
       unreadable?.message ?? '',
     ],
     [
-      isTrusted ? 'It is of the cluster that you trust' : 'It names a cluster',
+      isTrusted ? 'It belongs to the cluster that you trust' : 'It names a cluster',
       policy?.verified !== undefined,
-      `It begins with the genesis ${toHex(trustPolicy.cluster).slice(0, 16)}…, and operators signed every change of the replicas since.${isTrusted ? '' : ' You gave no trust policy, so compare this number with that of your cluster.'}`,
+      `It begins with the genesis ${toHex(trustPolicy.cluster).slice(0, 16)}…, and operators signed every change of the replicas since.${isTrusted ? '' : ' You gave no trust policy, so compare this hash with that of your cluster.'}`,
       policy?.error?.message ?? '',
     ],
     [
-      'The record stands in the tree',
+      'The record is included in the tree',
       leads !== undefined && leads === signedRoot,
-      `The way from the record to the signed root takes ${countOfText(path.length - 1, 'hash', 'hashes')}.`,
-      'The hashes lead to another root than the signed one: the record or the receipt was changed.',
+      `The path from the record to the signed root has ${countOfText(path.length - 1, 'hash', 'hashes')}.`,
+      'The hashes do not lead to the signed root: the record or the receipt was changed.',
     ],
     ...(bundle === undefined
       ? []
       : [
           [
-            'It is about your bundle',
+            'It matches your bundle',
             isAbout,
             'The record has the SHA-256 of the file that you gave.',
-            'The record is about other bytes than the file that you gave.',
+            'The hash in the record does not match the file that you gave.',
           ] as const,
         ]),
     [
@@ -147,7 +147,7 @@ function stepsOf(context: {
     ],
     // Whatever the steps above do not look at.
     [
-      'The record is sound',
+      'The record is valid',
       verified !== undefined,
       record === undefined ? '' : recordInWords(record),
       error?.message ?? '',
@@ -171,7 +171,7 @@ function partsOf(bytes: Uint8Array): Parts {
   return { record, tlogProof, policyChain }
 }
 
-/** @throws VerificationError if the proof does not fit the place of the record. */
+/** @throws VerificationError if the proof does not fit the index of the record. */
 function pathOf({ record, tlogProof }: Parts): PathNode[] {
   const { index: leafIndex, proof, checkpoint } = parseTlogProof(tlogProof)
   const { size: treeSize } = parseCheckpoint(parseNote(checkpoint).text)
@@ -197,13 +197,14 @@ function summaryOf({
       : decided.length === 1
         ? `The command was ${applied === 1 ? 'applied' : `rejected (${verdictName(decided[0]!)})`} and`
         : `${applied} of ${decided.length} commands were applied, and the record`
-  const lost = lostInRestore === true ? ' A restore went on from before it, so only the old log has it.' : ''
-  return `${what} stands in the log at leaf ${leafIndex}, since ${momentText(logTime)}.${lost}`
+  const lost =
+    lostInRestore === true ? ' The cluster was restored to an earlier point, so only the old log has it.' : ''
+  return `${what} is in the log at leaf ${leafIndex}, with log time ${momentText(logTime)}.${lost}`
 }
 
 function signedInWords({ checkpoint: { size, cosignatures, cosignedAtSeconds, witnesses } }: VerifiedReceipt): string {
   const signed = cosignatures.map(
-    ({ quorum, timesSeconds }) => `${countOfText(timesSeconds.length, 'replica')} (${quorum} must)`,
+    ({ quorum, timesSeconds }) => `${countOfText(timesSeconds.length, 'replica')} (${quorum} required)`,
   )
   const outside = witnesses === 0 ? '' : ` and ${countOfText(witnesses, 'outside witness', 'outside witnesses')}`
   return `${signed.join(', and of the new set ')}${outside} signed the tree of ${countOfText(size, 'leaf', 'leaves')} by ${momentText(cosignedAtSeconds * 1000)}.`

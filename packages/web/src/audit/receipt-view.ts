@@ -1,20 +1,20 @@
-/** What a receipt proves: each step, and the way from the record up to the root that replicas have signed. */
+/** What a receipt proves: each step, and the path from the record up to the root that replicas have signed. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
 import { countOfText } from '../shell/text.ts'
 import { type CheckedReceipt, type PathNode } from './receipt-steps.ts'
 
 const levelHeight = 46
 const [boxWidth, boxHeight] = [104, 26]
-/** Middle of a node on the way, and how far beside it its sibling stands. */
+/** The x coordinate of a node on the path, and the distance to its sibling. */
 const [middle, beside] = [180, 124]
 
-const outcomes = { holds: 'holds', fails: 'does not hold', 'not reached': 'not reached' } as const
+const outcomes = { holds: 'passed', fails: 'failed', 'not reached': 'not reached' } as const
 
 export function receiptView(name: string, receipt: CheckedReceipt): TemplateResult {
   const { valid, says, steps, path, signedRoot, position, verdicts } = receipt
   const rejected = verdicts.flatMap(({ applied, says }, command) => (applied ? [] : [{ command, says }]))
   return html`<section class="summary ${valid ? 'good' : 'critical'}">
-      <h1>${valid ? 'This receipt is valid' : 'This receipt proves nothing'}</h1>
+      <h1>${valid ? 'This receipt is valid' : 'This receipt is not valid'}</h1>
       <p>${says}</p>
       <p class="about">${name}${position === undefined ? nothing : html`<br /><code>${position}</code>`}</p>
     </section>
@@ -48,11 +48,11 @@ export function receiptView(name: string, receipt: CheckedReceipt): TemplateResu
 function pathView(path: readonly PathNode[], signedRoot: string | undefined): TemplateResult {
   const height = (path.length + 1) * levelHeight
   const fits = path.at(-1)!.hash === signedRoot
-  const label = `The record and ${countOfText(path.length - 1, 'hash', 'hashes')} give ${fits ? 'the root that replicas have signed' : 'another root than the signed one'}`
+  const label = `The record and ${countOfText(path.length - 1, 'hash', 'hashes')} give ${fits ? 'the root that replicas have signed' : 'a root that differs from the signed one'}`
   /** Middle of the box of a level; the record is level 0, at the bottom. */
   const y = (level: number): number => height - (level + 0.5) * levelHeight
   return html`<section aria-labelledby="path-title">
-    <h2 id="path-title">The way to the root</h2>
+    <h2 id="path-title">Path to the root</h2>
     <svg class=${fits ? 'path' : 'path broken'} viewBox="0 0 360 ${height}" role="img" aria-label=${label}>
       <text x=${middle} y=${y(path.length) + 4}>
         ${fits ? 'signed by the replicas' : `signed: ${short(signedRoot ?? 'nothing')}`}
@@ -67,8 +67,8 @@ function pathView(path: readonly PathNode[], signedRoot: string | undefined): Te
       ${path.map(({ hash }, level) => box(middle, y(level), hash, level === path.length - 1 ? 'root' : level === 0 ? 'record' : 'node'))}
     </svg>
     <p class="about">
-      At the bottom stands the hash of your record, beside it what the receipt brings along. Two hashes together give
-      the one above.
+      The hash of your record is at the bottom, and the hashes from the receipt are at the sides. Each pair is hashed to
+      give the one above it.
     </p>
   </section>`
 }

@@ -2,18 +2,18 @@
  * An index over the leaves of one log: what each is, when it came and from whom. A *row* is what a person looks for: a command,
  * or a leaf of another kind.
  *
- * It takes about 20 bytes for a leaf, however many commands stand in it. Leaves with equal rows in any order share a *mix*. Which
- * row of a leaf is which is read from the trail again when it is shown.
+ * It takes about 20 bytes for a leaf, however many commands it holds. Leaves with equal rows in any order share a *mix*.
+ * Which row of a leaf is which is read from the trail again when it is shown.
  */
 import { leafKinds, verdicts } from '@cipherlog/format'
 
 /** What rows have in common. */
 export interface RowKind {
   readonly leafKind: number
-  /** Of a command. */
+  /** Set for a command. */
   readonly namespace?: string
   readonly operation?: string
-  /** Of a command or session opening. */
+  /** Set for a command or session opening. */
   readonly verdict?: number
 }
 
@@ -36,7 +36,7 @@ export interface RowFilter {
   readonly client?: string
   /** Log time, milliseconds. */
   readonly from?: number
-  /** The first time that does not count any more. */
+  /** The end of the time range, exclusive. */
   readonly to?: number
 }
 
@@ -59,7 +59,7 @@ export interface TimeSpan {
 
 /** Pairs of a kind of row and its number, over all mixes. Only hostile trails have more; 16 MB. */
 const pairsMax = 2_000_000
-/** Stands for the mixes behind {@link pairsMax}. No filter finds their rows. */
+/** Replaces all mixes beyond {@link pairsMax}. No filter finds their rows. */
 const unknownMix = 0
 
 const keyKinds: ReadonlySet<number> = new Set([
@@ -74,7 +74,7 @@ export class RecordIndex {
   readonly #clientIds = new Names()
   readonly #kinds: RowKind[] = []
   readonly #kindNumbers = new Map<string, number>()
-  /** Of each mix: numbers of kinds and how often each is there, in turn. */
+  /** For each mix, a flat list of pairs: the number of a kind, and its count. */
   readonly #contents: number[][] = [[]]
   readonly #mixNumbers = new Map<string, number>()
   #pairs = 0
@@ -143,7 +143,7 @@ export class RecordIndex {
     return low
   }
 
-  /** Equal spans of log time, from the first leaf behind the genesis to the last leaf. */
+  /** Equal spans of log time, from the first leaf after the genesis to the last leaf. */
   timeline(spans: number): readonly TimeSpan[] {
     if (this.#size === 0) return []
     // The genesis may be much older than everything else.

@@ -1,4 +1,4 @@
-/** The records of an audited trail: choose, go to a place or time, and look at one in full. */
+/** The records of an audited trail, with filters, a jump to a position or time, and the details of one record. */
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { countOfText, countText } from '../shell/text.ts'
 import { LongList } from './long-list.ts'
@@ -78,14 +78,14 @@ export class RecordsView {
 
   /** `532`, `532.17`, a position as applications print it, or a time. */
   async #find(input: HTMLInputElement): Promise<void> {
-    const place = /^(?:.*#)?(\d+)(?:\.(\d+))?$/.exec(input.value.trim())
-    const time = place === null ? Date.parse(`${input.value.trim().replace(/ UTC$/, '')}Z`) : undefined
+    const position = /^(?:.*#)?(\d+)(?:\.(\d+))?$/.exec(input.value.trim())
+    const time = position === null ? Date.parse(`${input.value.trim().replace(/ UTC$/, '')}Z`) : undefined
     const isBad = time !== undefined && Number.isNaN(time)
-    input.setCustomValidity(isBad ? 'Write a position such as 532.17, or a time such as 2026-12-24 14:10.' : '')
+    input.setCustomValidity(isBad ? 'Enter a position such as 532.17, or a time such as 2026-12-24 14:10.' : '')
     if (!input.reportValidity()) return
     if (time !== undefined) return this.#goTo(time)
-    const at = await this.#select(Number(place![1]))
-    this.#list.choose(at + (this.#filter.show === 'rejected' ? 0 : Number(place![2] ?? 0)))
+    const at = await this.#select(Number(position![1]))
+    this.#list.choose(at + (this.#filter.show === 'rejected' ? 0 : Number(position![2] ?? 0)))
   }
 
   async #choose(change: Partial<Record<keyof RowFilter, string | undefined>>): Promise<void> {
@@ -177,7 +177,7 @@ export class RecordsView {
       >
         ${this.#logs.map(
           ({ log }) =>
-            html`<option value=${log} ?selected=${log === this.#log}>${log === '' ? 'main log' : log}</option>`,
+            html`<option value=${log} ?selected=${log === this.#log}>${log === '' ? 'root log' : log}</option>`,
         )}
       </select></label
     >`
@@ -186,23 +186,21 @@ export class RecordsView {
 
 const valueOf = (event: Event): string => (event.target as HTMLInputElement | HTMLSelectElement).value
 
-const drawRow = ({ place, logTime, what, client, applied, reason }: RecordRow): TemplateResult =>
-  html`<span class="place">${place}</span>
+const drawRow = ({ position, logTime, what, client, applied, reason }: RecordRow): TemplateResult =>
+  html`<span class="position">${position}</span>
     <span class="time">${logTime === undefined ? '' : momentText(logTime).replace(' UTC', '')}</span>
     <span class="what">${what}</span> <span class="client">${client}</span>
     <span class=${applied ? 'verdict' : 'verdict bad'}>${applied ? 'applied' : `rejected: ${reason}`}</span>`
 
 const hint = (count: number): TemplateResult =>
-  html`<p class="about">
-    ${count === 0 ? 'Nothing here fits these choices.' : 'Choose a record to see all that the log says of it.'}
-  </p>`
+  html`<p class="about">${count === 0 ? 'No records match these filters.' : 'Select a record to see its details.'}</p>`
 
-const detailsView = ({ place, logTime, what, applied, reason, fields }: RowDetails): TemplateResult =>
+const detailsView = ({ position, logTime, what, applied, reason, fields }: RowDetails): TemplateResult =>
   html`<h3>${what}</h3>
     <p class=${applied ? 'verdict' : 'verdict bad'}>${applied ? 'Applied' : `Rejected. ${reason}.`}</p>
     <dl>
       <dt>Position</dt>
-      <dd><code>${place}</code></dd>
+      <dd><code>${position}</code></dd>
       ${
         logTime === undefined
           ? nothing

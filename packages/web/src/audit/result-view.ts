@@ -15,13 +15,13 @@ export function problemsView(problems: readonly PlainProblem[], onLeaf: (leaf: n
       ${
         leaf === undefined
           ? html`<code>${where}</code>`
-          : html`<button class="plain place" @click=${() => onLeaf(leaf)}>${where}</button>`
+          : html`<button class="plain position" @click=${() => onLeaf(leaf)}>${where}</button>`
       }
       <p>${detail}</p>
       <small>${code}</small>
     </li>`
   return html`<section aria-labelledby="problems-title">
-    <h2 id="problems-title">What is wrong</h2>
+    <h2 id="problems-title">Problems</h2>
     <ul class="findings">
       ${problems.slice(0, problemsShown).map(item)}
     </ul>
@@ -51,7 +51,7 @@ function factsView({ report, ms, checkpoint }: AuditEnd): TemplateResult | typeo
     ['Root', rootHash],
     ['Groups', groups.length === 0 ? undefined : `${countText(groups.length)}, with ${countText(inGroups)} leaves`],
     ['Proofs checked', proofsChecked === 0 ? undefined : countText(proofsChecked)],
-    ['Time', `${countText(Math.ceil(ms / 1000))} s`],
+    ['Duration', `${countText(Math.ceil(ms / 1000))} s`],
   ]
   return html`<section aria-labelledby="facts-title">
     <h2 id="facts-title">What was audited</h2>
@@ -94,7 +94,7 @@ const notCheckedView = ({ notChecked, remarks }: Conclusion): TemplateResult =>
 
 /** The levels of an audit, each with what it is about. */
 const levels = [
-  ['notes', 'Signatures', 'Who has signed the state of the log'],
+  ['notes', 'Signatures', 'The signatures on the checkpoint'],
   ['files', 'Files', 'Every record, hash and signed byte'],
   ['replay', 'Rules', 'Every signature, permission, proof, verdict and sum, from the first record on'],
 ] as const
@@ -106,13 +106,7 @@ export function levelsView(progress: AuditProgressEvent | undefined, filesOnly: 
     ${levels.map(([, title, about], level) => {
       const state = level < at ? 'done' : level === at ? 'now' : 'later'
       const says =
-        level === 2 && filesOnly
-          ? 'not asked for'
-          : state === 'done'
-            ? 'checked'
-            : state === 'later'
-              ? 'comes next'
-              : ''
+        level === 2 && filesOnly ? 'skipped' : state === 'done' ? 'checked' : state === 'later' ? 'pending' : ''
       return html`<li class=${state}>
         <h3>${title} <small>${says}</small></h3>
         <p>${about}</p>

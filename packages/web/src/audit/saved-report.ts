@@ -23,7 +23,7 @@ export interface SavedReport {
   readonly madeAt: string
   readonly trail: string
   readonly trustedBy: AuditContext['trustedBy']
-  /** Of the genesis that was trusted, in hex. */
+  /** The hash of the trusted genesis, in hex. */
   readonly cluster: string
   readonly headline: string
   readonly says: string
@@ -34,7 +34,7 @@ export interface SavedReport {
   /** The signed note that was audited. */
   readonly checkpoint: string | undefined
   readonly keyEvents: readonly KeyEventLine[]
-  /** As `cipherlog audit verify --json` prints it; undefined if the audit did not come to its end. */
+  /** As `cipherlog audit verify --json` prints it; undefined if the audit did not finish. */
   readonly report: AuditEnd['report']
 }
 
@@ -89,7 +89,7 @@ ${
   problems.length === 0
     ? ''
     : section(
-        'What is wrong',
+        'Problems',
         problems.map(
           ({ says, where, detail, code }) =>
             markup`<li><strong>${says}</strong> <code>${where}</code><br>${detail} <small>${code}</small></li>`,
@@ -123,7 +123,7 @@ ${
           ),
       )
 }
-${checkpoint === undefined ? '' : markup`<h2>The signed checkpoint</h2><p>Keep this file. Give it to the next audit, and a rewritten history is noticed.</p><pre>${checkpoint}</pre>`}
+${checkpoint === undefined ? '' : markup`<h2>The signed checkpoint</h2><p>Keep this file. Add it to the next audit to detect a rewritten history.</p><pre>${checkpoint}</pre>`}
 </main>
 ${raw(scriptStart)}${raw(JSON.stringify(saved).replaceAll('<', '\\u003c'))}</script>
 </body>

@@ -37,7 +37,7 @@ export function startView(options: StartOptions): TemplateResult {
       <p role="status">${notice}</p>
     </section>
     <section class="card">
-      <h2>Or check a trail where it is</h2>
+      <h2>Or check a trail by its URL</h2>
       <form
         class="line"
         @submit=${(event: SubmitEvent) => {
@@ -62,8 +62,8 @@ export function startView(options: StartOptions): TemplateResult {
       <p>${trustText(trust)}</p>
       ${earlier === 0 ? nothing : html`<p>The trail must extend ${countOfText(earlier, 'earlier checkpoint')}.</p>`}
       <p class="about">
-        Drop a trust policy (<code>trust-policy.cbor</code>) to say whom you trust, or the report of an earlier audit to
-        notice whether history was rewritten since.
+        Drop a trust policy (<code>trust-policy.cbor</code>) to name the cluster that you trust, or the report of an
+        earlier audit to detect a rewritten history.
       </p>
       <label
         ><input
@@ -71,18 +71,17 @@ export function startView(options: StartOptions): TemplateResult {
           .checked=${filesOnly}
           @change=${(event: Event) => onFilesOnly((event.target as HTMLInputElement).checked)}
         />
-        Only signatures and files, which is faster</label
+        Verify only signatures and files (faster)</label
       >
     </section>`
 }
 
 function trustText({ policy, by }: StartOptions['trust']): TemplateResult {
-  if (policy === undefined)
-    return html`You have given no trust policy. The trail itself will say which cluster it is of.`
+  if (policy === undefined) return html`No trust policy is loaded, so the cluster is taken from the trail itself.`
   const cluster = html`<code>${toHex(decodeTrustPolicy(policy).cluster).slice(0, 16)}…</code>`
   return by === 'user'
     ? html`Your trust policy names the cluster ${cluster}.`
-    : html`This browser trusts the cluster ${cluster}, which it met at its first visit.`
+    : html`This browser trusts the cluster ${cluster}, which it saw on its first visit.`
 }
 
 /** A button that opens the browser's dialogue. The input is still there for keyboards and screen readers. */
@@ -99,7 +98,7 @@ const picker = (name: string, folder: boolean, onFiles: StartOptions['onFiles'])
     />${name}</label
   >`
 
-/** Leaving a child of the area is an event too, and comes after the one of entering the next. */
+/** `dragleave` also fires for each child of the area, after `dragenter` for the next one. */
 const mark =
   (isOver: boolean) =>
   (event: DragEvent): void => {

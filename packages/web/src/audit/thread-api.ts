@@ -1,4 +1,4 @@
-/** What the page and the auditor's worker say to each other. Every call has one answer; events come in between. */
+/** The messages between the page and the auditor's worker. Every call has one answer; events may arrive in between. */
 import { type AuditRemark, type AuditReport } from '@cipherlog/audit'
 import { type Seen } from '@cipherlog/format'
 import { type CheckedReceipt } from './receipt-steps.ts'
@@ -16,7 +16,7 @@ export interface Found {
     readonly files: number
     readonly olderGenerations: number
     readonly groups: number
-    /** Folders with a second copy, which are not looked at. */
+    /** Folders with a second copy, which are ignored. */
     readonly copies: readonly string[]
   }
   readonly policy?: Uint8Array
@@ -24,14 +24,14 @@ export interface Found {
   /** Perhaps a bundle that a receipt is about. */
   readonly others: readonly { readonly name: string; readonly bytes: Uint8Array }[]
   readonly earlier: readonly KnownCheckpoint[]
-  /** Paths of what the browser cannot read, of those that matter. */
+  /** Paths of relevant files that the browser cannot read. */
   readonly unreadable: readonly string[]
 }
 
 export interface AuditRequest {
-  /** Of the folder that holds `checkpoint`; undefined: what was dropped. */
+  /** The URL of the folder that holds `checkpoint`. If undefined, the dropped files are audited. */
   readonly url?: string
-  /** Undefined: the trail itself says which cluster it is of. */
+  /** If undefined, the cluster is taken from the trail itself. */
   readonly policy?: Uint8Array
   readonly earlier: readonly KnownCheckpoint[]
   /** Verdicts and sums are not computed again. */
@@ -43,9 +43,9 @@ export interface AuditProgressEvent {
   readonly step: 'files' | 'replay'
   readonly done: number
   readonly total: number
-  /** Another log than the audited one. */
+  /** Set if the progress is in a group or an older generation. */
   readonly log?: string
-  /** Until this step is done, as it looks now. */
+  /** The estimated time until this step is done. */
   readonly msLeft: number | undefined
 }
 
@@ -62,7 +62,7 @@ export interface AuditEnd {
   readonly report?: AuditReport
   /** The person stopped it here. */
   readonly stoppedAt?: Pick<AuditProgressEvent, 'step' | 'done' | 'total' | 'log'>
-  /** No fault of the trail: it could not be read, or this software has one. */
+  /** The trail could not be read, or this software has a bug. This does not make the trail invalid. */
   readonly failure?: { readonly code: string; readonly message: string }
   readonly remarks: readonly (AuditRemark & { readonly kind: 'problem' | 'finding' })[]
   /** The signed note that was audited. */
@@ -72,9 +72,9 @@ export interface AuditEnd {
   readonly ms: number
   /** The trust policy under which it was audited. */
   readonly policy: Uint8Array
-  /** Of the audited log, in order. */
+  /** The key events of the audited log, in order. */
   readonly keyEvents: readonly KeyEventLine[]
-  /** Logs that can be looked at, with the number of their leaves. The audited one is ''. */
+  /** Logs that can be browsed, with the number of their leaves. The audited one is ''. */
   readonly logs: readonly LogSummary[]
 }
 
@@ -118,7 +118,7 @@ export interface AuditThread {
   timeline(log: string, spans: number): readonly TimeSpan[]
   /** The first leaf at or after a log time. */
   leafAt(log: string, time: number): number
-  /** Without a policy the receipt itself says which cluster it is of. */
+  /** Without a policy the cluster is taken from the receipt itself. */
   receipt(bytes: Uint8Array, policy: Uint8Array | undefined, bundle?: Uint8Array): CheckedReceipt
 }
 

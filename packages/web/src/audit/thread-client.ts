@@ -9,7 +9,7 @@ export class ThreadClient {
   readonly #pending = new Map<number, Pending>()
   #calls = 0
 
-  /** @param onFailure - the worker has ended by itself, for want of memory for example. */
+  /** @param onFailure - the worker has crashed, for example because it ran out of memory. */
   constructor(worker: Worker, onEvent: (event: AuditEvent) => void, onFailure: (message: string) => void) {
     this.#worker = worker
     worker.addEventListener('message', ({ data }: MessageEvent<Answer>) => {

@@ -1,6 +1,6 @@
 /** Estimates how long a step still takes, from the speed of the last ten seconds. */
 
-/** Below this time nothing sensible can be said. */
+/** No estimate is made from a shorter observation. */
 const leastMs = 1000
 const windowMs = 10_000
 
@@ -9,7 +9,7 @@ export class TimeLeft {
   /** [time, done], oldest first. */
   #seen: [time: number, done: number][] = []
 
-  /** Milliseconds; undefined as long as nobody can know. Times may have any origin. */
+  /** Returns milliseconds, or undefined until there is enough data. Times may have any origin. */
   at(time: number, step: string, done: number, total: number): number | undefined {
     if (step !== this.#step) [this.#step, this.#seen] = [step, []]
     this.#seen.push([time, done])
@@ -19,7 +19,7 @@ export class TimeLeft {
     return ((time - since) / (done - before)) * (total - done)
   }
 
-  /** Time that does not count. */
+  /** Excludes a pause from the estimate. */
   paused(ms: number): void {
     for (const seen of this.#seen) seen[0] += ms
   }

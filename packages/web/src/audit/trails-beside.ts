@@ -1,7 +1,7 @@
 /**
  * The other logs of a cluster that a node serves beside the one that is audited: those of its groups, and those from before a restore.
  *
- * Nobody vouches for the list of groups. It only says where to look, and the audit reports each log that is missing.
+ * The list of groups is not verified here. It only says where to look, and the audit reports each log that is missing.
  */
 import { CipherlogError, decode, fromBase64, toHex, utf8ToString } from '@cipherlog/core'
 import { type TrailSource } from '@cipherlog/audit'
@@ -28,8 +28,8 @@ interface Groups {
 }
 
 /**
- * Finds the trails, and fixes the state of those of groups. The root log must be read after them.
- * @param url - of the trail on a node, with a slash at the end. A static host has none of these.
+ * Finds the trails, and pins the current state of each group's trail. The root log must be read after them.
+ * @param url - the URL of a node's trail, with a trailing slash. A static host has none of these.
  */
 export async function trailsBeside(url: string, options: HttpTrailOptions): Promise<TrailsBeside> {
   const note = await fetched(`${url}checkpoint`, options)
@@ -73,7 +73,7 @@ async function groupsOf(url: string, rootOrigin: string, options: HttpTrailOptio
   return groups
 }
 
-/** A static host may answer every question with a page of its own. */
+/** A static host may answer every request with a page of its own. */
 function groupsIn(answer: Uint8Array | undefined): Groups {
   try {
     return answer === undefined ? {} : ((JSON.parse(utf8ToString(answer)) as Groups | null) ?? {})

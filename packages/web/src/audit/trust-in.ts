@@ -1,4 +1,4 @@
-/** The trust policy that a trail or receipt suggests about itself. Nobody vouches for it, and the person is told so. */
+/** The trust policy that a trail or receipt suggests about itself. It is not authenticated, and the user is told so. */
 import { CipherlogError, decode } from '@cipherlog/core'
 import { group0, policyChain, type TrustPolicy } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'

@@ -6,7 +6,7 @@ import { type Answer, type Question } from './thread-api.ts'
 
 const post = (answer: Answer): void => self.postMessage(answer)
 
-// A message to oneself comes after those that wait, and costs less than a timer.
+// A message to the worker itself queues behind pending calls, and costs less than a timer.
 const { port1, port2 } = new MessageChannel()
 const breathing: (() => void)[] = []
 port2.onmessage = () => breathing.shift()?.()
@@ -14,7 +14,7 @@ port2.onmessage = () => breathing.shift()?.()
 const auditor = new Auditor({
   emit: (event) => post({ event }),
   verifier: createMclVerifier,
-  // There is none where the page did not come over TLS or from this machine.
+  // Web Crypto exists only in a secure context: over TLS, or from this machine.
   signatures: async () => (isSecureContext ? besideByWebCrypto(crypto.subtle) : undefined),
   fetch: (input, init) => fetch(input, init),
   now: () => performance.now(),

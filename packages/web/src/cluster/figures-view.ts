@@ -1,11 +1,11 @@
-/** The few numbers that a person looks at first. */
+/** The headline figures of a cluster. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
 import { countOfText, countText, durationText, spanText } from '../shell/text.ts'
 import { type ClusterWatch } from '../watch/cluster-watch.ts'
 import { type Rate } from '../watch/load.ts'
 
-/** The present rate is the mean of so many looks. */
-const presentLooks = 5
+/** The current rate is the mean of this many samples. */
+const recentSamples = 5
 
 export function figuresView(watch: ClusterWatch, now: number): TemplateResult | typeof nothing {
   const proven = watch.proof?.proven
@@ -27,16 +27,16 @@ export function figuresView(watch: ClusterWatch, now: number): TemplateResult | 
       <dd class="about">${curve(rates)}</dd>
     </div>
     <div>
-      <dt>Answer after</dt>
+      <dt>Median latency</dt>
       <dd>${applied === undefined ? '–' : durationText(applied.typical)}</dd>
       <dd class="about">
-        <a href="#commands">stage by stage</a>
+        <a href="#commands">by stage</a>
       </dd>
     </div>
     <div>
-      <dt>Signed</dt>
+      <dt>Last checkpoint</dt>
       <dd>${agoText(now - cosignedAtSeconds * 1000)}</dd>
-      <dd class="about">by ${timesSeconds.length} of ${countOfText(members, 'node')}</dd>
+      <dd class="about">signed by ${timesSeconds.length} of ${countOfText(members, 'node')}</dd>
     </div>
   </dl>`
 }
@@ -45,14 +45,14 @@ const agoText = (ms: number): string => (ms < 3_000 ? 'now' : `${spanText(ms)} a
 
 function rateText(rates: readonly Rate[]): string {
   if (rates.length === 0) return '–'
-  const present = rates.slice(-presentLooks)
-  const mean = present.reduce((sum, { perSecond }) => sum + perSecond, 0) / present.length
+  const recent = rates.slice(-recentSamples)
+  const mean = recent.reduce((sum, { perSecond }) => sum + perSecond, 0) / recent.length
   return `${mean >= 10 || mean === 0 ? countText(Math.round(mean)) : mean.toFixed(1)}/s`
 }
 
-/** The last minutes. The numbers beside it say the same. */
+/** A sparkline of the last minutes. Screen readers skip it, because the figure beside it gives the rate. */
 function curve(rates: readonly Rate[]): TemplateResult | string {
-  if (rates.length < 2) return 'counted from now on'
+  if (rates.length < 2) return 'collecting samples'
   const [first, last] = [rates[0]!.at, rates.at(-1)!.at]
   const highest = Math.max(1, ...rates.map(({ perSecond }) => perSecond))
   const points = rates.map(({ at, perSecond }) => {

@@ -1,14 +1,14 @@
-/** What is wrong, each with what to do. What several nodes have in common stands together. */
+/** Lists the findings, each with its action. Findings that several nodes share are grouped. */
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { capital, spanText } from '../shell/text.ts'
 import { type ShownFinding } from './summary.ts'
 
-/** Younger ones are shown without a time. */
+/** Newer findings are shown without their age. */
 const oldMs = 60_000
 
-const severityTexts = { critical: 'Needs you now', warning: 'Look at it soon', info: 'To know' } as const
+const severityTexts = { critical: 'Critical', warning: 'Warning', info: 'Info' } as const
 
-/** What the page itself can do about a finding. */
+/** A button that resolves a finding in the page itself. */
 export interface Remedy {
   readonly name: string
   readonly act: () => void
@@ -21,7 +21,7 @@ export function findingsView(
   remedies: Readonly<Record<string, Remedy>> = {},
 ): TemplateResult | typeof nothing {
   if (findings.length === 0) return nothing
-  return html`<section aria-label="What is wrong">
+  return html`<section aria-label="Findings">
     <ul class="findings">
       ${alike(findings).map((group) => {
         const { code, severity, action } = group[0]!
@@ -33,7 +33,7 @@ export function findingsView(
           <span class="badge">${severityTexts[severity]}</span>
           ${group.map(({ says }) => html`<strong>${capital(says)}.</strong>`)}
           <p>
-            ${action === undefined ? 'It passes by itself.' : `${capital(action)}.`}
+            ${action === undefined ? 'No action is needed.' : `${capital(action)}.`}
             ${links.map((link) => html`<a href=${link} rel="noreferrer">${link}</a> `)}
           </p>
           ${remedy === undefined ? nothing : html`<button @click=${remedy.act}>${remedy.name}</button>`}
@@ -52,8 +52,8 @@ export function findingsView(
   </section>`
 }
 
-/** Findings with one remedy, in their order. */
-export function alike(findings: readonly ShownFinding[]): ShownFinding[][] {
+/** Groups findings with the same code, severity and action, and keeps their order. */
+function alike(findings: readonly ShownFinding[]): ShownFinding[][] {
   const groups = new Map<string, ShownFinding[]>()
   for (const finding of findings) {
     const key = `${finding.code} ${finding.severity} ${finding.action}`

@@ -1,4 +1,4 @@
-/** The logs of a cluster that has many: a picture of their ranges, and a list. */
+/** The table of groups, for a cluster with many logs. */
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { toHex, utf8ToString } from '@cipherlog/core'
 import { tableView } from '../shell/table.ts'
@@ -18,12 +18,12 @@ export function groupsView({ groups, nodes, proof }: ClusterWatch): TemplateResu
   return html`<section aria-labelledby="groups-title">
     <h2 id="groups-title">Groups</h2>
     <p class="about">
-      Each group has a log and a leader of its own, and serves a range of names. The root log keeps the keys.
+      Each group has its own log and leader, and serves one key range. The root log holds the key events.
     </p>
     ${tableView(
-      ['Names from', 'Leader', 'Nodes', 'Records', 'Group'],
+      ['Range start', 'Leader', 'Nodes', 'Records', 'Group'],
       groups.map((group) => [
-        placeText(group.entry.from, isOrdered),
+        rangeStartText(group.entry.from, isOrdered),
         leaderText(group, nameOf),
         membersText(group, nodes.length, nameOf),
         recordsView(group, largest),
@@ -50,25 +50,25 @@ function recordsView({ checkpoint }: WatchedGroup, largest: number): unknown {
 function leaderText({ leaderId, checkpoint, problems }: WatchedGroup, nameOf: (peerId: string) => string): unknown {
   const [problem] = problems.values()
   if (checkpoint === undefined && problem !== undefined) {
-    return html`<strong class="critical">not proven: ${problem.message}</strong>`
+    return html`<strong class="critical">not verified: ${problem.message}</strong>`
   }
   if (leaderId !== undefined) return nameOf(leaderId)
-  return html`<strong class="critical">${checkpoint === undefined ? 'no answer' : 'none now'}</strong>`
+  return html`<strong class="critical">${checkpoint === undefined ? 'unreachable' : 'no leader'}</strong>`
 }
 
 /**
- * Where a range begins: namespace and stored key.
- * @param isOrdered - the stored keys of the namespace are the names themselves. Else they are hashes, of which a share lies
- *   before the place.
+ * Formats the routing key at which a range begins: a namespace and a stored key.
+ * @param isOrdered - whether the stored keys of a namespace are the names themselves. Otherwise they are hashes, and the
+ *   start is shown as a percentage of the hash space.
  */
-export function placeText(place: Uint8Array, isOrdered: (namespace: string) => boolean): string {
-  if (place.length === 0) return 'the first'
-  const end = place.indexOf(0)
-  const namespace = utf8ToString(end === -1 ? place : place.subarray(0, end))
-  const key = end === -1 ? new Uint8Array(0) : place.subarray(end + 1)
+export function rangeStartText(from: Uint8Array, isOrdered: (namespace: string) => boolean): string {
+  if (from.length === 0) return 'start'
+  const end = from.indexOf(0)
+  const namespace = utf8ToString(end === -1 ? from : from.subarray(0, end))
+  const key = end === -1 ? new Uint8Array(0) : from.subarray(end + 1)
   if (key.length === 0) return namespace
   if (isOrdered(namespace)) return `${namespace}: ${new TextDecoder().decode(key)}`
   // The first byte is a version.
   const share = (((key[1] ?? 0) << 8) | (key[2] ?? 0)) / 65_536
-  return `${namespace}, from ${Math.round(share * 100)} % on`
+  return `${namespace}, from ${Math.round(share * 100)}%`
 }

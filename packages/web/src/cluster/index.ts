@@ -1,4 +1,4 @@
-/** The first tab: how a cluster is, and what to do if something is wrong. */
+/** The Cluster tab: the health of the cluster, and what to do about any problem. */
 import { html, render } from 'lit-html'
 import type { Shell } from '../shell/shell.ts'
 import { figuresView } from './figures-view.ts'
@@ -16,13 +16,14 @@ export function mountCluster(element: HTMLElement, shell: Shell): void {
     render(askForNode(), element)
     return
   }
-  const remedies = { 'page-other-cluster': { name: 'Trust this cluster from now on', act: () => shell.trustPresent() } }
+  const remedies = { 'page-other-cluster': { name: 'Trust this cluster from now on', act: () => shell.trustCurrent() } }
   const draw = (): void => {
-    // Another tab may have something to say.
+    // A hidden tab must not replace what the visible one announces to screen readers.
     if (element.hidden) return
-    const { nodes, groups } = watch
+    const { nodes, groups, proof } = watch
+    const circuits = proof?.proven?.registry.circuits ?? []
     const now = Date.now()
-    const { level, title, text, findings } = summarize({ nodes, groups, seenBefore: shell.seenBefore, now })
+    const { level, title, text, findings } = summarize({ nodes, groups, circuits, seenBefore: shell.seenBefore, now })
     shell.announce(title)
     render(
       html`<section class="summary ${level}">
@@ -48,20 +49,20 @@ export function mountCluster(element: HTMLElement, shell: Shell): void {
 
 const askForNode = () =>
   html`<section class="summary waiting">
-    <h1>Which cluster?</h1>
-    <p>This page came from a file or another host. Name a node of the cluster that it is to show.</p>
+    <h1>Connect to a cluster</h1>
+    <p>This page was not served by a node. Enter the address of any node of the cluster.</p>
     <form class="line" @submit=${showNamed}>
-      <label for="node">Address of a node</label>
+      <label for="node">Node address</label>
       <input
         id="node"
         name="node"
         type="url"
         pattern="https?://.+"
-        title="It begins with https://"
+        title="The address must begin with https://"
         placeholder="https://node.example.org:7443"
         required
       />
-      <button>Show it</button>
+      <button>Connect</button>
     </form>
   </section>`
 

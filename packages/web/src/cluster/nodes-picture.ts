@@ -1,10 +1,10 @@
-/** A drawing of the nodes: who leads, who is connected with whom, and how far each is. */
+/** A diagram of the nodes: the leader, the connections between nodes, and the lag of each. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
 import { countText, nodeNames } from '../shell/text.ts'
 import { peerOf, type WatchedNode } from '../watch/cluster-watch.ts'
 import { isUnseen, lagMax, lagOf, leaderOf } from './summary.ts'
 
-/** More are a list only. */
+/** Larger clusters are shown only as a list. */
 const drawnMax = 12
 const [width, height, radius] = [360, 300, 26]
 
@@ -15,13 +15,13 @@ interface Point {
 
 export function nodesPicture(nodes: readonly WatchedNode[]): TemplateResult | typeof nothing {
   if (nodes.length < 2 || nodes.length > drawnMax || nodes.every(({ status }) => status === undefined)) return nothing
-  const places = nodes.map((_node, i) => placeOf(i, nodes.length))
+  const points = nodes.map((_node, i) => pointOnCircle(i, nodes.length))
   const names = nodeNames(nodes.map(({ client }) => client.address))
   const leader = leaderOf(nodes)
   const links = nodes.flatMap((from, i) =>
     nodes.slice(i + 1).flatMap((to, j) => {
       const state = linkBetween(from, to)
-      return state === undefined ? [] : [svg`<path class="link ${state}" d=${line(places[i]!, places[i + 1 + j]!)} />`]
+      return state === undefined ? [] : [svg`<path class="link ${state}" d=${line(points[i]!, points[i + 1 + j]!)} />`]
     }),
   )
   return html`<svg
@@ -32,12 +32,12 @@ export function nodesPicture(nodes: readonly WatchedNode[]): TemplateResult | ty
   >
     ${links}
     ${nodes.map((node, i) => {
-      const { x, y } = places[i]!
+      const { x, y } = points[i]!
       const lag = lagOf(node, nodes)
       const state =
         node.answer === 'here' ? (lag > lagMax ? 'behind' : 'good') : isUnseen(node, nodes) ? 'unseen' : 'silent'
       const leads = leader !== undefined && node.status?.peerId === leader
-      // Where no line of the picture runs.
+      // The labels go on the side where no link is drawn.
       const isUpper = y < height / 2 - 12
       return svg`<g class="node ${state} ${leads ? 'leads' : ''}" transform="translate(${x} ${y})">
         <circle class="back" r=${radius} />
@@ -50,15 +50,15 @@ export function nodesPicture(nodes: readonly WatchedNode[]): TemplateResult | ty
   </svg>`
 }
 
-/** On a circle, the first at the top. */
-function placeOf(i: number, count: number): Point {
+/** The first node is at the top. */
+function pointOnCircle(i: number, count: number): Point {
   const angle = (i / count) * 2 * Math.PI - Math.PI / 2
   return { x: Math.round(width / 2 + Math.cos(angle) * 122), y: Math.round(height / 2 + Math.sin(angle) * 78) }
 }
 
 const line = (a: Point, b: Point): string => `M${a.x} ${a.y}L${b.x} ${b.y}`
 
-/** As the two see it; undefined if neither has said, and if one has gone. One that sees no connection makes a cut. */
+/** The link is cut if either node reports no connection. Undefined if neither reports, or if one of them is down. */
 function linkBetween(a: WatchedNode, b: WatchedNode): 'open' | 'cut' | undefined {
   const said = [peerOf(a, b), peerOf(b, a)].flatMap((peer) => peer?.connected ?? [])
   if (said.length === 0) return undefined
@@ -66,7 +66,9 @@ function linkBetween(a: WatchedNode, b: WatchedNode): 'open' | 'cut' | undefined
   return a.answer === 'here' && b.answer === 'here' ? 'cut' : undefined
 }
 
-/** How full the ring of a node is: all that is committed, or what is missing of the newest entries. */
+/**
+ * The filled share of a node's ring: 1 if it is up to date, otherwise the share of committed entries that it has applied.
+ */
 function shareOf(node: WatchedNode, nodes: readonly WatchedNode[]): number {
   if (node.status === undefined) return 0
   const lag = lagOf(node, nodes)
@@ -75,12 +77,12 @@ function shareOf(node: WatchedNode, nodes: readonly WatchedNode[]): number {
   return Math.min(0.95, applied / (applied + lag))
 }
 
-/** In a few words. */
+/** The state of a node in a few words. */
 export function stateText(node: WatchedNode, nodes: readonly WatchedNode[]): string {
   const lag = lagOf(node, nodes)
-  if (node.answer === 'waiting') return 'asked'
-  if (node.answer === 'silent') return isUnseen(node, nodes) ? 'not seen here' : 'no answer'
-  if (node.status?.membership === 'joining') return 'joins'
+  if (node.answer === 'waiting') return 'connecting'
+  if (node.answer === 'silent') return isUnseen(node, nodes) ? 'unreachable here' : 'unreachable'
+  if (node.status?.membership === 'joining') return 'joining'
   return lag > lagMax ? `${countText(lag)} behind` : 'up to date'
 }
 
@@ -92,7 +94,7 @@ function describe(
   return nodes
     .map((node) => {
       const leads = node.status?.peerId === leader && leader !== undefined
-      return `${names.get(node.client.address)!}${leads ? ' leads,' : ':'} ${stateText(node, nodes)}`
+      return `${names.get(node.client.address)!}${leads ? ': leader,' : ':'} ${stateText(node, nodes)}`
     })
     .join('; ')
 }

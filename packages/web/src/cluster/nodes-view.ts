@@ -1,4 +1,4 @@
-/** The nodes as a list, with everything that a person may want to know about one. */
+/** The list of nodes. Each row expands to the details of its node. */
 import { html, type TemplateResult } from 'lit-html'
 import { bytesText, countOfText, countText, dateText, nodeNames, spanText } from '../shell/text.ts'
 import { type WatchedNode } from '../watch/cluster-watch.ts'
@@ -16,7 +16,7 @@ export function nodesView(nodes: readonly WatchedNode[]): TemplateResult {
         <details>
           <summary>
             <span class="name">${names.get(client.address)}</span>
-            <span class="role">${leads ? 'leads' : roleText(status?.membership)}</span>
+            <span class="role">${leads ? 'leader' : roleText(status?.membership)}</span>
             <span class="state">${stateText(node, nodes)}</span>
           </summary>
           <dl>
@@ -33,14 +33,14 @@ export function nodesView(nodes: readonly WatchedNode[]): TemplateResult {
 }
 
 function roleText(membership: string | undefined): string {
-  return membership === 'learner' || membership === 'joining' ? 'learns' : membership === undefined ? '' : 'follows'
+  return membership === 'learner' || membership === 'joining' ? 'learner' : membership === undefined ? '' : 'follower'
 }
 
 type Fact = readonly [term: string, fact: unknown]
 
-/** As the node says: two that are cut off from each other may name different ones. */
+/** The leader according to one node. Nodes on different sides of a partition may name different leaders. */
 function leaderText(leaderId: string, nodes: readonly WatchedNode[]): string {
-  if (leaderId === '') return 'it knows none'
+  if (leaderId === '') return 'unknown'
   const leader = nodes.find(({ status }) => status?.peerId === leaderId)
   if (leader === undefined) return leaderId.slice(0, 8)
   return nodeNames(nodes.map(({ client }) => client.address)).get(leader.client.address)!
@@ -60,23 +60,23 @@ function factsOf(node: WatchedNode, nodes: readonly WatchedNode[]): Fact[] {
     ['Leader', `${leaderText(status.leaderId, nodes)}, in term ${countText(term)}`],
     ['Version', version],
     ['Id', html`<code>${peerId}</code>`],
-    ...(answeredAt === undefined ? [] : [['Last answer', `${spanText(Date.now() - answeredAt)} ago`] as const]),
+    ...(answeredAt === undefined ? [] : [['Last response', `${spanText(Date.now() - answeredAt)} ago`] as const]),
   ]
 }
 
 function publishedText({ checked, uncheckedSince }: WatchedNode): unknown {
-  if (checked === undefined) return 'not looked at yet'
-  if ('problem' in checked) return html`<strong class="critical">not proven: ${checked.problem.message}</strong>`
+  if (checked === undefined) return 'not checked yet'
+  if ('problem' in checked) return html`<strong class="critical">not verified: ${checked.problem.message}</strong>`
   const { size, cosignatures, cosignedAtSeconds } = checked.checkpoint
   const signers = cosignatures.at(-1)!.timesSeconds.length
   const age = spanText(Date.now() - cosignedAtSeconds * 1000)
-  const text = `${countOfText(size, 'record')}, signed by ${countOfText(signers, 'node')} ${age} ago; verified here`
+  const text = `${countOfText(size, 'record')}, signed by ${countOfText(signers, 'node')} ${age} ago; verified in this browser`
   if (uncheckedSince === undefined) return text
   const since = spanText(Date.now() - uncheckedSince)
-  return html`${text}. <strong class="warning">What came later could not be verified for ${since}.</strong>`
+  return html`${text}. <strong class="warning">Newer checkpoints have been unverifiable for ${since}.</strong>`
 }
 
 function diskText(disk: NonNullable<NonNullable<WatchedNode['status']>['disk']>): string {
   const free = `${bytesText(Number(disk.freeBytes))} of ${bytesText(Number(disk.sizeBytes))} free`
-  return disk.fullAt === undefined ? free : `${free}; full on ${dateText(Number(disk.fullAt))} at this pace`
+  return disk.fullAt === undefined ? free : `${free}; full on ${dateText(Number(disk.fullAt))} at this rate`
 }

@@ -1,17 +1,18 @@
-/** What this browser sees and no node can say: nodes that do not answer it, and nodes that do not agree. */
+/** Findings that the page makes itself: nodes that it cannot reach, nodes that disagree, and development keys. */
 import { type CipherlogError } from '@cipherlog/core'
+import { type Circuit } from '@cipherlog/format'
 import { type WatchedNode } from '../watch/cluster-watch.ts'
 import { countOfText, nodeNames } from '../shell/text.ts'
 import { type Finding } from '../watch/node-client.ts'
 import { isUnseen, peerIdOf, type ClusterFacts, type ShownFinding } from './summary.ts'
 
-/** Codes with which a node shows another history than this browser has verified. */
+/** Error codes which mean that a node shows a different history from the one that this browser has verified. */
 const splitCodes: ReadonlySet<string> = new Set(['ERR_VERIFY_CONSISTENCY', 'ERR_VERIFY_SPLIT_VIEW'])
 
-/** A node that answers may be slow for so long. */
+/** How long the checkpoint of a reachable node may stay unverified before that is reported. */
 const uncheckedMsMax = 30_000
 
-/** @param said - what nodes have found, which is not said twice. */
+/** @param said - the findings of the nodes, which are not repeated. */
 export function ownFindings(
   { nodes, groups = [], seenBefore, now }: ClusterFacts,
   said: readonly Finding[],
@@ -27,18 +28,18 @@ export function ownFindings(
     if (node.answer === 'silent' && !isKnown) found.push(silence(node, nameOf(node), nodes, now))
     if (node.answer !== 'here') continue
     const subject = `node ${nameOf(node)}`
-    // A node that joins has nothing to show yet.
+    // A joining node has no checkpoint yet.
     if (node.status?.membership !== 'joining') found.push(...unchecked(nameOf(node), node.uncheckedSince, now))
     if (node.checked === undefined || 'checkpoint' in node.checked) continue
     const { problem } = node.checked
-    // One finding for all of them, below.
+    // All nodes are reported in one finding, below.
     if (areOfOther) continue
     if (splitCodes.has(problem.code)) found.push(split(nameOf(node), problem, now))
     else {
       found.push({
         ...{ code: 'page-unproven', severity: 'critical', subject, since: now },
-        says: `what ${nameOf(node)} has published does not hold: ${reasonOf(problem)}`,
-        action: 'do not believe what it shows',
+        says: `the checkpoint of ${nameOf(node)} failed verification: ${reasonOf(problem)}`,
+        action: 'do not trust data from this node',
       })
     }
   }
@@ -51,15 +52,15 @@ export function ownFindings(
     if (checkpoint !== undefined && checkpoint.size < sizeBefore) found.push(shorter(sizeBefore, now, log))
     for (const [peerId, since] of uncheckedSince) found.push(...unchecked(member(peerId), since, now, log))
     for (const [peerId, problem] of problems) {
-      // Others pass when the list of groups names the present members. The table of groups shows them.
+      // Other problems end once the directory lists the current members. The table of groups shows them.
       if (splitCodes.has(problem.code)) found.push(split(member(peerId), problem, now, log))
     }
   }
   if (areOfOther) {
     found.push({
       ...{ code: 'page-other-cluster', severity: 'critical', subject: 'cluster', since: now },
-      says: 'this is another cluster than the one that this browser trusts',
-      action: 'if it was made anew, trust the new one; else look at the address',
+      says: 'this is not the cluster that this browser trusts',
+      action: 'if the cluster was recreated, trust the new one; otherwise check the address',
     })
   }
   const sizes = nodes.flatMap(({ checked }) => (checked && 'checkpoint' in checked ? [checked.checkpoint.size] : []))
@@ -69,29 +70,45 @@ export function ownFindings(
   return found
 }
 
+/**
+ * A circuit without a ceremony has development keys. `circuits` come from the verified registry, so no node can hide them.
+ */
+export function developmentKeys(circuits: readonly Circuit[], now: number): ShownFinding | undefined {
+  if (circuits.every(({ ceremony }) => ceremony !== undefined)) return undefined
+  return {
+    code: 'page-development-keys',
+    severity: 'warning',
+    subject: 'cluster',
+    since: now,
+    says: 'this cluster uses development proving keys: their creator can forge the proofs of counters',
+    action: 'do not use it in production; create a production cluster with “cipherlog init --mode production”',
+  }
+}
+
 /** @param log - default: the root log. */
 function shorter(size: number, now: number, log?: string): ShownFinding {
-  const [subject, which] = log === undefined ? ['cluster', 'a log'] : [log, `a log of ${log}`]
+  const [subject, which] = log === undefined ? ['cluster', 'a log'] : [log, `a log for ${log}`]
   return {
     ...{ code: 'page-shorter', severity: 'critical', subject, since: now },
-    says: `every node shows ${which} that is shorter than the one of ${countOfText(size, 'record')} that this browser has verified before`,
-    action: 'ask who runs the cluster whether it was set back',
+    says: `every node shows ${which} that is shorter than the ${countOfText(size, 'record')} that this browser verified earlier`,
+    action: 'ask the operators whether the cluster was rolled back',
   }
 }
 
 /** @param log - default: the root log. */
 function split(name: string, { details }: CipherlogError, now: number, log?: string): ShownFinding {
   const { smaller, larger } = details as { readonly smaller?: string; readonly larger?: string }
-  const [subject, history] = log === undefined ? ['', 'another history'] : [`${log} on `, `another history of ${log}`]
+  const [subject, history] =
+    log === undefined ? ['', 'a different history'] : [`${log} on `, `a different history of ${log}`]
   return {
     ...{ code: 'page-split', severity: 'critical', subject: `${subject}node ${name}`, since: now },
-    says: `${name} shows ${history} than this browser has verified before`,
-    action: 'trust neither, keep the two signed checkpoints, and ask who runs the nodes',
+    says: `${name} shows ${history} from the one that this browser verified earlier`,
+    action: 'trust neither history, save both signed checkpoints, and contact the operators',
     evidence: [smaller, larger].filter((note) => note !== undefined),
   }
 }
 
-/** A node could hide another history by keeping back the files that show it. */
+/** Reported because a node could hide a different history by withholding the files that would reveal it. */
 function unchecked(name: string, since: number | undefined, now: number, log?: string): ShownFinding[] {
   if (since === undefined || now - since < uncheckedMsMax) return []
   const [subject, what] =
@@ -99,13 +116,13 @@ function unchecked(name: string, since: number | undefined, now: number, log?: s
   return [
     {
       ...{ code: 'page-unchecked', severity: 'warning', subject: `${subject}node ${name}`, since },
-      says: `this browser cannot verify ${what} on ${name}: files that prove it do not come`,
-      action: 'do not rely on what the node shows, and look into its log',
+      says: `this browser cannot verify ${what} on ${name}: the node does not deliver the files that prove it`,
+      action: 'do not rely on data from this node, and check its log output',
     },
   ]
 }
 
-/** A browser does not say why it gets no answer, but the other nodes know whether the node is there. */
+/** A browser does not reveal why a request failed, but the other nodes know whether the node is up. */
 function silence(node: WatchedNode, name: string, nodes: readonly WatchedNode[], now: number): ShownFinding {
   const { address } = node.client
   const others = nodes.filter(({ answer }) => answer === 'here')
@@ -113,14 +130,14 @@ function silence(node: WatchedNode, name: string, nodes: readonly WatchedNode[],
   return isUnseen(node, nodes)
     ? {
         ...{ ...known, code: 'page-refused', severity: 'info' },
-        says: `the other nodes reach ${name}, and this browser does not; most likely it does not know the certificate of that node`,
+        says: `the other nodes can reach ${name}, but this browser cannot; it probably does not trust the node's certificate`,
         action: 'open the node once, and accept its certificate',
         link: address,
       }
     : {
         ...{ ...known, code: 'page-silent', severity: others.length === 0 ? 'critical' : 'warning' },
         says: `${name} does not answer`,
-        action: 'look whether it runs, and whether its host can be reached',
+        action: 'check that the node is running and that its host is reachable',
         link: address,
       }
 }
@@ -131,6 +148,6 @@ const isOfOther = ({ answer, checked }: WatchedNode): boolean =>
   'problem' in checked &&
   [checked.problem.code, checked.problem.details['cause']].includes('ERR_POLICY_GENESIS')
 
-/** Without what the SDK says around it to writers. */
+/** Strips the parts of the message that are meant for writers who use the SDK. */
 const reasonOf = ({ message }: Error): string =>
   message.replace(/^The registry is not proven: /, '').replace(/(?:\. Nothing was sealed; .*)?\.$/, '')

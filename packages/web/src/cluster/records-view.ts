@@ -1,4 +1,4 @@
-/** The newest bundles: who has done what. */
+/** The newest bundles, each with its client and its operations. */
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { verdicts } from '@cipherlog/format'
 import { clientName } from '../shell/client-name.ts'

@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf'
 import { StatusResponseSchema } from '@cipherlog/api'
 import { PolicyError, VerificationError } from '@cipherlog/core'
-import { type GroupEntry } from '@cipherlog/format'
+import { type Circuit, type GroupEntry } from '@cipherlog/format'
 import { type VerifiedCheckpoint } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import { type WatchedNode } from '../watch/cluster-watch.ts'
@@ -30,15 +30,32 @@ const finding: Finding = {
   ...{ says: 'the clock of node-2 is 60 minutes ahead', action: 'set it' },
 }
 
-test('a cluster is well if a node leads and all are up to date', () => {
+test('a cluster is healthy if a node leads and all are up to date', () => {
   const { level, title, text, findings } = summaryOf([1, 2, 3].map((i) => nodeOf(i)))
-  expect([level, title, findings]).toEqual(['good', 'The cluster is well', []])
-  expect(text).toBe('Node-1 leads, and every node that answers is up to date.')
+  expect([level, title, findings]).toEqual(['good', 'The cluster is healthy', []])
+  expect(text).toBe('Node-1 is the leader, and all reachable nodes are up to date.')
+})
+
+test('the page warns if any circuit has development keys, and other warnings still set the level', () => {
+  const development: Circuit = { id: 'a', r1cs: new Uint8Array(32), verificationKey: new Uint8Array(288) }
+  const production = { ...development, id: 'b', ceremony: new Uint8Array(32) }
+  const summaryWith = (circuits: Circuit[], findings: Finding[] = []) =>
+    summarize({ nodes: [nodeOf(1, { findings }), nodeOf(2), nodeOf(3)], circuits, seenBefore: undefined, now })
+  expect(summaryWith([production, development])).toMatchObject({
+    level: 'good',
+    title: 'The cluster is healthy, but not for production',
+    findings: [{ code: 'page-development-keys', severity: 'warning' }],
+  })
+  expect(summaryWith([production])).toMatchObject({ title: 'The cluster is healthy', findings: [] })
+  expect(summaryWith([development], [finding])).toMatchObject({
+    level: 'warning',
+    findings: [{ code: 'clock-off' }, { code: 'page-development-keys' }],
+  })
 })
 
 test('one node that lags is named as such, and a moment of load is no lag', () => {
   const behind = summaryOf([nodeOf(1), nodeOf(2, {}, { appliedIndex: 100n }), nodeOf(3, {}, { appliedIndex: 4990n })])
-  expect(behind.text).toContain('1 node of 3 lags behind')
+  expect(behind.text).toContain('1 node of 3 is lagging')
 })
 
 test('a cluster without a leader is critical, also if old terms know one', () => {
@@ -53,13 +70,13 @@ test('one node changes neither who leads nor who lags, whatever numbers it names
   const liar = nodeOf(3, {}, { leaderId: 'p3', term: 9_999n, commitIndex: 1_000_000n, appliedIndex: 1_000_000n })
   expect(summaryOf([nodeOf(1), nodeOf(2), liar])).toMatchObject({
     level: 'good',
-    text: 'Node-1 leads, and every node that answers is up to date.',
+    text: 'Node-1 is the leader, and all reachable nodes are up to date.',
   })
   const silent = nodeOf(2, { answer: 'silent' })
   const { title, text } = summaryOf([nodeOf(1), silent, liar])
   expect([title, text]).toEqual([
-    'The nodes disagree about who leads',
-    expect.stringContaining('They name node-1 and node-3.'),
+    'The nodes disagree about the leader',
+    expect.stringContaining('They report node-1 and node-3.'),
   ])
 })
 
@@ -76,7 +93,7 @@ test('a sentence about one node names it, also if the node speaks of itself with
   ])
 })
 
-test('a fact that several nodes tell stands there once, since its first time', () => {
+test('a finding that several nodes report is shown once, with its earliest time', () => {
   const older = { ...finding, since: now - 90_000 }
   const { level, findings } = summaryOf([
     nodeOf(1, { findings: [finding] }),

@@ -1,14 +1,15 @@
-/** What is wrong with a cluster, and the sentence that stands above everything else. */
+/** Computes the health summary of a cluster: its headline and its findings. */
 import { type StatusResponse } from '@cipherlog/api'
+import { type Circuit } from '@cipherlog/format'
 import { type Finding } from '../watch/node-client.ts'
 import { peerOf, type WatchedNode } from '../watch/cluster-watch.ts'
 import { type WatchedGroup } from '../watch/groups.ts'
 import { leadersOf, reachedBy } from '../watch/leader.ts'
 import { capital, countOfText, nodeNames } from '../shell/text.ts'
-import { ownFindings } from './own-findings.ts'
+import { developmentKeys, ownFindings } from './own-findings.ts'
 
 export interface ShownFinding extends Finding {
-  /** Where the user can go to mend it. */
+  /** An address at which the user can resolve the finding. */
   readonly link?: string
 }
 
@@ -16,16 +17,18 @@ export interface Summary {
   readonly level: 'waiting' | 'good' | 'warning' | 'critical'
   readonly title: string
   readonly text: string
-  /** The worst first. */
+  /** The most severe finding comes first. */
   readonly findings: readonly ShownFinding[]
 }
 
 /** Facts about all nodes, as far as this browser has seen them. */
 export interface ClusterFacts {
   readonly nodes: readonly WatchedNode[]
-  /** Of a cluster with many logs. */
+  /** The circuits of the verified registry. */
+  readonly circuits?: readonly Circuit[]
+  /** Only in a cluster with many logs. */
   readonly groups?: readonly WatchedGroup[]
-  /** Records of the largest tree that was ever verified here, if that was in an earlier visit. */
+  /** The size of the largest tree that this browser verified in an earlier visit. */
   readonly seenBefore: number | undefined
   /** Milliseconds, by the clock of this browser. */
   readonly now: number
@@ -34,24 +37,26 @@ export interface ClusterFacts {
 const severities = ['critical', 'warning', 'info'] as const
 
 export function summarize(facts: ClusterFacts): Summary {
-  const { nodes } = facts
+  const { nodes, circuits = [], now } = facts
   const said = mergeFindings(nodes)
-  const findings = [...ownFindings(facts, said), ...said].toSorted(
+  const forgeable = developmentKeys(circuits, now)
+  const findings = [...ownFindings(facts, said), ...said, ...(forgeable === undefined ? [] : [forgeable])].toSorted(
     (a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity) || a.since - b.since,
   )
   const here = nodes.filter(({ answer }) => answer === 'here')
   if (here.length === 0) {
     const isWaiting = nodes.every(({ answer }) => answer === 'waiting')
     return isWaiting
-      ? { level: 'waiting', title: 'Asking the nodes …', text: '', findings }
-      : { level: 'critical', title: 'No node answers', text: 'This page goes on asking.', findings }
+      ? { level: 'waiting', title: 'Connecting …', text: '', findings }
+      : { level: 'critical', title: 'No node is reachable', text: 'This page keeps trying.', findings }
   }
   const [leader, ...others] = leadersOf(statusesOf(nodes))
   if (leader === undefined) {
-    const text = 'Reads go on, and writes wait until a majority of the voters can choose one.'
+    const text = 'Reads continue. Writes wait until a majority of the voters can elect a leader.'
     return { level: 'critical', title: 'The cluster has no leader', text, findings }
   }
-  const worst = findings[0]?.severity
+  // Development keys are permanent, so they must not make a working cluster look unhealthy.
+  const worst = findings.find((finding) => finding !== forgeable)?.severity
   const names = nodeNames(nodes.map(({ client }) => client.address))
   const nameOf = (peerId: string): string | undefined => {
     const node = nodes.find(({ status }) => status?.peerId === peerId)
@@ -59,29 +64,29 @@ export function summarize(facts: ClusterFacts): Summary {
   }
   if (others.length > 0) {
     const named = [leader, ...others].map((peerId) => nameOf(peerId) ?? `node ${peerId.slice(0, 8)}`)
-    const text = `They name ${named.join(' and ')}. After an election this passes in seconds; else one of them is wrong, or cut off from the others.`
+    const text = `They report ${named.join(' and ')}. After an election this resolves within seconds. If it persists, a node is faulty or partitioned from the others.`
     return {
       level: worst === 'critical' ? worst : 'warning',
-      title: 'The nodes disagree about who leads',
+      title: 'The nodes disagree about the leader',
       text,
       findings,
     }
   }
   const name = nameOf(leader)
-  const leads = name === undefined ? 'A node that this browser does not see leads' : `${name} leads`
+  const leads = name === undefined ? 'This browser cannot reach the leader' : `${name} is the leader`
   const behind = here.filter((node) => lagOf(node, nodes) > lagMax).length
   const progress =
     behind === 0
-      ? 'every node that answers is up to date'
-      : `${countOfText(behind, 'node')} of ${here.length} ${behind === 1 ? 'lags' : 'lag'} behind`
+      ? 'all reachable nodes are up to date'
+      : `${countOfText(behind, 'node')} of ${here.length} ${behind === 1 ? 'is' : 'are'} lagging`
   const text = `${capital(leads)}, and ${progress}.`
-  if (worst === 'critical') return { level: 'critical', title: 'The cluster needs you', text, findings }
-  if (worst === 'warning')
-    return { level: 'warning', title: 'The cluster works, and something is wrong', text, findings }
-  return { level: 'good', title: 'The cluster is well', text, findings }
+  if (worst === 'critical') return { level: 'critical', title: 'The cluster has a critical problem', text, findings }
+  if (worst === 'warning') return { level: 'warning', title: 'The cluster is running, with warnings', text, findings }
+  const title = forgeable === undefined ? 'The cluster is healthy' : 'The cluster is healthy, but not for production'
+  return { level: 'good', title, text, findings }
 }
 
-/** Entries by which a node may be behind while it is up to date: those of a moment under load. */
+/** A node counts as up to date if it is at most this many entries behind, which is normal under load. */
 export const lagMax = 1000
 
 const statusesOf = (nodes: readonly WatchedNode[]): StatusResponse[] =>
@@ -101,7 +106,7 @@ export function lagOf({ status }: WatchedNode, nodes: readonly WatchedNode[]): n
   return Math.max(0, Number(committed - status.appliedIndex))
 }
 
-/** What nodes say, each fact once, with the names that this page has for them. */
+/** Merges the findings of all nodes without duplicates, and replaces node ids with the names that the page uses. */
 export function mergeFindings(nodes: readonly WatchedNode[]): Finding[] {
   const merged = new Map<string, Finding>()
   for (const node of nodes) {
@@ -110,7 +115,7 @@ export function mergeFindings(nodes: readonly WatchedNode[]): Finding[] {
     for (const finding of node.findings) {
       const { code, severity, subject, since, action } = finding
       const known = merged.get(`${code} ${subject}`)
-      // The worst counts, so that no node can hide what another one says.
+      // The most severe report wins, so that no node can hide another node's finding.
       const worse = known === undefined ? -1 : severities.indexOf(severity) - severities.indexOf(known.severity)
       if (known !== undefined && (worse > 0 || (worse === 0 && known.since <= since))) continue
       merged.set(`${code} ${subject}`, {
@@ -123,13 +128,13 @@ export function mergeFindings(nodes: readonly WatchedNode[]): Finding[] {
   return [...merged.values()]
 }
 
-/** The page shows what all nodes say together, so a sentence about one of them must say which. */
+/** The page mixes the findings of all nodes, so a finding about one node must name that node. */
 function withSubject({ subject, says }: Finding): string {
   const replica = /^replica [0-9a-f]{32}/.exec(subject)?.[0]
   return replica === undefined || /this replica|replica [0-9a-f]{32}/.test(says) ? says : `${replica}: ${says}`
 }
 
-/** Nodes name each other by id and address, and themselves not at all. */
+/** Nodes refer to each other by id and address, and to themselves as "this replica". */
 function withNames(text: string, speaker: WatchedNode, nodes: readonly WatchedNode[]): string {
   const names = nodeNames(nodes.map(({ client }) => client.address))
   const nameOf = (peerId: string): string => {
@@ -141,7 +146,7 @@ function withNames(text: string, speaker: WatchedNode, nodes: readonly WatchedNo
     .replaceAll(/replica ([0-9a-f]{32})(?: \(https:[^)]*\))?/g, (_all, peerId: string) => nameOf(peerId))
 }
 
-/** By its own word; else by that of another node. */
+/** The peer id that the node reports, or else the one that another node reports for its address. */
 export function peerIdOf(node: WatchedNode, nodes: readonly WatchedNode[]): string | undefined {
   if (node.status !== undefined) return node.status.peerId
   return nodes.flatMap((other) => peerOf(other, node)?.peerId ?? [])[0]

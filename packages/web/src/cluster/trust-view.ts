@@ -1,4 +1,4 @@
-/** What the page believes, and why; and how the user gives it something better. */
+/** Shows what the page trusts and why, and lets the user load a trust policy. */
 import { html, type TemplateResult } from 'lit-html'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { bytesIn } from '../audit/dropped-files.ts'
@@ -11,16 +11,16 @@ export function trustView(shell: Shell): TemplateResult {
   const proven =
     records === 0
       ? 'Nothing is verified yet.'
-      : `This browser has verified the signatures over ${countOfText(records, 'record')}, and believes no node.`
+      : `This browser has verified the signatures over ${countOfText(records, 'record')}, without trusting any node.`
   return html`<section aria-labelledby="trust-title">
-    <h2 id="trust-title">What this page believes</h2>
+    <h2 id="trust-title">Trust</h2>
     <p>${proven} ${trust === undefined ? '' : trustText(trust.by, dateText(trust.since))}</p>
-    ${isLasting ? '' : html`<p>This browser keeps nothing between two visits, so it can't notice a log that was rewritten.</p>`}
+    ${isLasting ? '' : html`<p>This browser stores nothing between visits, so it cannot detect a rewritten log.</p>`}
     ${
       isServed()
         ? html`<p>
-            The page itself is a program of the node that sent it. <a href="cipherlog.html" download>Keep a copy</a>,
-            and open that one if you don't trust the node.
+            The code of this page comes from the node that served it.
+            <a href="cipherlog.html" download>Download a copy</a>, and use that copy if you don't trust the node.
           </p>`
         : ''
     }
@@ -28,20 +28,20 @@ export function trustView(shell: Shell): TemplateResult {
       <summary>Trust policy</summary>
       ${trust === undefined ? '' : html`<p>Cluster <code>${toHex(trust.policy.cluster)}</code></p>`}
       <label>
-        Use the file <code>trust-policy.cbor</code> that an operator gave you:
+        Load the <code>trust-policy.cbor</code> that an operator gave you:
         <input type="file" accept=".cbor" @change=${(event: Event) => void take(event, shell)} />
       </label>
     </details>
   </section>`
 }
 
-/** A copy has everything in one file. */
+/** A downloaded copy is a single file, with the worker embedded. */
 const isServed = (): boolean => document.querySelector('#audit-worker') === null
 
 const trustText = (by: 'first-visit' | 'user', date: string): string =>
   by === 'user'
-    ? `It trusts the policy that you gave it on ${date}.`
-    : `It trusts the cluster that it met first, on ${date}. A trust policy from an operator is better.`
+    ? `It trusts the policy that you loaded on ${date}.`
+    : `It trusts the cluster that it saw on its first visit, on ${date}. A trust policy from an operator is safer.`
 
 async function take(event: Event, shell: Shell): Promise<void> {
   const input = event.target as HTMLInputElement
@@ -50,12 +50,10 @@ async function take(event: Event, shell: Shell): Promise<void> {
   try {
     const bytes = await bytesIn(file)
     if (bytes !== undefined) shell.pinTrust(bytes)
-    input.setCustomValidity(
-      bytes === undefined ? 'This browser cannot read the file. Look whether it is still there.' : '',
-    )
+    input.setCustomValidity(bytes === undefined ? 'This browser cannot read the file. Check that it still exists.' : '')
   } catch (error) {
     if (!(error instanceof CipherlogError)) throw error
-    input.setCustomValidity(`This is no trust policy: ${error.message}`)
+    input.setCustomValidity(`This file is not a trust policy: ${error.message}`)
   }
   input.reportValidity()
 }

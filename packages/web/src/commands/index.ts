@@ -1,4 +1,4 @@
-/** The second tab: how long a command takes to each stage, and which ones were rejected. */
+/** The Commands tab: the latency of each stage, and the commands that were rejected or refused. */
 import { html, nothing, render, svg, type TemplateResult } from 'lit-html'
 import type { Shell } from '../shell/shell.ts'
 import { countOfText, countText, durationText } from '../shell/text.ts'
@@ -12,7 +12,7 @@ export function mountCommands(element: HTMLElement, shell: Shell): void {
   if (watch === undefined) {
     render(
       html`<h1>Commands</h1>
-        <p><a href="#cluster">Name a node first.</a></p>`,
+        <p><a href="#cluster">Connect to a node first.</a></p>`,
       element,
     )
     return
@@ -21,9 +21,9 @@ export function mountCommands(element: HTMLElement, shell: Shell): void {
     if (element.hidden) return
     render(
       html`<h1>Commands</h1>
-        <section aria-labelledby="way-title">
-          <h2 id="way-title">The way of a command</h2>
-          ${wayView(watch.load.stageTimes())}
+        <section aria-labelledby="latency-title">
+          <h2 id="latency-title">Latency by stage</h2>
+          ${latencyView(watch.load.stageTimes())}
         </section>
         <section aria-labelledby="rejected-title">
           <h2 id="rejected-title">Rejected commands</h2>
@@ -38,14 +38,18 @@ export function mountCommands(element: HTMLElement, shell: Shell): void {
 }
 
 const steps = [
-  { stage: 'admitted', name: 'Admitted', what: 'The leader has checked form, signature, rights and proofs.' },
+  { stage: 'admitted', name: 'Admitted', what: 'The leader has checked its format, signature, grants and proofs.' },
   { stage: 'committed', name: 'Committed', what: 'A majority of the nodes has it on disk.' },
-  { stage: 'applied', name: 'Applied', what: 'Its effect is there, and the client has a signed answer.' },
-  { stage: 'published', name: 'Published', what: 'A quorum has signed the tree with it: anybody can prove it.' },
+  { stage: 'applied', name: 'Applied', what: 'It has taken effect, and the client has a signed response.' },
+  {
+    stage: 'published',
+    name: 'Published',
+    what: 'A quorum has signed a checkpoint that covers it, so anyone can verify it.',
+  },
 ] as const
 
-function wayView({ stages, isRecent, count }: StageTimes): TemplateResult {
-  if (stages.get('applied') === undefined) return html`<p>No command has come since the nodes were started.</p>`
+function latencyView({ stages, isRecent, count }: StageTimes): TemplateResult {
+  if (stages.get('applied') === undefined) return html`<p>No commands have arrived since the nodes started.</p>`
   const [admitted, committed, applied, published] = steps.map(({ stage }) => stages.get(stage)?.typical ?? 0) as [
     number,
     number,
@@ -54,11 +58,9 @@ function wayView({ stages, isRecent, count }: StageTimes): TemplateResult {
   ]
   // Committed and applied are measured from admission on, published from the end of the batch on.
   const ends = [admitted, admitted + committed, admitted + applied, admitted + applied + published]
-  const over = isRecent ? 'in the last minute' : 'since the nodes were started'
-  return html`<p class="about">
-      Half of ${countOfText(count, 'bundle')} ${over} took less than this, from their arrival on.
-    </p>
-    ${wayPicture(ends)}
+  const over = isRecent ? 'in the last minute' : 'since the nodes started'
+  return html`<p class="about">Median latency from arrival, for ${countOfText(count, 'bundle')} ${over}.</p>
+    ${latencyBar(ends)}
     <ol class="stages">
       ${steps.map(
         ({ stage, name, what }, i) =>
@@ -66,14 +68,14 @@ function wayView({ stages, isRecent, count }: StageTimes): TemplateResult {
             <h3>${name}</h3>
             <strong>${durationText(ends[i]!)}</strong>
             <p>${what}</p>
-            <small>1 in 20: over ${durationText(stages.get(stage)?.slow ?? 0)}</small>
+            <small>95th percentile: ${durationText(stages.get(stage)?.slow ?? 0)}</small>
           </li>`,
       )}
     </ol>`
 }
 
-/** Where the time until a command is applied goes. */
-function wayPicture(ends: readonly number[]): TemplateResult {
+/** A stacked bar that shows each stage's share of the time until a command is applied. */
+function latencyBar(ends: readonly number[]): TemplateResult {
   const whole = ends[2]!
   const x = (time: number): number => (whole === 0 ? 0 : (time / whole) * 1000)
   return html`<svg class="parts" viewBox="0 0 1000 14" preserveAspectRatio="none" aria-hidden="true">
@@ -84,7 +86,7 @@ function wayPicture(ends: readonly number[]): TemplateResult {
   </svg>`
 }
 
-/** What never came to the log: counts alone, because nothing else is left of it. */
+/** Refused proposals never reach the log, so only their counts can be shown. */
 function refusedView(nodes: readonly WatchedNode[]): TemplateResult | typeof nothing {
   const counts = new Map<string, number>()
   for (const { metrics } of nodes) {
@@ -95,8 +97,8 @@ function refusedView(nodes: readonly WatchedNode[]): TemplateResult | typeof not
   }
   if (counts.size === 0) return nothing
   return html`<section aria-labelledby="refused-title">
-    <h2 id="refused-title">Refused before they came to the log</h2>
-    <p class="about">Since the nodes were started, as they say. docs/ERRORS.md explains each code.</p>
+    <h2 id="refused-title">Refused before reaching the log</h2>
+    <p class="about">As reported by the nodes, since they started. docs/ERRORS.md explains each code.</p>
     <dl class="card">
       ${[...counts]
         .toSorted(([, a], [, b]) => b - a)

@@ -1,4 +1,4 @@
-/** Rejected commands with their reasons. Those of one client for one reason stand together. */
+/** Rejected commands with their reasons. Rejections of one client for the same reason are grouped. */
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { verdicts } from '@cipherlog/format'
 import { clientName } from '../shell/client-name.ts'
@@ -16,11 +16,11 @@ interface RejectedCommand extends ShownCommand {
 
 export function rejectedView({ ends, proof }: Pick<ClusterWatch, 'ends' | 'proof'>): TemplateResult {
   const { rejecting, leaves, problem } = ends
-  if (problem !== undefined) return html`<p><strong class="critical">Not proven:</strong> ${problem}</p>`
+  if (problem !== undefined) return html`<p><strong class="critical">Not verified:</strong> ${problem}</p>`
   const commands = rejecting.flatMap(rejectedIn)
   const looked = `the newest ${countOfText(leaves, 'record')}`
-  if (commands.length === 0) return html`<p>${leaves === 0 ? 'Looking …' : `None in ${looked}.`}</p>`
-  return html`<p class="about">From ${looked}, proven in this browser. A rejected command has changed nothing.</p>
+  if (commands.length === 0) return html`<p>${leaves === 0 ? 'Loading …' : `None in ${looked}.`}</p>`
+  return html`<p class="about">From ${looked}, verified in this browser. A rejected command has no effect.</p>
     <ul class="rejected">
       ${alike(commands).map((group) => {
         const [{ verdict, client, logTime, namespace, operation }] = group
@@ -42,7 +42,7 @@ export function rejectedView({ ends, proof }: Pick<ClusterWatch, 'ends' | 'proof
     </ul>`
 }
 
-/** The last one of a bundle is the newest. */
+/** Newest first: the last command of a bundle is its newest. */
 const rejectedIn = ({ position, client, logTime, commands }: ShownBundle): RejectedCommand[] =>
   commands
     .flatMap((command, i) =>
@@ -52,8 +52,8 @@ const rejectedIn = ({ position, client, logTime, commands }: ShownBundle): Rejec
 
 type Alike = readonly [RejectedCommand, ...RejectedCommand[]]
 
-/** In order of the newest of each. */
-export function alike(commands: readonly RejectedCommand[]): Alike[] {
+/** Groups are ordered by their newest command. */
+function alike(commands: readonly RejectedCommand[]): Alike[] {
   const groups = new Map<string, [RejectedCommand, ...RejectedCommand[]]>()
   for (const command of commands) {
     const { verdict, client, namespace, operation } = command

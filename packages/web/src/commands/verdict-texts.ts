@@ -1,33 +1,33 @@
-/** Why a command was rejected, and what its sender does about it (docs/ERRORS.md "Verdicts"). */
+/** Why a command was rejected, and what to do about it (docs/ERRORS.md "Verdicts"). */
 import { verdictName, type verdicts } from '@cipherlog/format'
 
 type Texts = readonly [why: string, what: string]
 
 const texts: Readonly<Record<Exclude<keyof typeof verdicts, 'applied'>, Texts>> = {
-  notAfter: ['It came too late', 'The application sends it anew.'],
-  revoked: ['Its client is revoked', 'An operator adds a new client.'],
-  grant: ['No grant allows it', 'An operator grants it, or the application uses another client.'],
-  epoch: ['Its key version takes no writes any more', 'The application sends it anew, under the newer version.'],
-  envelope: ['Its key envelope is not one that it may use', 'The application sends it anew.'],
+  notAfter: ['It arrived after its deadline', 'Send it again.'],
+  revoked: ['Its client is revoked', 'Ask an operator to add a new client.'],
+  grant: ['No grant allows it', 'Ask an operator for a grant, or use another client.'],
+  epoch: ['Its key version no longer accepts writes', 'Send it again with the current key version.'],
+  envelope: ['It names a key envelope that it may not use', 'Send it again.'],
   seen: [
     'The log does not know a checkpoint that the client has verified',
-    'Compare checkpoints: the log may have been set back.',
+    'Compare checkpoints: the log may have been rolled back.',
   ],
-  proof: ['Its proof does not hold', 'Look at who led: a faulty leader let it in.'],
-  notVerified: [
-    'An earlier command of its bundle had a wrong proof',
-    'The application sends it anew without that one.',
+  proof: ['Its proof is invalid', 'Check the node that was the leader: only a faulty leader admits such a command.'],
+  notVerified: ['An earlier command of its bundle had an invalid proof', 'Send it again without that command.'],
+  gate: [
+    'Its ciphertext is malformed',
+    'Check the node that was the leader: only a faulty leader admits such a command.',
   ],
-  gate: ['Its ciphertext is malformed', 'Look at who led: a faulty leader let it in.'],
-  rotationDue: ['Its key has taken its largest number of contributions', 'A reader rotates the key.'],
-  suspended: ['The sum is suspended after a failed opening', 'A reader looks at what was written to it.'],
-  quarantined: ['Operators have set it aside', ''],
-  limit: ['A limit was used up', 'An operator raises it, or the application sends less.'],
-  atomic: ['Another command that belongs to it failed', 'See why that one was rejected.'],
-  repeated: ['An earlier command had the same idempotency key', 'Nothing: the first one counts.'],
-  changed: ['Somebody else has changed the value before', 'The application reads the new value and tries again.'],
-  nameKey: ['Its name was hidden under a key that was replaced', 'The application sends it anew.'],
-  command: ['The namespace does not take such a command', 'Look at the operation and the kind of the namespace.'],
+  rotationDue: ['Its key has reached the limit of contributions', 'Ask a reader to rotate the key.'],
+  suspended: ['The sum is suspended after a failed decryption', 'Ask a reader to check its contributions.'],
+  quarantined: ['The operators have quarantined it', ''],
+  limit: ['It exceeded a limit', 'Send less, or ask an operator to raise the limit.'],
+  atomic: ['Another command of the same atomic write failed', 'See why that one was rejected.'],
+  repeated: ['An earlier command had the same idempotency key', 'No action is needed: the first command counts.'],
+  changed: ['The value did not match its condition', 'Read the current value and try again.'],
+  nameKey: ['Its name was blinded with a name key that has been rotated', 'Send it again.'],
+  command: ['The namespace does not accept this command', 'Check the operation and the type of the namespace.'],
 }
 
 export function verdictTexts(verdict: number): Texts {
@@ -35,7 +35,7 @@ export function verdictTexts(verdict: number): Texts {
   return (
     (texts as Readonly<Record<string, Texts>>)[name] ?? [
       `The state machine of the namespace rejected it (${name})`,
-      'Its documentation says why.',
+      'See the documentation of that state machine.',
     ]
   )
 }

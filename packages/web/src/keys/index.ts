@@ -1,4 +1,7 @@
-/** The third tab: what is stored, under which keys, who has which rights, and when they end. All of it is proven here. */
+/**
+ * The Keys tab: namespaces, keys with their rotation dates, and clients with their grants. All come from the verified
+ * registry.
+ */
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
 import { readPolicies, type NamespaceDefinition } from '@cipherlog/format'
@@ -16,7 +19,7 @@ export function mountKeys(element: HTMLElement, shell: Shell): void {
     const proven = proof?.proven
     if (proof === undefined || proven === undefined) {
       render(
-        html`<h1>Namespaces and keys</h1>
+        html`<h1>Namespaces, keys and clients</h1>
           <p>No key event is verified yet.</p>`,
         element,
       )
@@ -26,25 +29,25 @@ export function mountKeys(element: HTMLElement, shell: Shell): void {
     const lives = keyLives(registry, (event) => proof.timeOf(event))
     const now = proven.batchRecord.logTime
     render(
-      html`<h1>Namespaces and keys</h1>
+      html`<h1>Namespaces, keys and clients</h1>
         <p class="about">From ${countOfText(registry.head.number + 1, 'key event')}, each verified in this browser.</p>
         <section aria-labelledby="namespaces-title">
           <h2 id="namespaces-title">Namespaces</h2>
           ${namespacesView(registry.namespaces(), lives)}
         </section>
         <section aria-labelledby="keys-title">
-          <h2 id="keys-title">Keys and when they end</h2>
+          <h2 id="keys-title">Keys and rotation</h2>
           ${nameKeyView(registry, (event) => proof.timeOf(event))}
           ${
             lives.length === 0
-              ? html`<p>There is no key yet.</p>`
+              ? html`<p>There are no keys yet.</p>`
               : html`<ul class="lives">
                   ${lives.map((life) => lifeView(life, now))}
                 </ul>`
           }
         </section>
         <section aria-labelledby="clients-title">
-          <h2 id="clients-title">Who may write and read</h2>
+          <h2 id="clients-title">Clients and grants</h2>
           ${clientsView(clientRights(registry), now)}
         </section>`,
       element,
@@ -54,7 +57,7 @@ export function mountKeys(element: HTMLElement, shell: Shell): void {
   draw()
 }
 
-/** Nothing is said about the first name key, which the log does not know. */
+/** Shows nothing for the first name key, because the log does not record it. */
 function nameKeyView(
   { nameKeys }: Registry,
   timeOf: (event: number) => number | undefined,
@@ -63,49 +66,50 @@ function nameKeyView(
   if (newest === undefined) return nothing
   const since = timeOf(newest.eventNumber)
   return html`<p class="about">
-    Names are hidden under version ${newest.version} of the name
+    Names are blinded with version ${newest.version} of the name
     key${since === undefined ? '' : `, since ${dateText(since)}`}.
   </p>`
 }
 
 const machineTexts: Readonly<Record<string, string>> = {
-  ...{
-    kv: 'values by name',
-    log: 'entries in order',
-    counter: 'sums, each part with a proof',
-    vector: 'sums of vectors',
-  },
+  kv: 'key-value store',
+  log: 'append-only log',
+  counter: 'encrypted counters',
+  vector: 'encrypted vector sums',
 }
 
 function namespacesView(namespaces: readonly NamespaceDefinition[], lives: readonly KeyLife[]): TemplateResult {
   if (namespaces.length === 0) {
-    return html`<p>There is none yet: <code>cipherlog namespaces create NAME --machine kv</code> makes one.</p>`
+    return html`<p>
+      There are no namespaces yet. Create one with <code>cipherlog namespaces create NAME --machine kv</code>.
+    </p>`
   }
   const keys = new Map(lives.map((life) => [life.id, life.name]))
   return tableView(
-    ['Name', 'Holds', 'Key', 'Ciphertext is for'],
+    ['Name', 'Type', 'Keyset', 'Fetching ciphertext'],
     namespaces.map(({ name, machine, keyset, readPolicy }) => [
       name,
       machineTexts[machine] ?? machine,
       keys.get(toHex(keyset)),
-      readPolicy === readPolicies.public ? 'everybody' : 'clients with a grant',
+      readPolicy === readPolicies.public ? 'needs no grant' : 'needs a grant',
     ]),
   )
 }
 
 function clientsView(clients: readonly ClientRights[], now: number): TemplateResult {
-  if (clients.length === 0) return html`<p>Nobody yet: <code>cipherlog clients add</code> adds a client.</p>`
+  if (clients.length === 0)
+    return html`<p>There are no clients yet. Add one with <code>cipherlog clients add</code>.</p>`
   return tableView(
-    ['Client', 'May', 'Until'],
+    ['Client', 'Grants', 'Expires'],
     clients.map(({ id, name, rights, endsAt, isRevoked }) => [
       html`<span title=${id}>${name}</span>`,
-      isRevoked ? 'nothing: revoked' : rights.map((right) => html`<div>${right}</div>`),
+      isRevoked ? 'none (revoked)' : rights.map((right) => html`<div>${right}</div>`),
       isRevoked ? '' : untilText(endsAt, now),
     ]),
   )
 }
 
 function untilText(endsAt: number | undefined, now: number): unknown {
-  if (endsAt === undefined) return 'no end'
-  return endsAt <= now ? html`<strong class="critical">ended on ${dateText(endsAt)}</strong>` : dateText(endsAt)
+  if (endsAt === undefined) return 'never'
+  return endsAt <= now ? html`<strong class="critical">expired on ${dateText(endsAt)}</strong>` : dateText(endsAt)
 }

@@ -1,4 +1,4 @@
-/** The lives of keys and rights, as the key events say: what is in use, and when it ends. */
+/** Derives the lifetimes of keys and grants from the registry: what is active, and when it expires. */
 import { toHex } from '@cipherlog/core'
 import { suites, type Grant, type Suite } from '@cipherlog/format'
 import { type SetKeyRules } from '@cipherlog/format/key-rules'
@@ -16,23 +16,23 @@ const suiteTexts: Readonly<Record<Suite, string>> = {
 export interface KeyLife {
   /** 32 hex digits. */
   readonly id: string
-  /** What people call it: the label, else the namespaces that use it. */
+  /** The label of the keyset, or else the namespaces that use it. */
   readonly name: string
   readonly suite: string
-  /** Version in use; undefined: there is none, and nobody can write. */
+  /** The active version. Undefined if there is none, in which case no client can write. */
   readonly version: number | undefined
   readonly versions: number
   readonly readers: number
   /** Milliseconds; undefined if it is not known. */
   readonly activeSince: number | undefined
-  /** When the version is due to be replaced, and from when on it takes no more commands; undefined: no rule says so. */
+  /** When the version is due for rotation, and when it stops accepting commands. Undefined if no rule sets the time. */
   readonly dueAt: number | undefined
   readonly endsAt: number | undefined
-  /** How much may be written under it until it is due, such as `10,000 entries`; empty: no rule says so. */
+  /** How much may be written before rotation is due, such as `10,000 entries`. Empty if no rule sets a limit. */
   readonly uses: string
 }
 
-/** @param timeOf - of a key event by its number. */
+/** @param timeOf - returns the time of the key event with a given number. */
 export function keyLives(registry: Registry, timeOf: (event: number) => number | undefined): KeyLife[] {
   const lives = registry.keysets().map((keyset) => keyLife(keyset, registry, timeOf))
   return lives.toSorted((a, b) => (a.dueAt ?? Infinity) - (b.dueAt ?? Infinity) || (a.name < b.name ? -1 : 1))
@@ -44,8 +44,8 @@ function keyLife(keyset: KeysetEntry, registry: Registry, timeOf: (event: number
   const users = registry.namespaces().filter((namespace) => toHex(namespace.keyset) === hex)
   const active = activeVersionOf(keyset)
   const activatedAt = active?.activatedBy === undefined ? undefined : timeOf(active.activatedBy)
-  // The registry was folded without the times of its events.
-  const placed = rules === undefined ? {} : { rules: { ...rules, since: timeOf(rules.setBy) } }
+  // The page builds the registry without the times of its events, so they are added here.
+  const timed = rules === undefined ? {} : { rules: { ...rules, since: timeOf(rules.setBy) } }
   const version = active && { ...active, activatedAt }
   return {
     id: hex,
@@ -55,8 +55,8 @@ function keyLife(keyset: KeysetEntry, registry: Registry, timeOf: (event: number
     versions: versions.size,
     readers: readers.size,
     activeSince: activatedAt,
-    dueAt: version && dueAt(placed, version),
-    endsAt: version && endsAt(placed, version),
+    dueAt: version && dueAt(timed, version),
+    endsAt: version && endsAt(timed, version),
     uses: usesText(rules),
   }
 }
@@ -78,12 +78,12 @@ export interface ClientRights {
   readonly name: string
   /** Such as `put, delete in orders`. */
   readonly rights: readonly string[]
-  /** When the first of its grants ends, by log time; undefined: none does. */
+  /** The log time at which its first grant expires. Undefined if none expires. */
   readonly endsAt: number | undefined
   readonly isRevoked: boolean
 }
 
-/** Those whose rights end first come first, and the revoked ones last. */
+/** Sorted by expiry, with revoked clients last. */
 export function clientRights(registry: Registry): ClientRights[] {
   const clients = registry.clients().map(({ id, label, grants, revoked }): ClientRights => {
     const ends = grants.flatMap(({ notAfter }) => notAfter ?? [])

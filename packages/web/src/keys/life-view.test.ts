@@ -10,16 +10,16 @@ const life: KeyLife = {
 }
 
 test.each([
-  [{}, 'No rule says when it is replaced.'],
-  [{ dueAt: now + 90 * day }, 'To be replaced by 24 Mar 2027, in 90 days.'],
-  [{ uses: '10,000 entries' }, 'To be replaced after 10,000 entries.'],
-  [{ dueAt: now + day, uses: '2.0 GB' }, 'To be replaced by 25 Dec 2026, in 1 day, or after 2.0 GB.'],
+  [{}, 'No rotation is scheduled.'],
+  [{ dueAt: now + 90 * day }, 'Rotation is due on 24 Mar 2027, in 90 days.'],
+  [{ uses: '10,000 entries' }, 'Rotation is due after 10,000 entries.'],
+  [{ dueAt: now + day, uses: '2.0 GB' }, 'Rotation is due on 25 Dec 2026, in 1 day, or after 2.0 GB.'],
   [
     { dueAt: now - 3 * day, endsAt: now + day },
-    'It has been due to be replaced for 3 days. Rotate it. It takes no commands from 25 Dec 2026 on.',
+    'Rotation is overdue by 3 days. Rotate it. It stops accepting writes on 25 Dec 2026.',
   ],
-  [{ dueAt: now - 3 * day, endsAt: now - day }, 'It has taken no commands since 23 Dec 2026. Rotate it.'],
-  [{ version: undefined }, 'Nobody can write, because no version is in use. Rotate the key.'],
+  [{ dueAt: now - 3 * day, endsAt: now - day }, 'It expired on 23 Dec 2026 and accepts no writes. Rotate it.'],
+  [{ version: undefined }, 'No client can write, because no version is active. Rotate the key.'],
 ])('a key with %j says: %s', (changes, text) => {
   expect(endText({ ...life, ...changes }, now)).toBe(text)
 })

@@ -1,9 +1,9 @@
-/** The life of a key: a sentence, and a line from its first day to its end. */
+/** Shows the lifetime of a key as a sentence and a bar. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
 import { countOfText, dateText, spanText } from '../shell/text.ts'
 import { type KeyLife } from './key-lives.ts'
 
-/** Shorter lives are drawn alike, so that a young key has a place on its line. */
+/** The bar spans at least this long, so that a new key does not fill it. */
 const drawnMsMin = 30 * 86_400_000
 
 /** @param now - log time, milliseconds. */
@@ -14,7 +14,7 @@ export function lifeView(life: KeyLife, now: number): TemplateResult {
     <p class="end ${urgency(life, now)}">${endText(life, now)}</p>
     ${lifePicture(life, now)}
     <p class="about">
-      ${version === undefined ? 'No version is in use' : `Version ${version} of ${versions}`} · ${suite} ·
+      ${version === undefined ? 'No active version' : `Version ${version} of ${versions}`} · ${suite} ·
       ${countOfText(readers, 'reader')}
     </p>
   </li>`
@@ -26,18 +26,19 @@ function urgency({ dueAt, endsAt, version }: KeyLife, now: number): 'critical' |
 }
 
 export function endText({ dueAt, endsAt, version, uses }: KeyLife, now: number): string {
-  if (version === undefined) return 'Nobody can write, because no version is in use. Rotate the key.'
-  if (endsAt !== undefined && endsAt <= now) return `It has taken no commands since ${dateText(endsAt)}. Rotate it.`
+  if (version === undefined) return 'No client can write, because no version is active. Rotate the key.'
+  if (endsAt !== undefined && endsAt <= now)
+    return `It expired on ${dateText(endsAt)} and accepts no writes. Rotate it.`
   if (dueAt !== undefined && dueAt <= now) {
-    return `It has been due to be replaced for ${spanText(now - dueAt)}. Rotate it.${endOf(endsAt)}`
+    return `Rotation is overdue by ${spanText(now - dueAt)}. Rotate it.${endOf(endsAt)}`
   }
-  const date = dueAt === undefined ? [] : [`by ${dateText(dueAt)}, in ${spanText(dueAt - now)}`]
+  const date = dueAt === undefined ? [] : [`on ${dateText(dueAt)}, in ${spanText(dueAt - now)}`]
   const due = [...date, ...(uses === '' ? [] : [`after ${uses}`])]
-  return due.length === 0 ? 'No rule says when it is replaced.' : `To be replaced ${due.join(', or ')}.${endOf(endsAt)}`
+  return due.length === 0 ? 'No rotation is scheduled.' : `Rotation is due ${due.join(', or ')}.${endOf(endsAt)}`
 }
 
 const endOf = (endsAt: number | undefined): string =>
-  endsAt === undefined ? '' : ` It takes no commands from ${dateText(endsAt)} on.`
+  endsAt === undefined ? '' : ` It stops accepting writes on ${dateText(endsAt)}.`
 
 function lifePicture({ activeSince, dueAt, endsAt }: KeyLife, now: number): TemplateResult | typeof nothing {
   if (activeSince === undefined) return nothing
@@ -48,7 +49,7 @@ function lifePicture({ activeSince, dueAt, endsAt }: KeyLife, now: number): Temp
       <path class="track" d="M0 10H600" />
       ${dueAt === undefined ? nothing : svg`<path class="due" d="M${x(dueAt)} 10H${x(endsAt ?? last)}" />`}
       <path class="used" d="M0 10H${today}" />
-      <circle class="today" cx=${today} cy="10" r="6" />
+      <path class="today" d="M${today} 2V18" />
     </svg>
     <p class="life-ends">
       <span>since ${dateText(activeSince)}</span>

@@ -1,6 +1,6 @@
 /**
- * Starts the worker of the auditor from a Blob, because a browser starts none from a file on a disk. Where the page is
- * one file, the text of the worker stands in it.
+ * Starts the auditor's worker from a Blob, because browsers do not start workers from `file:` URLs. The single-file page
+ * embeds the worker's source.
  */
 export async function startAuditWorker(): Promise<Worker> {
   const text = document.querySelector('#audit-worker')?.textContent ?? (await fetchText('audit-worker.js'))
@@ -13,6 +13,6 @@ export async function startAuditWorker(): Promise<Worker> {
 
 async function fetchText(name: string): Promise<string> {
   const response = await fetch(name)
-  if (!response.ok) throw new Error(`${name} did not come: status ${response.status}`)
+  if (!response.ok) throw new Error(`${name} could not be loaded (status ${response.status})`)
   return response.text()
 }

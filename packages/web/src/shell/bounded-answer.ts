@@ -1,9 +1,11 @@
-/** Answers of a web server that end while they are read, once they are longer than they may be. */
+/** Limits the size of an HTTP response while it is being read. */
 
-/** As a connection that breaks off, which is a TypeError too. */
+/** A TypeError, like the error of `fetch` for a broken connection. */
 export class AnswerTooLong extends TypeError {}
 
-/** @returns the answer, with a body that fails behind `bytesMax` bytes: no server fills the memory of the browser. */
+/**
+ * @returns the answer, with a body that fails after `bytesMax` bytes, so that no server can exhaust the browser's memory.
+ */
 export function boundedAnswer(answer: Response, bytesMax: number): Response {
   const { body, status, statusText, headers, url } = answer
   if (body === null) return answer

@@ -12,20 +12,23 @@ export interface SeenCheckpoint {
 }
 
 export interface PageContext {
-  /** `https://host:port` of the node that is asked first; undefined: the page came from elsewhere, and nobody has named one. */
+  /**
+   * `https://host:port` of the first node to contact. Undefined if no node served the page and the user has not entered
+   * one.
+   */
   readonly node: string | undefined
-  /** Where the trail of that node is, with a slash at the end. */
+  /** The URL of that node's trail, with a trailing slash. */
   readonly trailUrl: string | undefined
   /** Undefined before the first answer of a node. */
   readonly trust: PinnedTrust | undefined
   /** Pins the policy that the user gives, as bytes. @throws DecodeError, PolicyError */
   pinTrust(policy: Uint8Array): void
-  /** The newest one of the root log. */
+  /** The newest verified checkpoint of the root log. */
   readonly checkpoint: SeenCheckpoint | undefined
   /** Calls `listener` after each change of the above. */
   onChange(listener: () => void): void
   /** Starts `src/audit/worker.ts`. */
   startAuditWorker(): Promise<Worker>
-  /** Has a screen reader say a sentence when it is idle. */
+  /** Announces a sentence to screen readers, without interrupting them. */
   announce(sentence: string): void
 }

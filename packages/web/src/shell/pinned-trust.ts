@@ -34,7 +34,7 @@ export class TrustStore {
     this.#now = now
   }
 
-  /** @param node - the address from which the cluster is looked at. */
+  /** @param node - the address through which the page reaches the cluster. */
   pinned(node: string): PinnedTrust | undefined {
     const text = this.#store.getItem(keyOf(node))
     if (text === null) return undefined
@@ -51,7 +51,7 @@ export class TrustStore {
     return { policy, bytes, by, since }
   }
 
-  /** Trusts the cluster that was met first. @param cluster - SHA-256 of its genesis. */
+  /** Pins a cluster on first use. @param cluster - SHA-256 of its genesis. */
   pinFirst(node: string, cluster: Uint8Array): PinnedTrust {
     const start = { version: 1, cluster, group: group0, generation: 0 } as const
     return this.pin(node, encodeTrustPolicy({ ...start, witnesses: [], witnessesRequired: 0 }), 'first-visit')
@@ -60,7 +60,7 @@ export class TrustStore {
 
 const keyOf = (node: string): string => `cipherlog trust ${node}`
 
-/** The browser's own store; one that lasts as long as the page if the browser refuses. */
+/** Returns `localStorage`, or an in-memory store if the browser denies access to it. */
 export function browserStore(): { readonly store: TextStore; readonly isLasting: boolean } {
   try {
     const probe = 'cipherlog probe'

@@ -1,6 +1,6 @@
 /**
- * The frame of the page: its tabs, and what they share. The part of the URL behind `#` names the tab, so the browser's
- * own buttons, bookmarks and links work.
+ * The frame of the page: its tabs, and what they share. The URL fragment names the tab, so the back button, bookmarks and
+ * links work.
  */
 import { html, nothing, render } from 'lit-html'
 import { fromHex } from '@cipherlog/core'
@@ -31,7 +31,7 @@ const tabs: readonly Tab[] = [
 
 export class Shell implements PageContext {
   readonly node: string | undefined = nodeOfPage(location)
-  /** Undefined as long as nobody has named a node. */
+  /** Undefined until the user enters the address of a node. */
   readonly watch: ClusterWatch | undefined
   /** Whether this browser remembers what it trusts and has seen. */
   readonly isLasting: boolean
@@ -80,20 +80,20 @@ export class Shell implements PageContext {
 
   pinTrust(policy: Uint8Array): void {
     this.#trust.pin(this.node ?? '', policy, 'user')
-    this.#believeAnew()
+    this.#verifyAgain()
   }
 
   /** Trusts the cluster that answers now, as at a first visit. */
-  trustPresent(): void {
+  trustCurrent(): void {
     const here = this.watch?.nodes.filter(({ answer }) => answer === 'here') ?? []
     const { status } = here.find(({ client }) => client.address === this.node) ?? here[0] ?? {}
     if (status === undefined) return
     this.#trust.pinFirst(this.node!, fromHex(status.cluster))
-    this.#believeAnew()
+    this.#verifyAgain()
   }
 
-  #believeAnew(): void {
-    this.watch?.proveAnew()
+  #verifyAgain(): void {
+    this.watch?.resetProof()
     this.#changed()
   }
 
@@ -131,7 +131,7 @@ export class Shell implements PageContext {
       this.#main.append(element)
       mount(element, this)
     }
-    // What a tab was doing goes on while another one is shown.
+    // Hidden tabs stay mounted, so that an audit keeps running.
     for (const each of this.#opened.values()) each.hidden = each !== element
     document.title = `${name} · Cipherlog`
     this.#changed()
@@ -146,7 +146,7 @@ export class Shell implements PageContext {
           Cipherlog
         </a>
         ${name === undefined ? nothing : html`<span class="cluster-name">${name}</span>`}
-        <nav aria-label="Parts of this page">
+        <nav aria-label="Sections">
           ${tabs.map(
             (tab) => html`<a href="#${tab.id}" aria-current=${tab.id === shown.id ? 'page' : nothing}>${tab.name}</a>`,
           )}

@@ -1,10 +1,10 @@
-/** Tables, whose rows become blocks on a narrow screen: each cell then carries the head of its column. */
+/** Tables, whose rows become blocks on a narrow screen: each cell then carries the header of its column. */
 import { html, type TemplateResult } from 'lit-html'
 
 /** A cell: text, a template, or nothing. */
 export type Cell = unknown
 
-/** @param rows - the first cell of each names it. */
+/** @param rows - the first cell of each row is its header. */
 export function tableView(heads: readonly string[], rows: readonly (readonly Cell[])[]): TemplateResult {
   return html`<table class="card">
     <thead>

@@ -1,11 +1,11 @@
-/** Numbers and times as people read them. */
+/** Formats numbers, times and node names for display. */
 
 const numbers = new Intl.NumberFormat('en')
 const dates = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short', year: 'numeric' })
 const clocks = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' })
 const times = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short', hour: '2-digit', minute: '2-digit' })
 
-/** The times that a calendar has. Nodes and hostile trails may name others. */
+/** Clamps a time to the range of `Date`, because nodes and hostile trails may report any number. */
 export const inCalendar = (ms: number): number => Math.max(-8.64e15, Math.min(8.64e15, ms))
 
 export const countText = (count: number | bigint): string => numbers.format(count)
@@ -15,7 +15,7 @@ export const countOfText = (count: number, one: string, many = `${one}s`): strin
   `${countText(count)} ${count === 1 ? one : many}`
 
 export const dateText = (ms: number): string => dates.format(inCalendar(ms))
-/** Of a day: `14:03:59`. */
+/** The time of day: `14:03:59`. */
 export const clockText = (ms: number): string => clocks.format(inCalendar(ms))
 export const timeText = (ms: number): string => times.format(inCalendar(ms))
 
@@ -26,14 +26,14 @@ const units = [
   ['second', 1000],
 ] as const
 
-/** In the largest unit that fits: `3 days`. Below a second `no time`. */
+/** In the largest unit that fits: `3 days`. Less than a second is `a moment`. */
 export function spanText(ms: number): string {
   const [name, size] = units.find(([, size]) => Math.abs(ms) >= size) ?? ['second', 1000]
   const count = Math.floor(Math.abs(ms) / size)
   return count === 0 ? 'a moment' : countOfText(count, name)
 }
 
-/** Of a stage of a command: `0.42 ms`, `12 ms`, `1.3 s`. */
+/** A latency: `0.42 ms`, `12 ms`, `1.3 s`. */
 export function durationText(seconds: number): string {
   if (seconds >= 1) return `${digits(seconds)} s`
   return `${digits(seconds * 1000)} ms`
@@ -49,7 +49,7 @@ export function bytesText(bytes: number): string {
 }
 
 /**
- * Short names for addresses: what tells them apart.
+ * Shortens addresses to the part in which they differ.
  * @param addresses - `https://host:port` each.
  */
 export function nodeNames(addresses: readonly string[]): ReadonlyMap<string, string> {
@@ -67,7 +67,7 @@ export function nodeNames(addresses: readonly string[]): ReadonlyMap<string, str
 /** `.example.org` of `a.example.org` and `b.example.org`; empty if a host has no name of its own. */
 function commonDomain(hosts: readonly string[]): string {
   const [first = ''] = hosts
-  // Addresses have no domain.
+  // IP addresses have no domain.
   if (hosts.some((host) => /^[\d.]+$|^\[/.test(host))) return ''
   for (let at = first.indexOf('.'); at !== -1; at = first.indexOf('.', at + 1)) {
     const domain = first.slice(at)

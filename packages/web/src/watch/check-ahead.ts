@@ -1,8 +1,8 @@
 /**
- * Checks the keys and signatures of a log one by one, with pauses in which the page is usable. Good ones are remembered. So the
- * proof, which comes without a pause, takes little time.
+ * Verifies the keys and signatures of a log one by one, and yields in between so that the page stays responsive. Valid
+ * ones are cached, so the registry proof, which runs without yielding, is fast afterwards.
  *
- * Nothing is decided here: what is wrong, the proof says.
+ * This only warms the cache. The registry proof reports any failure.
  */
 import { CipherlogError, decode, encode } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
@@ -16,10 +16,10 @@ import {
 } from '@cipherlog/format'
 import { Registry } from '@cipherlog/registry'
 
-/** The page is busy for about so long at a time. One signature may take longer. */
+/** The approximate time between two yields. One signature may take longer. */
 const workingMs = 10
 
-/** The genesis in a policy chain. */
+/** Checks the genesis of a policy chain. */
 export function checkGenesisAhead(policyChain: Uint8Array): Promise<void> {
   return inSteps(function* () {
     const [bytes, possessions] = decode(signedGenesis, decode(policyChainCodec, policyChain)[0])
@@ -58,7 +58,7 @@ async function inSteps(steps: () => Iterable<unknown>): Promise<void> {
   try {
     for (const _step of steps()) {
       if (performance.now() - start < workingMs) continue
-      await aTask()
+      await nextTask()
       start = performance.now()
     }
   } catch (error) {
@@ -66,8 +66,8 @@ async function inSteps(steps: () => Iterable<unknown>): Promise<void> {
   }
 }
 
-/** Lets the page do what waits. A timer would take a second in a tab that nobody sees. */
-function aTask(): Promise<void> {
+/** Yields to the event loop. Browsers delay a timer by a second in background tabs. */
+function nextTask(): Promise<void> {
   const { port1, port2 } = new MessageChannel()
   return new Promise((resolve) => {
     port2.onmessage = () => {

@@ -1,31 +1,30 @@
 /**
- * Looks at all nodes of a cluster again and again, each for itself. What a node says about itself is shown as its word;
- * what it has published is verified.
+ * Polls each node of a cluster independently. A node's status is shown as its claim; its checkpoints are verified.
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { type Peer, type StatusResponse } from '@cipherlog/api'
 import { type VerifiedCheckpoint } from '@cipherlog/registry'
-import { hasGroups, lookAtGroup, readGroups, unaskedGroup, type ReadGroups, type WatchedGroup } from './groups.ts'
+import { hasGroups, pollGroup, readGroups, unaskedGroup, type ReadGroups, type WatchedGroup } from './groups.ts'
 import { Load } from './load.ts'
 import { LogEndReader, type LogEnds, type LogSource } from './log-ends.ts'
 import { NodeClient, originOf, type Finding } from './node-client.ts'
 import { parseMetrics, type Samples } from './metrics-text.ts'
 import { type RootProof } from './root-proof.ts'
 
-/** Between two looks at a node. Many nodes share the time. */
-const lookingMs = 2_000
-const lookingMsPerNode = 100
-/** Looks at each node between two points of the curve of commands. */
-const countingLooks = 2
-/** Between two looks at the newest records. */
+/** The time between two polls of a node. It grows with the number of nodes. */
+const pollMs = 2_000
+const pollMsPerNode = 100
+/** The number of polls between two samples of the command rate. */
+const pollsPerSample = 2
+/** The time between two reads of the newest records. */
 const readingMs = 4_000
-/** As long as no node has answered. */
+/** The retry interval until the first node answers. */
 const soonMs = 250
-/** Between two looks at the groups. */
+/** The time between two polls of the groups. */
 const groupsMs = 10_000
 /** A cluster has at most 256 nodes. */
 const nodesMax = 256
-/** As many groups are asked at one look. The next look goes on with the others. */
+/** The number of groups in one poll. The next poll continues with the others. */
 const askedGroupsMax = 64
 
 const nothingRead: LogEnds = { newest: [], rejecting: [], leaves: 0 }
@@ -40,32 +39,35 @@ const wantedSeries: ReadonlySet<string> = new Set(
   ].map((name) => `cipherlog_${name}`),
 )
 
-/** What a node has published, or why it is not believed. */
+/** The verified checkpoint of a node, or the reason why verification failed. */
 export type Checked = { readonly checkpoint: VerifiedCheckpoint } | { readonly problem: CipherlogError }
 
 export interface WatchedNode {
   readonly client: NodeClient
   /** `waiting` before the first answer or failure; `silent`: this browser gets no answer. */
   readonly answer: 'waiting' | 'here' | 'silent'
-  /** The last one, also of a node that is silent now. */
+  /** The last status, which is kept when the node becomes unreachable. */
   readonly status: StatusResponse | undefined
   /** By the clock of this browser, milliseconds. */
   readonly answeredAt: number | undefined
-  /** The last that could be told. */
+  /** The last conclusive result of verification. */
   readonly checked: Checked | undefined
-  /** Since when its newest checkpoint can be neither verified nor refuted, because files or answers do not come. Milliseconds. */
+  /**
+   * The time in milliseconds since which its newest checkpoint could be neither verified nor refuted, because requests
+   * fail.
+   */
   readonly uncheckedSince?: number | undefined
   readonly findings: readonly Finding[]
   readonly metrics: Samples
 }
 
-/** What is known of a node's checkpoint after a look that may have failed. */
+/** Updates the verification state of a node after a poll that may have failed. */
 export function checkedAfter(
   { checked, uncheckedSince }: Pick<WatchedNode, 'checked' | 'uncheckedSince'>,
-  look: PromiseSettledResult<Checked | undefined>,
+  poll: PromiseSettledResult<Checked | undefined>,
   now: number,
 ): Pick<WatchedNode, 'checked' | 'uncheckedSince'> {
-  if (look.status === 'fulfilled') return { checked: look.value, uncheckedSince: undefined }
+  if (poll.status === 'fulfilled') return { checked: poll.value, uncheckedSince: undefined }
   return { checked, uncheckedSince: uncheckedSince ?? now }
 }
 
@@ -85,7 +87,7 @@ export function hasLeft(node: WatchedNode, nodes: readonly WatchedNode[]): boole
 }
 
 export interface ClusterWatchOptions {
-  /** The node that is asked first: the others are those that it names. */
+  /** The first node to contact. The others are discovered from its list of peers. */
   readonly home: string
   /** Verifies what nodes publish. Called when the first node has answered. */
   readonly proofFor: (status: StatusResponse) => RootProof
@@ -94,14 +96,14 @@ export interface ClusterWatchOptions {
 
 export class ClusterWatch {
   readonly #options: ClusterWatchOptions
-  /** By address. The node that is asked first is known by the address of the page, whatever it calls itself. */
+  /** By address. The first node is stored under the address of the page, even if it reports another. */
   readonly #nodes = new Map<string, WatchedNode>()
   readonly load = new Load()
   #proof: RootProof | undefined
   #groups: readonly WatchedGroup[] = []
   /** The newest list of groups. */
   #list: ReadGroups | undefined
-  /** How many were asked, over all looks. */
+  /** The total of groups polled so far, which selects the groups of the next poll. */
   #askedGroups = 0
   #ends: LogEnds = nothingRead
 
@@ -143,13 +145,13 @@ export class ClusterWatch {
 
   start(): void {
     this.#add(this.#options.home)
-    void this.#keepLookingAtGroups()
+    void this.#keepPollingGroups()
     void this.#keepCounting()
     void this.#keepReading()
   }
 
-  /** After another trust policy was pinned: nothing counts as proven until it is proven under that one. */
-  proveAnew(): void {
+  /** Discards all verified state. Call it after another trust policy was pinned. */
+  resetProof(): void {
     this.#proof = undefined
     this.#groups = []
     this.#list = undefined
@@ -158,8 +160,8 @@ export class ClusterWatch {
     for (const [address, node] of this.#nodes) this.#nodes.set(address, { ...node, ...nothing })
   }
 
-  get #lookingMs(): number {
-    return Math.max(lookingMs, lookingMsPerNode * this.#nodes.size)
+  get #pollMs(): number {
+    return Math.max(pollMs, pollMsPerNode * this.#nodes.size)
   }
 
   #add(address: string): void {
@@ -167,12 +169,12 @@ export class ClusterWatch {
     const client = new NodeClient(address)
     const nothing = { status: undefined, answeredAt: undefined, checked: undefined, findings: [], metrics: new Map() }
     this.#nodes.set(address, { client, answer: 'waiting', ...nothing })
-    void this.#keepLooking(client)
+    void this.#keepPolling(client)
   }
 
-  async #keepLooking(client: NodeClient): Promise<void> {
+  async #keepPolling(client: NodeClient): Promise<void> {
     for (;;) {
-      const seen = await this.#look(client)
+      const seen = await this.#poll(client)
       const node = { ...this.#nodes.get(client.address)!, ...seen }
       this.#nodes.set(client.address, node)
       // Nodes of groups are named by the directory.
@@ -181,19 +183,19 @@ export class ClusterWatch {
       if (isOver) this.#nodes.delete(client.address)
       this.#options.onChange()
       if (isOver) return
-      await pause(this.#lookingMs)
+      await pause(this.#pollMs)
     }
   }
 
-  async #look(client: NodeClient): Promise<Partial<WatchedNode>> {
+  async #poll(client: NodeClient): Promise<Partial<WatchedNode>> {
     let status: StatusResponse
     try {
       status = await client.status()
     } catch {
-      // A browser tells a page neither that it refuses a certificate nor that nobody listens. The other nodes know more.
+      // A browser does not reveal whether the certificate or the connection was refused. The other nodes know more.
       return { answer: 'silent', uncheckedSince: undefined }
     }
-    this.#meet(status)
+    this.#addPeers(status)
     const [checked, findings, metrics] = await Promise.allSettled([
       this.#check(client, status),
       client.findings(),
@@ -202,17 +204,17 @@ export class ClusterWatch {
     return {
       ...{ answer: 'here', status, answeredAt: Date.now() },
       ...checkedAfter(this.#nodes.get(client.address)!, checked, Date.now()),
-      // Without an answer the last one stays.
+      // If a request failed, its previous result is kept.
       ...(findings.status === 'fulfilled' ? { findings: findings.value ?? [] } : {}),
       ...(metrics.status === 'fulfilled' ? { metrics: parseMetrics(metrics.value, wantedSeries) } : {}),
     }
   }
 
-  /** Undefined if another trust policy was pinned meanwhile: nothing is known under that one. */
+  /** Returns undefined if another trust policy was pinned meanwhile, because the result does not apply to it. */
   async #check(client: NodeClient, status: StatusResponse): Promise<Checked | undefined> {
     let proof: RootProof | undefined
     try {
-      // Throws if the node names a cluster that cannot be.
+      // Throws if the node reports a malformed cluster id.
       proof = this.#proof ??= this.#options.proofFor(status)
       const checkpoint = await proof.check(client)
       return proof === this.#proof ? { checkpoint } : undefined
@@ -222,8 +224,8 @@ export class ClusterWatch {
     }
   }
 
-  /** The others that a node names. */
-  #meet({ peerId, peers }: StatusResponse): void {
+  /** Adds the peers that a node reports. */
+  #addPeers({ peerId, peers }: StatusResponse): void {
     const known = new Set(this.nodes.map(({ status }) => status?.peerId))
     for (const peer of peers) {
       if (peer.peerId !== peerId && !known.has(peer.peerId)) this.#addNamed(peer.apiAddress)
@@ -243,9 +245,9 @@ export class ClusterWatch {
         at: at!,
         metrics,
       }))
-      if (counting.length > 0) this.load.note(counting, Date.now())
+      if (counting.length > 0) this.load.record(counting, Date.now())
       // Each node has been asked again by then.
-      await pause(counting.length > 0 ? countingLooks * this.#lookingMs : soonMs)
+      await pause(counting.length > 0 ? pollsPerSample * this.#pollMs : soonMs)
     }
   }
 
@@ -259,13 +261,13 @@ export class ClusterWatch {
         if (proof === this.#proof) this.#ends = ends
         this.#options.onChange()
       } catch {
-        // A node has gone, or its files. Another one is asked in the next round.
+        // The node or its files are gone. The next round asks another node.
       }
       await pause(sources.length > 0 ? readingMs : soonMs)
     }
   }
 
-  /** For each log that has data a node that has all of it. */
+  /** Picks, for each log with data, a node that has all its records. */
   #logSources(): LogSource[] {
     const here = this.nodes.filter(({ answer }) => answer === 'here')
     if (this.#groups.length > 0) {
@@ -281,15 +283,15 @@ export class ClusterWatch {
     return node === undefined ? [] : [{ node, checkpoint }]
   }
 
-  async #keepLookingAtGroups(): Promise<void> {
+  async #keepPollingGroups(): Promise<void> {
     for (;;) {
       const proven = this.#proof?.proven
-      if (proven !== undefined && hasGroups(proven.batchRecord)) await this.#lookAtGroups()
-      await pause(proven === undefined ? lookingMs : groupsMs)
+      if (proven !== undefined && hasGroups(proven.batchRecord)) await this.#pollGroups()
+      await pause(proven === undefined ? pollMs : groupsMs)
     }
   }
 
-  async #lookAtGroups(): Promise<void> {
+  async #pollGroups(): Promise<void> {
     const proof = this.#proof!
     const { policy } = proof.proven!
     const here = this.nodes.filter(({ answer }) => answer === 'here')
@@ -302,11 +304,11 @@ export class ClusterWatch {
     const groups = await Promise.all(
       serving.map(async (entry, i) => {
         const before = known.get(toHex(entry.group))
-        const place = (i - (this.#askedGroups % serving.length) + serving.length) % serving.length
-        if (place >= askedGroupsMax) return { ...(before ?? unaskedGroup(entry)), entry }
+        const offset = (i - (this.#askedGroups % serving.length) + serving.length) % serving.length
+        if (offset >= askedGroupsMax) return { ...(before ?? unaskedGroup(entry)), entry }
         const ids = entry.members.members.map(({ peerId }) => toHex(peerId))
         const members = new Map(ids.flatMap((id) => (clients.has(id) ? [[id, clients.get(id)!] as const] : [])))
-        return lookAtGroup({ entry, members, policy, trees: proof.trees, before, now: Date.now() })
+        return pollGroup({ entry, members, policy, trees: proof.trees, before, now: Date.now() })
       }),
     )
     // Another trust policy may have been pinned meanwhile.
@@ -317,7 +319,7 @@ export class ClusterWatch {
     this.#options.onChange()
   }
 
-  /** The list of the first node that has one which holds; undefined if it is older than the last, or there is none. */
+  /** Returns the first list of groups that verifies and is not older than the current one, or undefined. */
   async #readGroups({ proven, trees }: RootProof, here: readonly WatchedNode[]): Promise<ReadGroups | undefined> {
     for (const { client } of here) {
       try {
@@ -338,7 +340,7 @@ export class ClusterWatch {
 const sizeOf = (checked: Checked | undefined): number =>
   checked !== undefined && 'checkpoint' in checked ? checked.checkpoint.size : 0
 
-/** Waits, and then until somebody can see the page. */
+/** Waits for `ms`, and then until the page is visible. */
 async function pause(ms: number): Promise<void> {
   await new Promise((resolve) => setTimeout(resolve, ms))
   while (document.hidden) {

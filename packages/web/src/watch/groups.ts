@@ -1,7 +1,7 @@
 /**
- * The groups of a cluster with many logs. Which groups there are, what they serve and who is in them is verified under a
- * checkpoint of the root log (docs/reference/formats/group-directory.md). Who leads a group is the word of its members. What each member has
- * published is verified, and must be part of one history.
+ * Polls the groups of a cluster with many logs. The groups, their ranges and their members are verified against a
+ * checkpoint of the root log (docs/reference/formats/group-directory.md). The leader of a group is only a claim of its
+ * members. Each member's checkpoint is verified, and all must belong to one history.
  */
 import { CipherlogError, decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import {
@@ -24,24 +24,24 @@ export interface WatchedGroup {
   readonly entry: GroupEntry
   /** Peer id, as most members say; undefined if none leads, and if no member answers. */
   readonly leaderId: string | undefined
-  /** The largest that a member shows. */
+  /** The largest verified checkpoint of any member. */
   readonly checkpoint: VerifiedCheckpoint | undefined
   /** Records that an earlier visit has verified; 0 if there was none. */
   readonly sizeBefore: number
-  /** Members whose checkpoint is not believed, by peer id. */
+  /** Members whose checkpoint failed verification, by peer id. */
   readonly problems: ReadonlyMap<string, CipherlogError>
-  /** Members that answer and whose checkpoint cannot be verified for want of files, by peer id: since when, in milliseconds. */
+  /** By peer id, the time in milliseconds since which a reachable member has not delivered the files for its checkpoint. */
   readonly uncheckedSince: ReadonlyMap<string, number>
 }
 
 export interface ReadGroups {
-  /** Those that serve data, in order of their ranges. */
+  /** The groups that serve data, in order of their ranges. */
   readonly serving: readonly GroupEntry[]
-  /** By hex of the peer id, as a node says. */
+  /** API addresses by peer id in hex. They are not verified. */
   readonly addresses: ReadonlyMap<string, string>
-  /** The one of the root log under which the list holds. */
+  /** The checkpoint of the root log that proves the list. */
   readonly checkpoint: VerifiedCheckpoint
-  /** It, as it was signed. */
+  /** The signed note of that checkpoint. */
   readonly note: string
 }
 
@@ -60,7 +60,7 @@ export async function readGroups(node: Pick<NodeClient, 'groups'>, policy: Polic
   const range = new CompactRange()
   for (const entry of encoded) range.append(leafHash(entry))
   if (!hasGroups(record) || !equalBytes(range.root(), record.stateRoot![1])) {
-    throw new VerificationError('ERR_VERIFY_GROUP', 'The list of groups is another one than the root log names.')
+    throw new VerificationError('ERR_VERIFY_GROUP', 'The list of groups does not match the root log.')
   }
   const serving = encoded.map((entry) => decode(groupEntry, entry)).filter(({ successors }) => successors === undefined)
   return {
@@ -70,10 +70,10 @@ export async function readGroups(node: Pick<NodeClient, 'groups'>, policy: Polic
   }
 }
 
-/** What is asked of a member. */
+/** The calls that are made to a member. */
 export type GroupMember = Pick<NodeClient, 'status' | 'checkpoint' | 'trailFile'>
 
-/** What is known of a group before a member is asked. */
+/** The state of a group before its first poll. */
 export function unaskedGroup(entry: GroupEntry): WatchedGroup {
   const nothing = { leaderId: undefined, checkpoint: undefined, sizeBefore: 0 }
   return { id: toHex(entry.group), entry, ...nothing, problems: new Map(), uncheckedSince: new Map() }
@@ -81,25 +81,18 @@ export function unaskedGroup(entry: GroupEntry): WatchedGroup {
 
 export interface GroupQuestion {
   readonly entry: GroupEntry
-  /** Those that answer, by peer id. */
+  /** The reachable members, by peer id. */
   readonly members: ReadonlyMap<string, GroupMember>
   readonly policy: PolicyView
   /** The trees of all members are compared with each other, and with those from before. */
   readonly trees: SeenTrees
-  /** The last look. */
+  /** The result of the previous poll. */
   readonly before?: WatchedGroup | undefined
   readonly now: number
 }
 
 /** Asks all members of a group, because each may show another history. */
-export async function lookAtGroup({
-  entry,
-  members,
-  policy,
-  trees,
-  before,
-  now,
-}: GroupQuestion): Promise<WatchedGroup> {
+export async function pollGroup({ entry, members, policy, trees, before, now }: GroupQuestion): Promise<WatchedGroup> {
   const id = toHex(entry.group)
   const sizeBefore = trees.sizeBefore(originOfGroup(policy, entry))
   const said: Said[] = []
@@ -111,7 +104,7 @@ export async function lookAtGroup({
       try {
         said.push(await member.status(id))
       } catch {
-        // It is silent, or takes no part in the group any more.
+        // The node is unreachable, or has left the group.
         return
       }
       try {

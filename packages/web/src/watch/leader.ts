@@ -1,11 +1,12 @@
-/** Who leads a log, and how far it is, as its nodes say. No single node is believed, whatever numbers it names. */
+/** Derives the leader and the progress of a log from the claims of its nodes. No single node can decide the result. */
 import { type StatusResponse } from '@cipherlog/api'
 
 /** What one node says. */
 export type Said = Pick<StatusResponse, 'term' | 'leaderId'>
 
 /**
- * Whom most nodes name, of those that know the newest term that most have reached.
+ * Finds the leader that most nodes report. Only nodes in the newest term that a majority has reached, or in a later one,
+ * count.
  * @returns peer ids; several if the nodes disagree, none if nobody leads.
  */
 export function leadersOf(said: readonly Said[]): string[] {
@@ -19,7 +20,7 @@ export function leadersOf(said: readonly Said[]): string[] {
   return [...counts].flatMap(([leader, count]) => (count === most ? [leader] : []))
 }
 
-/** The highest number that so many of them have reached; 0 if there are fewer. */
+/** The highest value that at least `count` of the numbers reach, or 0 if there are fewer numbers. */
 export function reachedBy(count: number, numbers: readonly bigint[]): bigint {
   return numbers.toSorted((a, b) => (a === b ? 0 : a > b ? -1 : 1))[count - 1] ?? 0n
 }

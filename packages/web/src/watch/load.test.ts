@@ -17,24 +17,24 @@ cipherlog_stage_duration_seconds_bucket{le="+Inf",stage="applied"} ${count}`,
 
 test('counts a command once, though every replica applies it, and knows when each node was asked', () => {
   const load = new Load()
-  load.note([nodeWith('a', 0, 100), nodeWith('b', 500, 100)], 1_000)
-  load.note([nodeWith('a', 4_000, 180), nodeWith('b', 4_500, 180)], 5_000)
+  load.record([nodeWith('a', 0, 100), nodeWith('b', 500, 100)], 1_000)
+  load.record([nodeWith('a', 4_000, 180), nodeWith('b', 4_500, 180)], 5_000)
   expect(load.rates(2)).toEqual([{ at: 5_000, perSecond: 20 }])
 })
 
 test('a node that has started anew does not count backwards', () => {
   const load = new Load()
-  load.note([nodeWith('a', 0, 100)], 0)
-  load.note([nodeWith('a', 4_000, 3)], 4_000)
+  load.record([nodeWith('a', 0, 100)], 0)
+  load.record([nodeWith('a', 4_000, 3)], 4_000)
   expect(load.rates(1)).toEqual([{ at: 4_000, perSecond: 0 }])
 })
 
 test('times stages over the last minute, and over all time if nothing came in it', () => {
   const load = new Load()
-  load.note([nodeWith('a', 0, 100)], 0)
-  load.note([nodeWith('a', 30_000, 110)], 30_000)
+  load.record([nodeWith('a', 0, 100)], 0)
+  load.record([nodeWith('a', 30_000, 110)], 30_000)
   expect(load.stageTimes()).toMatchObject({ isRecent: true, count: 10 })
   expect(load.stageTimes().stages.get('applied')).toEqual({ typical: 0.001, slow: 0.0019 })
-  load.note([nodeWith('a', 99_000, 110)], 99_000)
+  load.record([nodeWith('a', 99_000, 110)], 99_000)
   expect(load.stageTimes()).toMatchObject({ isRecent: false, count: 110 })
 })

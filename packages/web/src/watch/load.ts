@@ -1,23 +1,23 @@
 /**
- * What the cluster has to do, from the counters of all nodes: commands a second over the last minutes, and how long commands
- * take to each stage.
+ * Derives the load of the cluster from the metrics of all nodes: commands per second over the last minutes, and the
+ * latency of each stage.
  */
 import { countOf, histograms, quantile, since, type Buckets, type Samples } from './metrics-text.ts'
 
-/** Over which stages are timed and the present rate is taken. */
+/** The window over which latencies are computed. */
 const windowMs = 60_000
-/** Of the curve. */
+/** How long samples are kept for the sparkline. */
 const keptMs = 300_000
 const family = 'cipherlog_stage_duration_seconds'
 
-/** Seconds: the median, and what one in twenty exceeds. */
+/** The median and the 95th percentile, in seconds. */
 export interface StageTime {
   readonly typical: number
   readonly slow: number
 }
 
 export interface StageTimes {
-  /** Whether these are of the last minute; else of all time since the nodes have started. */
+  /** True if the times cover the last minute, false if they cover the time since the nodes started. */
   readonly isRecent: boolean
   /** Bundles of commands that are counted. */
   readonly count: number
@@ -25,7 +25,7 @@ export interface StageTimes {
   readonly stages: ReadonlyMap<string, StageTime>
 }
 
-/** Commands a second up to a time, in milliseconds. */
+/** Commands per second in the interval that ends at `at`, in milliseconds. */
 export interface Rate {
   readonly at: number
   readonly perSecond: number
@@ -34,12 +34,12 @@ export interface Rate {
 /** The counters of a node. */
 export interface CountingNode {
   readonly address: string
-  /** When it gave them, milliseconds. */
+  /** When the metrics were fetched, in milliseconds. */
   readonly at: number
   readonly metrics: Samples
 }
 
-interface Look {
+interface Sample {
   readonly at: number
   /** By address: commands that the node had applied at a time. */
   readonly applied: ReadonlyMap<string, { readonly at: number; readonly count: number }>
@@ -48,10 +48,10 @@ interface Look {
 }
 
 export class Load {
-  #looks: readonly Look[] = []
+  #samples: readonly Sample[] = []
 
   /** @param now - milliseconds, later than before. */
-  note(nodes: readonly CountingNode[], now: number): void {
+  record(nodes: readonly CountingNode[], now: number): void {
     const applied = new Map<string, { at: number; count: number }>()
     const stages = new Map<string, Buckets>()
     for (const { address, at, metrics } of nodes) {
@@ -59,32 +59,32 @@ export class Load {
       if (count !== undefined) applied.set(address, { at, count })
       for (const [stage, buckets] of histograms(metrics, family, 'stage')) stages.set(`${stage} ${address}`, buckets)
     }
-    const kept = this.#looks.filter(({ at }) => at > now - keptMs)
-    this.#looks = [...kept, { at: now, applied, stages }]
+    const kept = this.#samples.filter(({ at }) => at > now - keptMs)
+    this.#samples = [...kept, { at: now, applied, stages }]
   }
 
   /**
-   * Commands a second, the oldest first.
+   * Commands per second, oldest first.
    * @param replicas - how many nodes apply each command.
    */
   rates(replicas: number): Rate[] {
-    return this.#looks.slice(1).map((look, i) => {
-      const before = this.#looks[i]!
+    return this.#samples.slice(1).map((sample, i) => {
+      const before = this.#samples[i]!
       let perMs = 0
-      for (const [address, { at, count }] of look.applied) {
+      for (const [address, { at, count }] of sample.applied) {
         const earlier = before.applied.get(address)
-        // A node that has started anew counts from 0.
+        // A node that has restarted counts from 0.
         if (earlier !== undefined && earlier.at < at) perMs += Math.max(0, count - earlier.count) / (at - earlier.at)
       }
-      return { at: look.at, perSecond: (perMs / replicas) * 1000 }
+      return { at: sample.at, perSecond: (perMs / replicas) * 1000 }
     })
   }
 
-  /** Medians over the last minute; if no command came in that time, over all since the nodes have started. */
+  /** Latencies of the last minute or, if it had no commands, of the time since the nodes started. */
   stageTimes(): StageTimes {
-    const newest = this.#looks.at(-1)
+    const newest = this.#samples.at(-1)
     if (newest === undefined) return { isRecent: false, count: 0, stages: new Map() }
-    const first = this.#looks.find(({ at }) => at >= newest.at - windowMs)!
+    const first = this.#samples.find(({ at }) => at >= newest.at - windowMs)!
     const recent = timesIn(newest.stages, first.stages)
     return recent.count > 0 ? { isRecent: true, ...recent } : { isRecent: false, ...timesIn(newest.stages, new Map()) }
   }

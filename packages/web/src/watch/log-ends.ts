@@ -1,6 +1,6 @@
 /**
- * The newest bundles of all logs, and which of their commands were rejected. Verdicts stand in the leaves of a tree: all
- * leaves that were looked at are proven to be in a checkpoint that this browser has verified.
+ * Reads the newest bundles of all logs, and finds their rejected commands. Verdicts are stored in the leaves, and every
+ * leaf that is read is proven against a checkpoint that this browser has verified.
  */
 import { CipherlogError, concatBytes, decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
@@ -18,12 +18,12 @@ import {
 import { type VerifiedCheckpoint } from '@cipherlog/registry'
 import { type NodeClient } from './node-client.ts'
 
-/** Files of 256 leaves that are looked at in each log. */
+/** Files of 256 leaves that are read from each log. */
 const filesMax = 2
 const newestMax = 8
 const rejectingMax = 50
 
-/** Whom to ask about a log. */
+/** The node from which a log is read. */
 export interface LogSource {
   readonly node: Pick<NodeClient, 'trailFile' | 'leaf'>
   readonly checkpoint: VerifiedCheckpoint
@@ -50,19 +50,19 @@ export interface ShownCommand {
 /** Each list begins with the newest. */
 export interface LogEnds {
   readonly newest: readonly ShownBundle[]
-  /** Those with a rejected command. */
+  /** The bundles with a rejected command. */
   readonly rejecting: readonly ShownBundle[]
-  /** How many leaves were looked at. */
+  /** How many leaves were read. */
   readonly leaves: number
-  /** Why a node was not believed. */
+  /** Why the data of a node failed verification. */
   readonly problem?: string
 }
 
 export class LogEndReader {
-  /** Proven before, by position. */
+  /** Bundles that are already verified, by position. */
   #opened = new Map<string, ShownBundle>()
 
-  /** @throws what fetching throws: the caller asks again later. */
+  /** @throws any error of fetching. The caller retries later. */
   async read(sources: readonly LogSource[]): Promise<LogEnds> {
     const opened = new Map<string, ShownBundle>()
     const ends: LogEnds[] = []
@@ -121,7 +121,7 @@ function joined(ends: readonly LogEnds[]): LogEnds {
 const kindOf = (bytes: Uint8Array): number | undefined => (bytes[1] === 1 ? bytes[2] : undefined)
 
 /**
- * Also of records that are not shown: a rejected command must not be hidden.
+ * Verifies all records of a tile, including those that are not shown, so that a node cannot hide a rejected command.
  * @param first - leaf of the first record, at which a tile begins. The records are all that the tile has.
  * @throws VerificationError if these are not the records of the checkpoint.
  */
@@ -143,12 +143,15 @@ interface FoundLeaf {
   readonly position: string
 }
 
-/** @throws VerificationError if the node gives another bundle than the log has. */
+/** @throws VerificationError if the node returns a bundle that does not match the log. */
 async function openBundle({ node, group }: LogSource, { leaf, record, position }: FoundLeaf): Promise<ShownBundle> {
   const signed = await node.leaf(leaf, group)
   const { client, logTime, digest, verdicts: all } = record
   if (!equalBytes(sha256(signed), digest)) {
-    throw new VerificationError('ERR_VERIFY_INCLUSION', `A node gives another bundle for ${position} than the log has.`)
+    throw new VerificationError(
+      'ERR_VERIFY_INCLUSION',
+      `A node returned a bundle for ${position} that does not match the log.`,
+    )
   }
   const { heads } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
   const commands = heads.map(({ namespace, op: operation }, i) => ({ namespace, operation, verdict: all![i]! }))

@@ -1,4 +1,4 @@
-/** Reads the text format of Prometheus, as far as nodes write it. */
+/** Parses the subset of the Prometheus text format that nodes write. */
 
 /** Values by the labels of a series, written as in the text: `stage="applied",le="0.1"`. */
 export type Samples = ReadonlyMap<string, ReadonlyMap<string, number>>
@@ -21,7 +21,7 @@ export function labelOf(labels: string, name: string): string | undefined {
   return new RegExp(`(?:^|,)${name}="([^"]*)"`).exec(labels)?.[1]
 }
 
-/** Counts of a histogram by upper bound, each with those of the bounds below. */
+/** The cumulative counts of a histogram, by upper bound. */
 export type Buckets = ReadonlyMap<number, number>
 
 /** The histograms of a family by the value of one label. */
@@ -37,7 +37,7 @@ export function histograms(samples: Samples, name: string, label: string): Reado
   return found
 }
 
-/** What a histogram has counted since an earlier look. A node that has started anew counts from 0. */
+/** What a histogram has counted since an earlier sample. A node that has restarted counts from 0. */
 export function since(before: Buckets | undefined, after: Buckets): Buckets {
   if (before === undefined || countOf(after) < countOf(before)) return after
   return new Map([...after].map(([bound, count]) => [bound, count - (before.get(bound) ?? 0)]))
@@ -45,7 +45,7 @@ export function since(before: Buckets | undefined, after: Buckets): Buckets {
 
 export const countOf = (buckets: Buckets): number => Math.max(0, ...buckets.values())
 
-/** The value below which a share of all lie, by a straight line within its bucket; undefined if there are none. */
+/** Estimates a quantile by linear interpolation within its bucket. Undefined if the histogram is empty. */
 export function quantile(buckets: Buckets, share: number): number | undefined {
   const wanted = countOf(buckets) * share
   if (wanted === 0) return undefined

@@ -1,4 +1,4 @@
-/** What the page asks one node: the API, the trail, findings and metrics. No answer is believed before it is verified. */
+/** The page's client for one node: API, trail, findings and metrics. The caller must verify the responses. */
 import { createClient, type Client } from '@connectrpc/connect'
 import { createConnectTransport } from '@connectrpc/connect-web'
 import {
@@ -16,7 +16,7 @@ const textBytesMax = 4_194_304
 /** Nodes keep answers of the API below 10 MiB. */
 const messageBytesMax = 16_777_216
 
-/** Something that a node says is wrong, as `GET /findings` has it. */
+/** A problem that a node reports at `GET /findings`. */
 export interface Finding {
   readonly code: string
   readonly severity: 'critical' | 'warning' | 'info'
@@ -25,13 +25,13 @@ export interface Finding {
   /** Milliseconds since the Unix epoch, by the clock of the node. */
   readonly since: number
   readonly says: string
-  /** Missing if it passes by itself. */
+  /** Absent if no action is needed. */
   readonly action?: string | undefined
   /** Signed notes, where there are some. */
   readonly evidence?: readonly string[]
 }
 
-/** `https://host:port` of an address; undefined if it is of no web server, such as `host:7443`. */
+/** `https://host:port` of an address; undefined if it is not an HTTP URL, such as `host:7443`. */
 export function originOf(address: string): string | undefined {
   if (!URL.canParse(address)) return undefined
   const { origin, protocol } = new URL(address)
@@ -45,7 +45,7 @@ export class NodeClient {
 
   constructor(address: string) {
     this.address = address
-    // GET needs no permission of its own from the node (CORS), so each question is one request.
+    // A GET needs no CORS preflight, so each call is one request.
     const transport = createConnectTransport({
       ...{ baseUrl: address, useBinaryFormat: true, useHttpGet: true },
       fetch: async (input, init) => boundedAnswer(await fetch(input, init), messageBytesMax),
@@ -53,7 +53,7 @@ export class NodeClient {
     this.#api = createClient(CipherlogService, transport)
   }
 
-  /** @param group - of whose log; default: the root log. */
+  /** @param group - selects the log; default: the root log. */
   status(group?: string): Promise<StatusResponse> {
     return this.#api.status({}, optionsFor(group))
   }
@@ -70,7 +70,7 @@ export class NodeClient {
     return signed
   }
 
-  /** @param witnessed - under such a checkpoint. */
+  /** @param witnessed - use the newest checkpoint that outside witnesses have signed. */
   async groups(witnessed = false): Promise<PublishedGroups> {
     const options = optionsFor(undefined, witnessed)
     const { checkpoint, lastLeaf, proof, entries, nodes } = await this.#api.getGroups({}, options)
@@ -125,8 +125,8 @@ async function bodyOf(response: Response): Promise<ArrayBuffer> {
 }
 
 /**
- * Leaves out what has another form, because a node may be newer than this page. Also leaves out what only the page itself may
- * say: links, and codes to which it offers a remedy.
+ * Skips findings of an unknown shape, because a node may be newer than this page. Also drops what only the page itself may
+ * set: links, and the codes for which it offers a remedy.
  */
 export function readFindings(answer: unknown): Finding[] {
   const { findings } = answer as { readonly findings?: unknown }

@@ -1,6 +1,6 @@
 /**
- * What this browser has proven about the root log: registry and newest checkpoint, from the pinned genesis on. Each tree that is
- * accepted is part of one history ({@link SeenTrees}).
+ * Verifies the registry and the newest checkpoint of the root log, starting from the pinned genesis. All accepted trees
+ * belong to one history ({@link SeenTrees}).
  */
 import { CipherlogError, decode, equalBytes, PolicyError, Semaphore } from '@cipherlog/core'
 import { type PublishedCheckpoint } from '@cipherlog/api'
@@ -21,13 +21,13 @@ import { SeenTrees } from './seen-trees.ts'
 
 /** With BFV keys an event has a megabyte. */
 const eventsPerAnswerMax = 32
-/** Of all key events together, which stay in memory. */
+/** Limits the total size of the key events, which stay in memory. */
 const eventsBytesMax = 268_435_456
 
-/** How long the tools of operators let an event be applied. */
+/** The time for which the operator tools make a key event valid. */
 const eventMsMax = 600_000
 
-/** What is asked of a node here. */
+/** The calls that are made to a node. */
 export type ProofSource = Pick<NodeClient, 'checkpoint' | 'keyEvents' | 'trailFile'>
 
 export interface Proven {
@@ -42,13 +42,13 @@ export interface Proven {
 
 export class RootProof {
   readonly #policy: TrustPolicy
-  /** Of groups too. */
+  /** Also holds the trees of groups. */
   readonly trees: SeenTrees
   #proven: Proven | undefined
   #policyChain: Uint8Array | undefined
   /** Signed, the genesis first. */
   #events: readonly Uint8Array[] = []
-  /** What one node has proven need not be proven again for the next. */
+  /** Checks one node at a time, so that the next can reuse the result. */
   readonly #accepting = new Semaphore(1)
 
   /** @param store - keeps the largest trees between visits. */
@@ -63,8 +63,8 @@ export class RootProof {
   }
 
   /**
-   * About when a key event was applied, in milliseconds: each says until when it could be, which is mostly ten minutes
-   * later. Undefined if the event is not proven.
+   * Estimates when a key event was applied, in milliseconds, from its deadline, which is usually ten minutes later.
+   * Undefined if the event is not verified.
    */
   timeOf(event: number): number | undefined {
     if (event === 0) return this.#proven?.registry.genesis.createdAt
@@ -126,7 +126,7 @@ export class RootProof {
     const isFirst = this.#events.length === 0
     if (isFirst) await checkGenesisAhead(policyChain)
     const number = this.#signedHead(published)
-    // Without a signed head this fails, and says why. No node is asked for events that nobody has signed for.
+    // Without a signed head this fails, and says why. Events that no signed head covers are never fetched.
     if (number === undefined) return verify([])
     const events = await eventsUpTo(node, number, this.#events)
     if (isFirst) await checkEventsAhead(events)
@@ -137,7 +137,7 @@ export class RootProof {
       return proven
     } catch (error) {
       if (this.#events.length === 0 || !isAboutEvents(error)) throw error
-      // Another history has other events. A restore begins one too.
+      // The cached events may belong to a different history, for example from before a restore.
       const others = await eventsUpTo(node, number, [])
       const proven = verify(others)
       this.#events = others
@@ -160,11 +160,11 @@ export class RootProof {
   }
 }
 
-/** Whether a registry proof failed by its key events. */
+/** Whether a registry proof failed because of its key events. */
 const isAboutEvents = (error: unknown): boolean =>
   error instanceof PolicyError && ['events', 'head', 'policy-chain'].includes(error.details['reason'] as string)
 
-/** @param known - some that need not be fetched, from the first one on. */
+/** @param known - the events that are already fetched, starting with the genesis. */
 async function eventsUpTo(
   node: ProofSource,
   number: number,
@@ -176,7 +176,7 @@ async function eventsUpTo(
     const next = await node.keyEvents(events.length, Math.min(eventsPerAnswerMax, number + 1 - events.length))
     for (const event of next) bytes += event.length
     if (next.length === 0 || bytes > eventsBytesMax) {
-      throw new PolicyError('ERR_KEY_UNPROVEN', `The node has named ${number} key events and does not give them all.`)
+      throw new PolicyError('ERR_KEY_UNPROVEN', `The node reports ${number} key events but does not return them all.`)
     }
     events.push(...next)
   }

@@ -10,7 +10,7 @@ import { tilePath, verifyConsistency } from '@cipherlog/merkle/verify'
 import { type VerifiedCheckpoint } from '@cipherlog/registry'
 import { type TextStore } from '../shell/pinned-trust.ts'
 
-/** Who has the tiles of a tree. */
+/** A node that serves the tiles of a tree. */
 export interface TileSource {
   /** Undefined if the node lacks the file. */
   trailFile(path: string): Promise<Uint8Array | undefined>
@@ -19,7 +19,7 @@ export interface TileSource {
 export interface KnownTree {
   readonly size: number
   readonly rootHash: Uint8Array
-  /** The signed one. */
+  /** The signed checkpoint. */
   readonly note: string
 }
 
@@ -34,7 +34,7 @@ export class SeenTrees {
   readonly #largest = new Map<string, LargestTree>()
   /** Sizes at the end of the last visit, by origin. */
   readonly #before = new Map<string, number>()
-  /** By origin. Two trees must not be accepted at once, each beside the other. */
+  /** By origin. Trees are accepted one at a time, so that each is compared with the one before. */
   readonly #accepting = new Map<string, Semaphore>()
 
   /** @param store - keeps the trees between visits. */
@@ -73,7 +73,8 @@ export class SeenTrees {
     if (known !== undefined) {
       const isLarger = size >= known.size
       const [smaller, larger] = isLarger ? [known, offered] : [offered, known]
-      // Nobody can prove yet that a log is part of the one of the last visit if it is shorter.
+      // A tree that is shorter than the one from the last visit cannot be checked yet: no known node has the larger tree's
+      // tiles.
       const source = isLarger ? node : known.node
       if (source !== undefined) {
         const beginning = await beginningOf(source, larger, smaller.size)
@@ -110,13 +111,13 @@ function checkSame(beginning: Uint8Array | undefined, smaller: KnownTree, larger
   if (beginning === undefined) {
     throw new VerificationError(
       'ERR_VERIFY_INCLUSION',
-      `Its hashes are not those of its log of ${larger.size} records.`,
+      `The node's tiles do not match its checkpoint of ${larger.size} records.`,
     )
   }
   if (equalBytes(beginning, smaller.rootHash)) return
   throw new VerificationError(
     'ERR_VERIFY_CONSISTENCY',
-    `The log of ${larger.size} records does not contain the one of ${smaller.size}.`,
+    `The log of ${larger.size} records does not extend the log of ${smaller.size} records.`,
     { details: { smaller: smaller.note, larger: larger.note } },
   )
 }
