@@ -7,7 +7,7 @@ export {
   type DataDirectory,
   type DataIdentity,
 } from './data-directory.ts'
-export { createFileWal, createMemoryWal } from './wal/open-wal.ts'
+export { createFileWal, createMemoryWal } from './wal/segmented-wal.ts'
 export { createScrubber, type Scrubber, type ScrubberOptions } from './wal/scrubber.ts'
 export {
   type Wal,
@@ -36,15 +36,15 @@ export {
   type KeyRange,
   type PendingBatch,
   type StateMemory,
-  type StatePlace,
+  type StateLocation,
   type StateReplacement,
   type StateStore,
 } from './state-store/state-store.ts'
-export { archiveNotePath } from './archive/archived-disk.ts'
+export { archiveMarkerPath } from './archive/archived-disk.ts'
 export { archivedDisk, openFileTrail, openMemoryTrail } from './trail/open-trail.ts'
 export { PackTable, packTableBytes } from './trail/pack.ts'
 export { loggedErasures, type LoggedErasures } from './trail/logged-erasures.ts'
-export { installFileTrail, installMemoryTrail } from './trail/install-trail.ts'
+export { installFileTrail, installMemoryTrail } from './trail/trail-edge.ts'
 export { beginFileTrail, beginTrail, fetchFileTrail, type KnownTree } from './trail/fetch-trail.ts'
 export { bodiesOfLeaf, bundleOfLeaf, zeroedInLeaf } from './trail/check-leaf.ts'
 export { withoutBodies } from './trail/erase-bodies.ts'

@@ -118,7 +118,7 @@ async function tryStart(config: NodeConfig): Promise<Pick<ConfigCheck, 'problems
   if (config.tls !== undefined && keys !== undefined) await attempt(() => apiIdentities(config, keys))
   const { place } = config.archive ?? {}
   if (place !== undefined && isAbsolute(place) && !(await isThere(place))) {
-    problems.push(new ConfigError(place, 'archive.place', 'there is no such folder; make it, or mount its disk'))
+    problems.push(new ConfigError(place, 'archive.location', 'there is no such folder; make it, or mount its disk'))
   }
   return { problems, isRunning }
 }

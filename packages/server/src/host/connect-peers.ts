@@ -72,7 +72,7 @@ export async function connectPeers(
   const administrators = createClusterServer({
     backups: new BackupSource({
       ...{ dataDir: context.config.dataDir, replica: selfId, groups },
-      onDone: (time) => backups.note(time, clock.now()),
+      onDone: (time) => backups.record(time, clock.now()),
     }),
     cluster: findings.watchedCluster(member.cluster),
     groups,

@@ -10,7 +10,7 @@ import { splitPayloads } from '@cipherlog/format/peer-frame'
 import { type Ledger, readMemberAddresses, type LedgerOptions } from '@cipherlog/machine'
 import { membershipKind, type RaftConfig } from '@cipherlog/raft'
 import {
-  type StatePlace,
+  type StateLocation,
   type StateStore,
   type TrailSource,
   type TrailStore,
@@ -404,7 +404,7 @@ export class GroupMember implements GroupEndpoint {
   }
 
   /** Copies the state as of the last batch record that is durable. */
-  copyStateTo(place: StatePlace): Promise<void> {
+  copyStateTo(place: StateLocation): Promise<void> {
     return this.#applied.state.copyTo(place)
   }
 

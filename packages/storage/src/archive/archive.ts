@@ -1,6 +1,6 @@
 /** A cheaper place for files that never change again: a folder on another disk (here), or an object store (s3/). */
 import { CipherlogError, equalBytes } from '@cipherlog/core'
-import { type Disk, parentOf, withFile } from '../disk/disk.ts'
+import { type Disk, parentOf, replaceFileWith } from '../disk/disk.ts'
 import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
 
 /** Bytes that are read or written at once. */
@@ -45,12 +45,7 @@ export function folderArchive(disk: Disk, name: string): Archive {
     write: (path, size, piece) =>
       answered(name, async () => {
         await makeDirectory(parentOf(path))
-        await withFile(disk, `${path}.tmp`, async (file) => {
-          await writeWithHoles(file, inPieces(size, piece, archivePieceBytes))
-          await file.datasync()
-        })
-        await disk.rename(`${path}.tmp`, path)
-        await disk.syncDirectory(parentOf(path))
+        await replaceFileWith(disk, path, (file) => writeWithHoles(file, inPieces(size, piece, archivePieceBytes)))
       }),
     remove: (path) => answered(name, () => disk.remove(path)),
   }

@@ -7,13 +7,21 @@
  *
  * Invariants:
  * - A file is removed here only after its copy was read back and had the same bytes.
- * - An old file is changed only after its copy is gone. The note names a tile before its bodies are uploaded, so that this
+ * - An old file is changed only after its copy is gone. The marker names a tile before its bodies are uploaded, so that this
  *   also holds after a move that was interrupted.
  * - Only old files wait for the archive.
  */
 import { CipherlogError, errorCode, utf8, utf8ToString } from '@cipherlog/core'
 import { bodyPath, bundlePath, entriesPath, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import { type Disk, type DiskFile, type DirectoryEntry, parentOf, replaceFile, withFile } from '../disk/disk.ts'
+import {
+  type Disk,
+  type DiskFile,
+  type DirectoryEntry,
+  parentOf,
+  replaceFile,
+  replaceFileWith,
+  withFile,
+} from '../disk/disk.ts'
 import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
 import { TrailDamagedError } from '../errors.ts'
 import { tileOf } from '../trail/recover-trail.ts'
@@ -22,29 +30,29 @@ import { type ArchiveFailures } from '../trail/trail-store.ts'
 import { type Archive, archivePieceBytes, ifThere, isSame } from './archive.ts'
 
 /** Beside the files of a trail. */
-export const archiveNotePath = 'archived.json'
+export const archiveMarkerPath = 'archived.json'
 const pathsOf = (tile: number): string[] => [entriesPath(tile), tilePath(0, tile), bundlePath(tile), bodyPath(tile)]
 
 /** What has moved. */
-interface ArchiveNote {
+interface ArchiveMarker {
   /** Name of the archive: see open-archive.ts. */
   readonly place: string
   /** Number of tiles, from the first on. */
   readonly tiles: number
 }
 
-type OpenArchive = (place: string, signal: AbortSignal) => Archive
+type OpenArchive = (location: string, signal: AbortSignal) => Archive
 
 export class ArchivedDisk implements Disk {
   readonly #disk: Disk
   readonly #openArchive: OpenArchive
   readonly #closing = new AbortController()
-  #place: string | undefined
+  #location: string | undefined
   #archive: Archive | undefined
   /** Files of tiles below this may be in the archive only. */
   #to: number
-  /** The number of tiles in the note. The archive has no bodies of later ones. */
-  #noted: number
+  /** The number of tiles in the marker. The archive has no bodies of later ones. */
+  #recordedTiles: number
   /** Old files that are here, and whose copy was removed. */
   readonly #withoutCopy = new Set<string>()
   #failures: ArchiveFailures | undefined
@@ -55,18 +63,18 @@ export class ArchivedDisk implements Disk {
   /** Changes of old files run one after the other. */
   #working: Promise<unknown> = Promise.resolve()
 
-  private constructor(disk: Disk, openArchive: OpenArchive, note: ArchiveNote | undefined) {
+  private constructor(disk: Disk, openArchive: OpenArchive, marker: ArchiveMarker | undefined) {
     this.#disk = disk
     this.#openArchive = openArchive
-    this.#place = note?.place
-    this.#archive = note && openArchive(note.place, this.#closing.signal)
-    this.#to = this.#noted = note?.tiles ?? 0
+    this.#location = marker?.place
+    this.#archive = marker && openArchive(marker.place, this.#closing.signal)
+    this.#to = this.#recordedTiles = marker?.tiles ?? 0
   }
 
   /** @param openArchive - the archive of that name. It may not answer: then only its files cannot be read. */
   static async open(disk: Disk, openArchive: OpenArchive): Promise<ArchivedDisk> {
-    const bytes = await disk.readFile(archiveNotePath)
-    return new ArchivedDisk(disk, openArchive, bytes && noteIn(bytes))
+    const bytes = await disk.readFile(archiveMarkerPath)
+    return new ArchivedDisk(disk, openArchive, bytes && parseMarker(bytes))
   }
 
   /** Number of tiles, from the first on, whose files can be in the archive. */
@@ -88,7 +96,7 @@ export class ArchivedDisk implements Disk {
 
   /** Counts a file whose bytes are not those that were moved. @returns the error for its reader. */
   damaged(cause: CipherlogError): CipherlogError {
-    const message = `${this.#place} gave other bytes back than it got (${cause.message}); ask another replica.`
+    const message = `${this.#location} gave other bytes back than it got (${cause.message}); ask another replica.`
     return this.#counted(new CipherlogError('ERR_UNAVAILABLE', message, { cause }))
   }
 
@@ -116,7 +124,7 @@ export class ArchivedDisk implements Disk {
     return !('width' in tile) || tile.width === tileWidthMax
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+  #serially<T>(work: () => Promise<T>): Promise<T> {
     const result = this.#working.then(work)
     this.#working = result.catch(() => {
       // The caller has this error already.
@@ -150,15 +158,9 @@ export class ArchivedDisk implements Disk {
   /** Copies a file from the archive. */
   async #fetch(path: string): Promise<void> {
     const size = await this.#size(path)
-    const temporary = `${path}.tmp`
     for (const directory of ancestorsOf(path)) await this.#disk.makeDirectory(directory)
-    await withFile(this.#disk, temporary, async (file) => {
-      const piece: Pieces = (start, length) => this.#ask((archive) => archive.read(path, start, length))
-      await writeWithHoles(file, inPieces(size, piece, archivePieceBytes))
-      await file.datasync()
-    })
-    await this.#disk.rename(temporary, path)
-    await this.#disk.syncDirectory(parentOf(path))
+    const piece: Pieces = (start, length) => this.#ask((archive) => archive.read(path, start, length))
+    await replaceFileWith(this.#disk, path, (file) => writeWithHoles(file, inPieces(size, piece, archivePieceBytes)))
   }
 
   /** Brings a file back. Its copy may hold what is erased next. */
@@ -171,7 +173,7 @@ export class ArchivedDisk implements Disk {
   }
 
   #mayHaveCopy(path: string): boolean {
-    return tileOf(path)!.index < this.#noted && !this.#withoutCopy.has(path)
+    return tileOf(path)!.index < this.#recordedTiles && !this.#withoutCopy.has(path)
   }
 
   async #removeCopy(path: string): Promise<void> {
@@ -183,7 +185,7 @@ export class ArchivedDisk implements Disk {
   async open(path: string, options?: { readonly durable?: boolean; readonly readOnly?: boolean }): Promise<DiskFile> {
     if (!this.#isOld(path)) return this.#openHere(path, options)
     const change = (use: (file: DiskFile) => Promise<void>): Promise<void> =>
-      this.#inTurn(async () => {
+      this.#serially(async () => {
         await this.#bringBack(path)
         await withFile(this.#disk, path, use)
       })
@@ -193,7 +195,7 @@ export class ArchivedDisk implements Disk {
       write: (bytes, position) => change((file) => file.write(bytes, position)),
       truncate: (size) => change((file) => file.truncate(size)),
       // What has moved meanwhile is durable there.
-      datasync: () => this.#inTurn(async () => void (await this.#here(path, (file) => file.datasync()))),
+      datasync: () => this.#serially(async () => void (await this.#here(path, (file) => file.datasync()))),
       close: () => Promise.resolve(),
     }
   }
@@ -257,7 +259,7 @@ export class ArchivedDisk implements Disk {
   rename(from: string, to: string): Promise<void> {
     // Each checkpoint is published by a rename, and must not wait for an upload.
     if (!this.#isOld(to)) return this.#disk.rename(from, to)
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       await this.#disk.rename(from, to)
       // The copy may hold what the new file has no more.
       await this.#disk.syncDirectory(parentOf(to))
@@ -280,25 +282,25 @@ export class ArchivedDisk implements Disk {
 
   /**
    * Moves the files of the oldest finished tile that is here, and not among the newest `keepTiles`.
-   * @param place - name of the archive.
+   * @param location - name of the archive.
    * @returns false if there is none.
    * @throws `ERR_UNAVAILABLE`; nothing is lost.
    */
-  moveOldest(place: string, keepTiles: number): Promise<boolean> {
-    return this.#inTurn(async () => {
+  moveOldest(location: string, keepTiles: number): Promise<boolean> {
+    return this.#serially(async () => {
       // The older part is not here yet.
       if ((await this.#disk.readFile(trailFromPath)) !== undefined) return false
       const finished = await this.#tilesHere('tile/entries')
       const oldest = [...finished, ...(await this.#tilesHere('tile/bundle')), ...(await this.#tilesHere('tile/body'))]
       const tile = oldest.reduce((least, each) => Math.min(least, each), Infinity)
       if (tile + keepTiles > finished.reduce((most, each) => Math.max(most, each), this.#to - 1)) return false
-      if (this.#place !== undefined && this.#place !== place) {
+      if (this.#location !== undefined && this.#location !== location) {
         throw unavailable(
-          `Old files of the trail are in ${this.#place}; move them to ${place}, and name it in ${archiveNotePath}.`,
+          `Old files of the trail are in ${this.#location}; move them to ${location}, and name it in ${archiveMarkerPath}.`,
         )
       }
-      this.#place = place
-      this.#archive ??= this.#openArchive(place, this.#closing.signal)
+      this.#location = location
+      this.#archive ??= this.#openArchive(location, this.#closing.signal)
       await this.#move(tile)
       return true
     })
@@ -309,8 +311,8 @@ export class ArchivedDisk implements Disk {
     for (let tile = 0; tile < this.#to; tile++) {
       for (const path of pathsOf(tile)) if ((await this.#isHere(path)) === false) await this.#fetch(path)
     }
-    this.#to = this.#noted = 0
-    await this.#disk.remove(archiveNotePath)
+    this.#to = this.#recordedTiles = 0
+    await this.#disk.remove(archiveMarkerPath)
     await this.#disk.syncDirectory('')
   }
 
@@ -339,17 +341,17 @@ export class ArchivedDisk implements Disk {
       })
     }
     for (const path of paths) {
-      // The other files come first, so that the note never names a place that has not worked yet.
-      if (path === bodyPath(tile)) await this.#writeNote()
+      // The other files come first, so that the marker never names a place that has not worked yet.
+      if (path === bodyPath(tile)) await this.#writeMarker()
       await this.#here(path, (file) => this.#copy(path, file))
     }
     for (const path of paths) await this.#disk.remove(path)
   }
 
-  async #writeNote(): Promise<void> {
-    const note: ArchiveNote = { place: this.#place!, tiles: this.#to }
-    await replaceFile(this.#disk, archiveNotePath, utf8(`${JSON.stringify(note)}\n`))
-    this.#noted = note.tiles
+  async #writeMarker(): Promise<void> {
+    const marker: ArchiveMarker = { place: this.#location!, tiles: this.#to }
+    await replaceFile(this.#disk, archiveMarkerPath, utf8(`${JSON.stringify(marker)}\n`))
+    this.#recordedTiles = marker.tiles
   }
 
   /** A folder can be there although its disk is not mounted. It then lacks what was moved last. */
@@ -361,7 +363,7 @@ export class ArchivedDisk implements Disk {
   }
 
   #lacks(path: string): CipherlogError {
-    return unavailable(`${this.#place} lacks ${path}; is it the right archive, and mounted?`)
+    return unavailable(`${this.#location} lacks ${path}; is it the right archive, and mounted?`)
   }
 
   async #copy(path: string, file: DiskFile): Promise<void> {
@@ -371,19 +373,19 @@ export class ArchivedDisk implements Disk {
     await this.#archive!.write(path, size, piece)
     const copy = (start: number, length: number): Promise<Uint8Array> => this.#archive!.read(path, start, length)
     if ((await this.#archive!.size(path)) === size && (await isSame(size, piece, copy))) return
-    throw unavailable(`${this.#place} gave other bytes back for ${path} than it got; the file stays here.`)
+    throw unavailable(`${this.#location} gave other bytes back for ${path} than it got; the file stays here.`)
   }
 }
 
-function noteIn(bytes: Uint8Array): ArchiveNote {
+function parseMarker(bytes: Uint8Array): ArchiveMarker {
   try {
-    const note = JSON.parse(utf8ToString(bytes)) as Partial<ArchiveNote> | null
-    if (typeof note?.place === 'string' && Number.isSafeInteger(note.tiles) && note.tiles! >= 0)
-      return note as ArchiveNote
+    const marker = JSON.parse(utf8ToString(bytes)) as Partial<ArchiveMarker> | null
+    if (typeof marker?.place === 'string' && Number.isSafeInteger(marker.tiles) && marker.tiles! >= 0)
+      return marker as ArchiveMarker
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error
   }
-  throw new TrailDamagedError(archiveNotePath, 'does not say where old files are')
+  throw new TrailDamagedError(archiveMarkerPath, 'does not say where old files are')
 }
 
 const unavailable = (message: string): CipherlogError => new CipherlogError('ERR_UNAVAILABLE', message)

@@ -6,12 +6,12 @@ import { s3Archive } from './s3/s3-archive.ts'
 import { withoutZeros } from './without-zeros.ts'
 
 /**
- * @param place - an absolute path, or `https://host/bucket/prefix`. Nothing is asked yet.
+ * @param location - an absolute path, or `https://host/bucket/prefix`. Nothing is asked yet.
  * @param signal - ends the requests to a bucket.
  */
-export function openArchive(place: string, signal?: AbortSignal): Archive {
-  if (!isBucket(place)) return folderArchive(createFileDisk(place), place)
-  return withoutZeros(s3Archive({ url: place, credentials: readCredentials, signal }), place)
+export function openArchive(location: string, signal?: AbortSignal): Archive {
+  if (!isBucket(location)) return folderArchive(createFileDisk(location), location)
+  return withoutZeros(s3Archive({ url: location, credentials: readCredentials, signal }), location)
 }
 
-export const isBucket = (place: string): boolean => /^https?:\/\//.test(place)
+export const isBucket = (location: string): boolean => /^https?:\/\//.test(location)

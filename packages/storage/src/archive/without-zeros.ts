@@ -130,12 +130,12 @@ async function expand({ size, filled }: Layout, start: number, length: number, r
   const count = (blocks.length - 1) * blockBytes + lengthOf(blocks.at(-1)!, size)
   const stored = await read(sizeBytes + bitmapBytes(size) + first * blockBytes, count)
   for (const [at, block] of blocks.entries()) {
-    const place = block * blockBytes - start
+    const offset = block * blockBytes - start
     const part = stored.subarray(
-      at * blockBytes + Math.max(0, -place),
-      at * blockBytes + Math.min(blockBytes, length - place),
+      at * blockBytes + Math.max(0, -offset),
+      at * blockBytes + Math.min(blockBytes, length - offset),
     )
-    bytes.set(part, Math.max(0, place))
+    bytes.set(part, Math.max(0, offset))
   }
   return bytes
 }

@@ -50,16 +50,24 @@ export interface Disk {
 }
 
 /** Writes a new or existing file so that after a crash it holds the old bytes or all the new ones. */
-export async function replaceFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
-  const temporary = `${path}.tmp`
-  const file = await disk.open(temporary)
-  try {
+export function replaceFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
+  return replaceFileWith(disk, path, async (file) => {
     await file.truncate(0)
     await file.write(bytes, 0)
+  })
+}
+
+/** As {@link replaceFile}. @param write - replaces all bytes of a temporary file, which a crash may have left. */
+export async function replaceFileWith(
+  disk: Disk,
+  path: string,
+  write: (file: DiskFile) => Promise<void>,
+): Promise<void> {
+  const temporary = `${path}.tmp`
+  await withFile(disk, temporary, async (file) => {
+    await write(file)
     await file.datasync()
-  } finally {
-    await file.close()
-  }
+  })
   await disk.rename(temporary, path)
   await disk.syncDirectory(parentOf(path))
 }

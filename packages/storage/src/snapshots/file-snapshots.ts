@@ -248,7 +248,7 @@ class FileSnapshots implements SnapshotStore {
   // Fetching
 
   resume(): Promise<SnapshotDownload | undefined> {
-    return this.#openInTurn(() => this.#resume())
+    return this.#openSerially(() => this.#resume())
   }
 
   async #resume(): Promise<Download | undefined> {
@@ -269,7 +269,7 @@ class FileSnapshots implements SnapshotStore {
       )
     }
     const snapshot = { ...decodeSnapshotManifest(own), manifestBytes: own }
-    return this.#openInTurn(() => this.#start(snapshot))
+    return this.#openSerially(() => this.#start(snapshot))
   }
 
   async #start(snapshot: StoredSnapshot): Promise<Download> {
@@ -285,7 +285,7 @@ class FileSnapshots implements SnapshotStore {
     return this.#download
   }
 
-  #openInTurn<T>(open: () => Promise<T>): Promise<T> {
+  #openSerially<T>(open: () => Promise<T>): Promise<T> {
     this.#checkOpen()
     const result = this.#opening.then(open)
     this.#opening = result.catch(() => {
@@ -303,7 +303,7 @@ class FileSnapshots implements SnapshotStore {
       keep: () => this.#keep(incoming, snapshot).finally(ended),
       discard: () => this.#serially(() => removeFolder(this.#disk, incoming)).finally(ended),
     })
-    await guarded(() => download.look())
+    await guarded(() => download.findMissing())
     return download
   }
 
@@ -349,8 +349,8 @@ class Download implements SnapshotDownload {
     this.#ends = ends
   }
 
-  /** Finds the snapshots in the directory. */
-  async look(): Promise<void> {
+  /** Hashes the chunks that are in the file, and records which ones are missing. */
+  async findMissing(): Promise<void> {
     for (let number = 0; number < this.manifest.chunks.length; number++) {
       const length = snapshotChunkLength(this.manifest, number)
       const chunk = await this.#file.read(number * snapshotChunkBytes, length)

@@ -11,7 +11,7 @@
 import { array, bytes, concatBytes, decode, emptyBytes, encode, plainBytes, tuple } from '@cipherlog/core'
 import { bytesOfKey, keyOfBytes } from './keys.ts'
 import { type Change, type StateBackend } from './overlay-state-store.ts'
-import { type KeyRange, type StatePlace, stateKeyBytesMax } from './state-store.ts'
+import { type KeyRange, type StateLocation, stateKeyBytesMax } from './state-store.ts'
 
 /** The state's own keys begin with a letter. */
 const changedPrefix = '\0'
@@ -51,17 +51,17 @@ function keyBefore(key: string): string {
 type Pairs = AsyncIterable<readonly [Uint8Array, Uint8Array]>
 
 /** Where the other state of a joined one is. */
-export interface OtherPlace {
+export interface OtherLocation {
   /** Frees its space. The other state is closed. */
   remove(): Promise<void>
-  /** Copies it for a copy of the joined state. @returns false if `place` has a state, which must be replaced in one step. */
-  copyTo(place: StatePlace): Promise<boolean>
+  /** Copies it for a copy of the joined state. @returns false if `location` has a state, which must be replaced in one step. */
+  copyTo(location: StateLocation): Promise<boolean>
 }
 
 export class JoinedBackend implements StateBackend {
   readonly #own: StateBackend
   readonly #other: StateBackend
-  readonly #otherPlace: OtherPlace
+  readonly #otherLocation: OtherLocation
   #ranges: readonly OpenRange[]
   /** Writes wait for each other. */
   #busy: Promise<unknown> = Promise.resolve()
@@ -71,10 +71,10 @@ export class JoinedBackend implements StateBackend {
   #isOtherHere = true
 
   /** @param own - with {@link joinedKey}. */
-  constructor(own: StateBackend, other: StateBackend, otherPlace: OtherPlace) {
+  constructor(own: StateBackend, other: StateBackend, otherLocation: OtherLocation) {
     this.#own = own
     this.#other = other
-    this.#otherPlace = otherPlace
+    this.#otherLocation = otherLocation
     this.#ranges = decode(storedRanges, own.get(joinedKey)!).map(([after, to]) => ({
       after: keyOfBytes(after),
       to: keyOfBytes(to),
@@ -103,7 +103,7 @@ export class JoinedBackend implements StateBackend {
     const own = this.#own.iterate(prefix, start > '\x01' ? after : Uint8Array.of(1))
     const pairs = merge(
       filter(own, (key) => !isOther(key)),
-      inTurn(others),
+      concatenate(others),
     )
     return others.length === 0 ? pairs : this.#counted(pairs)
   }
@@ -136,10 +136,10 @@ export class JoinedBackend implements StateBackend {
   }
 
   write(changes: Iterable<Change>): Promise<void> {
-    return this.#inTurn(() => this.#own.write(this.#placed(changes)))
+    return this.#serially(() => this.#own.write(this.#redirected(changes)))
   }
 
-  *#placed(changes: Iterable<Change>): Generator<Change> {
+  *#redirected(changes: Iterable<Change>): Generator<Change> {
     for (const [key, value] of changes) {
       if (!this.#isOther(key)) yield [key, value]
       else yield [changedPrefix + key, value === undefined ? Uint8Array.of(0) : concatBytes(Uint8Array.of(1), value)]
@@ -151,7 +151,7 @@ export class JoinedBackend implements StateBackend {
   }
 
   takeOver(pairsMax: number): Promise<boolean> {
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       const [range, ...others] = this.#ranges
       if (range === undefined) {
         if (this.#isJoined) await this.#finish()
@@ -195,7 +195,7 @@ export class JoinedBackend implements StateBackend {
     if (!this.#isOtherHere) return
     this.#isOtherHere = false
     await this.#other.close()
-    if (!this.#isJoined) await this.#otherPlace.remove()
+    if (!this.#isJoined) await this.#otherLocation.remove()
   }
 
   async prepare(): ReturnType<StateBackend['prepare']> {
@@ -204,31 +204,31 @@ export class JoinedBackend implements StateBackend {
       ...prepared,
       commit: async () => {
         await prepared.commit()
-        await this.#otherPlace.remove()
+        await this.#otherLocation.remove()
       },
     }
   }
 
   /** The copy is joined as well, so that it takes no time per value. */
-  async copyTo(place: StatePlace): Promise<void> {
-    const isCopied = await this.#inTurn(async () => {
-      if (this.#isJoined && !(await this.#otherPlace.copyTo(place))) return false
-      await this.#own.copyTo(place)
+  async copyTo(location: StateLocation): Promise<void> {
+    const isCopied = await this.#serially(async () => {
+      if (this.#isJoined && !(await this.#otherLocation.copyTo(location))) return false
+      await this.#own.copyTo(location)
       return true
     })
     if (isCopied) return
     while (await this.takeOver(takenAtOnce));
-    await this.#inTurn(() => this.#own.copyTo(place))
+    await this.#serially(() => this.#own.copyTo(location))
   }
 
   async close(): Promise<void> {
-    await this.#inTurn(async () => {
+    await this.#serially(async () => {
       await this.#own.close()
       await this.#leaveOther()
     })
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+  #serially<T>(work: () => Promise<T>): Promise<T> {
     const next = this.#busy.then(work)
     this.#busy = next.catch(() => undefined)
     return next
@@ -269,7 +269,7 @@ async function* filter(
   for await (const pair of pairs) if (isWanted(keyOfBytes(pair[0]))) yield pair
 }
 
-async function* inTurn(parts: readonly Pairs[]): AsyncGenerator<readonly [Uint8Array, Uint8Array]> {
+async function* concatenate(parts: readonly Pairs[]): AsyncGenerator<readonly [Uint8Array, Uint8Array]> {
   try {
     for (const pairs of parts) yield* pairs
   } finally {

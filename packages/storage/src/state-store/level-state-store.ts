@@ -54,12 +54,12 @@ async function joinedBackend(own: StateBackend, disk: Disk, directory: string): 
   const other = await openBackend(path.join(directory, joinedPath))
   return new JoinedBackend(own, other, {
     remove: () => removeFolder(disk, joinedPath),
-    async copyTo(place) {
-      if (typeof place !== 'string') throw new TypeError('a state on disk is copied into a folder')
-      await createDirectory(place)
-      const names = (await createFileDisk(place).list('')).map(({ name }) => name)
+    async copyTo(location) {
+      if (typeof location !== 'string') throw new TypeError('a state on disk is copied into a folder')
+      await createDirectory(location)
+      const names = (await createFileDisk(location).list('')).map(({ name }) => name)
       if (names.some((name) => name !== joinedPath)) return false
-      await other.copyTo(path.join(place, joinedPath))
+      await other.copyTo(path.join(location, joinedPath))
       return true
     },
   })
@@ -124,14 +124,14 @@ async function openLevel(directory: string, generation: number): Promise<Classic
   return level
 }
 
-interface LevelPlace {
+interface LevelDatabase {
   readonly directory: string
   readonly disk: Disk
   readonly generation: number
   readonly level: ClassicLevel<Uint8Array, Uint8Array>
 }
 
-function levelBackend({ directory, disk, generation, level }: LevelPlace): StateBackend {
+function levelBackend({ directory, disk, generation, level }: LevelDatabase): StateBackend {
   const iterators = new OpenIterators(systemClock)
   return {
     get(key) {
@@ -156,17 +156,17 @@ function levelBackend({ directory, disk, generation, level }: LevelPlace): State
     async write(changes) {
       const batch = level.batch()
       for (const [key, value] of changes) {
-        if (value === undefined) batch.del(keyPlace.key(key))
-        else batch.put(keyPlace.key(key), valuePlace.value(value))
+        if (value === undefined) batch.del(keyBuffer.key(key))
+        else batch.put(keyBuffer.key(key), valueBuffer.value(value))
       }
       await batch.write({ sync: true })
     },
     async prepare() {
       const next = generation + 1
       await removeFolder(disk, String(next))
-      const place = { directory, disk, generation: next, level: await openLevel(directory, next) }
+      const database = { directory, disk, generation: next, level: await openLevel(directory, next) }
       return {
-        ...levelBackend(place),
+        ...levelBackend(database),
         async commit() {
           await disk.syncDirectory(String(next))
           await replaceFile(disk, generationPath, utf8(`${next}\n`))
@@ -175,14 +175,14 @@ function levelBackend({ directory, disk, generation, level }: LevelPlace): State
         remove: () => removeFolder(disk, String(next)),
       }
     },
-    async copyTo(place) {
-      if (typeof place !== 'string') throw new TypeError('a state on disk is copied into a folder')
-      await createDirectory(place)
-      const target = createFileDisk(place)
+    async copyTo(location) {
+      if (typeof location !== 'string') throw new TypeError('a state on disk is copied into a folder')
+      await createDirectory(location)
+      const target = createFileDisk(location)
       // Like a replacement: after a crash the old contents are in force, or none, and the next start removes the rest.
       const next = (await readGeneration(target)) + 1
-      await copyLevel(level, path.join(place, String(next)), async () => {
-        await (await openLevel(place, next)).close()
+      await copyLevel(level, path.join(location, String(next)), async () => {
+        await (await openLevel(location, next)).close()
       })
       await target.syncDirectory(String(next))
       await replaceFile(target, generationPath, utf8(`${next}\n`))
@@ -197,7 +197,7 @@ function levelBackend({ directory, disk, generation, level }: LevelPlace): State
  * arrays without one, and making one for each key and value takes longer than everything else. Lent bytes are valid
  * until the next call.
  */
-class Place {
+class ScratchBuffer {
   readonly #bytes = Buffer.alloc(stateKeyBytesMax)
   #view = new Uint8Array(0)
 
@@ -219,8 +219,8 @@ class Place {
   }
 }
 
-const keyPlace = new Place()
-const valuePlace = new Place()
+const keyBuffer = new ScratchBuffer()
+const valueBuffer = new ScratchBuffer()
 
 /**
  * Writes all tables anew that have keys with a prefix, and the log file. A compaction rewrites a table of the deepest level only
@@ -228,7 +228,7 @@ const valuePlace = new Place()
  * the new one. So the first round brings everything to that level, and the second one merges a table into it that spans the
  * range: it deletes two keys that are too long to be in use.
  */
-async function rewriteTables(level: LevelPlace['level'], prefix: Uint8Array): Promise<void> {
+async function rewriteTables(level: LevelDatabase['level'], prefix: Uint8Array): Promise<void> {
   const end = upperBound(prefix).lt ?? behindAllKeys
   await level.compactRange(prefix, end)
   const unused = [0x00, 0xff].map((byte) => concatBytes(prefix, new Uint8Array(stateKeyBytesMax + 1).fill(byte)))

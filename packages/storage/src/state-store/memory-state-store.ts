@@ -19,12 +19,12 @@ export function createMemoryStateStore(
   return new OverlayStateStore(memoryBackend({ memory }, write))
 }
 
-function memoryBackend(place: { memory: StateMemory }, write: Write): StateBackend {
+function memoryBackend(holder: { memory: StateMemory }, write: Write): StateBackend {
   return {
-    get: (key) => place.memory.get(keyOfBytes(key)),
+    get: (key) => holder.memory.get(keyOfBytes(key)),
     iterate(prefix, after = new Uint8Array(0)) {
       const [text, start] = [keyOfBytes(prefix), keyOfBytes(after)]
-      const pairs = [...place.memory]
+      const pairs = [...holder.memory]
         .filter(([key]) => key.startsWith(text) && key > start)
         .sort(([a], [b]) => (a < b ? -1 : 1))
       return (async function* () {
@@ -34,8 +34,8 @@ function memoryBackend(place: { memory: StateMemory }, write: Write): StateBacke
     async write(changes) {
       await write(() => {
         for (const [key, value] of changes) {
-          if (value === undefined) place.memory.delete(key)
-          else place.memory.set(key, value)
+          if (value === undefined) holder.memory.delete(key)
+          else holder.memory.set(key, value)
         }
       })
     },
@@ -46,9 +46,9 @@ function memoryBackend(place: { memory: StateMemory }, write: Write): StateBacke
         async commit() {
           // A restart is given this same map, so the prepared contents are moved into it.
           await write(() => {
-            place.memory.clear()
-            for (const [key, value] of next.memory) place.memory.set(key, value)
-            next.memory = place.memory
+            holder.memory.clear()
+            for (const [key, value] of next.memory) holder.memory.set(key, value)
+            next.memory = holder.memory
           })
         },
         async remove() {},
@@ -56,7 +56,7 @@ function memoryBackend(place: { memory: StateMemory }, write: Write): StateBacke
     },
     async copyTo(copy) {
       if (typeof copy === 'string') throw new TypeError('a state in memory is copied into a map, not into a folder')
-      const pairs = [...place.memory]
+      const pairs = [...holder.memory]
       await write(() => {
         copy.clear()
         for (const [key, value] of pairs) copy.set(key, value)

@@ -10,7 +10,7 @@ import { StorageClosedError, StorageFailedError } from '../errors.ts'
 import { bytesOfKey, keyOfBytes } from './keys.ts'
 import {
   type PendingBatch,
-  type StatePlace,
+  type StateLocation,
   type StateReplacement,
   type StateStore,
   stateKeyBytesMax,
@@ -27,8 +27,8 @@ export interface StateBackend {
   write(changes: Iterable<Change>): Promise<void>
   /** A new, empty backend in a place of its own. */
   prepare(): Promise<PreparedBackend>
-  /** Replaces what is in `place` by these contents, in one step. Nothing is written to this backend meanwhile. */
-  copyTo(place: StatePlace): Promise<void>
+  /** Replaces what is in `location` by these contents, in one step. Nothing is written to this backend meanwhile. */
+  copyTo(location: StateLocation): Promise<void>
   /** As {@link StateStore.purge}. */
   purge(prefix: Uint8Array): Promise<boolean>
   /** Only of a joined state: takes over up to so many pairs. @returns whether there may be others. */
@@ -179,14 +179,14 @@ export class OverlayStateStore implements StateStore {
     }
   }
 
-  async copyTo(place: StatePlace): Promise<void> {
+  async copyTo(location: StateLocation): Promise<void> {
     for (;;) {
       const busy = this.#writing ?? this.#copying
       if (busy === undefined) break
       await Promise.allSettled([busy])
     }
     this.#checkOpen()
-    const copying = guarded(() => this.#backend.copyTo(place))
+    const copying = guarded(() => this.#backend.copyTo(location))
     this.#copying = copying
     try {
       await copying

@@ -39,7 +39,7 @@ export interface KeyRange {
 }
 
 /** Where a copy of a state belongs: a folder, or the contents of a store in memory. */
-export type StatePlace = string | StateMemory
+export type StateLocation = string | StateMemory
 
 /** The contents that a memory store keeps across a restart. Pass the same map to the next store. */
 export type StateMemory = Map<string, Uint8Array>
@@ -70,12 +70,12 @@ export interface StateStore {
    */
   prepareReplacement(pairs: AsyncIterable<readonly [key: Uint8Array, value: Uint8Array]>): Promise<StateReplacement>
   /**
-   * Copies the state that was persisted last. The copy replaces what was in `place`, in one step. Batches of this store
+   * Copies the state that was persisted last. The copy replaces what was in `location`, in one step. Batches of this store
    * are persisted after the copy, which costs no time per value on a disk with hard links.
-   * @param place - of the same kind as this store's own. No store may be open there.
+   * @param location - of the same kind as this store's own. No store may be open there.
    * @throws `ERR_STORAGE_FAILED`, also if the disk could not be written; this store is not harmed.
    */
-  copyTo(place: StatePlace): Promise<void>
+  copyTo(location: StateLocation): Promise<void>
   /**
    * Copies some of the pairs that this state still reads from another one, with which it was joined. Call it again, as
    * slowly as you like, until there are no others.

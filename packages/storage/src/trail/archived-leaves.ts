@@ -2,13 +2,12 @@
  * Reads leaves whose files have moved to an archive, and verifies them against the hashes that stay on this disk. Damage on its
  * own disk stops a replica. An archive is somebody else's server, so wrong bytes from it are `ERR_UNAVAILABLE` instead.
  */
-import { concatBytes, DecodeError, equalBytes } from '@cipherlog/core'
+import { BoundedCache, concatBytes, DecodeError, equalBytes } from '@cipherlog/core'
 import { bodyPath, bundlePath, entriesPath, leafHash, parseEntryBundle, tilePath } from '@cipherlog/merkle/verify'
 import { type ArchivedDisk } from '../archive/archived-disk.ts'
 import { TrailDamagedError } from '../errors.ts'
 import { bodiesOfLeaf, bundleOfLeaf, zeroedInLeaf } from './check-leaf.ts'
-import { packSlots, packTableBytes, readSlot } from './pack.ts'
-import { type Packs } from './packs.ts'
+import { packSlots, packTableBytes, readSlot, type Packs } from './pack.ts'
 import { hashBytes } from './tile-row.ts'
 import { type Tiles } from './tiles.ts'
 import { rootOfTile } from './trail-edge.ts'
@@ -27,7 +26,7 @@ interface LeafFiles {
 export class ArchivedLeaves {
   readonly #disk: ArchivedDisk
   readonly #files: LeafFiles
-  readonly #entries = new Map<number, Uint8Array[]>()
+  readonly #entries = new BoundedCache<number, Uint8Array[]>(tilesMax)
   /** The pack that was verified last: an erasure searches it once for each pattern. */
   #searched: { readonly pack: number; readonly parts: readonly Uint8Array[] } | undefined
 
@@ -121,7 +120,6 @@ export class ArchivedLeaves {
     if (entries.length !== packSlots) throw new TrailDamagedError(entriesPath(tile), `has ${entries.length} records`)
     await this.#verify(entriesPath(tile), tile, concatBytes(...entries.map((entry) => leafHash(entry))))
     this.#entries.set(tile, entries)
-    if (this.#entries.size > tilesMax) this.#entries.delete(this.#entries.keys().next().value!)
     return entries
   }
 

@@ -29,7 +29,7 @@ import { type TrailSource } from './trail-store.ts'
 
 /** Bytes that one request asks for. */
 const pieceBytes = 1024 * 1024
-export interface Filling {
+export interface TileBackfill {
   readonly files: TrailFiles
   /** Number of the tile with the 256 leaves. */
   readonly tile: number
@@ -42,10 +42,10 @@ export interface Filling {
 }
 
 /** Fetches the files of 256 leaves and the tiles above them, and makes them durable. @throws `ERR_TRAIL_BACKFILL`. */
-export async function fillTile(filling: Filling, from: TrailSource): Promise<void> {
-  const { files, tile } = filling
-  const source = watched(filling, from)
-  const { entries, entriesBytes, hashes } = await verifiedEntries(filling, source)
+export async function fillTile(backfill: TileBackfill, from: TrailSource): Promise<void> {
+  const { files, tile } = backfill
+  const source = guardSource(backfill, from)
+  const { entries, entriesBytes, hashes } = await verifiedEntries(backfill, source)
   const bundleWriter = await PackWriter.begin(files, bundlePath(tile))
   const bodyWriter = await PackWriter.begin(files, bodyPath(tile))
   for await (const { signed, body, erased } of verifiedLeaves(tile, source, entries)) {
@@ -63,10 +63,10 @@ export async function fillTile(filling: Filling, from: TrailSource): Promise<voi
  * Verifies files of 256 leaves that stay where they are, as those in an archive do. The tiles above them are made durable.
  * @throws `ERR_TRAIL_BACKFILL`, also if they have a body that was erased meanwhile.
  */
-export async function keepTile(filling: Filling, own: TrailSource): Promise<void> {
-  const { files, tile } = filling
-  const source = watched(filling, own)
-  const { entries, hashes } = await verifiedEntries(filling, source)
+export async function keepTile(backfill: TileBackfill, own: TrailSource): Promise<void> {
+  const { files, tile } = backfill
+  const source = guardSource(backfill, own)
+  const { entries, hashes } = await verifiedEntries(backfill, source)
   const path = hashRow(0).path(tile)
   if (!equalBytes(await readAll(source, path, hashes.length), hashes)) throw badSource(path, 'has other hashes')
   for await (const { body, erased } of verifiedLeaves(tile, source, entries)) {
@@ -75,9 +75,9 @@ export async function keepTile(filling: Filling, own: TrailSource): Promise<void
   await files.sync()
 }
 
-async function verifiedEntries(filling: Filling, source: TrailSource) {
-  const expected = await hashAbove(filling, source, 0, filling.tile)
-  const path = entriesPath(filling.tile)
+async function verifiedEntries(backfill: TileBackfill, source: TrailSource) {
+  const expected = await hashAbove(backfill, source, 0, backfill.tile)
+  const path = entriesPath(backfill.tile)
   const entriesBytes = await readAll(source, path, tileWidthMax * (2 + entryBytesMax))
   const entries = parse(path, () => parseEntryBundle(entriesBytes))
   const hashes = concatBytes(...entries.map((entry) => leafHash(entry)))
@@ -88,7 +88,7 @@ async function verifiedEntries(filling: Filling, source: TrailSource) {
 }
 
 /** Wraps a source: its errors become `ERR_TRAIL_BACKFILL`, and it is not read after the trail was closed. */
-function watched({ checkOpen }: Filling, source: TrailSource): TrailSource {
+function guardSource({ checkOpen }: TileBackfill, source: TrailSource): TrailSource {
   async function ask<T>(path: string, answer: () => Promise<T>): Promise<T> {
     checkOpen()
     try {
@@ -110,16 +110,21 @@ function watched({ checkOpen }: Filling, source: TrailSource): TrailSource {
  * The hash of tile `index` of `level`, from the level above. If that tile is missing too, it is fetched and verified
  * the same way.
  */
-async function hashAbove(filling: Filling, source: TrailSource, level: number, index: number): Promise<Uint8Array> {
+async function hashAbove(
+  backfill: TileBackfill,
+  source: TrailSource,
+  level: number,
+  index: number,
+): Promise<Uint8Array> {
   const above = Math.floor(index / tileWidthMax)
-  if (above >= filling.lowest(level + 1)) return filling.hashAt(level + 1, index)
-  const expected = await hashAbove(filling, source, level + 1, above)
+  if (above >= backfill.lowest(level + 1)) return backfill.hashAt(level + 1, index)
+  const expected = await hashAbove(backfill, source, level + 1, above)
   const path = hashRow(level + 1).path(above)
   const bytes = await readAll(source, path, tileWidthMax * hashBytes)
   if (bytes.length !== tileWidthMax * hashBytes || !equalBytes(rootOfTile(bytes), expected)) {
     throw badSource(path, 'has other hashes than the tree')
   }
-  await filling.files.replace(path, bytes)
+  await backfill.files.replace(path, bytes)
   return bytes.slice((index % tileWidthMax) * hashBytes, ((index % tileWidthMax) + 1) * hashBytes)
 }
 

@@ -91,7 +91,7 @@ function joined(ranges: readonly BodyRange[]): BodyRange[] {
  * tenths, whether at once or in many erasures. After a crash the old or the new file is there.
  * @param erased - bytes that have just become zeros.
  */
-export async function giveRoomBack(disk: Disk, path: string, erased: number): Promise<void> {
+export async function reclaimSpace(disk: Disk, path: string, erased: number): Promise<void> {
   const temporary = `${path}.tmp`
   const isWritten = await withFile(disk, path, async (from) => {
     const size = await from.size()

@@ -20,13 +20,11 @@ import {
   TrailShortError,
 } from '../errors.ts'
 import { ArchivedLeaves } from './archived-leaves.ts'
-import { diskSource, fillTile, keepTile, type Filling } from './backfill.ts'
+import { diskSource, fillTile, keepTile, type TileBackfill } from './backfill.ts'
 import { bundleOfLeaf } from './check-leaf.ts'
-import { eraseInPack, giveRoomBack, rangesOf, type BodyRange } from './erase-bodies.ts'
-import { packSlots } from './pack.ts'
-import { Packs } from './packs.ts'
+import { eraseInPack, reclaimSpace, rangesOf, type BodyRange } from './erase-bodies.ts'
+import { Packs, packSlots, searchPack } from './pack.ts'
 import { type RecoveredTrail, recoverTrail, tileOf } from './recover-trail.ts'
-import { searchPack } from './search-pack.ts'
 import { firstTile, hashBytes, hashRow, type TileRow, type TileRowFormat } from './tile-row.ts'
 import { Tiles } from './tiles.ts'
 import { TrailFiles } from './trail-files.ts'
@@ -304,10 +302,10 @@ class FileTrail implements TrailStore {
     }
   }
 
-  // Filling
+  // Backfill
 
   backfill(source: TrailSource): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#onOlderFiles(async () => {
       if (this.#trailFrom === 0) return
       const tile = this.#trailFrom / tileWidthMax - 1
       await this.#fill(tile, source)
@@ -318,7 +316,7 @@ class FileTrail implements TrailStore {
   }
 
   bring(leaf: number, source: TrailSource): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#onOlderFiles(async () => {
       this.#checkSize(leaf)
       const tile = Math.floor(leaf / tileWidthMax)
       await this.#fill(tile, source)
@@ -330,7 +328,7 @@ class FileTrail implements TrailStore {
   }
 
   /** Runs `work`, which writes files of older leaves, after earlier calls. */
-  async #inTurn(work: () => Promise<void>): Promise<void> {
+  async #onOlderFiles(work: () => Promise<void>): Promise<void> {
     this.#checkOpen()
     const filling = this.#filling.then(async () => {
       this.#checkOpen()
@@ -352,7 +350,7 @@ class FileTrail implements TrailStore {
   /** Makes the files of 256 leaves durable, unless they are here. */
   async #fill(tile: number, source: TrailSource): Promise<void> {
     if (this.#isHere(hashRow(0), tile)) return
-    const filling: Filling = {
+    const filling: TileBackfill = {
       // A separate object, so that a sync for the newest leaves does not wait for the files of a backfill.
       files: new TrailFiles(this.#disk),
       tile,
@@ -389,7 +387,7 @@ class FileTrail implements TrailStore {
       packs.set(pack, slots)
       slots.set(leaf % packSlots, [...(slots.get(leaf % packSlots) ?? []), ...ranges])
     }
-    for (const [pack, slots] of packs) await this.#inTurn(() => this.#eraseIn(pack, slots))
+    for (const [pack, slots] of packs) await this.#onOlderFiles(() => this.#eraseIn(pack, slots))
   }
 
   async #eraseIn(pack: number, slots: ReadonlyMap<number, readonly BodyRange[]>): Promise<void> {
@@ -406,17 +404,17 @@ class FileTrail implements TrailStore {
       return
     }
     await erase()
-    await giveRoomBack(this.#disk, path, erased)
+    await reclaimSpace(this.#disk, path, erased)
   }
 
-  async moveOldest(place: string, keepLeaves: number): Promise<boolean> {
+  async moveOldest(location: string, keepLeaves: number): Promise<boolean> {
     if (!(this.#disk instanceof ArchivedDisk)) throw new TypeError('only a trail in a folder can have an archive')
     // Above the size in the database, a restart writes the files again.
     const [disk, keepTiles] = [this.#disk, Math.ceil(Math.max(keepLeaves, keepLeavesMin) / tileWidthMax)]
     let hasMoved = false
     try {
       // In turn, so that no file moves while it is written anew, or after another trail was opened in this folder.
-      await this.#inTurn(async () => void (hasMoved = await disk.moveOldest(place, keepTiles)))
+      await this.#onOlderFiles(async () => void (hasMoved = await disk.moveOldest(location, keepTiles)))
     } catch (error) {
       const isGivenUp = this.#closed && errorCode(error) === 'ERR_UNAVAILABLE'
       if (!isGivenUp && errorCode(error) !== 'ERR_STORAGE_CLOSED') throw error

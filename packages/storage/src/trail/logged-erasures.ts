@@ -19,9 +19,8 @@ import {
 } from '@cipherlog/format'
 import { bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { type Disk, type DiskFile } from '../disk/disk.ts'
-import { packTableBytes, readSlot } from './pack.ts'
+import { packTableBytes, readSlot, searchPack } from './pack.ts'
 import { parseTile, tileOf } from './recover-trail.ts'
-import { searchPack } from './search-pack.ts'
 import { entriesRow } from './tile-row.ts'
 import { archivedDisk } from './open-trail.ts'
 

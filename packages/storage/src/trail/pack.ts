@@ -4,12 +4,16 @@
  *
  * Invariant: data is contiguous, with nothing between or after, so that a pack has one encoding.
  */
-import { readU32, writeU32 } from '@cipherlog/core'
+import { concatBytes, readU32, writeU32 } from '@cipherlog/core'
+import { type Disk, type DiskFile, withFile } from '../disk/disk.ts'
+import { TrailDamagedError } from '../errors.ts'
+import { type TrailFiles } from './trail-files.ts'
+import { type TrailFile, type TrailLeaf } from './trail-store.ts'
 
 export const packSlots = 256
 export const packTableBytes = packSlots * 8
 /** A pack has at most 2^32 − 1 bytes, because its offsets are u32. */
-export const packBytesMax = 0xffff_ffff
+const packBytesMax = 0xffff_ffff
 
 export interface PackSlot {
   /** From the start of the file; 0 if there is no data. */
@@ -53,3 +57,122 @@ export class PackTable {
     return out
   }
 }
+
+/** The kind of a pack. */
+export interface PackKind {
+  readonly pathOf: (index: number) => string
+  /** The part of a leaf that these packs hold. */
+  readonly partOf: (leaf: TrailLeaf) => Uint8Array
+}
+
+/** Reads the packs of one kind, and appends to the newest. */
+export class Packs {
+  readonly #disk: Disk
+  readonly #kind: PackKind
+  /** Table of the newest pack, up to the last written leaf. */
+  #table: PackTable
+
+  constructor(disk: Disk, kind: PackKind, table: PackTable) {
+    this.#disk = disk
+    this.#kind = kind
+    this.#table = table
+  }
+
+  partOf(leaf: TrailLeaf): Uint8Array {
+    return this.#kind.partOf(leaf)
+  }
+
+  /**
+   * Appends leaves. Writes the data before the table that names it, so that a reader of the directory never finds a slot
+   * without its data.
+   */
+  async write(files: TrailFiles, leaves: readonly TrailLeaf[]): Promise<void> {
+    const { pathOf, partOf } = this.#kind
+    for (let at = 0; at < leaves.length;) {
+      const first = leaves[at]!.index
+      const index = Math.floor(first / packSlots)
+      const run = leaves.slice(at, at + (index + 1) * packSlots - first)
+      if (first % packSlots === 0) this.#table = new PackTable()
+      const next = new PackTable(this.#table.bytes.slice(), this.#table.end)
+      for (const leaf of run) next.append(leaf.index % packSlots, partOf(leaf).length)
+      const parts = run.length === 1 ? partOf(run[0]!) : concatBytes(...run.map(partOf))
+      if (parts.length > 0) await files.write(pathOf(index), parts, this.#table.end)
+      await files.write(pathOf(index), next.bytes)
+      this.#table = next
+      at += run.length
+    }
+  }
+
+  /** The part of a written leaf. */
+  read(leaf: number): Promise<Uint8Array> {
+    const path = this.#kind.pathOf(Math.floor(leaf / packSlots))
+    return withFile(this.#disk, path, async (file) => {
+      const { offset, length } = readSlot(await readExactly(path, file, (leaf % packSlots) * 8, 8), 0)
+      if (offset + length > (await file.size())) throw new TrailDamagedError(path, 'has a slot that leads past its end')
+      return readExactly(path, file, offset, length)
+    })
+  }
+
+  /**
+   * The present state of a pack.
+   * @param isGrowing - it is the newest one. Its table is copied, so that it never names data beyond `size`.
+   */
+  async file(index: number, isGrowing: boolean): Promise<Pick<TrailFile, 'size' | 'read'>> {
+    const table = isGrowing ? this.#table : undefined
+    const path = this.#kind.pathOf(index)
+    return {
+      size: table?.end ?? (await withFile(this.#disk, path, (file) => file.size())),
+      read: async (start, length) => {
+        const bytes = await withFile(this.#disk, path, (file) => readExactly(path, file, start, length))
+        if (table !== undefined && start < packTableBytes) bytes.set(table.bytes.subarray(start, start + length))
+        return bytes
+      },
+    }
+  }
+}
+
+async function readExactly(path: string, file: DiskFile, position: number, length: number): Promise<Uint8Array> {
+  const bytes = await file.read(position, length)
+  if (bytes.length !== length) throw new TrailDamagedError(path, 'ends too early')
+  return bytes
+}
+
+/** Bytes that are read and searched at once. */
+const pieceBytes = 1024 * 1024
+
+/**
+ * Returns the slots whose data contains `wanted`, in ascending order. Comparing bytes is a hundred times as fast as
+ * decoding them, so a reader searches for a key in this way, and decodes only the leaves that match.
+ */
+export async function searchPack(
+  { size, read }: Pick<TrailFile, 'size' | 'read'>,
+  wanted: Uint8Array,
+): Promise<number[]> {
+  const table = await read(0, packTableBytes)
+  const slots = Array.from({ length: packSlots }, (_, number) => ({ number, ...readSlot(table, number) })).filter(
+    ({ length }) => length >= wanted.length,
+  )
+  const found: number[] = []
+  let slot = 0
+  for (let start = packTableBytes; start < size && slot < slots.length; start += pieceBytes) {
+    // What begins in this piece may end in the next one.
+    const bytes = await read(start, Math.min(pieceBytes + wanted.length - 1, size - start))
+    const piece = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+    for (let at = piece.indexOf(wanted); at !== -1 && at < pieceBytes;) {
+      const position = start + at
+      while (slot < slots.length && position + wanted.length > endOf(slots[slot]!)) slot++
+      const hit = slots[slot]
+      if (hit === undefined) break
+      let next = at + 1
+      if (position >= hit.offset) {
+        found.push(hit.number)
+        slot++
+        next = endOf(hit) - start
+      }
+      at = next < piece.length ? piece.indexOf(wanted, next) : -1
+    }
+  }
+  return found
+}
+
+const endOf = ({ offset, length }: { readonly offset: number; readonly length: number }): number => offset + length

@@ -164,10 +164,10 @@ async function findTiles(disk: Disk, files: TrailFiles): Promise<Map<string, Fou
       const path = `${directory}/${name}`
       if (isDirectory) await walk(path)
       else if (path.endsWith('.tmp')) await files.remove(path)
-      else note(path)
+      else record(path)
     }
   }
-  function note(path: string): void {
+  function record(path: string): void {
     const tile = tileOf(path)
     if (tile === undefined) return
     const key = tile.kind === 'hashes' ? `hashes/${tile.level}` : tile.kind

@@ -1,4 +1,5 @@
 /** The tiles of a trail: leaf records, and hashes of each level. The newest are in memory, full ones are on disk. */
+import { BoundedCache } from '@cipherlog/core'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { type Disk } from '../disk/disk.ts'
 import { TrailDamagedError } from '../errors.ts'
@@ -14,7 +15,7 @@ export class Tiles {
   readonly entries: TileRow
   /** By level. */
   readonly hashes: TileRow[]
-  readonly #parsed = new Map<number, Uint8Array[]>()
+  readonly #parsed = new BoundedCache<number, Uint8Array[]>(parsedTilesMax)
 
   constructor(disk: Disk, entries: TileRow, hashes: TileRow[]) {
     this.#disk = disk
@@ -65,7 +66,6 @@ export class Tiles {
     if (entries === undefined) {
       entries = itemsOf(this.entries, index, await this.#fullTile(this.entries, index))
       this.#parsed.set(index, entries)
-      if (this.#parsed.size > parsedTilesMax) this.#parsed.delete(this.#parsed.keys().next().value!)
     }
     return entries
   }

@@ -9,10 +9,9 @@ import { bodyPath, bundlePath, entriesPath, formatCheckpoint, formatNote, tilePa
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
 import { codeOf } from '../wal/compliance.fixture.ts'
-import { installFileTrail, installMemoryTrail } from './install-trail.ts'
+import { installFileTrail, installMemoryTrail, readTrailEdge, trailEdge } from './trail-edge.ts'
 import { openFileTrail, openMemoryTrail } from './open-trail.ts'
 import { makeLeaves, none } from './leaves.fixture.ts'
-import { readTrailEdge, trailEdge } from './trail-edge.ts'
 import { type TrailSource, type TrailStore } from './trail-store.ts'
 
 const { leaves, rootAt } = makeLeaves(1400)

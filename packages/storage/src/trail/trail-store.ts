@@ -123,11 +123,11 @@ export interface TrailStore {
   /**
    * Moves the files of the oldest 256 leaves that are still here, and not among the newest `keepLeaves`, to an archive. They are
    * read from there.
-   * @param place - the path of a folder, or the URL of a bucket.
+   * @param location - the path of a folder, or the URL of a bucket.
    * @returns false if there are none now.
    * @throws `ERR_UNAVAILABLE` if the archive does not take them. They stay here.
    */
-  moveOldest(place: string, keepLeaves: number): Promise<boolean>
+  moveOldest(location: string, keepLeaves: number): Promise<boolean>
   /** Whether the files of a leaf can be in the archive. */
   isArchived?(leaf: number): boolean
   /** Reads and removals in the archive that have failed since the last call; undefined if none has. */

@@ -6,7 +6,7 @@ import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
 import { identity } from './compliance.fixture.ts'
 import { checkAndHeal, type Model, type Outcome, randomLife, runLife } from './life.fixture.ts'
-import { createMemoryWal } from './open-wal.ts'
+import { createMemoryWal } from './segmented-wal.ts'
 import { parseSegmentName, segmentNames } from './segment.ts'
 
 const options = { identity, segmentBytes: 1500 }

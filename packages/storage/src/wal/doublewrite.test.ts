@@ -4,9 +4,8 @@ import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
 import { codeOf, entries, entry, group, identity, peer } from './compliance.fixture.ts'
 import { doublewriteName } from './doublewrite.ts'
-import { createMemoryWal } from './open-wal.ts'
+import { createMemoryWal, createWal } from './segmented-wal.ts'
 import { segmentNames } from './segment.ts'
-import { createWal } from './segmented-wal.ts'
 import { type Wal } from './wal.ts'
 
 const options = { identity, segmentBytes: 1400 }

@@ -7,7 +7,7 @@ import {
   writeWalRecord,
 } from '@cipherlog/format/wal-record'
 import { type Draft, hardStateDraft, plainDraft } from './drafts.ts'
-import { type Group, type Groups, noteWritten } from './groups.ts'
+import { type Group, type Groups, recordWritten } from './groups.ts'
 import { type Segment } from './segment.ts'
 
 const u32Max = 0xffff_ffff
@@ -91,9 +91,9 @@ export class FlushEncoder {
         if (slot !== undefined) {
           slot.segment = segment
           slot.offset = segment.bytes + at
-          segment.noteEntry(group.hex, slot.ref.index)
+          segment.recordEntry(group.hex, slot.ref.index)
         }
-        noteWritten(group, draft)
+        recordWritten(group, draft)
         at += walRecordBytes(payload.length)
         this.#nextSequence++
       }

@@ -85,7 +85,7 @@ export class Groups {
 }
 
 /** Updates the group's state for a record that is handed to the disk. */
-export function noteWritten(group: Group, { kind, index, term, time, hardState }: Draft): void {
+export function recordWritten(group: Group, { kind, index, term, time, hardState }: Draft): void {
   const { written } = group
   if (hardState !== undefined) {
     group.written = { ...written, hardState }

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { createMemoryDisk } from '../disk/memory-disk.ts'
 import { walCompliance } from './compliance.fixture.ts'
-import { createFileWal, createMemoryWal } from './open-wal.ts'
+import { createFileWal, createMemoryWal } from './segmented-wal.ts'
 
 walCompliance('createFileWal()', async () => {
   const directory = await mkdtemp(path.join(tmpdir(), 'cipherlog-wal-'))

@@ -5,8 +5,7 @@
 import { emptyBytes } from '@cipherlog/core'
 import { type Disk, writeTogether } from '../disk/disk.ts'
 import { doublewriteName, recordsAfter } from './doublewrite.ts'
-import { type ScannedDamage } from './scan-report.ts'
-import { foldDamage } from './fold-damage.ts'
+import { foldDamage, type ScannedDamage } from './scan-report.ts'
 import { readableFile } from './readable.ts'
 import { Replay } from './replay.ts'
 import { scanSegment, type ScannedSegment } from './scan.ts'
@@ -77,7 +76,7 @@ export async function readLog(
   const slots = groups.flatMap(({ log }) => [...log.damaged, ...(log.doubt?.known ?? [])])
   const votes = groups.flatMap(({ lostVote }) => lostVote ?? [])
   const missing = new Set(
-    [...slots, ...votes].map(({ segment, offset }) => placeOf({ segment: segment?.name, offset })),
+    [...slots, ...votes].map(({ segment, offset }) => positionKey({ segment: segment?.name, offset })),
   )
   const inDoubt = groups.length === 0 || groups.some(({ log }) => log.doubt !== undefined)
   return {
@@ -88,7 +87,7 @@ export async function readLog(
     damage: foldDamage(
       damage.map((one) => {
         const mayBeKnown = one.outcome === 'hole' || one.kind === 'vote'
-        const isMissed = one.outcome === 'doubt' ? inDoubt : !mayBeKnown || missing.has(placeOf(one))
+        const isMissed = one.outcome === 'doubt' ? inDoubt : !mayBeKnown || missing.has(positionKey(one))
         return isMissed ? one : { ...one, outcome: 'unneeded' }
       }),
     ).slice(0, damageMax),
@@ -114,7 +113,7 @@ async function withDoublewrite(
   return { ...files, wal: bytes }
 }
 
-function placeOf({ segment, offset }: { segment: string | undefined; offset: number }): string {
+function positionKey({ segment, offset }: { segment: string | undefined; offset: number }): string {
   return `${segment} ${offset}`
 }
 
@@ -129,7 +128,7 @@ async function listSegments(disk: Pick<Disk, 'list'>): Promise<number[]> {
  * Repairs a segment's two files as the plan says. Both are open, and every write to them is durable when it returns.
  * The patches of the segment share one sync instead, because a lost segment has one for each record.
  */
-export async function mendSegment(disk: Disk, { segment, scanned }: SegmentPlan): Promise<void> {
+export async function repairSegment(disk: Disk, { segment, scanned }: SegmentPlan): Promise<void> {
   const { walBytes, refsBytes, refsPatch } = scanned
   if (scanned.bytesCut > 0) {
     await segment.wal.truncate(walBytes)

@@ -3,9 +3,8 @@ import { utf8 } from '@cipherlog/core'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
 import { codeOf, entries, group, identity, listOf, peer } from './compliance.fixture.ts'
-import { createMemoryWal } from './open-wal.ts'
+import { createMemoryWal, createWal } from './segmented-wal.ts'
 import { segmentNames } from './segment.ts'
-import { createWal } from './segmented-wal.ts'
 import { type Wal, type WalContents } from './wal.ts'
 
 const options = { identity, segmentBytes: 1000 }

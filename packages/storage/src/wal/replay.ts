@@ -101,7 +101,7 @@ export class Replay {
     }
     group.token = { term, flush }
     log.fencingTerm = term
-    if (header.kind === walRecordKinds.entry) segment.noteEntry(hex, header.index)
+    if (header.kind === walRecordKinds.entry) segment.recordEntry(hex, header.index)
     this.#apply(group, segment, record, layout, isNew)
     const isCertain = group.lostLog === 0 && log.doubt === undefined
     if (header.endOfBatch && isCertain) group.commit = log.hardState?.commit ?? 0

@@ -26,7 +26,7 @@ import {
   walSegmentHeaderBytes,
 } from '@cipherlog/format/wal-record'
 import { WalCorruptError } from '../errors.ts'
-import { Findings, type LostRecords, type Patch, type ScannedDamage, type ScannedRecord } from './scan-report.ts'
+import { ScanReport, type LostRecords, type Patch, type ScannedDamage, type ScannedRecord } from './scan-report.ts'
 import { SegmentBytes, type SegmentFiles, type SegmentIdentity } from './segment-bytes.ts'
 import { type WalDamage, type WalIdentity } from './wal.ts'
 
@@ -73,7 +73,7 @@ class SegmentScan {
   /** Number of records; undefined in the last segment. */
   readonly #count: number | undefined
   readonly #checkDigests: boolean
-  readonly #found = new Findings()
+  readonly #found = new ScanReport()
   #lostTail = false
 
   constructor(files: SegmentFiles, identity: WalIdentity, checkDigests: boolean) {
@@ -91,7 +91,7 @@ class SegmentScan {
     if (this.#count === undefined && found.whole.raws < found.raws.length && !this.#lostTail) {
       this.#stopAt('an append is incomplete')
     }
-    if (found.raws.length > 0 && walHeader === undefined) this.#mendSegmentHeader()
+    if (found.raws.length > 0 && walHeader === undefined) this.#repairSegmentHeader()
     const { refsBytes, refsPatch } = this.#refsFile()
     const { items, raws, offset, patches, recordsMended, refsMended, damage } = found
     return {
@@ -145,17 +145,17 @@ class SegmentScan {
     if (state === 'damaged') {
       if (this.#isTorn()) return this.#stopAt('the payload of a record is incomplete')
       if (header.kind === walRecordKinds.entry) {
-        this.#note(`the payload of entry ${header.index} is damaged or missing`, 'hole', {
+        this.#report(`the payload of entry ${header.index} is damaged or missing`, 'hole', {
           kind: 'payload',
           number: header.index,
         })
       } else {
-        this.#note(`the vote in a HardState of term ${header.term} is unreadable`, 'mended', { kind: 'vote' })
+        this.#report(`the vote in a HardState of term ${header.term} is unreadable`, 'mended', { kind: 'vote' })
       }
-      if (own === undefined) this.#mend(raw.slice())
+      if (own === undefined) this.#repair(raw.slice())
     } else if (own === undefined || state === 'checksum') {
-      this.#mend(wholeRecord(raw, payload))
-      this.#note('a header or checksum of a record is damaged', 'mended', { kind: 'header' })
+      this.#repair(wholeRecord(raw, payload))
+      this.#report('a header or checksum of a record is damaged', 'mended', { kind: 'header' })
     } else if (copy === undefined) {
       // The record may be in the page cache only, after a sync that failed. Writing it again makes it durable.
       found.patches.push({ position: offset, bytes: wal.slice(offset, end) })
@@ -196,7 +196,7 @@ class SegmentScan {
 
   #pushLost(lost: number, reason: string): void {
     const found = this.#found
-    this.#note(reason, 'doubt')
+    this.#report(reason, 'doubt')
     found.items.push({ lost, offset: found.offset })
     for (let i = 0; i < lost; i++) found.raws.push(undefined)
     found.markWhole()
@@ -206,7 +206,7 @@ class SegmentScan {
   #stopAt(reason: string): false {
     if (!this.#isTorn()) return this.#loseTail(reason)
     this.#found.cutToWhole()
-    this.#note(reason, 'cut')
+    this.#report(reason, 'cut')
     return false
   }
 
@@ -226,7 +226,7 @@ class SegmentScan {
    * If both headers are damaged, the header is made from the data directory's identity and the file's name, provided
    * that the records agree with it.
    */
-  #mendSegmentHeader(): void {
+  #repairSegmentHeader(): void {
     const { name, refsHeader, layout } = this.#bytes
     const { raws, patches, damage } = this.#found
     if (refsHeader === undefined && raws.every((raw) => raw === undefined)) {
@@ -256,12 +256,12 @@ class SegmentScan {
   }
 
   /** Repairs the record at the present offset. */
-  #mend(bytes: Uint8Array): void {
+  #repair(bytes: Uint8Array): void {
     this.#found.patches.push({ position: this.#found.offset, bytes })
     this.#found.recordsMended++
   }
 
-  #note(reason: string, outcome: WalDamage['outcome'], what: Pick<ScannedDamage, 'kind' | 'number'> = {}): void {
+  #report(reason: string, outcome: WalDamage['outcome'], what: Pick<ScannedDamage, 'kind' | 'number'> = {}): void {
     this.#found.damage.push({ segment: this.#bytes.name, offset: this.#found.offset, reason, outcome, ...what })
   }
 }

@@ -1,9 +1,24 @@
 /**
- * Rereads the old segments of a log at a bounded rate, so that damage is found while peers can still repair it. The
- * host calls `tick` regularly; this file has no timer.
+ * Rereads the segments of a log that no longer grow, at a bounded rate, so that damage is found while peers can still
+ * repair it. The host calls `tick` regularly; this file has no timer.
+ *
+ * Invariant: a repair writes only bytes of the other copy, so a crash leaves one good copy.
  */
+import { hash } from 'node:crypto'
 import type { Clock } from '@cipherlog/core'
+import type { EntryRef } from '@cipherlog/raft'
+import {
+  readWalRecordHeader,
+  walPayloadCrcBytes,
+  walRecordKinds,
+  walSegmentHeaderBytes,
+  type WalRecordHeader,
+} from '@cipherlog/format/wal-record'
+import { equalBytes, errorCode, toHex } from '@cipherlog/core'
 import { type Wal, type WalScrub } from './wal.ts'
+import { type Groups } from './groups.ts'
+import { type Segment } from './segment.ts'
+import { readable } from './readable.ts'
 
 export interface ScrubberOptions {
   readonly clock: Pick<Clock, 'monotonic'>
@@ -54,5 +69,126 @@ export function createScrubber(wal: Pick<Wal, 'scrub'>, { clock, bytesPerSecond,
         busy = false
       }
     },
+  }
+}
+
+/** Walks through the segments of a log, one step for each call. */
+export class LogScrub {
+  readonly #segments: readonly Segment[]
+  readonly #groups: Groups
+  /** The segment that was scrubbed last, and the place to continue; `next` is undefined if the segment is done. */
+  #last: { readonly firstSequence: number; readonly next: ScrubCursor | undefined } | undefined
+
+  constructor(segments: readonly Segment[], groups: Groups) {
+    this.#segments = segments
+    this.#groups = groups
+  }
+
+  /** @param inPlace - runs a write into existing records. */
+  async step(bytesMax: number, inPlace: <T>(write: () => Promise<T>) => Promise<T>): Promise<WalScrub> {
+    const found = { bytes: 0, mended: 0, headersLost: 0, finished: false }
+    const holes: { group: Uint8Array; ref: EntryRef }[] = []
+    while (found.bytes < bytesMax && !found.finished) {
+      const segment = this.#nextSegment()
+      if (segment === undefined) {
+        this.#last = undefined
+        found.finished = true
+        break
+      }
+      const start = { sequence: segment.firstSequence, offset: walSegmentHeaderBytes }
+      const { firstSequence, next } = this.#last ?? {}
+      const cursor = firstSequence === segment.firstSequence && next !== undefined ? next : start
+      const stretch = await inPlace(() => scrubSegment(segment, cursor, bytesMax - found.bytes))
+      this.#last = { firstSequence: segment.firstSequence, next: stretch.next }
+      found.bytes += stretch.bytes
+      found.mended += stretch.mended
+      if (!segment.lossReported) found.headersLost += stretch.headersLost
+      segment.lossReported ||= stretch.headersLost > 0
+      for (const { groupHex, index, offset } of stretch.damaged) {
+        const log = this.#groups.find(groupHex)?.log
+        const slot = log?.find(index)
+        // Truncated and compacted entries are no loss.
+        if (slot?.segment !== segment || slot.offset !== offset) continue
+        if (slot.damaged) continue
+        slot.damaged = true
+        holes.push({ group: log!.id.slice(), ref: slot.ref })
+      }
+    }
+    return { ...found, holes }
+  }
+
+  /** The next segment to scrub. Undefined after the last one that no longer grows. */
+  #nextSegment(): Segment | undefined {
+    const { firstSequence = -1, next } = this.#last ?? {}
+    return this.#segments
+      .slice(0, -1)
+      .find((one) => (next === undefined ? one.firstSequence > firstSequence : one.firstSequence >= firstSequence))
+  }
+}
+
+/** The place at which scrubbing continues. */
+interface ScrubCursor {
+  /** Sequence number of the next record. */
+  readonly sequence: number
+  readonly offset: number
+}
+
+interface ScrubbedStretch {
+  /** Undefined at the end of the segment. */
+  readonly next: ScrubCursor | undefined
+  readonly bytes: number
+  readonly mended: number
+  readonly headersLost: number
+  /** Entries whose payload does not fit their header. */
+  readonly damaged: readonly { readonly groupHex: string; readonly index: number; readonly offset: number }[]
+}
+
+/**
+ * Rereads a part of a segment. Compares each header with its copy and repairs the damaged one, and compares each
+ * payload with its SHA-256.
+ */
+async function scrubSegment(segment: Segment, from: ScrubCursor, bytesMax: number): Promise<ScrubbedStretch> {
+  const { headerBytes } = segment.layout
+  const damaged: { groupHex: string; index: number; offset: number }[] = []
+  let { sequence, offset } = from
+  let bytes = 0
+  let mended = 0
+  while (sequence < segment.nextSequence && bytes < bytesMax) {
+    const refsAt = segment.refsPosition(sequence)
+    const [ownBytes, copyBytes] = [
+      await readable(segment.wal, offset, headerBytes),
+      await readable(segment.refs, refsAt, headerBytes),
+    ]
+    const own = headerOf(ownBytes, segment, sequence)
+    const copy = headerOf(copyBytes, segment, sequence)
+    const header = own ?? copy
+    if (header === undefined || (own !== undefined && copy !== undefined && !equalBytes(ownBytes, copyBytes))) {
+      // The place of the next record is unknown too.
+      return { next: undefined, bytes, mended, headersLost: segment.nextSequence - sequence, damaged }
+    }
+    if (own === undefined) await segment.wal.write(copyBytes, offset)
+    if (copy === undefined) await segment.refs.write(ownBytes, refsAt)
+    if (own === undefined || copy === undefined) mended++
+    const payload = await readable(segment.wal, segment.payloadPosition(offset), header.bytes)
+    const isWhole = payload.length === header.bytes && equalBytes(hash('sha256', payload, 'buffer'), header.digest)
+    if (!isWhole && header.kind === walRecordKinds.entry) {
+      damaged.push({ groupHex: toHex(header.group), index: header.index, offset })
+    }
+    const length = headerBytes + header.bytes + walPayloadCrcBytes
+    bytes += length + headerBytes
+    offset += length
+    sequence++
+  }
+  const next = sequence < segment.nextSequence ? { sequence, offset } : undefined
+  return { next, bytes, mended, headersLost: 0, damaged }
+}
+
+function headerOf(bytes: Uint8Array, segment: Segment, sequence: number): WalRecordHeader | undefined {
+  try {
+    const header = readWalRecordHeader(bytes, 0, segment.layout)
+    return header.sequence === sequence ? header : undefined
+  } catch (error) {
+    if (errorCode(error)?.startsWith('ERR_DECODE_')) return undefined
+    throw error
   }
 }

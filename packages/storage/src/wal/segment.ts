@@ -79,7 +79,7 @@ export class Segment {
   }
 
   /** Records that the segment holds an entry. */
-  noteEntry(groupHex: string, index: number): void {
+  recordEntry(groupHex: string, index: number): void {
     this.lastIndexes.set(groupHex, Math.max(index, this.lastIndexes.get(groupHex) ?? 0))
   }
 

@@ -8,6 +8,7 @@ import { walLayouts, walRecordKinds } from '@cipherlog/format/wal-record'
 import type { EntryRef } from '@cipherlog/raft'
 import { type Disk } from '../disk/disk.ts'
 import {
+  opening,
   StorageClosedError,
   StorageFailedError,
   WalCorruptError,
@@ -20,8 +21,8 @@ import { type Batch } from './flush.ts'
 import { doubtOf, type GroupLog, type Slot } from './group-log.ts'
 import { type Group, Groups } from './groups.ts'
 import { readSlots, rewritePayloads } from './read-slots.ts'
-import { type LogPlan, mendSegment, readLog, type SegmentPlan } from './recover.ts'
-import { LogScrub } from './scrub-log.ts'
+import { type LogPlan, repairSegment, readLog, type SegmentPlan } from './recover.ts'
+import { LogScrub } from './scrubber.ts'
 import { openSegmentFiles, preallocate, type Segment, segmentNames } from './segment.ts'
 import {
   type Wal,
@@ -35,9 +36,29 @@ import {
   type WalScrub,
   type WalSettlement,
 } from './wal.ts'
+import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
+import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 
 const segmentBytesDefault = 64 * 1024 * 1024
 const flushBytesMaxDefault = 16 * 1024 * 1024
+
+/** The log in `directory`. Creates it if it is missing. */
+export async function createFileWal(directory: string, options: WalOptions): Promise<Wal> {
+  const { identity, onDamage, segmentBytes, flushBytesMax, preallocate: isPreallocated = true } = options
+  await opening(`the write-ahead log in ${directory}`, () => createDirectory(directory))
+  return createWal(createFileDisk(directory), {
+    identity,
+    onDamage,
+    segmentBytes,
+    flushBytesMax,
+    preallocate: isPreallocated,
+  })
+}
+
+/** The log on a disk in memory. Pass the same disk to a second log to simulate a restart. */
+export function createMemoryWal(options: WalOptions, disk: MemoryDisk = createMemoryDisk()): Wal {
+  return createWal(disk, options)
+}
 
 /** The log in the root directory of `disk`. */
 export function createWal(disk: Disk, options: WalOptions): Wal {
@@ -80,13 +101,13 @@ class SegmentedWal implements Wal {
 
   async #recover(): Promise<WalContents> {
     const plan = await readLog(this.#disk, this.#options.identity)
-    const unmended = plan.damage.filter(({ outcome }) => outcome !== 'mended' && outcome !== 'unneeded')
-    const [first] = unmended
+    const unrepaired = plan.damage.filter(({ outcome }) => outcome !== 'mended' && outcome !== 'unneeded')
+    const [first] = unrepaired
     const policy = this.#options.onDamage ?? 'truncateToLastGood'
     if (policy === 'refuseStart' && first !== undefined) {
       throw new WalCorruptError(first.segment, first.offset, `${first.reason}, and the policy is refuseStart`)
     }
-    this.#readOnly = policy === 'alertAndContinue' && unmended.some(({ outcome }) => outcome !== 'cut')
+    this.#readOnly = policy === 'alertAndContinue' && unrepaired.some(({ outcome }) => outcome !== 'cut')
     for (const one of plan.segments) {
       await this.#openSegment(one)
       this.#segments.push(one.segment)
@@ -124,7 +145,7 @@ class SegmentedWal implements Wal {
     const { segment } = plan
     if (!this.#readOnly) {
       segment.attach(...(await openSegmentFiles(this.#disk, segment.firstSequence)))
-      await mendSegment(this.#disk, plan)
+      await repairSegment(this.#disk, plan)
     } else if (plan.hasWal) {
       // The file is missing, so every entry in it is a hole, and no read uses it.
       const file = await this.#disk.open(segment.name, { readOnly: true })

@@ -135,16 +135,16 @@ export interface WalEntry {
 export interface WalOptions {
   readonly identity: WalIdentity
   /** Default `truncateToLastGood`. */
-  readonly onDamage?: WalDamagePolicy
+  readonly onDamage?: WalDamagePolicy | undefined
   /**
    * Sets the length of a segment's files when the segment begins, which makes flushes cheaper; default: only on a real
    * disk.
    */
   readonly preallocate?: boolean
   /** A segment that has reached this size is followed by a new one; default 64 MiB. */
-  readonly segmentBytes?: number
+  readonly segmentBytes?: number | undefined
   /** A flush takes no further append once it has this many payload bytes; default 16 MiB. An append is never split. */
-  readonly flushBytesMax?: number
+  readonly flushBytesMax?: number | undefined
 }
 
 /** The replica that owns the log. */

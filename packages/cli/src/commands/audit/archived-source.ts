@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { TrailFile, TrailSource } from '@cipherlog/audit'
-import { archivedDisk, archiveNotePath, type Disk } from '@cipherlog/storage'
+import { archivedDisk, archiveMarkerPath, type Disk } from '@cipherlog/storage'
 
 /** The node may run, and move more files meanwhile. @param here - the files in `directory`. */
 export async function withArchive(here: TrailSource, directory: string): Promise<TrailSource> {
@@ -10,7 +10,7 @@ export async function withArchive(here: TrailSource, directory: string): Promise
   const moved = new Set<string>()
   return {
     async list() {
-      const files = (await here.list()).filter(({ path }) => path !== archiveNotePath)
+      const files = (await here.list()).filter(({ path }) => path !== archiveMarkerPath)
       const known = new Set(files.flatMap(({ path, bytes }) => (bytes === undefined ? [] : [path])))
       // What has moved is named there before it is removed here, so one of the two lists has it.
       disk = await archivedDisk(directory)

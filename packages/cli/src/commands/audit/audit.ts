@@ -46,7 +46,7 @@ export function addAudit(program: Command, io: Io): void {
     .option('--files-only', 'check signatures, tree and digests, without computing verdicts and sums again')
     .action(async (trail: string, options: VerifyOptions, command: Command) => {
       const { output, directory } = contextOf(command, io)
-      const [{ auditTrail }, { createWorkerVerifier, trailDirectory }, { withArchive }, { archiveNotePath }] =
+      const [{ auditTrail }, { createWorkerVerifier, trailDirectory }, { withArchive }, { archiveMarkerPath }] =
         await Promise.all([
           import('@cipherlog/audit'),
           import('@cipherlog/audit/node'),
@@ -74,7 +74,7 @@ export function addAudit(program: Command, io: Io): void {
         })
         output.progress(undefined)
         output.result(report, formatReport(report))
-        if (options.archived !== true && existsSync(join(trail, archiveNotePath))) {
+        if (options.archived !== true && existsSync(join(trail, archiveMarkerPath))) {
           output.note('The node has moved old files of this trail to its archive: add --archived to read them there.')
         }
         if (!report.valid) throw notValid(report)

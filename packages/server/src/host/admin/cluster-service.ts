@@ -50,7 +50,7 @@ const sessionsMax = 32
 /** A backup fetches several files at once, and a piece of each is in memory. */
 const sessionMbMax = 16
 /** A namespace, 00 and a stored key. */
-const placeBytesMax = 641
+const routingKeyBytesMax = 641
 
 export interface ClusterServerOptions {
   readonly cluster: ClusterApi
@@ -180,7 +180,7 @@ function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions)
     }),
     splitGroup: unary('SplitGroup', async ({ group, at }: SplitGroupRequest) => {
       if (group.length !== 16) throw badRequest('group', 'must have 16 bytes')
-      if (at.length > placeBytesMax) throw badRequest('at', `must have at most ${placeBytesMax} bytes`)
+      if (at.length > routingKeyBytesMax) throw badRequest('at', `must have at most ${routingKeyBytesMax} bytes`)
       logger.info({ group: toHex(group), at: toHex(at) }, 'a group is to be split')
       return create(SplitGroupResponseSchema, {
         order: BigInt(await groups.split(group, at.length === 0 ? undefined : at)),

@@ -21,7 +21,7 @@ const fileBytesMax = 16 * 1024 * 1024
 const receivingMsMax = 120_000
 const receivedAtOnceMax = 4
 /** Between two looks for missing files. */
-const lookingMs = 60_000
+const fetchEveryMs = 60_000
 const answerMsMax = 10_000
 
 export interface CeremonyFilesOptions {
@@ -65,13 +65,13 @@ export class CeremonyFiles {
 
   /** Looks for files that the log names and this replica lacks, now and every minute. @returns what ends that. */
   keepComplete(): () => Promise<void> {
-    let looking = this.#fetchMissing()
+    let fetching = this.#fetchMissing()
     const timer = setInterval(() => {
-      looking = looking.then(() => this.#fetchMissing())
-    }, lookingMs)
+      fetching = fetching.then(() => this.#fetchMissing())
+    }, fetchEveryMs)
     return () => {
       clearInterval(timer)
-      return looking
+      return fetching
     }
   }
 

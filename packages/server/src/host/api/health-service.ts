@@ -15,7 +15,7 @@ import { type Readiness } from '../../node-api.ts'
 import { replicaStopping } from './api-errors.ts'
 
 /** Longest delay before a change is reported. */
-const lookMs = 500
+const pollMs = 500
 
 /** The empty name stands for the whole server. */
 const services = new Set(['', CipherlogService.typeName, Health.typeName])
@@ -37,12 +37,12 @@ export function createHealthService(ready: () => Readiness, draining: AbortSigna
     },
     async *watch({ service }, { signal }) {
       const over = AbortSignal.any([signal, draining])
-      let told: ServingStatus | undefined
+      let reported: ServingStatus | undefined
       while (!over.aborted) {
         const status = statusOf(service)
-        if (status !== told) yield answer(status)
-        told = status
-        await pause(lookMs, over)
+        if (status !== reported) yield answer(status)
+        reported = status
+        await pause(pollMs, over)
       }
       if (draining.aborted) throw toConnectError(replicaStopping())
     },

@@ -13,12 +13,12 @@ afterEach(() => rm(folder, { recursive: true }))
 test('backups that came regularly and have stopped are a finding, also after a restart, and a single one is none', async () => {
   const file = join(folder, 'backups')
   const age = await BackupAge.open(file)
-  await age.note(100 * day, 100 * day)
+  await age.record(100 * day, 100 * day)
   expect(age.problems(200 * day)).toEqual([])
   // The clock of who made it is a year ahead.
-  await age.note(466 * day, 101 * day)
+  await age.record(466 * day, 101 * day)
   // One that another node was told later.
-  await age.note(100.5 * day, 101 * day)
+  await age.record(100.5 * day, 101 * day)
   for (const each of [age, await BackupAge.open(file)]) {
     expect([each.problems(102.9 * day).length, each.problems(103.1 * day).length]).toEqual([0, 1])
   }

@@ -27,9 +27,9 @@ export class BackupAge {
     return new BackupAge(file, /^(\d{1,15}\n){1,2}$/.test(text) ? text.trim().split('\n').map(Number) : [])
   }
 
-  /** @param told - by the clock of another machine, which may be ahead. Later backups would not count then. */
-  async note(told: number, now: number): Promise<void> {
-    const time = Math.min(told, now)
+  /** @param reported - by the clock of another machine, which may be ahead. Later backups would not count then. */
+  async record(reported: number, now: number): Promise<void> {
+    const time = Math.min(reported, now)
     const newest = this.#times.at(-1)
     if (newest !== undefined && time <= newest) return
     const times = [...this.#times, time].slice(-2)

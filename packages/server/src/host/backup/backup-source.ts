@@ -166,9 +166,9 @@ export class BackupSource {
    * from the archive or goes there.
    */
   async #tagOf(file: string): Promise<string | undefined> {
-    for (const place of [file, dirname(file)]) {
+    for (const path of [file, dirname(file)]) {
       try {
-        return String(Math.trunc((await stat(place)).mtimeMs))
+        return String(Math.trunc((await stat(path)).mtimeMs))
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
       }

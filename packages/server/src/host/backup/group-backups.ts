@@ -140,11 +140,11 @@ export async function copyGroups(
   for (const { group: id, endedSize } of wanted) {
     const group = toHex(id)
     const folder = directory.groupFolder(group)
-    const place = join(to, 'groups', group, 'trail')
+    const target = join(to, 'groups', group, 'trail')
     const isCopied =
       endedSize === undefined
-        ? await copyServing(folder, place, event, onState)
-        : await copyEnded(join(folder, 'trail'), place, endedSize)
+        ? await copyServing(folder, target, event, onState)
+        : await copyEnded(join(folder, 'trail'), target, endedSize)
     ;(isCopied ? copied : missing).push(group)
   }
   return { event, copied, missing }

@@ -100,14 +100,14 @@ async function addTrail(directory: DataDirectory, { group, path }: GroupTrail): 
     return
   }
   const folder = directory.groupFolder(group)
-  const place = join(folder, 'trail')
-  const isWhole = !(await isPartial(place)) && ((await publishedSizeOf(place)) ?? 0) >= (await publishedSizeOf(path))!
+  const trail = join(folder, 'trail')
+  const isWhole = !(await isPartial(trail)) && ((await publishedSizeOf(trail)) ?? 0) >= (await publishedSizeOf(path))!
   // A replica has the trail that belongs to its state.
   if (isWhole || existsSync(join(folder, 'state'))) return
-  await rm(`${place}.new`, { recursive: true, force: true })
-  await copyFolderWithHoles(path, `${place}.new`)
-  await rm(place, { recursive: true, force: true })
-  await rename(`${place}.new`, place)
+  await rm(`${trail}.new`, { recursive: true, force: true })
+  await copyFolderWithHoles(path, `${trail}.new`)
+  await rm(trail, { recursive: true, force: true })
+  await rename(`${trail}.new`, trail)
 }
 
 async function writeGroups(
@@ -151,8 +151,8 @@ async function writeLog(
 }
 
 /** @param copy - also gets the state. */
-async function writeState(place: string, pairs: State, copy?: string): Promise<void> {
-  const state = await createLevelStateStore(place)
+async function writeState(folder: string, pairs: State, copy?: string): Promise<void> {
+  const state = await createLevelStateStore(folder)
   for await (const [key, value] of pairs.iterate(new Uint8Array(0))) state.put(key, value)
   await state.persist(state.checkpoint())
   if (copy !== undefined) await state.copyTo(copy)

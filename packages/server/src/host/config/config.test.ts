@@ -53,6 +53,18 @@ describe('loadConfig()', () => {
     expect(config.listen).toEqual({ api: { host: 'localhost', port: 2 }, peers: { host: '::1', port: 7444 } })
   })
 
+  it('takes archive.place for archive.location, from every source', async () => {
+    const locationOf = async (toml: string, env = {}, flags = {}) =>
+      (await load(`${minimal}[archive]\n${toml}`, env, flags)).config.archive?.place
+    expect(await locationOf('location = "/new"')).toBe('/new')
+    expect(await locationOf('place = "/old"')).toBe('/old')
+    expect(await locationOf('place = "/old"\nlocation = "/new"')).toBe('/new')
+    expect(await locationOf('place = "/old"', { CIPHERLOG_ARCHIVE_LOCATION: '/env' })).toBe('/env')
+    expect(await locationOf('location = "/new"', { CIPHERLOG_ARCHIVE_PLACE: '/env' })).toBe('/env')
+    expect(await locationOf('', { CIPHERLOG_ARCHIVE_LOCATION: '/env' }, { 'archive.place': '/flag' })).toBe('/flag')
+    await expect(locationOf('keep_leaves = 5000')).rejects.toThrow('archive.location: is missing')
+  })
+
   it('needs no file', async () => {
     const { config } = await loadConfig({
       env: {

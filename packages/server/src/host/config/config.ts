@@ -63,6 +63,9 @@ const reachable = address.refine(({ host, port }) => !isWildcard(host) && port !
 const path = z.string().min(1)
 const count = (min: number, max: number) => z.int().min(min).max(max)
 const apiUrl = z.string().regex(/^https:\/\/[^\s/]+$/, 'the base URL of an API looks like https://host:port')
+const archiveLocation = z.string().refine((text) => isAbsolute(text) || /^https?:\/\/[^/]+\/./.test(text), {
+  message: 'must be the absolute path of a folder, or the URL of a bucket, such as https://s3.example.org/bucket',
+})
 
 const peer = z
   .strictObject({
@@ -114,10 +117,13 @@ const schema = z.strictObject({
     .prefault({}),
   archive: z
     .strictObject({
-      place: z.string().refine((place) => isAbsolute(place) || /^https?:\/\/[^/]+\/./.test(place), {
-        message: 'must be the absolute path of a folder, or the URL of a bucket, such as https://s3.example.org/bucket',
-      }),
+      location: archiveLocation.optional(),
+      place: archiveLocation.optional(),
       keep_leaves: count(4096, Number.MAX_SAFE_INTEGER).default(1_000_000),
+    })
+    .refine(({ location, place }) => location !== undefined || place !== undefined, {
+      path: ['location'],
+      message: 'is missing; set it in the file, with --archive-location or CIPHERLOG_ARCHIVE_LOCATION',
     })
     .readonly()
     .optional(),
@@ -194,7 +200,7 @@ export interface NodeConfig {
     /** Speed at which the log is read again, so that damage is found while peers can still repair it. 0: never. */
     readonly scrubBytesPerSecond: number
   }
-  /** Where old files of the trails move, and how many of the newest leaves stay. */
+  /** `place` is the setting `archive.location`, to which old files of the trails move. The newest `keepLeaves` stay. */
   readonly archive?: { readonly place: string; readonly keepLeaves: number } | undefined
   readonly log: Pick<LoggerOptions, 'level' | 'pretty' | 'file' | 'fileBytesMax'>
   readonly tuning: {
@@ -260,7 +266,8 @@ export const configKeys: readonly ConfigKey[] = [
   key('storage.log_bytes_max', 'integer', '<bytes>', 'size near which the write-ahead log stays'),
   key('storage.snapshot_bytes_per_second', 'integer', '<bytes>', 'how fast a snapshot is fetched, at most'),
   key('storage.scrub_bytes_per_second', 'integer', '<bytes>', 'how fast the log is reread to find damage; 0: never'),
-  key('archive.place', 'text', '<place>', 'folder or bucket to which old files of the trail move'),
+  key('archive.place', 'text', '<place>', 'deprecated name of archive.location'),
+  key('archive.location', 'text', '<folder|url>', 'folder or bucket to which old files of the trail move'),
   key('archive.keep_leaves', 'integer', '<n>', 'newest leaves of each log whose files stay'),
   key('log.level', 'text', '<level>', `one of ${logLevels.join(', ')}`),
   key('log.pretty', 'boolean', '<true|false>', 'log text for people instead of JSON'),
@@ -339,6 +346,8 @@ export async function readConfig(sources: ConfigSources): Promise<ReadConfig> {
   if (file !== undefined) resolvePaths(merged, dirname(file))
   const set = (entry: ConfigKey, text: string, source: string): void => {
     assign(merged, entry, parseText(entry, text, source), source)
+    // The new name wins over the old one, except that a variable or a flag overrides the file under either name.
+    if (entry.path === 'archive.place' && isTable(merged['archive'])) delete merged['archive']['location']
     origin.set(entry.path, source)
   }
   for (const entry of configKeys) {
@@ -455,24 +464,24 @@ function asConfigError(
   origin: ReadonlyMap<string, string>,
   file: string | undefined,
 ): ConfigError {
-  const place = issue.path.join('.')
+  const keyPath = issue.path.join('.')
   const inFile = file ?? 'configuration'
   if (issue.code === 'unrecognized_keys') {
     const path = [...issue.path, issue.keys[0]!].join('.')
-    const prefix = place === '' ? '' : `${place}.`
-    const siblings = /^peers\.\d+$/.test(place)
+    const prefix = keyPath === '' ? '' : `${keyPath}.`
+    const siblings = /^peers\.\d+$/.test(keyPath)
       ? Object.keys(peer.unwrap().shape).map((name) => prefix + name)
       : [...new Set([...knownKeys.keys()].flatMap(withTables))].filter((known) => known.startsWith(prefix))
     return new ConfigError(inFile, path, unknownKey(path, siblings), error)
   }
-  const entry = knownKeys.get(place)
-  const source = origin.get(place) ?? (place.startsWith('peers.') ? origin.get('peers') : undefined) ?? inFile
-  if (issue.code === 'invalid_type' && issue.input === undefined && isMissing(error, place)) {
+  const entry = knownKeys.get(keyPath)
+  const source = origin.get(keyPath) ?? (keyPath.startsWith('peers.') ? origin.get('peers') : undefined) ?? inFile
+  if (issue.code === 'invalid_type' && issue.input === undefined && isMissing(error, keyPath)) {
     const how =
       entry === undefined ? 'set it in the file' : `set it in the file, with ${entry.flag} or ${entry.variable}`
-    return new ConfigError(source, place, `is missing; ${how}`, error)
+    return new ConfigError(source, keyPath, `is missing; ${how}`, error)
   }
-  return new ConfigError(source, place, entry === undefined ? issue.message : problemOf(issue, entry), error)
+  return new ConfigError(source, keyPath, entry === undefined ? issue.message : problemOf(issue, entry), error)
 }
 
 const typeNames = {
@@ -502,8 +511,8 @@ function problemOf(issue: z.core.$ZodIssue, { type, value }: ConfigKey): string 
 }
 
 /** Zod says "received undefined" for a missing key and leaves `input` out. */
-const isMissing = (error: z.ZodError, place: string): boolean =>
-  error.issues.some((issue) => issue.path.join('.') === place && issue.message.endsWith('received undefined'))
+const isMissing = (error: z.ZodError, keyPath: string): boolean =>
+  error.issues.some((issue) => issue.path.join('.') === keyPath && issue.message.endsWith('received undefined'))
 
 /** `a.b` → `a`, `a.b`. */
 const withTables = (path: string): string[] =>
@@ -554,7 +563,9 @@ function toNodeConfig(data: z.infer<typeof schema>): NodeConfig {
       snapshotBytesPerSecond: data.storage.snapshot_bytes_per_second,
       scrubBytesPerSecond: data.storage.scrub_bytes_per_second,
     },
-    ...(data.archive && { archive: { place: data.archive.place, keepLeaves: data.archive.keep_leaves } }),
+    ...(data.archive && {
+      archive: { place: (data.archive.location ?? data.archive.place)!, keepLeaves: data.archive.keep_leaves },
+    }),
     log: {
       level: data.log.level,
       pretty: data.log.pretty,

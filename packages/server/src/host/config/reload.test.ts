@@ -24,6 +24,7 @@ const others: Readonly<Record<string, string>> = {
   'storage.snapshot_bytes_per_second': '70000',
   'tuning.idle_mark_ms': '77',
   'archive.place': '/cheap',
+  'archive.location': '/cheap',
   'archive.keep_leaves': '5000',
   witnesses,
   witnesses_required: '1',
@@ -41,11 +42,11 @@ test('every setting that changed is named, as applied or as one for a restart, a
     if (path === 'archive.keep_leaves') Object.assign(flags, { 'archive.place': '/cheap' })
     const after = await load(flags)
     const change = changedSettings(before, after)
-    expect([...change.applied, ...change.needRestart], path).toContain(path)
+    expect([...change.applied, ...change.needRestart], path).toContain(path.replace('.place', '.location'))
     if (change.applied.includes(path)) applied.push(path)
-    const inForce = reloaded(before, after)
-    expect(changedSettings(inForce, after), path).toEqual({ applied: [], needRestart: change.needRestart })
-    expect(changedSettings(before, inForce), path).toEqual({ applied: change.applied, needRestart: [] })
+    const active = reloaded(before, after)
+    expect(changedSettings(active, after), path).toEqual({ applied: [], needRestart: change.needRestart })
+    expect(changedSettings(before, active), path).toEqual({ applied: change.applied, needRestart: [] })
   }
   expect(applied.toSorted()).toEqual([
     'advertise.api',

@@ -30,7 +30,11 @@ export function commonSettings({ tuning }: NodeConfig): Readonly<Record<string, 
 
 /** Which settings differ. */
 export function changedSettings(before: NodeConfig, after: NodeConfig): SettingsChange {
-  const changed = configKeys.map(({ path }) => path).filter((path) => valueAt(before, path) !== valueAt(after, path))
+  const changed = configKeys
+    .map(({ path }) => path)
+    .filter((path) => valueAt(before, path) !== valueAt(after, path))
+    // The field of NodeConfig has the deprecated name of this setting.
+    .map((path) => (path === 'archive.place' ? 'archive.location' : path))
   return {
     applied: changed.filter((path) => liveSettings.has(path)),
     needRestart: changed.filter((path) => !liveSettings.has(path)),

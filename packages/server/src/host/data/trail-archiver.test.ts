@@ -41,7 +41,7 @@ it('moves old files to a folder of its own, once the disk with the archive is mo
   let now = 0
   let failures = 0
   const archiver = new TrailArchiver({
-    place: join(mount, 'archive'),
+    location: join(mount, 'archive'),
     keepLeaves: 0,
     selfId: 'aa',
     trails: () => [{ group, trail }],

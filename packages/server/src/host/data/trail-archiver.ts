@@ -19,7 +19,7 @@ type ArchivedTrail = Pick<TrailStore, 'moveOldest' | 'takeArchiveFailures'>
 
 export interface TrailArchiverOptions {
   /** The absolute path of a folder, or the URL of a bucket. */
-  readonly place: string
+  readonly location: string
   readonly keepLeaves: number
   /** Peer id of this node, in hex. */
   readonly selfId: string
@@ -38,9 +38,10 @@ export function trailArchiver(
   onFatal: (error: unknown) => void,
 ): TrailArchiver | undefined {
   if (config.archive === undefined) return undefined
+  const { place: location, keepLeaves } = config.archive
   const trails = () => groups.members.map(({ ledger, trail }) => ({ group: ledger.group, trail }))
   const onFailures = (count: number): void => metrics.archiveFailures.inc(count)
-  const archiver = new TrailArchiver({ ...config.archive, selfId, trails, clock, logger, onFailures, onFatal })
+  const archiver = new TrailArchiver({ location, keepLeaves, selfId, trails, clock, logger, onFailures, onFatal })
   findings.add(() => archiver.problems())
   return archiver
 }
@@ -48,7 +49,7 @@ export function trailArchiver(
 export class TrailArchiver {
   readonly #options: TrailArchiverOptions
   readonly #made = new Set<string>()
-  #lookAt = 0
+  #nextMoveAt = 0
   #working: Promise<void> | undefined
   /** Why the last move has failed. */
   #moveError: Error | undefined
@@ -69,7 +70,7 @@ export class TrailArchiver {
       onFailures(failures.count)
       this.#failure = { error: failures.last, at: clock.monotonic() }
     }
-    if (this.#working !== undefined || this.#stopped || clock.monotonic() < this.#lookAt) return
+    if (this.#working !== undefined || this.#stopped || clock.monotonic() < this.#nextMoveAt) return
     this.#working = this.#move()
       .then(() => {
         if (this.#moveError !== undefined) logger.info({}, 'the archive takes old files of the trail again')
@@ -84,7 +85,7 @@ export class TrailArchiver {
       })
       .finally(() => {
         this.#working = undefined
-        this.#lookAt = clock.monotonic() + pauseMs
+        this.#nextMoveAt = clock.monotonic() + pauseMs
       })
   }
 
@@ -100,7 +101,7 @@ export class TrailArchiver {
         severity: 'warning',
         subject: `replica ${selfId}`,
         says: `the archive of this replica fails (${reason}), so old files stay on its disk, and erasures wait`,
-        action: 'check archive.place, and the credentials and their rights',
+        action: 'check archive.location, and the credentials and their rights',
       },
     ]
   }
@@ -108,17 +109,17 @@ export class TrailArchiver {
   async #move(): Promise<void> {
     const { trails, keepLeaves } = this.#options
     for (const { group, trail } of trails()) {
-      const place = await this.#placeOf(toHex(group))
-      while (!this.#stopped && (await trail.moveOldest(place, keepLeaves))) continue
+      const location = await this.#locationOf(toHex(group))
+      while (!this.#stopped && (await trail.moveOldest(location, keepLeaves))) continue
     }
   }
 
-  async #placeOf(group: string): Promise<string> {
-    const { place, selfId } = this.#options
-    if (!isAbsolute(place)) return `${place.replace(/\/+$/, '')}/${selfId}/${group}`
-    const folder = join(place, selfId, group)
+  async #locationOf(group: string): Promise<string> {
+    const { location, selfId } = this.#options
+    if (!isAbsolute(location)) return `${location.replace(/\/+$/, '')}/${selfId}/${group}`
+    const folder = join(location, selfId, group)
     // The folder itself is not made: it can be on a disk that is not mounted.
-    for (const each of [join(place, selfId), folder]) if (!this.#made.has(each)) await makeFolder(each)
+    for (const each of [join(location, selfId), folder]) if (!this.#made.has(each)) await makeFolder(each)
     this.#made.add(folder)
     return folder
   }
@@ -143,7 +144,7 @@ async function makeFolder(folder: string): Promise<void> {
     if (code === 'EEXIST') return
     throw new CipherlogError(
       'ERR_UNAVAILABLE',
-      `${folder} cannot be made (${code}); mount its disk, or correct archive.place.`,
+      `${folder} cannot be made (${code}); mount its disk, or correct archive.location.`,
       { cause },
     )
   }

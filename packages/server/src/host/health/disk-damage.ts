@@ -10,7 +10,7 @@ const remindMs = 86_400_000
 export class DiskDamage {
   readonly #selfId: string
   readonly #clock: Pick<Clock, 'monotonic'>
-  #places = 0
+  #count = 0
   #lastAt = -Infinity
 
   /** @param selfId - peer id in hex. */
@@ -19,9 +19,9 @@ export class DiskDamage {
     this.#clock = clock
   }
 
-  found(places: number): void {
-    if (places === 0) return
-    this.#places = (this.#isOver ? 0 : this.#places) + places
+  found(count: number): void {
+    if (count === 0) return
+    this.#count = (this.#isOver ? 0 : this.#count) + count
     this.#lastAt = this.#clock.monotonic()
   }
 
@@ -31,7 +31,7 @@ export class DiskDamage {
 
   problems(): readonly Problem[] {
     if (this.#isOver) return []
-    const places = this.#places === 1 ? 'a damaged place' : `${this.#places} damaged places`
+    const places = this.#count === 1 ? 'a damaged place' : `${this.#count} damaged places`
     const says = `the log of this replica had ${places} within a day; the node mends it`
     const action = 'exchange the disk if it happens again'
     return [{ code: 'disk-decays', severity: 'warning', subject: `replica ${this.#selfId}`, says, action }]

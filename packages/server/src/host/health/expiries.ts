@@ -19,7 +19,7 @@ const dayMs = 86_400_000
 const certificateWarnMs = 14 * dayMs
 const grantWarnMs = 7 * dayMs
 /** A cluster may have many thousand clients, so their grants are looked through once a minute. */
-const lookEveryMs = 60_000
+const refreshEveryMs = 60_000
 
 export interface ExpiriesOptions {
   /** Peer id in hex. */
@@ -40,7 +40,7 @@ export class Expiries {
   #certificateAt = Infinity
   #isOwnCertificate = false
   #grants: Grants = { nextAt: undefined, soon: [] }
-  #lookedAt = -Infinity
+  #refreshedAt = -Infinity
 
   constructor(options: ExpiriesOptions) {
     this.#options = options
@@ -81,7 +81,7 @@ export class Expiries {
       })
     return {
       certificate: this.#certificateAt,
-      grant: this.#look().nextAt,
+      grant: this.#refresh().nextAt,
       'key-due': earliest(active.map(({ due }) => due)),
       key: earliest(active.map(({ end }) => end)),
     }
@@ -104,7 +104,7 @@ export class Expiries {
   }
 
   #grantProblems(): Problem[] {
-    const { soon } = this.#look()
+    const { soon } = this.#refresh()
     const [first] = soon
     if (first === undefined) return []
     const others = soon.length === 1 ? '' : `, and those of ${soon.length - 1} other clients within a week`
@@ -119,10 +119,10 @@ export class Expiries {
     ]
   }
 
-  #look(): Grants {
+  #refresh(): Grants {
     const { clock, registry } = this.#options
-    if (clock.monotonic() - this.#lookedAt < lookEveryMs) return this.#grants
-    this.#lookedAt = clock.monotonic()
+    if (clock.monotonic() - this.#refreshedAt < refreshEveryMs) return this.#grants
+    this.#refreshedAt = clock.monotonic()
     const now = clock.now()
     const ending = registry()
       .clients()

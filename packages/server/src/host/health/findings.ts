@@ -7,7 +7,7 @@ import { Gauge, type Registry } from 'prom-client'
 import { type ClusterApi, type DiskStatus, type NodeApi, type NodeStatus, type Readiness } from '../../node-api.ts'
 import { readinessOf, sentenceOf, type Finding, type Problem, type ProblemCode, type Severity } from '../../problem.ts'
 
-const lookEveryMs = 1_000
+const refreshEveryMs = 1_000
 /** What lasts no longer than this is no finding: elections, and connections that are made again. Default: 0. */
 const shortMs: Partial<Record<ProblemCode, number>> = {
   ...{ 'no-leader': 5_000, 'node-down': 10_000, 'link-cut': 10_000, isolated: 10_000 },
@@ -36,7 +36,7 @@ export class Findings {
   readonly #sources: (() => readonly Problem[])[] = []
   /** By code and subject. */
   #known = new Map<string, Known>()
-  #lookedAt = -Infinity
+  #refreshedAt = -Infinity
 
   constructor(options: FindingsOptions) {
     this.#options = options
@@ -50,14 +50,14 @@ export class Findings {
   /** To be called often. */
   tick(): void {
     const now = this.#options.clock.monotonic()
-    if (now - this.#lookedAt < lookEveryMs) return
-    this.#lookedAt = now
-    this.#look()
+    if (now - this.#refreshedAt < refreshEveryMs) return
+    this.#refreshedAt = now
+    this.#refresh()
   }
 
   /** What has lasted, the worst first. */
   list(): readonly Finding[] {
-    this.#look()
+    this.#refresh()
     return this.#lasting()
   }
 
@@ -70,7 +70,7 @@ export class Findings {
 
   /** As `/readyz` has it: also what has just begun. */
   ready(): Readiness {
-    this.#look()
+    this.#refresh()
     return readinessOf([...this.#known.values()].map(({ problem }) => problem))
   }
 
@@ -124,7 +124,7 @@ export class Findings {
   }
 
   /** Logged when a problem becomes a finding and when it is over, and not whenever a number in it changes. */
-  #look(): void {
+  #refresh(): void {
     const { clock, logger } = this.#options
     const before = this.#known
     this.#known = new Map()

@@ -12,7 +12,7 @@ import { type Configuration } from '../../replicator.ts'
 
 const tellEveryMs = 5_000
 /** An older word of a peer does not count. */
-const wordMsMax = 3 * tellEveryMs
+const claimMsMax = 3 * tellEveryMs
 
 type ReachHeader = Extract<PeerHeader, { readonly type: 'reaches' }>
 
@@ -28,7 +28,7 @@ export interface PeerReachOptions {
 
 export class PeerReach {
   readonly #options: PeerReachOptions
-  readonly #words = new Map<string, { readonly reached: ReadonlySet<string>; readonly at: number }>()
+  readonly #claims = new Map<string, { readonly reached: ReadonlySet<string>; readonly at: number }>()
   #toldAt = -Infinity
   /** The replicas that were reached then. */
   #told = ''
@@ -51,7 +51,7 @@ export class PeerReach {
   }
 
   receive(from: string, { peers }: ReachHeader): void {
-    this.#words.set(from, { reached: new Set(peers.map(toHex)), at: this.#options.clock.monotonic() })
+    this.#claims.set(from, { reached: new Set(peers.map(toHex)), at: this.#options.clock.monotonic() })
   }
 
   problems(): readonly Problem[] {
@@ -64,13 +64,13 @@ export class PeerReach {
       const action = 'mend its network, or start the others'
       return [{ code: 'isolated', severity: 'critical', subject: `replica ${selfId}`, says, action }]
     }
-    const words = others
+    const claims = others
       .filter(connected)
-      .flatMap((peerId) => this.#words.get(peerId) ?? [])
-      .filter(({ at }) => clock.monotonic() - at <= wordMsMax)
+      .flatMap((peerId) => this.#claims.get(peerId) ?? [])
+      .filter(({ at }) => clock.monotonic() - at <= claimMsMax)
     return silent.map((peerId): Problem => {
       const name = replicaName(peerId, apiOf(peerId))
-      if (words.some(({ reached }) => reached.has(peerId))) {
+      if (claims.some(({ reached }) => reached.has(peerId))) {
         return {
           code: 'link-cut',
           severity: 'warning',

@@ -96,7 +96,7 @@ export class PeerLink {
   /** Bytes that had been handed to the socket at the last check, and those that the system had taken. */
   #checked = { written: 0, taken: 0 }
   /** When a pong came last, or when frames still waited for room in the system's buffer. */
-  #heardAt = 0
+  #progressAt = 0
 
   constructor(options: PeerLinkOptions) {
     this.#options = options
@@ -235,7 +235,7 @@ export class PeerLink {
     ping.isAnswered = true
     this.#arrived = ping.behind
     this.#aliveAt = performance.now()
-    this.#heardAt = this.#aliveAt
+    this.#progressAt = this.#aliveAt
     metrics?.peerRoundTripTime.observe({ peer: peer.peerId }, (this.#aliveAt - ping.sentAt) / 1000)
   }
 
@@ -247,7 +247,7 @@ export class PeerLink {
     this.#lastProblem = undefined
     this.#ping.isAnswered = true
     this.#aliveAt = performance.now()
-    this.#heardAt = this.#aliveAt
+    this.#progressAt = this.#aliveAt
     this.#timer = setInterval(() => this.#check(), timing.pingIntervalMs)
     logger.info({ peer: peer.peerId }, 'Connected to peer.')
     onStateChange(true)
@@ -261,14 +261,14 @@ export class PeerLink {
     if (taken > this.#checked.taken) this.#aliveAt = now
     // The buffer takes small frames for minutes although the link is cut. Only a queue behind it says that it empties.
     // A frame that was sent a moment ago is no queue.
-    if (taken < this.#checked.written) this.#heardAt = now
+    if (taken < this.#checked.written) this.#progressAt = now
     this.#checked = { written: this.#written, taken }
     const { sequence, behind, isAnswered } = this.#ping
     if (!isAnswered) {
       const { silenceMsMax, idleMsMax } = this.#options.timing
       // A slow link must get large frames across, or the peer would never catch up.
       const underWayMs = Math.min((behind - this.#arrived) / slowestBytesPerMs, underWayMsMax)
-      if (now - this.#aliveAt > silenceMsMax || now - this.#heardAt > idleMsMax + underWayMs) {
+      if (now - this.#aliveAt > silenceMsMax || now - this.#progressAt > idleMsMax + underWayMs) {
         socket.destroy(new CipherlogError('ERR_PEER_TIMEOUT', 'The peer went silent.'))
       }
       return

@@ -1,8 +1,7 @@
 import { concatBytes, utf8 } from '@cipherlog/core'
 import { describe, expect, it } from 'vitest'
 import { seededRandom } from '../random.fixture.ts'
-import { PackTable } from './pack.ts'
-import { searchPack } from './search-pack.ts'
+import { PackTable, searchPack } from './pack.ts'
 
 function packOf(parts: readonly Uint8Array[]) {
   const table = new PackTable()
