@@ -1,7 +1,7 @@
 /** The SDK: writers and readers of a log whose servers can't read. Operators: `@cipherlog/client/operator`. */
 export { Cipherlog, type ConnectOptions, type LogStatus, type OpenOptions } from './cipherlog.ts'
 export { type GetOptions, type Kv, type KvOptions, type PutOptions } from './values/kv.ts'
-export { type UpdateOptions } from './values/update-options.ts'
+export { type UpdateOptions } from './write/update-options.ts'
 export { type AtomicWrite } from './values/atomic.ts'
 export { type AppendLog } from './values/append-log.ts'
 export { type Counter, type CounterReading } from './sums/counter.ts'

@@ -17,7 +17,7 @@ import type { ReadOptions } from './watch/read-log.ts'
 import type { RekeyOptions } from './sums/rekey.ts'
 import type { RewrapOptions } from './values/rewrap.ts'
 import type { SubjectOptions } from './values/subject.ts'
-import type { UpdateOptions } from './values/update-options.ts'
+import type { UpdateOptions } from './write/update-options.ts'
 import type { Vector } from './sums/vector.ts'
 import type { WatchOptions } from './watch/watch.ts'
 

@@ -4,7 +4,7 @@ import { rulesVersionMax } from '@cipherlog/registry'
 import { encodeContent, type Value } from '../model/content.ts'
 import { type Kv } from '../values/kv.ts'
 import { type Sealable } from '../model/sealable.ts'
-import { type UpdateOptions } from '../values/update-options.ts'
+import { type UpdateOptions } from '../write/update-options.ts'
 import { type Mergeable } from './mergeable.ts'
 
 /**

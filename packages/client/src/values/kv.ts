@@ -23,7 +23,7 @@ import { type ReplicasAsked } from '../transport/quorum-read.ts'
 import { eraseKey } from './hidden-erasures.ts'
 import { readableForms, storedForms } from '../model/unicode-forms.ts'
 import { subjectOfWrite, type SubjectOptions } from './subject.ts'
-import { subjectAndExpiryAfter, type UpdateOptions } from './update-options.ts'
+import { subjectAndExpiryAfter, type UpdateOptions } from '../write/update-options.ts'
 import { parsePosition } from '../verify/positions.ts'
 import { type CommandPlace, type Done, type Writer } from '../write/writer.ts'
 

@@ -9,7 +9,7 @@ import { type CallOptions } from '../model/deadline.ts'
 import { type Kv } from '../values/kv.ts'
 import { passesByItself } from '../transport/read-retries.ts'
 import { type Read } from '../read/reader.ts'
-import { subjectAndExpiryAfter } from '../values/update-options.ts'
+import { subjectAndExpiryAfter } from '../write/update-options.ts'
 
 /** Where a consumer continues. Until an entry is done, it is the start that the consumer's first process was given. */
 export interface ConsumerStart {

@@ -9,8 +9,8 @@ import { encode, PolicyError, sleep, type TimedClock } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import { readCalls, readPolicies, readRequest, type ReadRequest } from '@cipherlog/format'
-import { type Connection, type RangeQuery, type SignRead, type WatchedLeaf, type WatchQuery } from './connection.ts'
-import { canSignAs, findPresentKey, findsKeyOf, type Identity } from '../keys/identity.ts'
+import { type Connection, type RangeQuery, type SignRead, type WatchedLeaf, type WatchQuery } from '../transport/connection.ts'
+import { canSignAs, findPresentKey, findsKeyOf, type Identity } from './identity.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
 
 /** What the request itself says. */
