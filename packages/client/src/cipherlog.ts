@@ -16,26 +16,32 @@ import {
   type TimedClock,
 } from '@cipherlog/core'
 import { type TrustPolicy } from '@cipherlog/format'
-import { AppendLog } from './values/append-log.ts'
+import { Envelopes } from './keys/envelopes.ts'
+import { checkedIdentity, checkMayWrite, LiveIdentity, type Identity } from './keys/identity.ts'
+import { Keyring } from './keys/keyring.ts'
+import { learnNameKeys } from './keys/name-keys.ts'
+import { ReadSigner } from './keys/read-signer.ts'
+import { LowLevel } from './low-level.ts'
 import { checkArgument, checkOptions } from './model/arguments.ts'
-import { writeAtomically, type AtomicWrite } from './values/atomic.ts'
-import { type CommandOutcome } from './write/bundler.ts'
+import { type Value } from './model/content.ts'
 import { withinLimits, type CallOptions } from './model/deadline.ts'
+import { type TlsTrust } from './node/http2-session.ts'
+import { nodeDial } from './node/node-connection.ts'
+import { type AppliedEvent } from './operator/operator.ts'
+import { optionKinds } from './option-kinds.ts'
+import { Reader } from './read/reader.ts'
 import { CellNames } from './sums/cell-names.ts'
-import { checkConnectOptions } from './connect-options.ts'
-import { Consumers, type ConsumeOptions } from './watch/consume.ts'
-import { type ConsumerPlace } from './watch/consumer-offset.ts'
 import { Counter, type CellsContext } from './sums/counter.ts'
+import { LazyProver, type AmountProver } from './sums/prover.ts'
+import { makeSwitches, rekey, sumsUnder, type LeftSlice, type Rekeyed, type RekeyOptions } from './sums/rekey.ts'
+import { Vector } from './sums/vector.ts'
 import { type ConnectionEvent } from './transport/connection-events.ts'
 import { type Dial, type ReplicaStatus } from './transport/connection.ts'
-import { type Value } from './model/content.ts'
-import { type Done } from './write/done.ts'
-import { Envelopes } from './keys/envelopes.ts'
-import { DueKeys } from './verify/due-keys.ts'
 import { requireMajorities } from './transport/groups-ready.ts'
-import { inMemory, type ClientMemory } from './verify/trusted-state.ts'
-import { type WriteOptions } from './write/idempotency-key.ts'
-import { checkedIdentity, checkMayWrite, LiveIdentity, type Identity } from './keys/identity.ts'
+import { despitePassingFaults, lacksQuorum, readWithinLimits } from './transport/read-retries.ts'
+import { Replicas } from './transport/replicas.ts'
+import { AppendLog } from './values/append-log.ts'
+import { writeAtomically, type AtomicWrite } from './values/atomic.ts'
 import {
   erasureStatus,
   positionsOf,
@@ -44,31 +50,23 @@ import {
   type ErasureOptions,
   type ErasureStatus,
 } from './values/erasures.ts'
-import { optionKinds } from './option-kinds.ts'
-import { eraseSubject } from './values/subject.ts'
-import { type KeyAge } from './verify/key-ages.ts'
-import { Keyring } from './keys/keyring.ts'
 import { Kv, type KvOptions } from './values/kv.ts'
-import { type LogContext, type WatchEntry } from './watch/log-entry.ts'
-import { LowLevel } from './low-level.ts'
-import { type AppliedEvent } from './operator/operator.ts'
-import { nodeDial } from './node/node-connection.ts'
-import { type TlsTrust } from './node/http2-session.ts'
-import { learnNameKeys } from './keys/name-keys.ts'
-import { LazyProver, type AmountProver } from './sums/prover.ts'
-import { despitePassingFaults, lacksQuorum, readWithinLimits } from './transport/read-retries.ts'
-import { ReadSigner } from './keys/read-signer.ts'
-import { readLog, type LogPage, type ReadOptions } from './watch/read-log.ts'
-import { Reader } from './read/reader.ts'
+import { envelopesUnder, rewrapKeyset, type RewrapOptions, type Rewrapped } from './values/rewrap.ts'
+import { eraseSubject } from './values/subject.ts'
+import { DueKeys, type KeyAge } from './verify/key-ages.ts'
 import { fetchReceipt } from './verify/receipt.ts'
 import { RegistryView } from './verify/registry-view.ts'
-import { makeSwitches, rekey, sumsUnder, type LeftSlice, type Rekeyed, type RekeyOptions } from './sums/rekey.ts'
-import { Replicas } from './transport/replicas.ts'
-import { envelopesUnder, rewrapKeyset, type RewrapOptions, type Rewrapped } from './values/rewrap.ts'
+import { inMemory, type ClientMemory } from './verify/trusted-state.ts'
+import { Consumers, type ConsumeOptions } from './watch/consume.ts'
+import { type ConsumerPlace } from './watch/consumer-offset.ts'
+import { type LogContext, type WatchEntry } from './watch/log-entry.ts'
+import { readLog, type LogPage, type ReadOptions } from './watch/read-log.ts'
+import { watch, type CaughtUp, type WatchOptions } from './watch/watch.ts'
+import { type CommandOutcome } from './write/bundler.ts'
+import { type Done } from './write/done.ts'
+import { type WriteOptions } from './write/idempotency-key.ts'
 import { RoutedBundles } from './write/router.ts'
 import { SentCommands } from './write/sent-commands.ts'
-import { Vector } from './sums/vector.ts'
-import { watch, type CaughtUp, type WatchOptions } from './watch/watch.ts'
 import { Writer } from './write/writer.ts'
 
 const readMsMaxDefault = 15_000
@@ -152,7 +150,16 @@ export interface LogStatus {
 }
 
 export class Cipherlog {
+  /** The name of the root log, as it appears in checkpoints and positions. */
   readonly origin: string
+  /** The trust policy that this handle was connected with. */
+  readonly trustPolicy: TrustPolicy
+  /** The id of the cluster, 32 bytes. */
+  readonly cluster: Uint8Array
+  readonly clock: TimedClock
+  readonly random: Random
+  /** As {@link ConnectOptions.proposeMsMax}. */
+  readonly proposeMsMax: number
   /** Bundles by hand, for tests and tools: see {@link LowLevel}. */
   readonly lowLevel: LowLevel
   readonly keyring: Keyring
@@ -167,8 +174,7 @@ export class Cipherlog {
   readonly #log: LogContext
   readonly #consumers: Consumers
   readonly #sent: SentCommands
-  readonly #options: ConnectOptions &
-    Required<Pick<ConnectOptions, 'random' | 'proposeMsMax'>> & { readonly clock: TimedClock }
+  readonly #options: ConnectOptions
   #closed = false
 
   private constructor(options: ConnectOptions, parts: { replicas: Replicas; view: RegistryView; clock: TimedClock }) {
@@ -176,7 +182,12 @@ export class Cipherlog {
     const { proposeMsMax = 60_000 } = options
     const { replicas, view, clock } = parts
     const { cluster } = trustPolicy
-    this.#options = { ...options, clock, random, proposeMsMax }
+    this.#options = options
+    this.trustPolicy = trustPolicy
+    this.cluster = cluster
+    this.clock = clock
+    this.random = random
+    this.proposeMsMax = proposeMsMax
     this.origin = view.history.origin
     this.keyring = keyring
     this.view = view
@@ -229,27 +240,6 @@ export class Cipherlog {
       view.onProven = () => due.look()
       due.look()
     }
-  }
-
-  /** The trust with which it was opened. */
-  get trustPolicy(): TrustPolicy {
-    return this.#options.trustPolicy
-  }
-
-  get cluster(): Uint8Array {
-    return this.#options.trustPolicy.cluster
-  }
-
-  get clock(): TimedClock {
-    return this.#options.clock
-  }
-
-  get random(): Random {
-    return this.#options.random
-  }
-
-  get proposeMsMax(): number {
-    return this.#options.proposeMsMax
   }
 
   /**
@@ -557,11 +547,9 @@ export class Cipherlog {
         if (answer.leaderId === undefined) throw new NotLeaderError(undefined)
         return answer
       })
-      const { logs } = this.view
       // The directory is fetched only if a node is down.
-      if (logs.areMany && status.peers.some(({ connected }) => !connected)) {
-        requireMajorities((await logs.renew()).entries, status)
-      }
+      if (status.peers.some(({ connected }) => !connected))
+        requireMajorities(await this.view.logs.servingGroups(), status)
       if (this.identity !== undefined) await checkMayWrite(this.identity, this.view)
     })
   }
@@ -615,4 +603,23 @@ export class Cipherlog {
     await this.view.logs.close()
     await this.view.history.flush()
   }
+}
+
+/** Checks the required options, for callers without a compiler. @throws TypeError, RangeError */
+function checkConnectOptions(options: Partial<ConnectOptions> = {}): void {
+  const { endpoints, trustPolicy, identity } = options
+  if (!Array.isArray(endpoints)) {
+    throw new TypeError('endpoints is a list of addresses, such as ["https://127.0.0.1:7101"]')
+  }
+  if (!Array.isArray(trustPolicy?.witnesses)) {
+    throw new TypeError(
+      'trustPolicy is what decodeTrustPolicy() makes of the bytes of trust-policy.cbor; Cipherlog.open(folder) reads that file itself',
+    )
+  }
+  for (const name of ['registryMaxAgeMs', 'proposeMsMax', 'readMsMax'] as const) {
+    const ms = options[name]
+    // Not `ms <= 0`: NaN is to be refused too.
+    if (ms !== undefined && !(ms > 0)) throw new RangeError(`${name} is a number of milliseconds above 0`)
+  }
+  if (identity !== undefined) checkedIdentity(identity)
 }

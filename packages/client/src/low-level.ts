@@ -6,14 +6,14 @@
  */
 import { CipherlogError } from '@cipherlog/core'
 import { entryKinds, verdictName, type CommandBodies, type CommandHead } from '@cipherlog/format'
-import { type CallOptions } from './model/deadline.ts'
+import { withBodies } from './keys/seal-command.ts'
 import { checkedName, type Value } from './model/content.ts'
+import { type CallOptions } from './model/deadline.ts'
+import { type Reader } from './read/reader.ts'
+import { eraseHidden, type HiddenErasures } from './values/erasures.ts'
 import { deliver } from './write/delivery.ts'
 import { type Done } from './write/done.ts'
-import { eraseHidden, type HiddenErasures } from './values/hidden-erasures.ts'
-import { type Reader } from './read/reader.ts'
 import { ClientSession, type SealedBundle, type SealedCommand, type SessionOptions } from './write/session.ts'
-import { withBodies } from './keys/seal-command.ts'
 import { type Writer } from './write/writer.ts'
 
 export { type SealedBundle, type SealedCommand } from './write/session.ts'

@@ -8,13 +8,13 @@
 import { encode, PolicyError, sleep, type TimedClock } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
-import { readCalls, readPolicies, readRequest, type ReadRequest } from '@cipherlog/format'
-import { type Connection, type RangeQuery, type SignRead, type WatchedLeaf, type WatchQuery } from '../transport/connection.ts'
-import { canSignAs, findPresentKey, findsKeyOf, type Identity } from './identity.ts'
+import { readPolicies, readRequest, type ReadRequest } from '@cipherlog/format'
+import { type SignRead } from '../transport/connection.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
+import { canSignAs, findPresentKey, findsKeyOf, type Identity } from './identity.ts'
 
 /** What the request itself says. */
-type ReadAsked = Omit<ReadRequest, 'version' | 'cluster' | 'client' | 'time' | 'replica'>
+export type ReadAsked = Omit<ReadRequest, 'version' | 'cluster' | 'client' | 'time' | 'replica'>
 
 /** A change of the client's key is proven within about this time after replicas know it. */
 const provenMs = 250
@@ -117,112 +117,4 @@ export class ReadSigner {
 
 function isRefused(error: unknown, reason: string): boolean {
   return error instanceof PolicyError && error.details['reason'] === reason
-}
-
-/** @param signer - undefined as long as nobody is known who could sign. */
-export function signing(connection: Connection, signer: () => ReadSigner | undefined): Connection {
-  const ask = <T>(
-    asked: ReadAsked,
-    namespace: string | undefined,
-    call: (sign: SignRead | undefined) => Promise<T>,
-  ): Promise<T> => signer()?.ask(asked, namespace, call) ?? call(undefined)
-  return {
-    propose: (proposal) => connection.propose(proposal),
-    status: (query) => connection.status(query),
-    keyEvents: (from, max) => connection.keyEvents(from, max),
-    checkpoint: () => connection.checkpoint(),
-    receipt: (leaf, waitMs, generation) => connection.receipt(leaf, waitMs, generation),
-    leaf: (leaf, generation) => connection.leaf(leaf, generation),
-    session: (client, number, ended) => connection.session(client, number, ended),
-    tile: (path) => connection.tile(path),
-    value(query) {
-      const { namespace, key, linearizable } = query
-      const asked = { call: readCalls.value, namespace, key, linearizable }
-      return ask(asked, namespace, (sign) => connection.value(query, sign))
-    },
-    cell(query) {
-      const { namespace, key } = query
-      return ask({ call: readCalls.cell, namespace, key }, namespace, (sign) => connection.cell(query, sign))
-    },
-    envelope(id) {
-      return ask({ call: readCalls.envelope, envelope: id }, undefined, (sign) => connection.envelope(id, sign))
-    },
-    watch: (query, signal) => leavesOf(signer(), query, (rest, sign) => connection.watch(rest, signal, sign)),
-    get peerKey() {
-      return connection.peerKey
-    },
-    close: () => connection.close(),
-    // Missing where the other side cannot say.
-    ...(connection.readLeaves && {
-      readLeaves: (query, signal) =>
-        leavesOf(signer(), query, (rest, sign) => connection.readLeaves!(rest, signal, sign)),
-    }),
-    ...(connection.groups && { groups: () => connection.groups!() }),
-    ...(connection.inGroup && { inGroup: (group) => signing(connection.inGroup!(group), signer) }),
-    ...(connection.erasures && { erasures: () => connection.erasures!() }),
-    ...(connection.findCommand && { findCommand: (query) => connection.findCommand!(query) }),
-    ...(connection.values && {
-      values(query) {
-        const { namespace, keys, linearizable } = query
-        const asked = { call: readCalls.values, namespace, keys: [...keys], linearizable }
-        return ask(asked, namespace, (sign) => connection.values!(query, sign))
-      },
-    }),
-    ...(connection.history && {
-      history(query) {
-        const { namespace, key, max, linearizable, before } = query
-        const asked = { call: readCalls.history, namespace, key, max, linearizable, ...before }
-        return ask(asked, namespace, (sign) => connection.history!(query, sign))
-      },
-    }),
-    ...(connection.cells && {
-      cells(query) {
-        const { namespace } = query
-        return ask({ call: readCalls.cells, ...query }, namespace, (sign) => connection.cells!(query, sign))
-      },
-    }),
-    ...(connection.envelopes && {
-      envelopes(query) {
-        const { namespace } = query
-        return ask({ call: readCalls.envelopes, ...query }, namespace, (sign) => connection.envelopes!(query, sign))
-      },
-    }),
-    ...(connection.list && {
-      list(query) {
-        const { namespace, prefix, after, max, linearizable } = query
-        const asked = { call: readCalls.list, namespace, key: prefix, after, max, linearizable }
-        return ask(asked, namespace, (sign) => connection.list!(query, sign))
-      },
-    }),
-  }
-}
-
-/** As a stranger until something is withheld, and from that leaf on as the client. */
-async function* leavesOf<Query extends WatchQuery & Partial<RangeQuery>>(
-  signer: ReadSigner | undefined,
-  query: Query,
-  open: (query: Query, sign?: SignRead) => AsyncIterable<WatchedLeaf>,
-): AsyncGenerator<WatchedLeaf> {
-  const { namespace, generation, lastLeaf } = query
-  // Unknown before something is withheld: until then it does not matter.
-  let maySign = signer?.policyOf(namespace) === readPolicies.public ? false : undefined
-  let withheldFrom: number | undefined
-  for await (const leaf of open(query)) {
-    if (maySign === undefined && (leaf.withheld?.length ?? 0) > 0) maySign = (await signer?.isRegistered()) ?? false
-    if (maySign === true) {
-      withheldFrom = leaf.leaf
-      break
-    }
-    yield leaf
-  }
-  if (signer === undefined || withheldFrom === undefined) return
-  const asked = {
-    call: readCalls.watch,
-    // The lowest one that is read.
-    leaf: Math.min(withheldFrom, lastLeaf ?? withheldFrom),
-    ...(namespace === undefined ? {} : { namespace }),
-    ...(generation === undefined ? {} : { generation }),
-  }
-  const rest = { ...query, fromLeaf: withheldFrom }
-  yield* signer.follow(asked, (sign) => open(rest, sign))
 }

@@ -1,9 +1,8 @@
 /** Joins a copy that was changed offline with the one on the log. */
 import { equalBytes } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
-import { encodeContent, type Value } from '../model/content.ts'
+import { encodeContent, type Sealable, type Value } from '../model/content.ts'
 import { type Kv } from '../values/kv.ts'
-import { type Sealable } from '../model/sealable.ts'
 import { type UpdateOptions } from '../write/update-options.ts'
 import { type Mergeable } from './mergeable.ts'
 

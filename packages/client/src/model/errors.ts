@@ -5,6 +5,9 @@
 import { CipherlogError, VerificationError } from '@cipherlog/core'
 import { verdictName, type Verdict } from '@cipherlog/format'
 
+/** The code of a log that takes no more commands, because its successors have its data. Only the root log can confirm it. */
+export const logEnded = 'ERR_GROUP_ENDED'
+
 /**
  * The command stands on the log and will never have an effect: `ERR_REJECTED_<VERDICT>`, such as
  * `ERR_REJECTED_REVOKED`. Sending it again would make a new command.

@@ -3,7 +3,6 @@ import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import { type CosignerMember } from '@cipherlog/format'
 import { type Registry } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
-import { hasDirectory } from '../verify/directory.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 
 export interface NodeInfo {
@@ -30,10 +29,8 @@ export interface NewNode {
 
 /** The cosigners of the root log, and the other nodes that operators have listed. */
 export async function listNodes(log: Cipherlog): Promise<NodeInfo[]> {
-  const { registry, batchRecord } = await log.view.refresh()
-  const serving = hasDirectory(batchRecord)
-    ? (await log.view.logs.renew()).entries.filter(({ successors }) => successors === undefined)
-    : []
+  const { registry } = await log.view.refresh()
+  const serving = await log.view.logs.servingGroups()
   const cosigners = registry.cosignerSets.at(-1)!.set.members
   const nodes = registry.nodes()
   const others = nodes.map(({ member }) => member).filter(({ peerId }) => !includes(cosigners, peerId))

@@ -3,7 +3,7 @@ import { CipherlogError, RefusedError, toHex } from '@cipherlog/core'
 import { buildQuarantine } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
 import { type OpenLog } from '../verify/logs.ts'
-import { newestBatchRecord } from '../verify/newest-batch.ts'
+import { newestBatchRecord } from '../verify/stored-command.ts'
 
 /** An entry before which replicas have paused, as their status and their finding `applying-paused` name it. */
 export interface PausedEntry {
@@ -40,8 +40,7 @@ export async function prepareQuarantine(
 }
 
 async function servingGroup({ logs }: Cipherlog['view'], group: string): Promise<OpenLog> {
-  const entries = logs.areMany ? (await logs.renew()).entries : []
-  const entry = entries.find((each) => toHex(each.group) === group && each.successors === undefined)
+  const entry = (await logs.servingGroups()).find((each) => toHex(each.group) === group)
   if (entry !== undefined) return logs.of(entry)
   throw new RefusedError(
     'ERR_QUARANTINE_ENTRY',

@@ -5,13 +5,17 @@
 import { equalBytes, VerificationError } from '@cipherlog/core'
 import { valuesMax, type CommandPlace, type KeyHistory } from '@cipherlog/api'
 import { routingKeyOf } from '@cipherlog/registry'
-import { type CallOptions } from '../model/deadline.ts'
-import { type Connection, type HistoryQuery } from '../transport/connection.ts'
 import { type Value } from '../model/content.ts'
+import { type CallOptions } from '../model/deadline.ts'
 import { anotherCommand } from '../model/errors.ts'
-import { notKnown, type ListedPlace } from './listing.ts'
-import { logTimeOf } from '../watch/log-time.ts'
+import { composed, readableForms } from '../model/unicode-forms.ts'
+import { isProblemOfValue } from '../model/value-problems.ts'
+import { type Connection, type HistoryQuery } from '../transport/connection.ts'
+import { BehindError } from '../transport/replicas.ts'
 import { findNamespace } from '../verify/namespaces.ts'
+import { parsePosition, watchStart } from '../verify/positions.ts'
+import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
+import { notKnown, type ListedPlace } from './listing.ts'
 import {
   factsOf,
   readFrom,
@@ -22,11 +26,6 @@ import {
   type ReadContext,
   type Reader,
 } from './reader.ts'
-import { BehindError } from '../transport/replicas.ts'
-import { composed, readableForms } from '../model/unicode-forms.ts'
-import { proofIn, proveLeaf } from '../verify/stored-command.ts'
-import { isProblemOfValue } from '../model/value-problems.ts'
-import { parsePosition, watchStart } from '../verify/positions.ts'
 
 export interface HistoryOptions extends CallOptions {
   /**

@@ -67,6 +67,9 @@ export interface UnreadableValue {
   readonly error: CipherlogError
 }
 
+/** The part of a list to read. An iteration that resumes after a fault asks for the rest. */
+export type ListSlice = Pick<ListOptions, 'after' | 'limit'>
+
 /** A namespace, or one of its partitions. */
 export interface ListedPlace {
   readonly namespace: string
@@ -80,9 +83,10 @@ export interface ListedPlace {
 export async function* listNames(
   context: ReadContext,
   place: ListedPlace,
-  options: ListOptions,
+  options: Omit<ListOptions, keyof ListSlice>,
+  slice: ListSlice,
 ): AsyncGenerator<Listed> {
-  let left = checkedLimit(options.limit)
+  let left = checkedLimit(slice.limit)
   const { allPartitions = false } = options
   if (allPartitions && place.partition !== undefined) {
     throw new TypeError('allPartitions lists a whole namespace; use a handle without a partition')
@@ -96,12 +100,12 @@ export async function* listNames(
   }
   // Servers can compare clear names.
   const prefixes = () => (isOrdered ? [utf8(wanted)] : allPartitions ? [new Uint8Array(0)] : names.prefixesOf(place))
-  const after = options.after === undefined ? new Uint8Array(0) : keyOfCursor(options.after)
+  const after = slice.after === undefined ? new Uint8Array(0) : keyOfCursor(slice.after)
   // An answer may show that the name key was replaced. Then there are more.
   for (let i = 0, all = prefixes(); i < all.length; i++, all = prefixes()) {
     const prefix = all[i]!
     if (compareBytes(after.subarray(0, prefix.length), prefix) > 0) continue
-    for await (const entry of listUnder(context, place, { ...options, wanted, prefix, after, limit: left })) {
+    for await (const entry of listUnder(context, place, { wanted, prefix, after, limit: left }, options)) {
       yield entry
       if (--left === 0) return
     }
@@ -119,17 +123,8 @@ interface KeyRange {
 async function* listUnder(
   context: ReadContext,
   place: ListedPlace,
-  {
-    wanted,
-    prefix,
-    after,
-    limit,
-    from,
-    to,
-    linearizable = true,
-    allPartitions,
-    onProblem,
-  }: Omit<ListOptions, 'after' | 'prefix' | 'limit'> & KeyRange,
+  { wanted, prefix, after, limit }: KeyRange,
+  { from, to, linearizable = true, allPartitions, onProblem }: Omit<ListOptions, keyof ListSlice>,
 ): AsyncGenerator<Listed> {
   const isOrdered = context.reader.names.isOrdered(place.namespace)
   const end = to === undefined ? undefined : utf8(composed(to))

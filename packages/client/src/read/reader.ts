@@ -3,25 +3,24 @@ import { decode, equalBytes, errorCode, VerificationError } from '@cipherlog/cor
 import { openValue } from '@cipherlog/crypto/seal'
 import { commandArguments, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
-import { type Connection, type ProvenCommand } from '../transport/connection.ts'
-import { decodeContent, type Content, type Value } from '../model/content.ts'
-import { logEnded } from '../write/delivery.ts'
 import { type Envelopes, type OpenedEnvelope } from '../keys/envelopes.ts'
-import { anotherCommand, keyMissing } from '../model/errors.ts'
-import { isBefore, type Position } from '../verify/trusted-state.ts'
 import { type Keyring } from '../keys/keyring.ts'
-import { LeafVerifier } from '../verify/leaf-verifier.ts'
 import { Names, type NamePlace } from '../keys/names.ts'
-import { findNamespace } from '../verify/namespaces.ts'
+import { contextOf } from '../keys/seal-command.ts'
+import { decodeContent, type Content, type Value } from '../model/content.ts'
+import { anotherCommand, keyMissing, logEnded } from '../model/errors.ts'
+import { subjectIdOf } from '../model/subject-id.ts'
+import { composed, readableForms } from '../model/unicode-forms.ts'
+import { type Connection, type ProvenCommand } from '../transport/connection.ts'
+import { type ReplicasAsked } from '../transport/quorum-read.ts'
+import { BehindError, type Replicas } from '../transport/replicas.ts'
+import { LeafVerifier } from '../verify/leaf-verifier.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
-import { newestValue } from './quorum-value.ts'
-import { BehindError, type Replicas } from '../transport/replicas.ts'
-import { contextOf } from '../keys/seal-command.ts'
-import { type ReplicasAsked } from '../transport/quorum-read.ts'
-import { composed, readableForms } from '../model/unicode-forms.ts'
+import { findNamespace } from '../verify/namespaces.ts'
 import { bodyOf } from '../verify/stored-command.ts'
-import { subjectIdOf } from '../model/subject-id.ts'
+import { isBefore, type Position } from '../verify/trusted-state.ts'
+import { newestValue } from './quorum-value.ts'
 import { ValueBatches } from './value-batches.ts'
 
 export interface ReaderOptions {
@@ -133,7 +132,11 @@ export class Reader {
   of(log: OpenLog): Reader {
     if (log.view === this.#options.view) return this
     let reader = this.#others.get(log)
-    if (reader === undefined) this.#others.set(log, (reader = new Reader({ ...this.#options, ...log })))
+    if (reader === undefined) {
+      const { cluster, keyring, envelopes } = this.#options
+      reader = new Reader({ cluster, keyring, envelopes, view: log.view, replicas: log.replicas })
+      this.#others.set(log, reader)
+    }
     return reader
   }
 

@@ -6,15 +6,15 @@ import { valuesMax } from '@cipherlog/api'
 import { CipherlogError, compareBytes, decode, toHex, VerificationError } from '@cipherlog/core'
 import { sealedCellName } from '@cipherlog/format'
 import { type CallOptions } from '../model/deadline.ts'
+import { composed } from '../model/unicode-forms.ts'
+import { behind, checkedLimit, keyOfCursor, notKnown, outOfOrder, type ListSlice } from '../read/listing.ts'
+import { type Reader } from '../read/reader.ts'
+import { type CellsQuery } from '../transport/connection.ts'
+import { type Replicas } from '../transport/replicas.ts'
+import { findNamespace, type MachineName } from '../verify/namespaces.ts'
+import { type RegistryView } from '../verify/registry-view.ts'
 import { type CellNames, type GivenNames } from './cell-names.ts'
 import { readCell } from './cell-proof.ts'
-import { type CellsQuery } from '../transport/connection.ts'
-import { behind, checkedLimit, keyOfCursor, notKnown, outOfOrder } from '../read/listing.ts'
-import { findNamespace, type MachineName } from '../verify/namespaces.ts'
-import { type Reader } from '../read/reader.ts'
-import { type RegistryView } from '../verify/registry-view.ts'
-import { type Replicas } from '../transport/replicas.ts'
-import { composed } from '../model/unicode-forms.ts'
 
 export interface CellListOptions extends CallOptions {
   /** Only names that start with this text. They are compared here, after all were fetched. */
@@ -84,13 +84,14 @@ interface NamedCell {
 export async function* listCells<Sum extends object>(
   context: CellListContext,
   { namespace, machine }: { readonly namespace: string; readonly machine: MachineName },
-  options: CellListOptions,
+  options: Omit<CellListOptions, keyof ListSlice>,
+  slice: ListSlice,
   read?: (keys: readonly Uint8Array[]) => Promise<Sum | undefined>,
 ): AsyncGenerator<ListedCell> {
   const prefix = composed(options.prefix ?? '')
-  let after: Uint8Array | undefined = keyOfCursor(options.after ?? '')
+  let after: Uint8Array | undefined = keyOfCursor(slice.after ?? '')
   const definition = await findNamespace(context.view, namespace, machine)
-  for (let left = checkedLimit(options.limit); after !== undefined && left > 0;) {
+  for (let left = checkedLimit(slice.limit); after !== undefined && left > 0;) {
     const max = prefix === '' ? Math.min(left, valuesMax) : valuesMax
     const query: CellsQuery = { namespace, after, max, linearizable: true }
     const { cells, next }: Page = await context.view.logs.unlessEnded(() => readPage(context, query))

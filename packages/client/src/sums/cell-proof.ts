@@ -14,12 +14,15 @@ import {
   stateRootAlgorithm,
   type BatchRecord,
   type StoredCell,
+  type StoredSlice,
 } from '@cipherlog/format'
 import { leafHash, parseTlogProof, rootFromInclusionProof } from '@cipherlog/merkle/verify'
 import { routingKeyOf } from '@cipherlog/registry'
+import { secretOfVersion } from '../keys/key-shares.ts'
+import { type Keyring } from '../keys/keyring.ts'
+import { BehindError, publishingMs } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
-import { BehindError, publishingMs } from '../transport/replicas.ts'
 import { proveLeaf } from '../verify/stored-command.ts'
 
 /** 256 slices of BFV sums would exceed this, but a cell has few. The transport bounds an answer too. */
@@ -140,4 +143,24 @@ function badCell(what: string, cause?: unknown): VerificationError {
   return new VerificationError('ERR_VERIFY_CELL', `The cell ${what}; it was not opened. Ask another replica.`, {
     cause,
   })
+}
+
+/**
+ * Collects the secrets for all slices of a cell before any slice is opened.
+ * @throws CipherlogError `ERR_KEY_MISSING` if the keyring lacks one.
+ */
+export async function secretsOfSlices(
+  keyring: Keyring,
+  log: LogView,
+  keyset: Uint8Array,
+  slices: readonly StoredSlice[],
+  batchLeaf: number,
+): Promise<Uint8Array[]> {
+  let { registry } = log.current
+  const newest = slices.at(-1)?.keyEpoch ?? 0
+  // The cell, and its last key version, may be newer than the view.
+  if (newest > (registry.keyset(keyset)?.versions.size ?? 0)) registry = (await log.past(batchLeaf)).registry
+  const secrets: Uint8Array[] = []
+  for (const { keyEpoch } of slices) secrets.push(await secretOfVersion(keyring, registry, keyset, keyEpoch))
+  return secrets
 }

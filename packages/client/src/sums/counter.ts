@@ -5,30 +5,28 @@
 import { CipherlogError, toHex, utf8, type Random } from '@cipherlog/core'
 import { encryptElgamal } from '@cipherlog/crypto/seal'
 import { adjustmentsSince } from '@cipherlog/registry'
+import { type Keyring } from '../keys/keyring.ts'
+import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
-import { readCell } from './cell-proof.ts'
-import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
-import { type CellNames } from './cell-names.ts'
-import { secretsOfSlices } from './cell-secrets.ts'
 import { checkedCellName } from '../model/content.ts'
 import { endingByItself, type CallLimits, type CallOptions } from '../model/deadline.ts'
-import { underNameKey } from '../write/name-key-barrier.ts'
-import { type WriteOptions } from '../write/idempotency-key.ts'
-import { type Keyring } from '../keys/keyring.ts'
-import { pageOf } from '../read/listing.ts'
-import { findNamespace } from '../verify/namespaces.ts'
-import { openSlice } from './open-slice.ts'
-import { optionKinds } from '../option-kinds.ts'
-import { type LazyProver, type ProveStage } from './prover.ts'
-import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
-import { type Reader } from '../read/reader.ts'
-import { type RegistryView } from '../verify/registry-view.ts'
-import { type Replicas } from '../transport/replicas.ts'
-import { requireRules } from '../verify/require-rules.ts'
-import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
-import { type SealedCommand } from '../write/session.ts'
 import { readableForms } from '../model/unicode-forms.ts'
+import { optionKinds } from '../option-kinds.ts'
+import { pageOf, type ListSlice } from '../read/listing.ts'
+import { type Reader } from '../read/reader.ts'
+import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
+import { type Replicas } from '../transport/replicas.ts'
+import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import { type RegistryView } from '../verify/registry-view.ts'
+import { type WriteOptions } from '../write/idempotency-key.ts'
+import { underNameKey } from '../write/name-key-barrier.ts'
+import { type SealedCommand } from '../write/session.ts'
 import { type Done, type Sealing, type Writer } from '../write/writer.ts'
+import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
+import { type CellNames } from './cell-names.ts'
+import { readCell, secretsOfSlices } from './cell-proof.ts'
+import { openSlice } from './open-slice.ts'
+import { type LazyProver, type ProveStage } from './prover.ts'
 
 export interface CellsContext {
   readonly keyring: Keyring
@@ -152,7 +150,8 @@ export class Counter {
   async total(cells: readonly string[], options: CallOptions = {}): Promise<CounterReading | undefined> {
     checkArgument('the cells of total()', cells, 'Array')
     checkOptions('total', options, optionKinds.call)
-    const readings = await Promise.all([...new Set(cells)].map((cell) => this.read({ ...options, cell })))
+    const { timeoutMs, signal } = options
+    const readings = await Promise.all([...new Set(cells)].map((cell) => this.read({ cell, timeoutMs, signal })))
     return readings.reduce(
       (all, next) => (all === undefined || next === undefined ? (all ?? next) : joined(all, next, sumOfValues)),
       undefined,
@@ -172,7 +171,7 @@ export class Counter {
   list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
     checkOptions('list', options, optionKinds.listCells)
     return readEachWithinLimits<ListedCell>(this.#context.replicas, options, ({ last, limit }, left) =>
-      this.#list({ ...options, after: last?.cursor ?? options.after, limit }, left),
+      this.#list(options, { after: last?.cursor ?? options.after, limit }, left),
     )
   }
 
@@ -182,15 +181,15 @@ export class Counter {
   async page(options: CellListOptions = {}): Promise<CellPage> {
     checkOptions('page', options, optionKinds.listCells)
     return readWithinLimits(this.#context.replicas, options, (signal) =>
-      pageOf(options.limit, (limit) => this.#list({ ...options, limit }, signal)),
+      pageOf(options.limit, (limit) => this.#list(options, { after: options.after, limit }, signal)),
     )
   }
 
   /** @param left - ends searches too, which would go on for minutes. */
-  #list(options: CellListOptions, left: AbortSignal | undefined): AsyncGenerator<ListedCell> {
+  #list(options: CellListOptions, slice: ListSlice, left: AbortSignal | undefined): AsyncGenerator<ListedCell> {
     const { namespace } = this
     const read = (key: Uint8Array) => this.#readKey(key, () => left?.throwIfAborted())
-    return listCells(this.#context, { namespace, machine: 'counter' }, options, (keys) =>
+    return listCells(this.#context, { namespace, machine: 'counter' }, options, slice, (keys) =>
       readTogether(keys, read, sumOfValues),
     )
   }

@@ -11,21 +11,20 @@ import { rekeyElgamal } from '@cipherlog/crypto/seal'
 import { suiteNames, suites, type NamespaceDefinition, type StoredSlice } from '@cipherlog/format'
 import { movedSums, movedSumsMax, type KeySwitches } from '@cipherlog/format/rekey'
 import { rekeySince } from '@cipherlog/registry'
+import { secretOfVersion } from '../keys/key-shares.ts'
+import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
+import { RejectedError } from '../model/errors.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { activeVersion, requireRules, type MachineName } from '../verify/namespaces.ts'
+import { type ProvenView } from '../verify/registry-view.ts'
+import { type Done } from '../write/done.ts'
+import { type SealedCommand } from '../write/session.ts'
+import { type Sealing } from '../write/writer.ts'
 import { listCells } from './cell-listing.ts'
 import { readCell } from './cell-proof.ts'
 import { type CellsContext } from './counter.ts'
-import { type Done } from '../write/done.ts'
-import { RejectedError } from '../model/errors.ts'
-import { secretOfVersion } from '../keys/key-shares.ts'
-import { type LogView } from '../verify/log-view.ts'
-import { activeVersion, type MachineName } from '../verify/namespaces.ts'
-import { type ProvenView } from '../verify/registry-view.ts'
 import { makeKeySwitches, openKeySwitches, sealMovedVectors } from './rekey-vectors.ts'
-import { requireRules } from '../verify/require-rules.ts'
-import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
-import { type SealedCommand } from '../write/session.ts'
-import { type Sealing } from '../write/writer.ts'
 
 export interface RekeyProgress {
   readonly moved: number
@@ -176,7 +175,7 @@ async function cellsOf(context: CellsContext, keyset: Uint8Array): Promise<Found
   for (const namespace of context.view.current.registry.namespaces()) {
     if (!equalBytes(namespace.keyset, keyset) || namespace.application !== undefined) continue
     const place = { namespace: namespace.name, machine: namespace.machine as MachineName }
-    for await (const { name, unnamed, cursor } of listCells(context, place, {})) {
+    for await (const { name, unnamed, cursor } of listCells(context, place, {}, {})) {
       cells.push({ namespace, key: fromHex(cursor), name: unnamed === true ? undefined : name })
     }
   }

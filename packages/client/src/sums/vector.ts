@@ -6,22 +6,21 @@ import { CipherlogError, utf8, type Random } from '@cipherlog/core'
 import { bfvSuites, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import { loadBfvClient } from '@cipherlog/crypto/seal'
 import { type NamespaceDefinition, type StoredSlice } from '@cipherlog/format'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
-import { type CallOptions } from '../model/deadline.ts'
-import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
-import { readCell } from './cell-proof.ts'
-import { secretsOfSlices } from './cell-secrets.ts'
-import { checkedCellName } from '../model/content.ts'
-import { readForms, readTogether, type CellsContext, type CounterReading } from './counter.ts'
-import { underNameKey } from '../write/name-key-barrier.ts'
-import { type WriteOptions } from '../write/idempotency-key.ts'
-import { pageOf } from '../read/listing.ts'
-import { findNamespace } from '../verify/namespaces.ts'
-import { optionKinds } from '../option-kinds.ts'
-import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
+import { checkArgument, checkOptions } from '../model/arguments.ts'
+import { checkedCellName } from '../model/content.ts'
+import { type CallOptions } from '../model/deadline.ts'
+import { optionKinds } from '../option-kinds.ts'
+import { pageOf, type ListSlice } from '../read/listing.ts'
+import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
+import { findNamespace } from '../verify/namespaces.ts'
+import { type WriteOptions } from '../write/idempotency-key.ts'
+import { underNameKey } from '../write/name-key-barrier.ts'
 import { type SealedCommand } from '../write/session.ts'
 import { type Done, type Sealing } from '../write/writer.ts'
+import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
+import { readCell, secretsOfSlices } from './cell-proof.ts'
+import { readForms, readTogether, type CellsContext, type CounterReading } from './counter.ts'
 
 export interface VectorReading extends Omit<CounterReading, 'value'> {
   /** Sums, one for each of the namespace's `length` places. */
@@ -134,7 +133,7 @@ export class Vector {
   list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
     checkOptions('list', options, optionKinds.listCells)
     return readEachWithinLimits<ListedCell>(this.#context.replicas, options, ({ last, limit }) =>
-      this.#list({ ...options, after: last?.cursor ?? options.after, limit }),
+      this.#list(options, { after: last?.cursor ?? options.after, limit }),
     )
   }
 
@@ -144,13 +143,13 @@ export class Vector {
   async page(options: CellListOptions = {}): Promise<CellPage> {
     checkOptions('page', options, optionKinds.listCells)
     return readWithinLimits(this.#context.replicas, options, () =>
-      pageOf(options.limit, (limit) => this.#list({ ...options, limit })),
+      pageOf(options.limit, (limit) => this.#list(options, { after: options.after, limit })),
     )
   }
 
-  #list(options: CellListOptions): AsyncGenerator<ListedCell> {
+  #list(options: CellListOptions, slice: ListSlice): AsyncGenerator<ListedCell> {
     const { namespace } = this
-    return listCells(this.#context, { namespace, machine: 'vector' }, options, (keys) =>
+    return listCells(this.#context, { namespace, machine: 'vector' }, options, slice, (keys) =>
       readTogether(keys, (key) => this.#readKey(key), sumOfVectors),
     )
   }

@@ -4,7 +4,7 @@
  */
 import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
 import { eachWithinLimits, withinLimits, type CallOptions } from '../model/deadline.ts'
-import { logEnded } from '../write/delivery.ts'
+import { logEnded } from '../model/errors.ts'
 import { faultOf, type Replicas } from './replicas.ts'
 
 /** Whether the same read may succeed later although neither the caller nor an operator has changed anything. */

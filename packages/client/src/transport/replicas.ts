@@ -17,10 +17,11 @@ import {
   type Random,
   type TimedClock,
 } from '@cipherlog/core'
+import { type ReadSigner } from '../keys/read-signer.ts'
 import { ConnectionEvents, type ConnectionEvent } from './connection-events.ts'
 import { type Connection, type Dial, type Proposal, type ProposalAnswer, type ReplicaStatus } from './connection.ts'
 import { Answers, Patience, SignsOfLife } from './hedged-request.ts'
-import { signing, type ReadSigner } from '../keys/read-signer.ts'
+import { signing } from './signed-connection.ts'
 
 /** Largest number of known addresses: seven replicas, those before a change, and some to spare. */
 const addressesMax = 64

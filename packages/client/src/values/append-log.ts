@@ -1,11 +1,10 @@
 /** `log`: sealed records in order. They are read with `watch`. */
 import { checkOptions } from '../model/arguments.ts'
-import { type Value } from '../model/content.ts'
-import { type WriteOptions } from '../write/idempotency-key.ts'
+import { type Sealable, type Value } from '../model/content.ts'
 import { optionKinds } from '../option-kinds.ts'
-import type { Sealable } from '../model/sealable.ts'
-import { withSubject, type SubjectOptions } from './subject.ts'
+import { type WriteOptions } from '../write/idempotency-key.ts'
 import { type Done, type Writer } from '../write/writer.ts'
+import { withSubject, type SubjectOptions } from './subject.ts'
 
 /** `T` is what the application appends here. */
 export class AppendLog<T = Value> {

@@ -9,11 +9,11 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { commandArguments, commandsPerBundleMax, verdicts, type CommandArguments } from '@cipherlog/format'
 import { idempotencyKeysSince } from '@cipherlog/registry'
 import { type CallLimits } from '../model/deadline.ts'
-import { doneOf, earlier, type Done } from '../write/done.ts'
 import { RejectedError } from '../model/errors.ts'
+import { requireRules } from '../verify/namespaces.ts'
+import { doneOf, earlier, type Done } from '../write/done.ts'
 import { knownCommand } from '../write/first-command.ts'
 import { argumentsWith, type WriteOptions } from '../write/idempotency-key.ts'
-import { requireRules } from '../verify/require-rules.ts'
 import { type CommandPlace, type Writer } from '../write/writer.ts'
 
 /** A write for `log.atomic`, from `toPut` or `toDelete` of a handle. It is sent only there. */

@@ -15,14 +15,17 @@ import {
 import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { erasureStatement, signedErasureStatement, type CosignerMember } from '@cipherlog/format'
-import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { startHead, withBodies } from '../keys/seal-command.ts'
+import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
 import { type Connection, type ReplicaErasures } from '../transport/connection.ts'
-import { type Done } from '../write/done.ts'
-import { type LogContext } from '../watch/log-entry.ts'
+import { memberAt } from '../transport/quorum-read.ts'
 import { type LogId } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
-import { memberAt } from '../transport/quorum-read.ts'
 import { parsePosition } from '../verify/positions.ts'
+import { type LogContext } from '../watch/log-entry.ts'
+import { type Done } from '../write/done.ts'
+import { eraseOperation, type Writer } from '../write/writer.ts'
+import { eraseHiddenSubjects } from './subject.ts'
 
 /** Time for one replica to answer. */
 const answerMsMax = 5_000
@@ -168,4 +171,46 @@ function leafIn(signed: Uint8Array, member: CosignerMember, { view }: OpenLog, g
     'ERR_VERIFY_APPLIED',
     `Replica ${toHex(member.peerId)} shows a statement about erasures that is not its own, or is about another log.`,
   )
+}
+
+/** A name of a kv namespace as the log shows it. */
+export interface HiddenName {
+  readonly namespace: string
+  readonly key: Uint8Array
+}
+
+/** What a restore from an older backup has brought back. */
+export interface HiddenErasures {
+  readonly names: readonly HiddenName[]
+  readonly subjects: readonly Uint8Array[]
+}
+
+/** Erases all values that a name had. */
+export function eraseKey(
+  writer: Writer,
+  { namespace, key }: HiddenName,
+  limits: CallLimits | undefined,
+): Promise<Done> {
+  const place = { namespace, machine: 'kv', op: eraseOperation, key, limits } as const
+  return writer.write(
+    place,
+    ({ namespace: found, active: { keyEpoch } }) => {
+      const head = startHead({ namespace: found, op: eraseOperation, keyEpoch, random: writer.random, key })
+      return Promise.resolve(withBodies(head, {}))
+    },
+    { idempotencyKey: undefined, content: () => key },
+  )
+}
+
+/** @returns the applied commands. @throws as `kv.erase` and `log.eraseSubject`. */
+export function eraseHidden(
+  writer: Writer,
+  { names, subjects }: HiddenErasures,
+  options: CallOptions,
+): Promise<Done[]> {
+  return withinLimits(writer.clock, options, async (limits) => {
+    const done: Done[] = []
+    for (const name of names) done.push(await eraseKey(writer, name, limits))
+    return subjects.length === 0 ? done : [...done, ...(await eraseHiddenSubjects(writer, subjects, options))]
+  })
 }

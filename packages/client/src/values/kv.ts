@@ -2,30 +2,27 @@
 import { errorCode } from '@cipherlog/core'
 import { type Condition, type Expiry } from '@cipherlog/format'
 import { idempotencyKeysSince } from '@cipherlog/registry'
+import { type StoredName } from '../keys/names.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
-import { type AtomicWrite } from './atomic.ts'
+import { checkedName, checkedPartition, type Sealable, type Value } from '../model/content.ts'
 import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
-import { conditionOf, hasCondition, type NameWriteOptions, type ValueOptions } from './condition.ts'
-import { checkedName, checkedPartition, type Value } from '../model/content.ts'
-import { acrossNameKeys } from './earlier-names.ts'
-import { expiryOf, type ExpiryOptions } from './expiry.ts'
+import { readableForms, storedForms } from '../model/unicode-forms.ts'
+import { optionKinds } from '../option-kinds.ts'
 import { valueAt, versionsOf, type HistoryOptions, type Version } from '../read/key-history.ts'
 import { listNames, pageOf, type Listed, type ListOptions, type ListPage } from '../read/listing.ts'
-import { underNameKey } from '../write/name-key-barrier.ts'
-import { type StoredName } from '../keys/names.ts'
-import { findNamespace } from '../verify/namespaces.ts'
-import { optionKinds } from '../option-kinds.ts'
-import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
 import { type Read, type Reader } from '../read/reader.ts'
-import { requireRules } from '../verify/require-rules.ts'
-import type { Sealable } from '../model/sealable.ts'
 import { type ReplicasAsked } from '../transport/quorum-read.ts'
-import { eraseKey } from './hidden-erasures.ts'
-import { readableForms, storedForms } from '../model/unicode-forms.ts'
-import { subjectOfWrite, type SubjectOptions } from './subject.ts'
-import { subjectAndExpiryAfter, type UpdateOptions } from '../write/update-options.ts'
+import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
+import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
+import { underNameKey } from '../write/name-key-barrier.ts'
+import { subjectAndExpiryAfter, type UpdateOptions } from '../write/update-options.ts'
 import { type CommandPlace, type Done, type Writer } from '../write/writer.ts'
+import { type AtomicWrite } from './atomic.ts'
+import { acrossNameKeys, conditionOf, hasCondition, type NameWriteOptions, type ValueOptions } from './condition.ts'
+import { eraseKey } from './erasures.ts'
+import { expiryOf, type ExpiryOptions } from './expiry.ts'
+import { subjectOfWrite, type SubjectOptions } from './subject.ts'
 
 /** How often an update begins. Each time that it has to, another write was applied. */
 const updateAttemptsMax = 100
@@ -132,7 +129,7 @@ export class Kv<T = Value> {
     checkOptions('list', options, optionKinds.list)
     const { context } = this.#reader
     return readEachWithinLimits<Listed>(context.replicas, options, ({ last, limit }) =>
-      listNames(context, this, { ...options, after: last?.cursor ?? options.after, limit }),
+      listNames(context, this, options, { after: last?.cursor ?? options.after, limit }),
     ) as AsyncGenerator<Listed<T>>
   }
 
@@ -140,7 +137,7 @@ export class Kv<T = Value> {
   async page(options: ListOptions = {}): Promise<ListPage<T>> {
     checkOptions('page', options, optionKinds.list)
     return readWithinLimits(this.#reader.context.replicas, options, () =>
-      pageOf(options.limit, (limit) => listNames(this.#reader.context, this, { ...options, limit })),
+      pageOf(options.limit, (limit) => listNames(this.#reader.context, this, options, { after: options.after, limit })),
     ) as Promise<ListPage<T>>
   }
 

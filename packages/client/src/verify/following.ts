@@ -6,7 +6,7 @@ import { errorCode, sleep, toHex, type TimedClock } from '@cipherlog/core'
 import { withinLimits, type CallOptions } from '../model/deadline.ts'
 import { type LogView } from './log-view.ts'
 import { type OpenLog } from './logs.ts'
-import { newestBatchRecord } from './newest-batch.ts'
+import { newestBatchRecord } from './stored-command.ts'
 
 /** Time for a group to follow. It takes one about a second. */
 const followMsMax = 10_000

@@ -1,8 +1,9 @@
 /** How old the keys in use are, what was written under them, and which are due to be replaced by the rules of their keysets. */
-import { equalBytes, toHex, type TimedClock } from '@cipherlog/core'
+import { CipherlogError, equalBytes, toHex, type TimedClock } from '@cipherlog/core'
 import { type Suite } from '@cipherlog/format'
 import {
   activeVersionOf,
+  covers,
   decodeKeyEvent,
   dueAt,
   endsAt,
@@ -11,11 +12,12 @@ import {
   type KeyVersionEntry,
   type Registry,
 } from '@cipherlog/registry'
-import { type Connection } from '../transport/connection.ts'
+import { type Identity } from '../keys/identity.ts'
 import { keyMissing } from '../model/errors.ts'
-import { type RegistryView } from './registry-view.ts'
-import { type Replicas } from '../transport/replicas.ts'
+import { type Connection } from '../transport/connection.ts'
 import { askSeveral } from '../transport/quorum-read.ts'
+import { type Replicas } from '../transport/replicas.ts'
+import { type RegistryView } from './registry-view.ts'
 
 /** An event is applied within this log time, or refused. */
 export const eventMsMax = 600_000
@@ -80,7 +82,7 @@ export async function keyAges(log: KeyLog): Promise<KeyAge[]> {
 }
 
 /** As {@link keyAges}, in a registry that was proven a moment ago. */
-export async function agesIn(log: KeyLog, registry: Registry): Promise<KeyAge[]> {
+async function agesIn(log: KeyLog, registry: Registry): Promise<KeyAge[]> {
   const keysets = registry.keysets().filter(({ rules }) => rules !== undefined && hasLimits(rules))
   if (keysets.length === 0) return []
   const useOf = await keyUses(log)
@@ -127,4 +129,63 @@ async function timeOf({ view, replicas }: Pick<KeyLog, 'view' | 'replicas'>, num
     }
     return opened.event.notAfter - eventMsMax
   })
+}
+
+const lookMs = 60_000
+/** A key that is still due is told again: the application may have tried to replace it while the cluster was not there. */
+const againMs = 3_600_000
+
+/**
+ * Notifies an application when a key that it may write under is due for rotation. The check runs after each proof of the
+ * registry, which a writer makes every minute. An idle client notices nothing.
+ */
+export class DueKeys {
+  readonly #log: KeyLog & { readonly identity: Identity | undefined }
+  readonly #tell: (key: KeyAge) => void
+  /** When each key was told last, as due and as ended. */
+  readonly #told = new Map<string, number>()
+  #lookedAt = -Infinity
+
+  constructor(log: KeyLog & { readonly identity: Identity | undefined }, onKeyDue: (key: KeyAge) => void) {
+    this.#log = log
+    // Called later, so that an error of the application does not end a call of the SDK.
+    this.#tell = (key) => queueMicrotask(() => onKeyDue(key))
+  }
+
+  look(): void {
+    const now = this.#log.clock.now()
+    // The clock may have been set back meanwhile.
+    if (Math.abs(now - this.#lookedAt) < lookMs) return
+    this.#lookedAt = now
+    this.#find().catch((error: unknown) => {
+      // No replica answers, which the application's own calls say. The next look finds the same keys.
+      if (!(error instanceof CipherlogError)) throw error
+    })
+  }
+
+  async #find(): Promise<void> {
+    const { registry } = this.#log.view.current
+    const now = this.#log.clock.now()
+    for (const key of await agesIn(this.#log, registry)) {
+      const id = `${toHex(key.keyset)} ${key.keyEpoch} ${key.hasEnded}`
+      const isNew = now - (this.#told.get(id) ?? -Infinity) >= againMs
+      if (!key.isDue || !isNew || !mayWrite(registry, this.#log.identity, key.keyset)) continue
+      this.#told.set(id, now)
+      this.#tell(key)
+    }
+  }
+}
+
+/** Whether a grant of the client is for a namespace of the keyset. Who has no identity may run the cluster, and hears of all. */
+function mayWrite(registry: Registry, identity: Identity | undefined, keyset: Uint8Array): boolean {
+  if (identity === undefined) return true
+  const grants = (registry.client(identity.client)?.grants ?? []).filter(({ operations }) =>
+    operations.some((operation) => operation !== 'read'),
+  )
+  return registry
+    .namespaces()
+    .some(
+      (namespace) =>
+        equalBytes(namespace.keyset, keyset) && grants.some(({ namespaces }) => covers(namespaces, namespace.name)),
+    )
 }

@@ -18,16 +18,16 @@ import {
   type TimedClock,
 } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
-import { routingKeyOf, rangeContains } from '@cipherlog/registry'
+import { rangeContains, routingKeyOf } from '@cipherlog/registry'
+import { logEnded } from '../model/errors.ts'
+import { keyBefore } from '../model/key-before.ts'
 import { type Connection, type Dial } from '../transport/connection.ts'
-import { logEnded } from '../write/delivery.ts'
+import { BehindError, Replicas } from '../transport/replicas.ts'
 import { Directory, hasDirectory } from './directory.ts'
 import { GroupView } from './group-view.ts'
-import { History, type ClientMemory } from './trusted-state.ts'
-import { keyBefore } from '../model/key-before.ts'
 import { originOf, type LogId, type LogView } from './log-view.ts'
 import { type RegistryView } from './registry-view.ts'
-import { BehindError, Replicas } from '../transport/replicas.ts'
+import { History, type ClientMemory } from './trusted-state.ts'
 
 /** A log and the replicas that have it. */
 export interface OpenLog {
@@ -140,6 +140,11 @@ export class Logs {
         (end === undefined || (compareBytes(from, end) < 0 && (to === undefined || compareBytes(begin, to) < 0))),
     )
     return Promise.all(serving.map((entry) => this.#open(entry)))
+  }
+
+  /** The groups that serve data, from a newly fetched directory. A cluster with one log has none, and no replica is asked. */
+  async servingGroups(): Promise<GroupEntry[]> {
+    return this.areMany ? (await this.renew()).entries.filter(({ successors }) => successors === undefined) : []
   }
 
   /** Asks the root log which logs there are. */
@@ -265,6 +270,11 @@ export class Logs {
     const entry = directory.of(log)
     if (entry === undefined) throw new BehindError(`The root log names no group ${toHex(log.group)}; ask again.`)
     return this.#open(directory.heirOf(entry))
+  }
+
+  /** As {@link Logs.heirOf} if the log has ended, and otherwise undefined. */
+  async heirIfEnded(log: LogId): Promise<OpenLog | undefined> {
+    return this.areMany && (await this.hasEnded(log)) ? this.heirOf(log) : undefined
   }
 
   /** Undefined: the cluster has one log, by its newest checkpoint. Then nobody need wait for a directory. */

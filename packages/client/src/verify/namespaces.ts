@@ -79,3 +79,19 @@ export async function checkGrant(view: LogView, client: Uint8Array, namespace: s
     { details: { namespace, operation: op } },
   )
 }
+
+/**
+ * @param what - the feature, such as `idempotency keys`.
+ * @throws PolicyError `ERR_POLICY_RULES` if the log follows older rules.
+ */
+export async function requireRules(view: LogView, rulesNeeded: number, what: string): Promise<void> {
+  // The rules may have been raised since the registry was proven.
+  const knows = await view.find(({ registry }) => (registry.rulesVersion >= rulesNeeded ? true : undefined))
+  if (knows !== undefined) return
+  const { rulesVersion } = view.current.registry
+  throw new PolicyError(
+    'ERR_POLICY_RULES',
+    `The log follows rules ${rulesVersion}, and ${what} need rules ${rulesNeeded}; nothing was sent. An operator raises them with: cipherlog cluster rules ${rulesNeeded}`,
+    { details: { rulesVersion, rulesNeeded } },
+  )
+}

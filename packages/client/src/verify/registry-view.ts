@@ -97,9 +97,10 @@ export class RegistryView implements LogView {
 
   constructor(options: RegistryViewOptions) {
     this.#options = options
-    this.logs = new Logs({ ...options, view: this })
+    const { replicas, memory, random, readMsMax, clock, registryMaxAgeMs } = options
+    this.logs = new Logs({ view: this, replicas, memory, random, readMsMax, clock, registryMaxAgeMs })
     // The next caller that needs a proof gets the error.
-    options.replicas.renewWith(() => void this.refresh().catch(() => undefined))
+    replicas.renewWith(() => void this.refresh().catch(() => undefined))
   }
 
   /** The last proven view. @throws CipherlogError `ERR_KEY_UNPROVEN` before the first proof. */

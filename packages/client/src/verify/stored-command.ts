@@ -7,6 +7,7 @@
 import { decode, DecodeError, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import {
+  batchRecord,
   commandBundle,
   groupReceipt,
   leafKinds,
@@ -14,14 +15,15 @@ import {
   leafRecordBytesMax,
   receipt as receiptCodec,
   signedCommandBundle,
+  type BatchRecord,
   type CommandBundle,
   type LeafRecord,
 } from '@cipherlog/format'
 import { leafHash, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
 import { hasSigned, receiptBytesMax, type VerifiedCheckpoint } from '@cipherlog/registry'
 import { type Connection } from '../transport/connection.ts'
-import { type LogId, type LogView } from './log-view.ts'
 import { BehindError } from '../transport/replicas.ts'
+import { type LogId, type LogView } from './log-view.ts'
 
 /** A signed bundle: 1 MiB, a signature, and CBOR around them. */
 const signedBundleBytesMax = 1_048_576 + 128
@@ -109,4 +111,22 @@ export function bodyOf(ciphertext: Uint8Array | undefined, sha256Wanted: Uint8Ar
     throw new DecodeError('ERR_DECODE_BODY', 'The ciphertext is not the one that its head names: erased or altered.')
   }
   return ciphertext
+}
+
+/**
+ * The proven batch record that ends a replica's newest checkpoint. It shows how far the log has published.
+ * @throws as {@link LogView.accept}; VerificationError.
+ */
+export async function newestBatchRecord(connection: Connection, view: LogView): Promise<BatchRecord> {
+  const { checkpoint: note, lastLeaf, proof } = await connection.checkpoint()
+  const { size: treeSize, rootHash } = await view.accept(connection, note)
+  verifyInclusion({ leafIndex: treeSize - 1, treeSize, rootHash, leafHash: leafHash(lastLeaf), proof })
+  return decode(batchRecord, lastLeaf)
+}
+
+/** Log time of a leaf record or batch record, milliseconds. */
+export function logTimeOf(record: Uint8Array): number {
+  // Both formats begin with the kind: a map, key 1, and a number below 24.
+  const isBatchRecord = record[2] === leafKinds.batchRecord
+  return (isBatchRecord ? decode(batchRecord, record) : decode(leafRecordCodec, record, leafRecordBytesMax)).logTime
 }

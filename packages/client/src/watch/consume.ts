@@ -78,14 +78,11 @@ export class Consumers {
     const start = after === undefined ? { from, since } : { after }
     const signal = AbortSignal.any([left, this.#closing.signal])
     try {
-      for await (const entry of follow(context, {
-        namespace,
-        waitForNamespace,
-        until,
-        ...start,
+      for await (const entry of follow(
+        context,
+        { namespace, waitForNamespace, until, ...start, caughtUp: true },
         signal,
-        caughtUp: true,
-      })) {
+      )) {
         if (entry.caughtUp === true) {
           // Nothing up to here is for this consumer, so nothing of it has to be searched again.
           offset.advance(entry.position)
@@ -116,6 +113,6 @@ async function checkedStart(
     return since === undefined ? { from: 0 } : { since: millisecondsOf('since', since) }
   }
   const range = { namespace, waitForNamespace, after, from, since }
-  for await (const _first of follow(context, { ...range, signal, caughtUp: true })) break
+  for await (const _first of follow(context, { ...range, caughtUp: true }, signal)) break
   return { after, from }
 }

@@ -5,10 +5,9 @@
  * this process wrote last. So a process that lost its name learns of it before it stores anything.
  */
 import { CipherlogError, errorCode, systemRandom, toHex, type TimedClock } from '@cipherlog/core'
-import { type CallOptions } from '../model/deadline.ts'
-import { type Kv } from '../values/kv.ts'
-import { passesByItself } from '../transport/read-retries.ts'
 import { type Read } from '../read/reader.ts'
+import { passesByItself } from '../transport/read-retries.ts'
+import { type Kv } from '../values/kv.ts'
 import { subjectAndExpiryAfter } from '../write/update-options.ts'
 
 /** Where a consumer continues. Until an entry is done, it is the start that the consumer's first process was given. */
@@ -67,7 +66,7 @@ export class ConsumerOffset {
       offset.#start = (after ?? from ?? since) === undefined ? await firstStart() : { after, from, since }
       offset.#last = stored
       try {
-        await offset.#put({ signal })
+        await offset.#put(signal)
         return offset
       } catch (error) {
         // The other process has just stored its offset.
@@ -148,12 +147,12 @@ export class ConsumerOffset {
     }
   }
 
-  async #put(options: CallOptions = {}): Promise<void> {
+  async #put(signal?: AbortSignal): Promise<void> {
     const [start, last] = [this.#start, this.#last]
     const { position } = await this.#places.put(
       this.#name,
       { ...start, process: this.#process },
-      { ...options, ...subjectAndExpiryAfter(last), ifPosition: last?.position },
+      { signal, ...subjectAndExpiryAfter(last), ifPosition: last?.position },
     )
     this.#last = { ...last, position }
     this.#storedAfter = start.after

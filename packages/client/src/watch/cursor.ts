@@ -4,9 +4,9 @@
  * A position also says that the reader has read all logs that its own goes on from. Of a group that no position is about,
  * nothing was read since it began.
  */
-import { type LogContext } from './log-entry.ts'
-import { type LogRange } from './log-range.ts'
 import { parsePosition } from '../verify/positions.ts'
+import { type LogContext } from './log-entry.ts'
+import { type LogRange } from './read-log.ts'
 
 const separator = ','
 

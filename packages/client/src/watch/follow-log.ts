@@ -1,13 +1,13 @@
 /** Follows one log. All of them together: {@link file://./watch.ts}. */
 import { CipherlogError, errorCode, sleep, VerificationError } from '@cipherlog/core'
-import { logEnded } from '../write/delivery.ts'
-import { entriesOf, type WatchEntry } from './log-entry.ts'
-import { type LogPart, type PartEnd, type PartStart } from './log-parts.ts'
-import { logTimeOf } from './log-time.ts'
-import { type LogView } from '../verify/log-view.ts'
-import { presentThenNew } from './present-leaves.ts'
+import { logEnded } from '../model/errors.ts'
+import { type Connection, type RangeQuery, type WatchedLeaf, type WatchQuery } from '../transport/connection.ts'
 import { passesByItself } from '../transport/read-retries.ts'
 import { faultOf } from '../transport/replicas.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { logTimeOf } from '../verify/stored-command.ts'
+import { entriesOf, type WatchEntry } from './log-entry.ts'
+import { type LogPart, type PartEnd, type PartStart } from './log-parts.ts'
 
 /**
  * Comes once, among the entries: each command that was acknowledged before `watch` was called has been given. A replica
@@ -17,11 +17,6 @@ export interface CaughtUp {
   readonly caughtUp: true
   /** To go on `after` it. */
   readonly position: string
-}
-
-/** For readers of a part of the log: ends with an error if no replica gives the next leaf in this time. */
-export interface Patience {
-  readonly msMax: number
 }
 
 /** Largest number of rounds over all replicas while some lack an older log and others do not answer. */
@@ -40,7 +35,7 @@ export async function* followLog(
   { context, generation, origin, start, end: partEnd }: LogPart,
   { namespace, ...options }: FollowOptions,
   signal: AbortSignal,
-  patience: Patience | undefined,
+  idleMsMax: number,
 ): AsyncGenerator<WatchEntry | CaughtUp, PartStart | undefined> {
   const { replicas, view, clock } = context
   const { leaf: firstLeaf, commandsDone, knownSize, fromOldest, since } = start
@@ -48,7 +43,7 @@ export async function* followLog(
   let next = firstLeaf
   let doubted = 0
   let { tellsEnd } = options
-  let heardAt = clock.monotonic()
+  let receivedAt = clock.monotonic()
   /** Replicas that have not kept this log. */
   const lacking = new Set<string>()
   for (let attempt = 0; !signal.aborted; attempt++) {
@@ -81,7 +76,7 @@ export async function* followLog(
         }
         replicas.events.answered(address)
         if (leaf.record.length === 0) {
-          heardAt = clock.monotonic()
+          receivedAt = clock.monotonic()
           next = leaf.leaf
           if (isBehind(partEnd, next)) return undefined
           if (partEnd?.lastLeaf === Infinity && next > 0) {
@@ -96,7 +91,7 @@ export async function* followLog(
         if (partEnd !== undefined && isBehind(partEnd, leaf.leaf, logTimeOf(leaf.record))) return undefined
         const isLastResort = doubted + 1 >= replicas.addresses.length
         const entries = await entriesOf(context, { ...leaf, generation }, namespace, isLastResort)
-        heardAt = clock.monotonic()
+        receivedAt = clock.monotonic()
         next = leaf.leaf + 1
         attempt = 0
         doubted = 0
@@ -119,7 +114,7 @@ export async function* followLog(
       // The root log names those that go on from an ended log a moment later. Until then it cannot be said where to read on.
       const fault = code === 'ERR_POLICY_GENERATION' ? 'final' : passesByItself(error) ? 'passing' : faultOf(error)
       if (fault === 'final' || (fault === 'doubtful' && ++doubted >= replicas.addresses.length)) throw error
-      if (patience !== undefined && clock.monotonic() > heardAt + patience.msMax) throw error
+      if (clock.monotonic() > receivedAt + idleMsMax) throw error
       await sleep(clock, replicas.backoff(attempt, error))
     }
   }
@@ -161,4 +156,76 @@ function notKept(origin: string, byAll: boolean): CipherlogError {
     `${who} the log ${origin}, which ended with a restore. Read the newest generation alone by beginning at leaf 1.`,
     { details: { origin } },
   )
+}
+
+const nothing = new Uint8Array(0)
+/** Leaves that are in memory together where a replica can only read forwards. */
+const blockLeaves = 64
+
+/**
+ * The existing leaves, and then new ones as they arrive. Between the two comes a leaf without a record, whose number is that of
+ * the next leaf. It tells a reader of a single namespace how far the log was searched.
+ * @param range - if the reader stops after a leaf, `lastLeaf`. Then new leaves come whatever their namespace, because the
+ *   reader has to see that they lie behind it.
+ */
+async function* presentThenNew(
+  connection: Connection,
+  query: WatchQuery,
+  range: { readonly lastLeaf: number } | undefined,
+  signal: AbortSignal,
+): AsyncGenerator<WatchedLeaf> {
+  let next = query.fromLeaf
+  const lastLeaf = Math.min(range?.lastLeaf ?? Infinity, Number.MAX_SAFE_INTEGER)
+  for await (const leaf of presentLeaves(connection, { ...query, lastLeaf }, signal)) {
+    next = leaf.record.length === 0 ? leaf.leaf : leaf.leaf + 1
+    yield leaf
+  }
+  const namespace = range === undefined ? query.namespace : undefined
+  yield* connection.watch({ ...query, fromLeaf: next, namespace }, signal)
+}
+
+/** As {@link Connection.readLeaves}, also of replicas whose version cannot do so. */
+export async function* presentLeaves(
+  connection: Connection,
+  query: RangeQuery,
+  signal: AbortSignal,
+): AsyncGenerator<WatchedLeaf> {
+  try {
+    if (connection.readLeaves !== undefined) {
+      yield* connection.readLeaves(query, signal)
+      return
+    }
+  } catch (error) {
+    if (errorCode(error) !== 'ERR_UNIMPLEMENTED') throw error
+  }
+  // Only a leaf of each number shows how far such a replica has come.
+  const everything = { ...query, namespace: undefined }
+  const { fromLeaf, lastLeaf } = query
+  const size = (await connection.status()).treeSize
+  if (lastLeaf < fromLeaf) {
+    for (let last = Math.min(fromLeaf, size - 1); last >= lastLeaf && !signal.aborted; last -= blockLeaves) {
+      const first = Math.max(lastLeaf, last - blockLeaves + 1)
+      const block: WatchedLeaf[] = []
+      for await (const leaf of leavesUpTo(connection, { ...everything, fromLeaf: first }, last, signal))
+        block.push(leaf)
+      yield* block.reverse()
+    }
+    return
+  }
+  const end = Math.min(size, lastLeaf + 1)
+  yield* leavesUpTo(connection, everything, end - 1, signal)
+  yield { leaf: Math.max(fromLeaf, end), record: nothing, signed: nothing, body: nothing }
+}
+
+async function* leavesUpTo(
+  connection: Connection,
+  query: WatchQuery,
+  last: number,
+  signal: AbortSignal,
+): AsyncGenerator<WatchedLeaf> {
+  if (query.fromLeaf > last) return
+  for await (const leaf of connection.watch(query, signal)) {
+    yield leaf
+    if (leaf.leaf >= last) return
+  }
 }

@@ -2,13 +2,13 @@
  * What a reader reads of each log. A log goes on from one log or, after a merge, from two, and several can go on from the
  * same one. Each is read once, and only after those before it, so every key has its commands in order.
  */
-import { contextsFor, type LogContext } from './log-entry.ts'
 import { logsBefore, type Lineage } from '../verify/lineage.ts'
-import { type LogRange } from './log-range.ts'
-import { leafAt, millisecondsOf } from './log-time.ts'
-import { positionsOf } from './cursor.ts'
-import { requireKept } from './restored-cursor.ts'
 import { generationsOf, lineageOf, parsePosition, placeOf } from '../verify/positions.ts'
+import { positionsOf } from './cursor.ts'
+import { contextsFor, type LogContext } from './log-entry.ts'
+import { leafAt, millisecondsOf } from './log-time.ts'
+import { type LogRange } from './read-log.ts'
+import { requireKept } from './restored-cursor.ts'
 
 export interface PartStart {
   readonly leaf: number

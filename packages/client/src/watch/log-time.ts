@@ -2,12 +2,10 @@
  * Finds a time on the log by halving: the log time never goes back from leaf to leaf. Each leaf record that is compared
  * was proven, so a replica cannot lead a reader to another place.
  */
-import { decode } from '@cipherlog/core'
-import { batchRecord, leafKinds, leafRecord, leafRecordBytesMax } from '@cipherlog/format'
-import { type LogView } from '../verify/log-view.ts'
 import { isDate } from '../model/realm.ts'
 import { type Replicas } from '../transport/replicas.ts'
-import { proofIn, proveLeaf } from '../verify/stored-command.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
 
 /** Milliseconds, or a date. */
 export type Moment = Date | number
@@ -17,13 +15,6 @@ export function millisecondsOf(name: string, moment: Moment): number {
   const ms = isDate(moment) ? moment.getTime() : moment
   if (typeof ms === 'number' && Number.isFinite(ms)) return ms
   throw new RangeError(`${name} is a Date, or a number of milliseconds since 1970`)
-}
-
-/** Log time of a leaf record or batch record, milliseconds. */
-export function logTimeOf(record: Uint8Array): number {
-  // Both formats begin with the kind: a map, key 1, and a number below 24.
-  const isBatchRecord = record[2] === leafKinds.batchRecord
-  return (isBatchRecord ? decode(batchRecord, record) : decode(leafRecord, record, leafRecordBytesMax)).logTime
 }
 
 /**

@@ -6,12 +6,11 @@
  */
 import { VerificationError } from '@cipherlog/core'
 import { type Connection, type RangeQuery } from '../transport/connection.ts'
+import { joinPlaces, learnLogs } from './cursor.ts'
+import { presentLeaves } from './follow-log.ts'
 import { contextsFor, entriesOf, type LogContext, type WatchEntry } from './log-entry.ts'
 import { partsOf, type LogPart, type PartEnd } from './log-parts.ts'
-import { type LogRange } from './log-range.ts'
-import { joinPlaces, learnLogs } from './cursor.ts'
-import { presentLeaves } from './present-leaves.ts'
-import { type LogPage } from './read-log.ts'
+import { type LogPage, type LogRange } from './read-log.ts'
 import { requireNamespace } from './watch.ts'
 
 export interface BackwardsOptions {

@@ -4,14 +4,14 @@
  */
 import { PolicyError } from '@cipherlog/core'
 import { eachWithinLimits } from '../model/deadline.ts'
-import { followLog, type CaughtUp, type Patience } from './follow-log.ts'
+import { despitePassingFaults } from '../transport/read-retries.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { generationsOf } from '../verify/positions.ts'
+import { joinPlaces, learnLogs } from './cursor.ts'
+import { followLog, type CaughtUp } from './follow-log.ts'
 import { contextsFor, type LogContext, type WatchEntry } from './log-entry.ts'
 import { partsOf, partsSince, type LogPart, type PartStart } from './log-parts.ts'
-import { type LogRange } from './log-range.ts'
-import { type LogView } from '../verify/log-view.ts'
-import { joinPlaces, learnLogs } from './cursor.ts'
-import { despitePassingFaults } from '../transport/read-retries.ts'
-import { generationsOf } from '../verify/positions.ts'
+import { type LogRange } from './read-log.ts'
 
 export { type CaughtUp } from './follow-log.ts'
 
@@ -32,13 +32,15 @@ export function watch(
   context: LogContext,
   options: WatchOptions & { readonly caughtUp?: boolean | undefined },
 ): AsyncGenerator<WatchEntry | CaughtUp> {
-  return eachWithinLimits(context.clock, options, (left) => follow(context, { ...options, signal: left }), {
+  return eachWithinLimits(context.clock, options, (left) => follow(context, options, left), {
     endsQuietly: true,
   })
 }
 
 /**
  * Entries in log order, from the first requested generation to the newest. Groups are read side by side, each in its order.
+ * @param stop - ends the iteration without an error.
+ * @param idleMsMax - the iteration fails if no replica delivers the next leaf within this time.
  * @throws TypeError, RangeError if the range is invalid.
  * @throws PolicyError `ERR_POLICY_NAMESPACE` if there is no such namespace.
  * @throws PolicyError `ERR_POLICY_RESTORED` if a restore removed the starting place; `details.goOnAfter` is the last
@@ -50,17 +52,16 @@ export function watch(
  */
 export async function* follow(
   whole: LogContext,
-  options: WatchOptions & { readonly caughtUp?: boolean | undefined },
-  patience?: Patience,
+  options: Omit<WatchOptions, 'timeoutMs' | 'signal'> & { readonly caughtUp?: boolean | undefined },
+  stop: AbortSignal,
+  idleMsMax = Infinity,
 ): AsyncGenerator<WatchEntry | CaughtUp> {
   const { namespace, waitForNamespace = false } = options
   whole.replicas.connection()
   const ended = new AbortController()
-  const signal = AbortSignal.any([whole.replicas.closed, ended.signal, ...(options.signal ? [options.signal] : [])])
+  const signal = AbortSignal.any([whole.replicas.closed, ended.signal, stop])
   const persistently = <T>(work: () => Promise<T>): Promise<T | undefined> =>
-    unlessAborted(signal, () =>
-      despitePassingFaults(whole.replicas, { timeoutMs: patience?.msMax ?? Infinity, signal }, work),
-    )
+    unlessAborted(signal, () => despitePassingFaults(whole.replicas, { timeoutMs: idleMsMax, signal }, work))
   let tellsEnd = options.caughtUp === true
   /** Logs that are read now, and those that were read before and that no other of these goes on from. */
   let legs: Leg[] = []
@@ -92,7 +93,7 @@ export async function* follow(
     const ready = waiting.filter(({ before }) => !unread.some(({ origin }) => before.includes(origin)))
     waiting = waiting.filter((part) => !ready.includes(part))
     const begun = ready.map((part): Leg => {
-      const entries = followLog(part, { namespace, tellsEnd }, signal, patience)
+      const entries = followLog(part, { namespace, tellsEnd }, signal, idleMsMax)
       return { part, entries, place: placeBefore(part), isCaughtUp: false, isDone: false }
     })
     // A place in a log says that those before it were read.

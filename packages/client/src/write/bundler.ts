@@ -9,11 +9,12 @@
 import { CipherlogError, errorCode, ProposalOutcomeUnknownError, sleep } from '@cipherlog/core'
 import { commandsPerBundleMax, entryKinds, splitBodies, type Verdict } from '@cipherlog/format'
 import { type CallLimits } from '../model/deadline.ts'
-import { deliver, logEnded, outcomeUnknown, type Delivered } from './delivery.ts'
+import { logEnded } from '../model/errors.ts'
 import { type LogView } from '../verify/log-view.ts'
+import { deliver, outcomeUnknown, type Delivered } from './delivery.ts'
 import { sizeOf, type Command } from './seal-bundle.ts'
+import { openSent, resolveRefusal } from './session-recovery.ts'
 import { ClientSession, type SealedCommand, type SessionOptions, type SignedBundle } from './session.ts'
-import { openSent, settleEnded, settleSequence } from './session-recovery.ts'
 import { sendTraced, traced } from './traced-commands.ts'
 
 /** Bytes of a bundle without its heads: ids, numbers, signature and CBOR around them. */
@@ -347,8 +348,7 @@ export class Bundles {
         {
           sessionOver: async (refusal) => {
             const earlier = this.#attempts.filter((other) => other !== attempt).map(({ bundle }) => bundle.signed)
-            const settle = refusal.error.code === logEnded ? settleEnded : settleSequence
-            const settled = await settle([signed, ...earlier], { ...this.#options, refusal })
+            const settled = await resolveRefusal([signed, ...earlier], refusal, this.#options)
             if (settled.outcome === 'unused') throw refusal.error
             if (settled.outcome === 'unknown') throw outcomeUnknown(refusal.error)
             answered = this.#attempts.find(({ bundle }) => bundle.signed === settled.signed)!

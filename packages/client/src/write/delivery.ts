@@ -23,9 +23,10 @@ import {
   type CosignerMember,
   type CosignerSet,
 } from '@cipherlog/format'
+import { logEnded } from '../model/errors.ts'
 import { type Proposal } from '../transport/connection.ts'
-import { type LogView } from '../verify/log-view.ts'
 import { leaderIdOf, NoLeader, type Replicas } from '../transport/replicas.ts'
+import { type LogView } from '../verify/log-view.ts'
 
 export interface Delivered extends Applied {
   /** CBOR [applied, signature]: the answer that the replica signed, to be kept as evidence. */
@@ -66,9 +67,6 @@ const sessionOver: ReadonlySet<string> = new Set([
   // The client has changed its key since it signed the bytes.
   'ERR_SIGNATURE',
 ])
-
-/** The log takes no more commands, because others have its data now. That counts once the root log says so. */
-export const logEnded = 'ERR_GROUP_ENDED'
 
 /** Errors after which the bytes may have been appended. */
 const unknown: ReadonlySet<string> = new Set(['ERR_OUTCOME_UNKNOWN', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_INTERNAL'])

@@ -3,15 +3,18 @@
  * does the same, the result is that of the earlier one.
  */
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
-import { commandArguments, verdicts, type CommandHead } from '@cipherlog/format'
-import { type CommandOutcome } from './bundler.ts'
+import { commandArguments, signedCommandBundle, verdicts, type CommandHead } from '@cipherlog/format'
+import { labels } from '@cipherlog/crypto/hash'
+import { hasSigned } from '@cipherlog/registry'
 import { type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
-import { ownBundleAt } from './own-bundles.ts'
+import { type Connection } from '../transport/connection.ts'
 import { despitePassingFaults } from '../transport/read-retries.ts'
-import { receiptWithin, type Receipt } from '../verify/receipt.ts'
-import { originOf, type LogView } from '../verify/log-view.ts'
 import { BehindError, type Replicas } from '../transport/replicas.ts'
+import { originOf, type LogView } from '../verify/log-view.ts'
+import { receiptWithin, type Receipt } from '../verify/receipt.ts'
+import { type CommandOutcome } from './bundler.ts'
+import { openSent } from './session-recovery.ts'
 
 /** A command that was applied. */
 export interface Done {
@@ -197,4 +200,68 @@ export function firstUnder(
     }
     return { done: next(0), same: [...contents].some((content) => equalBytes(own.content, content)), next }
   })
+}
+
+interface OwnBundle {
+  readonly signed: Uint8Array
+  /** Of the log for which it was signed. */
+  readonly group: Uint8Array
+  readonly heads: readonly CommandHead[]
+}
+
+interface BundlePlace {
+  readonly generation: number
+  readonly leaf: number
+}
+
+/**
+ * Bundles in the cache, of up to 1 MiB each. A job that runs again asks for every command of a bundle in turn, and fetching and
+ * verifying the bundle for each of its 256 commands takes 20 ms a command.
+ */
+const keptMax = 4
+
+/** The cache of each handle. Invariant: a cached bundle was signed by the client that it was requested for. */
+const kept = new WeakMap<LogView, Map<string, Promise<OwnBundle | undefined>>>()
+
+/** Undefined if what stands there is not signed by the client for this cluster. */
+async function ownBundleAt(
+  connection: Connection,
+  view: LogView,
+  client: Uint8Array,
+  place: BundlePlace,
+): Promise<OwnBundle | undefined> {
+  const ofHandle = kept.get(view) ?? new Map<string, Promise<OwnBundle | undefined>>()
+  kept.set(view, ofHandle)
+  const name = `${toHex(client)} ${place.generation} ${place.leaf}`
+  let found = ofHandle.get(name)
+  if (found === undefined) {
+    found = fetchBundle(connection, view, client, place)
+    ofHandle.set(name, found)
+    if (ofHandle.size > keptMax) ofHandle.delete(ofHandle.keys().next().value!)
+  }
+  let bundle: OwnBundle | undefined
+  try {
+    return (bundle = await found)
+  } finally {
+    // Another replica may have the right one.
+    if (bundle === undefined && ofHandle.get(name) === found) ofHandle.delete(name)
+  }
+}
+
+async function fetchBundle(
+  connection: Connection,
+  view: LogView,
+  client: Uint8Array,
+  { generation, leaf }: BundlePlace,
+): Promise<OwnBundle | undefined> {
+  const { registry } = view.current
+  const { signed } = await connection.leaf(leaf, ...(generation === view.generation ? [] : [generation]))
+  const bundle = openSent(signed)
+  const known = registry.client(client)
+  if (known === undefined || !equalBytes(bundle.client, client)) return undefined
+  if (!equalBytes(bundle.cluster, registry.cluster)) return undefined
+  const [bytes, signature] = decode(signedCommandBundle, signed)
+  return hasSigned(known, labels.bundle, bytes, signature)
+    ? { signed, group: bundle.group, heads: bundle.heads }
+    : undefined
 }

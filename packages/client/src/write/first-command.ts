@@ -7,12 +7,11 @@
 import { CipherlogError, decode } from '@cipherlog/core'
 import { commandArguments, verdicts } from '@cipherlog/format'
 import { idempotencyKeyMs, routingKeyOf } from '@cipherlog/registry'
-import { logEnded } from './delivery.ts'
-import { firstUnder, type DoneContext, type FirstCommand } from './done.ts'
-import { RejectedError } from '../model/errors.ts'
-import { type KeyedArguments } from './idempotency-key.ts'
-import { type OpenLog } from '../verify/logs.ts'
+import { logEnded, RejectedError } from '../model/errors.ts'
 import { despitePassingFaults } from '../transport/read-retries.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { firstUnder, type DoneContext, type FirstCommand } from './done.ts'
+import { type KeyedArguments } from './idempotency-key.ts'
 import { type CommandPlace } from './writer.ts'
 
 export interface KeyedWrite {

@@ -6,11 +6,11 @@ import { encode, utf8 } from '@cipherlog/core'
 import { blindIdempotencyKey, privateContentHash } from '@cipherlog/crypto/seal'
 import { commandArguments, idempotencyKeyBytesMax, type CommandArguments } from '@cipherlog/format'
 import { idempotencyKeysSince } from '@cipherlog/registry'
-import { type CallOptions } from '../model/deadline.ts'
 import { type ContentSecrets } from '../keys/content-secrets.ts'
-import { type LogView } from '../verify/log-view.ts'
 import { type Names } from '../keys/names.ts'
-import { requireRules } from '../verify/require-rules.ts'
+import { type CallOptions } from '../model/deadline.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { requireRules } from '../verify/namespaces.ts'
 
 /** Options of every write. */
 export interface WriteOptions extends CallOptions {

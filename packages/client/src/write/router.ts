@@ -106,7 +106,9 @@ export class RoutedBundles {
     let bundles = this.#ofLog.get(log)
     if (bundles === undefined) {
       const { view, replicas } = log
-      bundles = new Bundles({ ...this.#options, view, replicas, moveOn: (handedIn) => this.#wait(handedIn) })
+      const { identity, clock, random, deadlineMs } = this.#options
+      const moveOn = (handedIn: readonly HandedIn[]): void => this.#wait(handedIn)
+      bundles = new Bundles({ view, replicas, identity, clock, random, deadlineMs, moveOn })
       this.#ofLog.set(log, bundles)
     }
     return bundles

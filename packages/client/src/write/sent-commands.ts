@@ -5,14 +5,14 @@
 import { CipherlogError, decode, encode, errorCode, ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'
 import { entryKinds, sentCommand, sentCommandBytesMax, type CommandBundle } from '@cipherlog/format'
 import { checkOptions } from '../model/arguments.ts'
-import { type BundleOutcomeUnknownError } from './bundler.ts'
 import { withinLimits, type CallOptions } from '../model/deadline.ts'
-import { deliver, logEnded, outcomeUnknown, type Delivered } from './delivery.ts'
-import { settled, type Done, type DoneContext } from './done.ts'
-import { type LogView } from '../verify/log-view.ts'
 import { optionKinds } from '../option-kinds.ts'
+import { type LogView } from '../verify/log-view.ts'
+import { type BundleOutcomeUnknownError } from './bundler.ts'
+import { deliver, outcomeUnknown, type Delivered } from './delivery.ts'
+import { settled, type Done, type DoneContext } from './done.ts'
+import { lookUpSent, openSent, resolveRefusal } from './session-recovery.ts'
 import { type SessionOptions } from './session.ts'
-import { lookUpSent, openSent, settleEnded, settleSequence } from './session-recovery.ts'
 
 /**
  * No replica answered before the deadline, so the command may have been applied. Writing it again could count twice;
@@ -109,8 +109,7 @@ export class SentCommands {
         {
           sentBefore: true,
           sessionOver: async (refusal) => {
-            const settle = refusal.error.code === logEnded ? settleEnded : settleSequence
-            const outcome = await settle([signed], { ...session, refusal })
+            const outcome = await resolveRefusal([signed], refusal, session)
             if (outcome.outcome === 'unknown') throw outcomeUnknown(refusal.error)
             if (outcome.outcome === 'unused') throw neverApplied(refusal.error)
             return outcome.delivered

@@ -31,12 +31,13 @@ import {
   type Applied,
   type CommandBundle,
 } from '@cipherlog/format'
-import { type Proposal } from '../transport/connection.ts'
-import { openApplied, type Delivered, type SessionRefusal } from './delivery.ts'
 import { findPresentKey, type Identity } from '../keys/identity.ts'
+import { logEnded } from '../model/errors.ts'
+import { type Proposal } from '../transport/connection.ts'
+import { leaderIdOf, type Replicas } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
-import { leaderIdOf, type Replicas } from '../transport/replicas.ts'
+import { openApplied, type Delivered, type SessionRefusal } from './delivery.ts'
 
 /** Time for which one round waits for replicas that do not answer. */
 const roundMsMax = 2_000
@@ -82,14 +83,22 @@ export type SequenceOutcome =
  */
 type Word = Exclude<SequenceOutcome, { outcome: 'unknown' }> | { readonly outcome: 'open' | 'forgotten' } | undefined
 
-/**
- * Asks until the outcome is certain or the time is over.
- * @param options.refusal - the refusal to check. If the bytes were sent before without an answer, a replica that is
- *   alone in its cluster is asked too.
- */
-export async function settleSequence(
+/** Asks the replicas what became of refused bundles, until the outcome is certain or the deadline has passed. */
+export function resolveRefusal(
   sent: Sent,
-  { refusal, ...options }: AskOptions & SigningOptions & { readonly refusal: SessionRefusal },
+  refusal: SessionRefusal,
+  options: AskOptions & SigningOptions,
+): Promise<SequenceOutcome> {
+  return refusal.error.code === logEnded
+    ? resolveInSuccessor(sent, refusal, options)
+    : resolveInLog(sent, refusal, options)
+}
+
+/** In a cluster of one replica, that replica is asked only if the bytes were sent before without an answer. */
+async function resolveInLog(
+  sent: Sent,
+  refusal: SessionRefusal,
+  options: AskOptions & SigningOptions,
 ): Promise<SequenceOutcome> {
   const { replicas, view, clock, identity } = options
   const { address: refusedBy, maybeAppended, deadline } = refusal
@@ -123,12 +132,13 @@ export async function settleSequence(
 }
 
 /**
- * As {@link settleSequence}, for a log that has ended. Its successor has the sessions as they were at the end, where
- * nothing can follow any more. So a quorum of the successor's members says what became of the bytes.
+ * The successor of an ended log has its sessions in their final state. So a quorum of the successor's members can say what became
+ * of the bytes.
  */
-export async function settleEnded(
+async function resolveInSuccessor(
   sent: Sent,
-  { refusal, view, clock, replicas }: AskOptions & { readonly refusal: SessionRefusal },
+  refusal: SessionRefusal,
+  { view, clock, replicas }: AskOptions,
 ): Promise<SequenceOutcome> {
   const question = { ...questionOf(sent), ended: view }
   for (let attempt = 0; !replicas.closed.aborted; attempt++) {
@@ -159,7 +169,7 @@ async function heirOf(view: LogView): Promise<OpenLog | undefined> {
 /** The replicas' answer for these bytes, without any change to the log; undefined if none of them knows it. */
 export async function lookUpSent(signed: Uint8Array, options: AskOptions): Promise<Delivered | undefined> {
   const { view, clock } = options
-  const heir = view.logs.areMany && (await view.logs.hasEnded(view)) ? await view.logs.heirOf(view) : undefined
+  const heir = await view.logs.heirIfEnded(view)
   const asked = heir === undefined ? options : { ...heir, clock }
   const { settled, answered, error } = await askAll(
     { ...questionOf([signed]), ended: heir && view },
