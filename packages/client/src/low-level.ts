@@ -4,11 +4,11 @@
  *
  * It uses sessions of its own, so it does not delay ordinary commands.
  */
-import { CipherlogError } from '@cipherlog/core'
 import { entryKinds, verdictName, type CommandBodies, type CommandHead } from '@cipherlog/format'
 import { withBodies } from './keys/seal-command.ts'
 import { checkedName, type Value } from './model/content.ts'
 import { type CallOptions } from './model/deadline.ts'
+import { identityMissing } from './model/errors.ts'
 import { type Reader } from './read/reader.ts'
 import { eraseHidden, type HiddenErasures } from './values/erasures.ts'
 import { deliver } from './write/delivery.ts'
@@ -106,9 +106,7 @@ export class LowLevel {
   }
 
   #sessionOptions(): SessionOptions {
-    if (this.#options.session === undefined) {
-      throw new CipherlogError('ERR_IDENTITY_MISSING', 'This log was opened for reading; connect with an identity.')
-    }
+    if (this.#options.session === undefined) throw identityMissing()
     return this.#options.session
   }
 }

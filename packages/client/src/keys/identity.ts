@@ -7,8 +7,9 @@
 import { equalBytes, PolicyError, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { type ClientEntry } from '@cipherlog/registry'
-import { type Keyring } from './keyring.ts'
+import { identityMissing } from '../model/errors.ts'
 import { type LogView } from '../verify/log-view.ts'
+import { type Keyring } from './keyring.ts'
 
 export interface Identity {
   /** 16 bytes, as an operator registered it. */
@@ -158,4 +159,10 @@ export function checkNotRevoked(client: Uint8Array, { registry, laterEvents }: L
 export async function findPresentKey(identity: Identity, view: LogView): Promise<void> {
   await view.refresh()
   await checkMayWrite(identity, view)
+}
+
+/** @throws CipherlogError `ERR_IDENTITY_MISSING` if the log was opened without an identity. */
+export function requireIdentity(identity: Identity | undefined): Identity {
+  if (identity === undefined) throw identityMissing()
+  return identity
 }

@@ -43,8 +43,11 @@ export function withinLimits<T>(
   options: CallOptions,
   work: (limits: CallLimits | undefined) => Promise<T>,
 ): Promise<T> {
-  const { timeoutMs, signal } = options
-  return timeoutMs === undefined && signal === undefined ? work(undefined) : limited(clock, options, work)
+  return hasLimits(options) ? limited(clock, options, work) : work(undefined)
+}
+
+export function hasLimits({ timeoutMs, signal }: CallOptions): boolean {
+  return timeoutMs !== undefined || signal !== undefined
 }
 
 async function limited<T>(

@@ -76,3 +76,7 @@ export function keyMissing(what: string, details: Readonly<Record<string, unknow
 export function anotherCommand(): VerificationError {
   return new VerificationError('ERR_VERIFY_VALUE', 'The replica hands out another command as the value; ask another.')
 }
+
+export function identityMissing(): CipherlogError {
+  return new CipherlogError('ERR_IDENTITY_MISSING', 'This log was opened for reading; connect with an identity.')
+}

@@ -4,14 +4,14 @@
  * Invariant: the new key is in the keyring's file before the log hears of it, and the present one stays there until the
  * new one is seen to be in force. So a crash at any point loses no key, and a further call ends what the first began.
  */
-import { CipherlogError, errorCode } from '@cipherlog/core'
+import { errorCode } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, type KeyOperation } from '@cipherlog/format'
 import { clientKeySignature, possessionOf, signAsClient } from '@cipherlog/registry'
-import { withinLimits, type CallOptions } from '../model/deadline.ts'
 import { type Cipherlog } from '../cipherlog.ts'
-import { keyMissing } from '../model/errors.ts'
 import { checkMayWrite, LiveIdentity } from '../keys/identity.ts'
+import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { identityMissing, keyMissing } from '../model/errors.ts'
 import { Operator, type AppliedEvent } from './operator.ts'
 
 /** Largest number of times that the event is built, if operators are faster. */
@@ -23,9 +23,7 @@ const attemptsMax = 5
  */
 export async function nextClientKey(log: Cipherlog): Promise<KeyOperation | undefined> {
   const { identity, keyring, cluster, random, view } = log
-  if (!(identity instanceof LiveIdentity)) {
-    throw new CipherlogError('ERR_IDENTITY_MISSING', 'This log was opened for reading; connect with an identity.')
-  }
+  if (!(identity instanceof LiveIdentity)) throw identityMissing()
   const { client } = identity
   const began = identity.nextSecretKey !== undefined
   await view.refresh()

@@ -1,8 +1,9 @@
-/** Nodes of a cluster with many logs: their zones, and those that are no replicas of the root log or retire. */
+/** The nodes of a cluster: the cosigner set of the root log, further nodes for groups, their zones and their retirement. */
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
-import { type CosignerMember } from '@cipherlog/format'
-import { type Registry } from '@cipherlog/registry'
+import { type CosignerMember, type CosignerSet } from '@cipherlog/format'
+import { majorityOf, type Registry } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
+import { type EventSender } from './event-sender.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 
 export interface NodeInfo {
@@ -44,6 +45,32 @@ export async function listNodes(log: Cipherlog): Promise<NodeInfo[]> {
       groups: serving.filter(({ members }) => includes(members.members, peerId)).map(({ group }) => toHex(group)),
     }
   })
+}
+
+/** As {@link Operator.cosignerSet}. */
+export async function setCosigners(
+  events: EventSender,
+  options: Parameters<Operator['cosignerSet']>[0],
+): Promise<AppliedEvent> {
+  const { members, quorum = majorityOf(members.length) } = options
+  const { cluster, view } = events.log
+  const { registry } = await view.refresh()
+  const answerPossession = options.answerPossession ?? (({ member }) => missingPossession(member))
+  const set: CosignerSet = { members: [...members], quorum }
+  const possessions = await Promise.all(
+    members.map(async (member, index): Promise<[number, Uint8Array]> => [
+      index,
+      registry.answerPossession(member.answerKey) ?? (await answerPossession({ cluster, member, index })),
+    ]),
+  )
+  return events.submit({ type: 'cosignerSet', set, possessions }, options)
+}
+
+function missingPossession({ peerId }: CosignerMember): never {
+  throw new CipherlogError(
+    'ERR_REGISTRY_POSSESSION',
+    `The replica ${toHex(peerId)} is new to the log; add the proof of possession that \`cipherlog-node member\` prints.`,
+  )
 }
 
 /** Throws as {@link Operator.addNode}. */

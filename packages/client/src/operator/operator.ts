@@ -5,15 +5,9 @@
  * Operators hold no decryption key. If operators work on different machines, `build` returns the bytes that each signs
  * with `operatorSignature`, and `propose` takes the result of `assembleKeyEvent` (both in `@cipherlog/registry`).
  */
-import { CipherlogError, errorCode, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
-import { generateSigningKey } from '@cipherlog/crypto/signature'
 import {
-  entryKinds,
   readPolicies,
-  roles,
-  suites,
   type CosignerMember,
-  type CosignerSet,
   type Grant,
   type KeyOperation,
   type KeysetMember,
@@ -21,50 +15,26 @@ import {
   type PlacementLimits,
   type Suite,
 } from '@cipherlog/format'
-import {
-  buildKeyEvent,
-  decodeKeyEvent,
-  endorseSignature,
-  majorityOf,
-  possessionOf,
-  readersOf,
-  cellNamesSince,
-  readySignature,
-  signKeyEvent,
-  signersOf,
-  signQuarantine,
-  type KeysetEntry,
-  type OperatorSigner,
-  type Registry,
-  type SigningRole,
-} from '@cipherlog/registry'
+import { type OperatorSigner } from '@cipherlog/registry'
 import { keyEnds, type SetKeyRules } from '@cipherlog/format/key-rules'
-import { checkOptions } from '../model/arguments.ts'
-import { withinLimits, type CallOptions } from '../model/deadline.ts'
 import { type Cipherlog } from '../cipherlog.ts'
-import { deliver, type Delivered } from '../write/delivery.ts'
 import { type Identity } from '../keys/identity.ts'
 import { type Keyring } from '../keys/keyring.ts'
-import { type OpenLog } from '../verify/logs.ts'
-import { keyMissing } from '../model/errors.ts'
+import { checkOptions } from '../model/arguments.ts'
+import { hasLimits, withinLimits, type CallOptions } from '../model/deadline.ts'
+import { type FollowingGroup } from '../verify/following.ts'
+import { type KeyAge } from '../verify/key-ages.ts'
 import { keyRulesFields, namespaceFields, optionsOf } from './definition-fields.ts'
-import { EventOutcomeUnknownError } from './event-outcome.ts'
-import { invite, removeReader, type Invited, type InviteOptions, type RemovedReader } from './readers.ts'
-import { eventMsMax, type KeyAge } from '../verify/key-ages.ts'
-import { destroyKeyVersion, rotateDueKeys, type ReplacedKey } from './key-life.ts'
-import { groupsFollowing, type FollowingGroup } from '../verify/following.ts'
+import { EventSender } from './event-sender.ts'
 import { enableGroups, setPlacement, type GroupsOptions } from './groups.ts'
+import { destroyKeyVersion, rotateDueKeys, type ReplacedKey } from './key-life.ts'
+import { activateKeyVersion, createKeyset, rotateKey } from './keysets.ts'
 import { replaceNameKey, type ReplacedNameKey } from './name-key.ts'
+import { addNode, retireNode, setCosigners, setZone, type NewNode } from './nodes.ts'
 import { newOperators, recoverOperators, type NewOperatorsOptions } from './operators.ts'
-import { EventDraft, signedEvents } from './signing-requests.ts'
-import { addNode, retireNode, setZone, type NewNode } from './nodes.ts'
-import { prepareQuarantine, type PausedEntry } from './quarantine.ts'
-import { asOnlyRotation, localReaders, makeKeyVersion, memberOf, readerOf, type LocalReader } from './reader-keys.ts'
-
-/** A request travels to several people. The log knows what their signatures have seen for 30 days. */
-const draftMs = 7 * 86_400_000
-/** Largest number of times that an event is built, if other operators are faster. */
-const attemptsMax = 3
+import { type PausedEntry } from './quarantine.ts'
+import { addClient, invite, removeReader, type Invited, type InviteOptions, type RemovedReader } from './readers.ts'
+import { signedEvents } from './signing-requests.ts'
 
 /** An applied key event. */
 export interface AppliedEvent {
@@ -101,98 +71,42 @@ export interface WaitOptions extends CallOptions {
   readonly onGroup?: ((group: FollowingGroup) => void) | undefined
 }
 
-/** What an operator signed, and the kind of its log entry. */
-interface SignedEntry {
-  readonly kind: typeof entryKinds.keyEvent | typeof entryKinds.quarantine
-  readonly signed: Uint8Array
-  /** Default: the root log. */
-  readonly log?: OpenLog
-}
-
 /**
  * Each call takes `timeoutMs` and `signal`. If it ends after it has sent an event, the error is
  * {@link EventOutcomeUnknownError}: the event may be in force, and `resend()` finds out.
  */
 export class Operator {
   readonly #log: Cipherlog
-  readonly #signers: readonly OperatorSigner[]
-  /** Of an operator that works for one call: aborts when the call has ended. */
-  #ended: AbortSignal | undefined
-  /** Of an operator that prepares events for others to sign. */
-  #draft: EventDraft | undefined
-  /** Of an operator that works for one call: the last entry that it sent and that was not refused. */
-  #sent: SignedEntry | undefined
+  #events: EventSender
 
-  /** @param log - connected; it needs no identity. */
+  /** @param log - a connected log. It needs no identity. */
   constructor(log: Cipherlog, options: OperatorOptions = {}) {
     this.#log = log
-    this.#signers = options.signers ?? log.keyring.operators(log.cluster)
+    this.#events = new EventSender(log, options.signers ?? log.keyring.operators(log.cluster))
   }
 
-  /**
-   * Does the work of a call within its limits, by an operator of its own. That one sends nothing more once the call has
-   * ended.
-   * @param work - gets the same options without limits.
-   */
-  async #within<O extends CallOptions, T>(
-    options: O,
-    work: (operator: Operator, unlimited: O) => Promise<T>,
-  ): Promise<T> {
-    const operator = new Operator(this.#log, { signers: this.#signers })
-    try {
-      return await withinLimits(this.#log.clock, options, (limits) => {
-        operator.#ended = limits?.signal
-        return work(operator, { ...options, timeoutMs: undefined, signal: undefined })
-      })
-    } catch (error) {
-      const isEarly = ['ERR_TIMEOUT', 'ERR_ABORTED'].includes(errorCode(error) ?? '')
-      throw isEarly && operator.#sent !== undefined ? this.#outcomeUnknown(operator.#sent, error) : error
-    }
+  /** An operator that sends its events through another sender. */
+  #using(events: EventSender): Operator {
+    const operator = new Operator(this.#log, { signers: [] })
+    operator.#events = events
+    return operator
   }
 
-  #outcomeUnknown(entry: SignedEntry, cause: unknown): EventOutcomeUnknownError {
-    const { kind, signed } = entry
-    const resend = (options: CallOptions = {}) =>
-      kind === entryKinds.keyEvent
-        ? this.propose(signed, options)
-        : this.#within(options, async (operator) => ({ leaf: (await operator.#send(entry)).leaf }))
-    return new EventOutcomeUnknownError({ signed, resend }, cause)
+  /** As {@link EventSender.within}. */
+  #within<T>(options: CallOptions, work: (operator: Operator) => Promise<T>): Promise<T> {
+    return this.#events.within(options, (events) => work(this.#using(events)))
   }
 
-  async #send(entry: SignedEntry): Promise<Delivered> {
-    this.#ended?.throwIfAborted()
-    const { clock, proposeMsMax } = this.#log
-    const { kind, signed, log: { view, replicas } = this.#log } = entry
-    const before = this.#sent
-    this.#sent = entry
-    try {
-      const proposal = { kind, signed, body: new Uint8Array(0), receipt: true }
-      return await deliver(proposal, 0, { replicas, view, clock, deadlineMs: proposeMsMax })
-    } catch (error) {
-      if (error instanceof ProposalOutcomeUnknownError) throw this.#outcomeUnknown(entry, error)
-      this.#sent = before
-      throw error
-    }
+  /** A call without a deadline of its own stays with this operator, and so within the call or the draft that it is part of. */
+  #limited<T>(options: CallOptions, work: (operator: Operator) => Promise<T>): Promise<T> {
+    return hasLimits(options) ? this.#within(options, work) : work(this)
   }
 
   /** The bytes of the next key event, for the operators to sign. Proves the registry anew first. */
   build(operation: KeyOperation, options: CallOptions = {}): Promise<Uint8Array> {
     return withinLimits(this.#log.clock, options, async () => {
       await this.#log.view.refresh()
-      return this.#build(operation)
-    })
-  }
-
-  /** Builds on the newest proven event. */
-  async #build(operation: KeyOperation): Promise<Uint8Array> {
-    const { view, clock } = this.#log
-    const { registry, batchRecord } = await view.fresh()
-    const { treeSize, rootHash } = view.history.head!
-    return buildKeyEvent({
-      after: registry,
-      operation,
-      seen: { treeSize, rootHash },
-      notAfter: Math.max(clock.now(), batchRecord.logTime) + eventMsMax,
+      return this.#events.build(operation)
     })
   }
 
@@ -202,22 +116,7 @@ export class Operator {
    * @throws RefusedError `ERR_REGISTRY_*`; if the proven registry shows the fault, before anything is sent.
    */
   async propose(signed: Uint8Array, options: WaitOptions = {}): Promise<AppliedEvent> {
-    if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.propose(signed, rest))
-    const { published = true, inGroups = true, onGroup } = options
-    const { view } = this.#log
-    view.current.registry.checkUnplaced(signed)
-    const { event, digest } = decodeKeyEvent(signed)
-    const { leaf } = await this.#send({ kind: entryKinds.keyEvent, signed })
-    const applied = { number: event.number, leaf, digest }
-    if (!published) return applied
-    await view.past(leaf)
-    if (!inGroups) return applied
-    const openGroups: string[] = []
-    for await (const group of groupsFollowing(this.#log, applied, { signal: this.#ended })) {
-      onGroup?.(group)
-      if (!group.follows) openGroups.push(group.group)
-    }
-    return openGroups.length === 0 ? applied : { ...applied, openGroups }
+    return this.#limited(options, (operator) => operator.#events.propose(signed, options))
   }
 
   /**
@@ -230,25 +129,7 @@ export class Operator {
     operation: KeyOperation | (() => Promise<KeyOperation>),
     options: SubmitOptions = {},
   ): Promise<AppliedEvent> {
-    if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.submit(operation, rest))
-    if (this.#draft !== undefined) {
-      const { number } = this.#draft.add(typeof operation === 'function' ? await operation() : operation)
-      return { number, leaf: Number.NaN, digest: this.#draft.registry.head.digest }
-    }
-    const role = options.byRecovery === true ? roles.recovery : roles.operator
-    const signers = this.#enough(role)
-    for (let attempt = 1; ; attempt++) {
-      const made = typeof operation === 'function' ? await operation() : operation
-      const signed = signKeyEvent(await this.#build(made), signers, role)
-      try {
-        return await this.propose(signed, options)
-      } catch (error) {
-        const code = error instanceof CipherlogError ? error.code : undefined
-        const overtaken = code === 'ERR_REGISTRY_NUMBER' || code === 'ERR_REGISTRY_PREVIOUS'
-        if (!overtaken || attempt >= attemptsMax) throw error
-        await this.#log.view.refresh()
-      }
-    }
+    return this.#limited(options, (operator) => operator.#events.submit(operation, options))
   }
 
   /**
@@ -263,21 +144,7 @@ export class Operator {
     },
   ): Promise<Identity & { readonly event: AppliedEvent }> {
     checkOptions('addClient', options, optionsOf.addClient)
-    if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.addClient(rest))
-    const { random, cluster } = this.#log
-    const client = random.bytes(16)
-    const { secretKey, publicKey } = generateSigningKey(random)
-    options.keyring?.add({ type: 'client', cluster, client, secretKey })
-    await options.keyring?.save()
-    const event = await this.submit({
-      type: 'addClient',
-      client,
-      publicKey,
-      possession: possessionOf(secretKey, roles.client, cluster),
-      grants: [...options.grants],
-      ...(options.label === undefined ? {} : { label: options.label }),
-    })
-    return { client, secretKey, event }
+    return this.#limited(options, (operator) => addClient(operator, this.#log, options))
   }
 
   /**
@@ -290,7 +157,7 @@ export class Operator {
    */
   async invite(request: string, options: InviteOptions & CallOptions): Promise<Invited> {
     checkOptions('invite', options, optionsOf.invite)
-    return this.#within(options, (operator, rest) => invite(operator, this.#log, request, rest))
+    return this.#within(options, (operator) => invite(operator, this.#log, request, options))
   }
 
   /**
@@ -303,7 +170,8 @@ export class Operator {
     options: CallOptions & { readonly graceMs?: number } = {},
   ): Promise<RemovedReader> {
     checkOptions('removeReader', options, optionsOf.removeReader)
-    return this.#within(options, async (operator, { graceMs = 0 }) => {
+    return this.#within(options, async (operator) => {
+      const { graceMs = 0 } = options
       const reader = (await this.#log.view.find(({ registry }) => registry.client(client)))?.reader
       return reader === undefined ? { rotated: [], lacking: [] } : removeReader(operator, this.#log, reader, graceMs)
     })
@@ -342,30 +210,7 @@ export class Operator {
     },
   ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent }> {
     checkOptions('createKeyset', options, optionsOf.createKeyset)
-    if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.createKeyset(rest))
-    const { random, cluster, view } = this.#log
-    const { suite, readers: keyrings, members: others = [], readyMin = 1, label } = options
-    const keyset = random.bytes(16)
-    const members = await Promise.all(keyrings.map((keyring) => memberOf(keyring, cluster, random)))
-    members.push(...others)
-    const readers = keyrings.map((keyring, member) => ({ keyring, member }))
-    const shared = others.length > 0
-    const cellNames = view.current.registry.rulesVersion >= cellNamesSince
-    const version = await makeKeyVersion({
-      cluster,
-      keyset,
-      keyEpoch: 1,
-      suite,
-      members,
-      readers,
-      shared,
-      cellNames,
-      random,
-    })
-    for (const keyring of keyrings) await keyring.save()
-    const creation = { type: 'createKeyset', keyset, suite, members, readyMin, version } as const
-    await this.submit({ ...creation, ...(label === undefined ? {} : { label }) }, { inGroups: false })
-    return { keyset, event: await this.activateKeyVersion({ keyset, keyEpoch: 1, readers: keyrings, graceMs: 0 }) }
+    return this.#limited(options, (operator) => createKeyset(operator, this.#log, options))
   }
 
   /**
@@ -388,59 +233,7 @@ export class Operator {
     },
   ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent }> {
     checkOptions('rotateKey', options, optionsOf.rotateKey)
-    if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.rotateKey(rest))
-    const { keyset, readers, graceMs } = options
-    let keyEpoch = 0
-    // Made again if another operator was faster, who may have added a reader.
-    const addNext = async () => {
-      const operation = await this.#nextVersion(options)
-      ;({ keyEpoch } = operation)
-      return operation
-    }
-    return asOnlyRotation(this.#log, readers, async () => {
-      await this.submit(addNext, { inGroups: false })
-      return { keyEpoch, event: await this.activateKeyVersion({ keyset, keyEpoch, readers, graceMs }) }
-    })
-  }
-
-  async #nextVersion({
-    keyset,
-    readers: keyrings,
-    members: chosen,
-  }: {
-    readonly keyset: Uint8Array
-    readonly readers: readonly Keyring[]
-    readonly members?: readonly KeysetMember[]
-  }): Promise<Extract<KeyOperation, { type: 'addKeyVersion' }>> {
-    const { random, cluster, view } = this.#log
-    const entry = await this.#keyset(keyset)
-    const keyEpoch = entry.versions.size + 1
-    const present = localReaders(keyrings, cluster, entry.members)
-    const endorser = endorserOf(entry, present)
-    const named = chosen ?? stayingMembers(entry, view.current.registry, present)
-    const members = named ?? entry.members
-    const readers = localReaders(keyrings, cluster, members)
-    const { suite } = entry
-    const shared = named !== undefined
-    const cellNames = view.current.registry.rulesVersion >= cellNamesSince
-    const version = await makeKeyVersion({
-      cluster,
-      keyset,
-      keyEpoch,
-      suite,
-      members,
-      readers,
-      shared,
-      cellNames,
-      random,
-    })
-    for (const keyring of keyrings) await keyring.save()
-    const { signingKey } = readerOf(endorser.keyring, cluster, random)
-    const endorsement: [number, Uint8Array] = [
-      endorser.member,
-      endorseSignature(signingKey, { cluster, keyset, keyEpoch, version }),
-    ]
-    return { type: 'addKeyVersion', keyset, keyEpoch, version, endorsement }
+    return this.#limited(options, (operator) => rotateKey(operator, operator.#events, options))
   }
 
   /** Activates a pending version. Those of `readers` that hold it sign that they are ready. */
@@ -452,23 +245,7 @@ export class Operator {
       readonly graceMs: number
     },
   ): Promise<AppliedEvent> {
-    if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.activateKeyVersion(rest))
-    const { random, cluster } = this.#log
-    const { keyset, keyEpoch, graceMs } = options
-    const entry = await this.#keyset(keyset)
-    const { version, members = [] } = entry.versions.get(keyEpoch) ?? {}
-    if (version === undefined) {
-      throw new CipherlogError('ERR_REGISTRY_UNKNOWN', `The keyset has no version ${keyEpoch}; add it first.`)
-    }
-    const holders = readersOf(entry.suite, version)
-    const ready = localReaders(options.readers, cluster, members)
-      .filter(({ keyring, member }) => holders.includes(member) && keyring.keyVersion(cluster, keyset, keyEpoch))
-      .map(({ keyring, member }): [number, Uint8Array] => [
-        member,
-        readySignature(readerOf(keyring, cluster, random).signingKey, { cluster, keyset, keyEpoch, version }),
-      ])
-    if (ready.length === 0) throw keyMissing(`version ${keyEpoch} of keyset ${toHex(keyset)}, of any reader`)
-    return this.submit({ type: 'activateKeyVersion', keyset, keyEpoch, ready, graceMs })
+    return this.#limited(options, (operator) => activateKeyVersion(operator, operator.#events, options))
   }
 
   /** Ends a version at once, without grace: commands sealed under it are rejected from this event's leaf on. */
@@ -504,7 +281,7 @@ export class Operator {
   rotateDueKeys(
     options: CallOptions & { readonly readers: readonly Keyring[]; readonly graceMs: number },
   ): Promise<{ readonly rotated: readonly ReplacedKey[]; readonly left: readonly KeyAge[] }> {
-    return this.#within(options, (operator, rest) => rotateDueKeys(operator, this.#log, rest))
+    return this.#within(options, (operator) => rotateDueKeys(operator, this.#log, options))
   }
 
   /**
@@ -533,7 +310,7 @@ export class Operator {
       readonly readers: readonly Keyring[]
     },
   ): Promise<AppliedEvent | undefined> {
-    return this.#within(options, (operator, rest) => destroyKeyVersion(operator, this.#log, rest))
+    return this.#within(options, (operator) => destroyKeyVersion(operator, this.#log, options))
   }
 
   /**
@@ -582,19 +359,7 @@ export class Operator {
       }) => Uint8Array | Promise<Uint8Array>
     },
   ): Promise<AppliedEvent> {
-    if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.cosignerSet(rest))
-    const { members, quorum = majorityOf(members.length) } = options
-    const { cluster, view } = this.#log
-    const { registry } = await view.refresh()
-    const answerPossession = options.answerPossession ?? (({ member }) => missingPossession(member))
-    const set: CosignerSet = { members: [...members], quorum }
-    const possessions = await Promise.all(
-      members.map(async (member, index): Promise<[number, Uint8Array]> => [
-        index,
-        registry.answerPossession(member.answerKey) ?? (await answerPossession({ cluster, member, index })),
-      ]),
-    )
-    return this.submit({ type: 'cosignerSet', set, possessions }, options)
+    return this.#limited(options, (operator) => setCosigners(operator.#events, options))
   }
 
   /**
@@ -637,16 +402,7 @@ export class Operator {
     work: (operator: Operator) => Promise<unknown>,
     options: CallOptions & { readonly validMs?: number; readonly byRecovery?: boolean } = {},
   ): Promise<string> {
-    if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.draft(work, rest))
-    const { validMs = draftMs, byRecovery = false } = options
-    const { registry, batchRecord } = await this.#log.view.refresh()
-    const { treeSize, rootHash } = this.#log.view.history.head!
-    const notAfter = Math.max(this.#log.clock.now(), batchRecord.logTime) + validMs
-    const operator = new Operator(this.#log, { signers: this.#signers })
-    const draft = new EventDraft(registry, { seen: { treeSize, rootHash }, notAfter })
-    operator.#draft = draft
-    await work(operator)
-    return draft.request(byRecovery ? roles.recovery : roles.operator)
+    return this.#limited(options, (operator) => operator.#events.draft((events) => work(this.#using(events)), options))
   }
 
   /**
@@ -655,10 +411,7 @@ export class Operator {
    * @throws as {@link Operator.propose}; `ERR_REGISTRY_NUMBER` if another event was sent since: make the request anew.
    */
   async submitSigned(requests: readonly string[], options: WaitOptions = {}): Promise<AppliedEvent[]> {
-    if (hasLimits(options)) return this.#within(options, (operator, rest) => operator.submitSigned(requests, rest))
-    const applied: AppliedEvent[] = []
-    for (const signed of signedEvents(requests)) applied.push(await this.propose(signed, options))
-    return applied
+    return this.#limited(options, (operator) => operator.#events.proposeAll(signedEvents(requests), options))
   }
 
   /**
@@ -669,7 +422,7 @@ export class Operator {
    */
   async enableGroups(options: GroupsOptions & CallOptions = {}): Promise<AppliedEvent> {
     checkOptions('enableGroups', options, optionsOf.enableGroups)
-    return this.#within(options, (operator, rest) => enableGroups(operator, this.#log, rest))
+    return this.#within(options, (operator) => enableGroups(operator, this.#log, options))
   }
 
   /**
@@ -716,77 +469,6 @@ export class Operator {
    * @throws RefusedError `ERR_QUARANTINE_*`.
    */
   async quarantine(entry: PausedEntry, options: CallOptions = {}): Promise<{ readonly leaf: number }> {
-    if (hasLimits(options)) return this.#within(options, (operator) => operator.quarantine(entry))
-    const { bytes, log } = await prepareQuarantine(this.#log, entry)
-    const signed = signQuarantine(bytes, this.#enough())
-    const { leaf } = await this.#send({ kind: entryKinds.quarantine, signed, log })
-    return { leaf }
+    return this.#limited(options, (operator) => operator.#events.quarantine(entry))
   }
-
-  #enough(role: SigningRole = roles.operator): readonly OperatorSigner[] {
-    const { quorum, recovery } = this.#log.view.current.registry.operatorSet
-    const keys = role === roles.operator ? quorum : recovery?.keys
-    const signers = keys === undefined ? [] : signersOf(keys, this.#signers)
-    const what = role === roles.operator ? 'operator keys' : 'keys of the recovery set'
-    if (keys === undefined) throw keyMissing(`${what}: this cluster has none`)
-    if (signers.length < keys.threshold) {
-      const message = `${keys.threshold} ${what} of this cluster must sign, and this keyring has ${signers.length} of them. Write down what others have to sign: \`--request FILE\` of this command, or \`Operator.draft\`.`
-      throw new CipherlogError('ERR_KEY_MISSING', message)
-    }
-    return signers
-  }
-
-  async #keyset(keyset: Uint8Array): Promise<KeysetEntry> {
-    const entry =
-      this.#draft?.registry.keyset(keyset) ?? (await this.#log.view.find(({ registry }) => registry.keyset(keyset)))
-    if (entry === undefined) {
-      throw new CipherlogError('ERR_REGISTRY_UNKNOWN', `There is no keyset ${toHex(keyset)}; create it first.`)
-    }
-    return entry
-  }
-}
-
-function hasLimits({ timeoutMs, signal }: CallOptions): boolean {
-  return timeoutMs !== undefined || signal !== undefined
-}
-
-/** A reader of the keyset's current version. */
-function endorserOf(entry: KeysetEntry, readers: readonly LocalReader[]): LocalReader {
-  const present = entry.readers
-  const endorser = readers.find(({ member }) => present.has(member))
-  if (endorser === undefined) throw keyMissing('the signing key of a reader of the current version')
-  return endorser
-}
-
-/**
- * The readers that a new version must name because the list before it does not: somebody has joined, or was revoked.
- * Who rotates the key stays. Undefined if that list holds.
- */
-function stayingMembers(
-  entry: KeysetEntry,
-  registry: Registry,
-  here: readonly LocalReader[],
-): readonly KeysetMember[] | undefined {
-  const { version, joined } = entry.current
-  const isShared = entry.suite === suites.hpkeXwing && version.publicKey !== undefined
-  const revoked = new Set(
-    registry
-      .clients()
-      .flatMap((client) =>
-        client.revoked === undefined || client.reader === undefined ? [] : [toHex(client.reader.signingKey)],
-      ),
-  )
-  const present = [...entry.readers]
-  const staying = present.filter(
-    ([place, { signingKey }]) => here.some(({ member }) => member === place) || !revoked.has(toHex(signingKey)),
-  )
-  const changed = joined !== undefined || isShared || staying.length < present.length
-  return changed ? staying.map(([, member]) => member) : undefined
-}
-
-function missingPossession({ peerId }: CosignerMember): never {
-  throw new CipherlogError(
-    'ERR_REGISTRY_POSSESSION',
-    `The replica ${toHex(peerId)} is new to the log; add the proof of possession that \`cipherlog-node member\` prints.`,
-  )
 }

@@ -3,10 +3,12 @@
  * everything that is written later (docs/reference/protocol.md "Keysets").
  */
 import { CipherlogError, encode, equalBytes, errorCode, toHex } from '@cipherlog/core'
-import { grant, type Grant, type KeysetMember, type Suite } from '@cipherlog/format'
+import { grant, roles, type Grant, type KeysetMember, type Suite } from '@cipherlog/format'
 import { type InvitationContent } from '@cipherlog/format/invitation'
-import { covers, endorseSignature, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import { covers, endorseSignature, possessionOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { type Cipherlog } from '../cipherlog.ts'
+import { type Identity } from '../keys/identity.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { type Keyring } from '../keys/keyring.ts'
 import { checkRequest } from './check-request.ts'
@@ -88,6 +90,27 @@ export function readersFor(registry: Registry, namespace: string): KeysetMember[
     )
     return reader !== undefined && revoked === undefined && reads ? [reader] : []
   })
+}
+
+/** As {@link Operator.addClient}. */
+export async function addClient(
+  operator: Pick<Operator, 'submit'>,
+  { random, cluster }: Cipherlog,
+  options: Parameters<Operator['addClient']>[0],
+): Promise<Identity & { readonly event: AppliedEvent }> {
+  const client = random.bytes(16)
+  const { secretKey, publicKey } = generateSigningKey(random)
+  options.keyring?.add({ type: 'client', cluster, client, secretKey })
+  await options.keyring?.save()
+  const event = await operator.submit({
+    type: 'addClient',
+    client,
+    publicKey,
+    possession: possessionOf(secretKey, roles.client, cluster),
+    grants: [...options.grants],
+    ...(options.label === undefined ? {} : { label: options.label }),
+  })
+  return { client, secretKey, event }
 }
 
 /** Adds the client of a request and makes its invitation. {@link Operator.invite} describes it. */

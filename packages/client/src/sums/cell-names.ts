@@ -13,13 +13,14 @@ import {
 } from '@cipherlog/crypto/seal'
 import { suites, type CommandArguments, type NamespaceDefinition, type SealedCellName } from '@cipherlog/format'
 import { cellNamesSince } from '@cipherlog/registry'
-import { type Done } from '../write/done.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { type Keyring } from '../keys/keyring.ts'
 import { type Reader } from '../read/reader.ts'
 import { RecentKeys } from '../verify/recent-keys.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
-import { type CommandPlace, type Sealing, type Writer } from '../write/writer.ts'
+import { type Done } from '../write/done.ts'
+import { type CommandPlace, type Sealing } from '../write/seal-context.ts'
+import { type Writer } from '../write/writer.ts'
 
 /** Cells whose names are not sent again. */
 const givenMax = 65_536
@@ -62,7 +63,7 @@ export class CellNames {
     const isKnown = this.#given.get(namespace, key) !== undefined
     // Readers know the stored key of the empty name.
     if (name === '' || isKnown || view.current.registry.rulesVersion < cellNamesSince) return write(undefined)
-    const cellName = await this.sealed(await writer.sealing(place), key, name)
+    const cellName = await this.sealed(await writer.contexts.of(place), key, name)
     if (cellName === undefined) return write(undefined)
     const done = await write({ cellName })
     // An earlier command of another process may have had no name.

@@ -18,10 +18,12 @@ import { readEachWithinLimits, readWithinLimits } from '../transport/read-retrie
 import { type Replicas } from '../transport/replicas.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
+import { type Done } from '../write/done.ts'
 import { type WriteOptions } from '../write/idempotency-key.ts'
 import { underNameKey } from '../write/name-key-barrier.ts'
+import { type Sealing } from '../write/seal-context.ts'
 import { type SealedCommand } from '../write/session.ts'
-import { type Done, type Sealing, type Writer } from '../write/writer.ts'
+import { type Writer } from '../write/writer.ts'
 import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
 import { type CellNames } from './cell-names.ts'
 import { readCell, secretsOfSlices } from './cell-proof.ts'
@@ -113,7 +115,7 @@ export class Counter {
     checkOptions('sealAdd', options, optionKinds.sealAmount)
     const { reader, writer } = this.#context
     const key = reader.names.keyOf(this.namespace, checkedCellName(options.cell ?? ''))
-    const sealing = await writer.sealing({ namespace: this.namespace, machine: 'counter', op: 'add', key })
+    const sealing = await writer.contexts.of({ namespace: this.namespace, machine: 'counter', op: 'add', key })
     return this.#seal(amount, 'add', key, sealing, {})
   }
 

@@ -20,8 +20,8 @@ import { type Registry } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { type Keyring } from '../keys/keyring.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
+import { type Sealing } from '../write/seal-context.ts'
 import { type SealedCommand } from '../write/session.ts'
-import { type Sealing } from '../write/writer.ts'
 
 /** Largest file of key-switching keys. */
 const fileBytesMax = 64 * 2_700_000

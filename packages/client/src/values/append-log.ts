@@ -2,8 +2,9 @@
 import { checkOptions } from '../model/arguments.ts'
 import { type Sealable, type Value } from '../model/content.ts'
 import { optionKinds } from '../option-kinds.ts'
+import { type Done } from '../write/done.ts'
 import { type WriteOptions } from '../write/idempotency-key.ts'
-import { type Done, type Writer } from '../write/writer.ts'
+import { type Writer } from '../write/writer.ts'
 import { withSubject, type SubjectOptions } from './subject.ts'
 
 /** `T` is what the application appends here. */

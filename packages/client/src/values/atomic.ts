@@ -14,7 +14,8 @@ import { requireRules } from '../verify/namespaces.ts'
 import { doneOf, earlier, type Done } from '../write/done.ts'
 import { knownCommand } from '../write/first-command.ts'
 import { argumentsWith, type WriteOptions } from '../write/idempotency-key.ts'
-import { type CommandPlace, type Writer } from '../write/writer.ts'
+import { type CommandPlace } from '../write/seal-context.ts'
+import { type Writer } from '../write/writer.ts'
 
 /** A write for `log.atomic`, from `toPut` or `toDelete` of a handle. It is sent only there. */
 export interface AtomicWrite {
@@ -47,7 +48,7 @@ export async function writeAtomically(
       const ready = now.some((write) => write instanceof Promise)
         ? await Promise.all(now.map((write) => Promise.resolve(write)))
         : (now as AtomicWrite[])
-      return writer.withIdempotencyKey(first.place, options.idempotencyKey, () =>
+      return writer.idempotent.exclusively(first.place, options.idempotencyKey, () =>
         writeAll(writer, ready, limits, options),
       )
     }),

@@ -72,7 +72,7 @@ export function conditionOf(
  */
 export async function acrossNameKeys(reader: Reader, writer: Writer, write: AtomicWrite): Promise<AtomicWrite> {
   // From here on nothing is written under an earlier key.
-  await writer.sealing(write.place)
+  await writer.contexts.of(write.place)
   const { namespace, name, place, args } = write
   const { logs } = reader.context.view
   const log = await logs.find(() => routingKeyOf(namespace, place.key!))

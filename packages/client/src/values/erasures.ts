@@ -24,8 +24,8 @@ import { type OpenLog } from '../verify/logs.ts'
 import { parsePosition } from '../verify/positions.ts'
 import { type LogContext } from '../watch/log-entry.ts'
 import { type Done } from '../write/done.ts'
-import { eraseOperation, type Writer } from '../write/writer.ts'
-import { eraseHiddenSubjects } from './subject.ts'
+import { type Writer } from '../write/writer.ts'
+import { eraseHiddenSubjects, eraseOperation } from './subject.ts'
 
 /** Time for one replica to answer. */
 const answerMsMax = 5_000

@@ -15,9 +15,11 @@ import { type ReplicasAsked } from '../transport/quorum-read.ts'
 import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
+import { type Done } from '../write/done.ts'
 import { underNameKey } from '../write/name-key-barrier.ts'
+import { type CommandPlace } from '../write/seal-context.ts'
 import { subjectAndExpiryAfter, type UpdateOptions } from '../write/update-options.ts'
-import { type CommandPlace, type Done, type Writer } from '../write/writer.ts'
+import { type Writer } from '../write/writer.ts'
 import { type AtomicWrite } from './atomic.ts'
 import { acrossNameKeys, conditionOf, hasCondition, type NameWriteOptions, type ValueOptions } from './condition.ts'
 import { eraseKey } from './erasures.ts'
@@ -237,7 +239,7 @@ export class Kv<T = Value> {
       if (!this.#isKnown) await this.#find(limits)
       await requireRules(this.#writer.view, idempotencyKeysSince, 'erasures')
       // Another client may have replaced the name key.
-      await this.#writer.beforeSending(limits, () => this.#writer.view.refresh())
+      await this.#writer.contexts.beforeSending(limits, () => this.#writer.view.refresh())
       const forms = this.#reader.hasOlderForms(this) ? storedForms(name) : [stored]
       const { namespace } = this
       const erase = ({ key }: StoredName) => eraseKey(this.#writer, { namespace, key }, limits)
@@ -288,7 +290,7 @@ export class Kv<T = Value> {
   }
 
   async #find(limits: CallLimits | undefined): Promise<void> {
-    await this.#writer.beforeSending(limits, () => findNamespace(this.#writer.view, this.namespace, 'kv'))
+    await this.#writer.contexts.beforeSending(limits, () => findNamespace(this.#writer.view, this.namespace, 'kv'))
   }
 
   async #write(writeOf: () => KvWrite, limits: CallLimits | undefined, idempotencyKey?: string): Promise<Done> {

@@ -31,19 +31,19 @@ import {
   type Wrap,
 } from '@cipherlog/format'
 import { type Registry } from '@cipherlog/registry'
-import { Bundles } from '../write/bundler.ts'
-import { withinLimits, type CallOptions } from '../model/deadline.ts'
-import { type EnvelopesQuery, type ListedEnvelope, type ListedEnvelopes } from '../transport/connection.ts'
-import { holdsKey, isDamaged, wrapInfoOf } from '../read/damaged-envelopes.ts'
 import { Envelopes } from '../keys/envelopes.ts'
-import { keyMissing, RejectedError } from '../model/errors.ts'
-import { secretOfVersion } from '../keys/key-shares.ts'
 import { type Identity } from '../keys/identity.ts'
+import { secretOfVersion } from '../keys/key-shares.ts'
 import { type Keyring } from '../keys/keyring.ts'
+import { withBodies } from '../keys/seal-command.ts'
+import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { identityMissing, keyMissing, RejectedError } from '../model/errors.ts'
+import { holdsKey, isDamaged, wrapInfoOf } from '../read/damaged-envelopes.ts'
+import { type EnvelopesQuery, type ListedEnvelope, type ListedEnvelopes } from '../transport/connection.ts'
+import { type Replicas } from '../transport/replicas.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
-import { withBodies } from '../keys/seal-command.ts'
-import { type Replicas } from '../transport/replicas.ts'
+import { Bundles } from '../write/bundler.ts'
 import { type SealedCommand } from '../write/session.ts'
 
 /** Where the envelopes of a keyset stand. */
@@ -104,9 +104,7 @@ export function rewrapKeyset(
   envelopes: Pick<Envelopes, 'open'> = new Envelopes(log),
 ): Promise<Rewrapped> {
   const { view, clock, random, proposeMsMax: deadlineMs, identity } = log
-  if (identity === undefined) {
-    throw new CipherlogError('ERR_IDENTITY_MISSING', 'This log was opened for reading; connect with an identity.')
-  }
+  if (identity === undefined) throw identityMissing()
   return withinLimits(clock, options, async (limits) => {
     const task = taskOf(log, (await view.refresh()).registry, keyset, identity.client)
     return view.logs.unlessEnded(async () => {

@@ -5,20 +5,26 @@
  * Servers see which writes have the same subject, and not which one: it is hidden like the name of a value, in the namespace
  * with the empty name, which no value can have.
  */
-import { toHex, utf8 } from '@cipherlog/core'
+import { encode, equalBytes, toHex, utf8 } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'
-import { suites } from '@cipherlog/format'
+import { commandArguments, suites } from '@cipherlog/format'
 import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
+import { checkMayWrite } from '../keys/identity.ts'
 import { type Entry, type Keyring } from '../keys/keyring.ts'
 import { type Names } from '../keys/names.ts'
-import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { startHead, withBodies } from '../keys/seal-command.ts'
+import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
 import { parseSubjectId } from '../model/subject-id.ts'
 import { composed, nameBytesMax } from '../model/unicode-forms.ts'
-import { requireRules } from '../verify/namespaces.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { activeVersion, checkGrant, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import { type Done } from '../write/done.ts'
 import { type Writer } from '../write/writer.ts'
+
+/** The operation that erases a name or a subject. */
+export const eraseOperation = 'erase'
 
 /** Options of writes with sealed contents. */
 export interface SubjectOptions {
@@ -109,7 +115,7 @@ export async function eraseHiddenSubjects(
     for (let missing = await view.logs.newestOf(); missing.length > 0;) {
       for (const log of missing) {
         for (const namespace of erasableKeysets(view.current.registry).values()) {
-          for (const each of hidden) done.push(await writer.eraseSubjectIn(log, namespace, each, limits))
+          for (const each of hidden) done.push(await eraseInLog(writer, log, namespace, each, limits))
         }
         erased.add(toHex(log.view.group))
       }
@@ -119,6 +125,29 @@ export async function eraseHiddenSubjects(
     if (!holdsAtOnce) await untilBatchesEnd(done, { signal: limits?.signal })
     return done
   })
+}
+
+/** Erases a hidden subject of a namespace's keyset in one log. */
+async function eraseInLog(
+  writer: Writer,
+  log: OpenLog,
+  name: string,
+  subject: Uint8Array,
+  limits: CallLimits | undefined,
+): Promise<Done> {
+  const { identity, view, random } = writer
+  await checkMayWrite(identity, view)
+  const { registry, batchRecord } = view.current
+  const namespace = registry.namespace(name)!
+  for (const each of registry.namespaces()) {
+    if (!equalBytes(each.keyset, namespace.keyset)) continue
+    if (registry.grantFor(identity.client, each.name, eraseOperation, batchRecord.logTime) !== undefined) continue
+    await checkGrant(view, identity.client, each.name, eraseOperation)
+  }
+  const { keyEpoch } = activeVersion(view.current, namespace.keyset)
+  const args = encode(commandArguments, { subject })
+  const command = withBodies(startHead({ namespace, op: eraseOperation, keyEpoch, random, args }), {})
+  return writer.writeTo(log, command, limits)
 }
 
 /** Under rules 3 an erasure takes effect when its batch ends, and takes the writes up to there. A receipt proves that end. */

@@ -10,11 +10,11 @@ import {
   type CommandHead,
 } from '@cipherlog/format'
 import { type Cipherlog } from '../cipherlog.ts'
-import { type Proposal } from '../transport/connection.ts'
-import { headBytesMax } from './seal-bundle.ts'
 import { type Intercept } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
-import { type Done } from './writer.ts'
+import { type Proposal } from '../transport/connection.ts'
+import { type Done } from './done.ts'
+import { headBytesMax } from './seal-bundle.ts'
 
 let world: TestWorld
 beforeAll(async () => {

@@ -12,7 +12,7 @@ import { despitePassingFaults } from '../transport/read-retries.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { firstUnder, type DoneContext, type FirstCommand } from './done.ts'
 import { type KeyedArguments } from './idempotency-key.ts'
-import { type CommandPlace } from './writer.ts'
+import { type CommandPlace } from './seal-context.ts'
 
 export interface KeyedWrite {
   readonly client: Uint8Array

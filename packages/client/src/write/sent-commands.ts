@@ -6,6 +6,7 @@ import { CipherlogError, decode, encode, errorCode, ProposalOutcomeUnknownError,
 import { entryKinds, sentCommand, sentCommandBytesMax, type CommandBundle } from '@cipherlog/format'
 import { checkOptions } from '../model/arguments.ts'
 import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { identityMissing } from '../model/errors.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type BundleOutcomeUnknownError } from './bundler.ts'
@@ -147,9 +148,7 @@ export class SentCommands {
   /** For the log that the bundle names. */
   async #sessionOf(bundle: CommandBundle): Promise<SessionOptions> {
     const { session } = this.#options
-    if (session === undefined) {
-      throw new CipherlogError('ERR_IDENTITY_MISSING', 'This log was opened for reading; connect with an identity.')
-    }
+    if (session === undefined) throw identityMissing()
     return { ...session, ...(await session.view.logs.of(bundle)) }
   }
 }

@@ -1,0 +1,215 @@
+/**
+ * Builds key events on the proven head of the registry, signs and proposes them, and waits until every client can prove them.
+ *
+ * Invariant: the sender of a call with a deadline sends nothing after that call has ended.
+ */
+import { CipherlogError, errorCode, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
+import { entryKinds, roles, type KeyOperation } from '@cipherlog/format'
+import {
+  buildKeyEvent,
+  decodeKeyEvent,
+  signersOf,
+  signKeyEvent,
+  signQuarantine,
+  type KeysetEntry,
+  type OperatorSigner,
+  type SigningRole,
+} from '@cipherlog/registry'
+import { type Cipherlog } from '../cipherlog.ts'
+import { hasLimits, withinLimits, type CallOptions } from '../model/deadline.ts'
+import { keyMissing } from '../model/errors.ts'
+import { groupsFollowing } from '../verify/following.ts'
+import { eventMsMax } from '../verify/key-ages.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { deliver, type Delivered } from '../write/delivery.ts'
+import { EventOutcomeUnknownError } from './event-outcome.ts'
+import { type AppliedEvent, type SubmitOptions, type WaitOptions } from './operator.ts'
+import { prepareQuarantine, type PausedEntry } from './quarantine.ts'
+import { EventDraft } from './signing-requests.ts'
+
+/** A request travels to several people. The log knows what their signatures have seen for 30 days. */
+const draftMs = 7 * 86_400_000
+/** Largest number of times that an event is built, if other operators are faster. */
+const attemptsMax = 3
+
+/** What an operator signed, and the kind of its log entry. */
+interface SignedEntry {
+  readonly kind: typeof entryKinds.keyEvent | typeof entryKinds.quarantine
+  readonly signed: Uint8Array
+  /** Default: the root log. */
+  readonly log?: OpenLog
+}
+
+export class EventSender {
+  readonly log: Cipherlog
+  readonly #signers: readonly OperatorSigner[]
+  /** In the sender of one call: aborts when the call has ended. */
+  #ended: AbortSignal | undefined
+  /** In the sender of one call: the last entry that was sent and not refused. */
+  #sent: SignedEntry | undefined
+  /** In the sender of a draft: collects the events instead of sending them. */
+  #draft: EventDraft | undefined
+
+  constructor(log: Cipherlog, signers: readonly OperatorSigner[]) {
+    this.log = log
+    this.#signers = signers
+  }
+
+  /**
+   * Runs a call within its deadline, with a sender of its own. No other method here looks at `timeoutMs` or `signal`.
+   * @throws EventOutcomeUnknownError if the call ends early after it has sent an event.
+   */
+  async within<T>(options: CallOptions, work: (events: EventSender) => Promise<T>): Promise<T> {
+    const events = new EventSender(this.log, this.#signers)
+    try {
+      return await withinLimits(this.log.clock, options, (limits) => {
+        events.#ended = limits?.signal
+        return work(events)
+      })
+    } catch (error) {
+      const isEarly = ['ERR_TIMEOUT', 'ERR_ABORTED'].includes(errorCode(error) ?? '')
+      throw isEarly && events.#sent !== undefined ? this.#outcomeUnknown(events.#sent, error) : error
+    }
+  }
+
+  /** As {@link Operator.draft}. */
+  async draft(
+    work: (events: EventSender) => Promise<unknown>,
+    { validMs = draftMs, byRecovery = false }: { readonly validMs?: number; readonly byRecovery?: boolean },
+  ): Promise<string> {
+    const { view, clock } = this.log
+    const { registry, batchRecord } = await view.refresh()
+    const { treeSize, rootHash } = view.history.head!
+    const notAfter = Math.max(clock.now(), batchRecord.logTime) + validMs
+    const events = new EventSender(this.log, this.#signers)
+    const draft = new EventDraft(registry, { seen: { treeSize, rootHash }, notAfter })
+    events.#draft = draft
+    await work(events)
+    return draft.request(byRecovery ? roles.recovery : roles.operator)
+  }
+
+  /** Builds on the newest proven event. */
+  async build(operation: KeyOperation): Promise<Uint8Array> {
+    const { view, clock } = this.log
+    const { registry, batchRecord } = await view.fresh()
+    const { treeSize, rootHash } = view.history.head!
+    return buildKeyEvent({
+      after: registry,
+      operation,
+      seen: { treeSize, rootHash },
+      notAfter: Math.max(clock.now(), batchRecord.logTime) + eventMsMax,
+    })
+  }
+
+  /** As {@link Operator.propose}. */
+  async propose(signed: Uint8Array, options: Omit<WaitOptions, keyof CallOptions>): Promise<AppliedEvent> {
+    const { published = true, inGroups = true, onGroup } = options
+    const { view } = this.log
+    view.current.registry.checkUnplaced(signed)
+    const { event, digest } = decodeKeyEvent(signed)
+    const { leaf } = await this.#send({ kind: entryKinds.keyEvent, signed })
+    const applied = { number: event.number, leaf, digest }
+    if (!published) return applied
+    await view.past(leaf)
+    if (!inGroups) return applied
+    const openGroups: string[] = []
+    for await (const group of groupsFollowing(this.log, applied, { signal: this.#ended })) {
+      onGroup?.(group)
+      if (!group.follows) openGroups.push(group.group)
+    }
+    return openGroups.length === 0 ? applied : { ...applied, openGroups }
+  }
+
+  /** Proposes signed events one after the other. */
+  async proposeAll(
+    events: readonly Uint8Array[],
+    options: Omit<WaitOptions, keyof CallOptions>,
+  ): Promise<AppliedEvent[]> {
+    const applied: AppliedEvent[] = []
+    for (const signed of events) applied.push(await this.propose(signed, options))
+    return applied
+  }
+
+  /** As {@link Operator.submit}. */
+  async submit(
+    operation: KeyOperation | (() => Promise<KeyOperation>),
+    options: Omit<SubmitOptions, keyof CallOptions>,
+  ): Promise<AppliedEvent> {
+    if (this.#draft !== undefined) {
+      const { number } = this.#draft.add(typeof operation === 'function' ? await operation() : operation)
+      return { number, leaf: Number.NaN, digest: this.#draft.registry.head.digest }
+    }
+    const role = options.byRecovery === true ? roles.recovery : roles.operator
+    const signers = this.#signersFor(role)
+    for (let attempt = 1; ; attempt++) {
+      const made = typeof operation === 'function' ? await operation() : operation
+      const signed = signKeyEvent(await this.build(made), signers, role)
+      try {
+        return await this.propose(signed, options)
+      } catch (error) {
+        const code = error instanceof CipherlogError ? error.code : undefined
+        const overtaken = code === 'ERR_REGISTRY_NUMBER' || code === 'ERR_REGISTRY_PREVIOUS'
+        if (!overtaken || attempt >= attemptsMax) throw error
+        await this.log.view.refresh()
+      }
+    }
+  }
+
+  /** As {@link Operator.quarantine}. */
+  async quarantine(entry: PausedEntry): Promise<{ readonly leaf: number }> {
+    const { bytes, log } = await prepareQuarantine(this.log, entry)
+    const signed = signQuarantine(bytes, this.#signersFor())
+    const { leaf } = await this.#send({ kind: entryKinds.quarantine, signed, log })
+    return { leaf }
+  }
+
+  /** A keyset as the next event will find it. In a draft, that includes the events drafted so far. */
+  async keyset(keyset: Uint8Array): Promise<KeysetEntry> {
+    const entry =
+      this.#draft?.registry.keyset(keyset) ?? (await this.log.view.find(({ registry }) => registry.keyset(keyset)))
+    if (entry === undefined) {
+      throw new CipherlogError('ERR_REGISTRY_UNKNOWN', `There is no keyset ${toHex(keyset)}; create it first.`)
+    }
+    return entry
+  }
+
+  async #send(entry: SignedEntry): Promise<Delivered> {
+    this.#ended?.throwIfAborted()
+    const { clock, proposeMsMax } = this.log
+    const { kind, signed, log: { view, replicas } = this.log } = entry
+    const before = this.#sent
+    this.#sent = entry
+    try {
+      const proposal = { kind, signed, body: new Uint8Array(0), receipt: true }
+      return await deliver(proposal, 0, { replicas, view, clock, deadlineMs: proposeMsMax })
+    } catch (error) {
+      if (error instanceof ProposalOutcomeUnknownError) throw this.#outcomeUnknown(entry, error)
+      this.#sent = before
+      throw error
+    }
+  }
+
+  #outcomeUnknown(entry: SignedEntry, cause: unknown): EventOutcomeUnknownError {
+    const { kind, signed } = entry
+    const resend = (options: WaitOptions = {}) => {
+      if (kind !== entryKinds.keyEvent)
+        return this.within(options, async (events) => ({ leaf: (await events.#send(entry)).leaf }))
+      const propose = (events: EventSender) => events.propose(signed, options)
+      return hasLimits(options) ? this.within(options, propose) : propose(this)
+    }
+    return new EventOutcomeUnknownError({ signed, resend }, cause)
+  }
+
+  #signersFor(role: SigningRole = roles.operator): readonly OperatorSigner[] {
+    const { quorum, recovery } = this.log.view.current.registry.operatorSet
+    const keys = role === roles.operator ? quorum : recovery?.keys
+    const signers = keys === undefined ? [] : signersOf(keys, this.#signers)
+    const what = role === roles.operator ? 'operator keys' : 'keys of the recovery set'
+    if (keys === undefined) throw keyMissing(`${what}: this cluster has none`)
+    if (signers.length < keys.threshold) {
+      const message = `${keys.threshold} ${what} of this cluster must sign, and this keyring has ${signers.length} of them. Write down what others have to sign: \`--request FILE\` of this command, or \`Operator.draft\`.`
+      throw new CipherlogError('ERR_KEY_MISSING', message)
+    }
+    return signers
+  }
+}

@@ -1,0 +1,161 @@
+/** Creates keysets, and adds and activates their key versions (docs/reference/protocol.md "Keysets"). */
+import { CipherlogError, toHex } from '@cipherlog/core'
+import { suites, type KeyOperation, type KeysetMember } from '@cipherlog/format'
+import {
+  cellNamesSince,
+  endorseSignature,
+  readersOf,
+  readySignature,
+  type KeysetEntry,
+  type Registry,
+} from '@cipherlog/registry'
+import { type Cipherlog } from '../cipherlog.ts'
+import { keyMissing } from '../model/errors.ts'
+import { type EventSender } from './event-sender.ts'
+import { type AppliedEvent, type Operator } from './operator.ts'
+import { asOnlyRotation, localReaders, makeKeyVersion, memberOf, readerOf, type LocalReader } from './reader-keys.ts'
+
+type Rotation = Parameters<Operator['rotateKey']>[0]
+
+/** As {@link Operator.createKeyset}. */
+export async function createKeyset(
+  operator: Operator,
+  { random, cluster, view }: Cipherlog,
+  options: Parameters<Operator['createKeyset']>[0],
+): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent }> {
+  const { suite, readers: keyrings, members: others = [], readyMin = 1, label } = options
+  const keyset = random.bytes(16)
+  const members = await Promise.all(keyrings.map((keyring) => memberOf(keyring, cluster, random)))
+  members.push(...others)
+  const readers = keyrings.map((keyring, member) => ({ keyring, member }))
+  const shared = others.length > 0
+  const cellNames = view.current.registry.rulesVersion >= cellNamesSince
+  const version = await makeKeyVersion({
+    cluster,
+    keyset,
+    keyEpoch: 1,
+    suite,
+    members,
+    readers,
+    shared,
+    cellNames,
+    random,
+  })
+  for (const keyring of keyrings) await keyring.save()
+  const creation = { type: 'createKeyset', keyset, suite, members, readyMin, version } as const
+  await operator.submit({ ...creation, ...(label === undefined ? {} : { label }) }, { inGroups: false })
+  return { keyset, event: await operator.activateKeyVersion({ keyset, keyEpoch: 1, readers: keyrings, graceMs: 0 }) }
+}
+
+/** As {@link Operator.rotateKey}. */
+export async function rotateKey(
+  operator: Operator,
+  events: EventSender,
+  options: Rotation,
+): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent }> {
+  const { keyset, readers, graceMs } = options
+  let keyEpoch = 0
+  // Made again if another operator was faster, who may have added a reader.
+  const addNext = async () => {
+    const operation = await nextVersion(events, options)
+    ;({ keyEpoch } = operation)
+    return operation
+  }
+  return asOnlyRotation(events.log, readers, async () => {
+    await operator.submit(addNext, { inGroups: false })
+    return { keyEpoch, event: await operator.activateKeyVersion({ keyset, keyEpoch, readers, graceMs }) }
+  })
+}
+
+async function nextVersion(
+  events: EventSender,
+  { keyset, readers: keyrings, members: chosen }: Rotation,
+): Promise<Extract<KeyOperation, { type: 'addKeyVersion' }>> {
+  const { random, cluster, view } = events.log
+  const entry = await events.keyset(keyset)
+  const keyEpoch = entry.versions.size + 1
+  const present = localReaders(keyrings, cluster, entry.members)
+  const endorser = endorserOf(entry, present)
+  const named = chosen ?? stayingMembers(entry, view.current.registry, present)
+  const members = named ?? entry.members
+  const readers = localReaders(keyrings, cluster, members)
+  const { suite } = entry
+  const shared = named !== undefined
+  const cellNames = view.current.registry.rulesVersion >= cellNamesSince
+  const version = await makeKeyVersion({
+    cluster,
+    keyset,
+    keyEpoch,
+    suite,
+    members,
+    readers,
+    shared,
+    cellNames,
+    random,
+  })
+  for (const keyring of keyrings) await keyring.save()
+  const { signingKey } = readerOf(endorser.keyring, cluster, random)
+  const endorsement: [number, Uint8Array] = [
+    endorser.member,
+    endorseSignature(signingKey, { cluster, keyset, keyEpoch, version }),
+  ]
+  return { type: 'addKeyVersion', keyset, keyEpoch, version, endorsement }
+}
+
+/** As {@link Operator.activateKeyVersion}. */
+export async function activateKeyVersion(
+  operator: Operator,
+  events: EventSender,
+  options: Parameters<Operator['activateKeyVersion']>[0],
+): Promise<AppliedEvent> {
+  const { random, cluster } = events.log
+  const { keyset, keyEpoch, graceMs } = options
+  const entry = await events.keyset(keyset)
+  const { version, members = [] } = entry.versions.get(keyEpoch) ?? {}
+  if (version === undefined) {
+    throw new CipherlogError('ERR_REGISTRY_UNKNOWN', `The keyset has no version ${keyEpoch}; add it first.`)
+  }
+  const holders = readersOf(entry.suite, version)
+  const ready = localReaders(options.readers, cluster, members)
+    .filter(({ keyring, member }) => holders.includes(member) && keyring.keyVersion(cluster, keyset, keyEpoch))
+    .map(({ keyring, member }): [number, Uint8Array] => [
+      member,
+      readySignature(readerOf(keyring, cluster, random).signingKey, { cluster, keyset, keyEpoch, version }),
+    ])
+  if (ready.length === 0) throw keyMissing(`version ${keyEpoch} of keyset ${toHex(keyset)}, of any reader`)
+  return operator.submit({ type: 'activateKeyVersion', keyset, keyEpoch, ready, graceMs })
+}
+
+/** A reader of the keyset's current version. */
+function endorserOf(entry: KeysetEntry, readers: readonly LocalReader[]): LocalReader {
+  const present = entry.readers
+  const endorser = readers.find(({ member }) => present.has(member))
+  if (endorser === undefined) throw keyMissing('the signing key of a reader of the current version')
+  return endorser
+}
+
+/**
+ * The readers that a new version must name because the list before it does not: somebody has joined, or was revoked.
+ * Who rotates the key stays. Undefined if that list holds.
+ */
+function stayingMembers(
+  entry: KeysetEntry,
+  registry: Registry,
+  here: readonly LocalReader[],
+): readonly KeysetMember[] | undefined {
+  const { version, joined } = entry.current
+  const isShared = entry.suite === suites.hpkeXwing && version.publicKey !== undefined
+  const revoked = new Set(
+    registry
+      .clients()
+      .flatMap((client) =>
+        client.revoked === undefined || client.reader === undefined ? [] : [toHex(client.reader.signingKey)],
+      ),
+  )
+  const present = [...entry.readers]
+  const staying = present.filter(
+    ([place, { signingKey }]) => here.some(({ member }) => member === place) || !revoked.has(toHex(signingKey)),
+  )
+  const changed = joined !== undefined || isShared || staying.length < present.length
+  return changed ? staying.map(([, member]) => member) : undefined
+}

@@ -1,0 +1,107 @@
+/** Writes under idempotency keys: asks the log for an earlier command first, and keeps the order of the calls meanwhile. */
+import { type CommandArguments } from '@cipherlog/format'
+import { NamedQueue } from '../model/named-queue.ts'
+import { type Done } from './done.ts'
+import { knownCommand } from './first-command.ts'
+import { argumentsWith } from './idempotency-key.ts'
+import { type CommandPlace } from './seal-context.ts'
+import { type Writer } from './writer.ts'
+
+/**
+ * After this number of new keys in a row (three bundles) the writes are taken for an import, and the log is no longer
+ * asked for each key first. Asking would triple the time of an import.
+ */
+const newKeysAskedMax = 768
+
+/** Writes the command. `place` has the content hashes that an earlier, equal command may carry. */
+type WriteKeyed = (args: Uint8Array, place: CommandPlace) => Promise<Done>
+
+type WriterParts = Pick<Writer, 'view' | 'names' | 'cluster' | 'client' | 'contentSecrets' | 'contexts' | 'done'>
+
+export class IdempotentWrites {
+  readonly #writer: WriterParts
+  readonly #byKey = new NamedQueue()
+  /** Settles once the log has answered for all earlier idempotency keys. */
+  #asked: Promise<void> = Promise.resolve()
+  /** The number of new idempotency keys since the last one that the log knew. */
+  #newKeys = 0
+
+  constructor(writer: WriterParts) {
+    this.#writer = writer
+  }
+
+  /** Two writes under one key may go to two groups, and both would be applied. So the second one waits for the first. */
+  exclusively<T>({ namespace }: CommandPlace, idempotencyKey: string | undefined, write: () => Promise<T>): Promise<T> {
+    if (idempotencyKey === undefined || !this.#writer.view.logs.areMany) return write()
+    return this.#byKey.run(`${namespace} ${idempotencyKey}`, write)
+  }
+
+  /** Writes a command that is expensive to seal, such as an amount with its proof. The log is always asked first. */
+  write(
+    place: CommandPlace,
+    idempotencyKey: string,
+    content: Uint8Array,
+    write: WriteKeyed,
+    others: CommandArguments | undefined,
+  ): Promise<Done> {
+    return this.exclusively(place, idempotencyKey, () =>
+      this.#writeOnce(place, idempotencyKey, content, write, { others }),
+    )
+  }
+
+  /** Writes a value or a record. During an import the log is not asked first. */
+  writeContent(
+    place: CommandPlace,
+    idempotencyKey: string,
+    content: Uint8Array,
+    write: WriteKeyed,
+    others: CommandArguments | undefined,
+  ): Promise<Done> {
+    const counted: WriteKeyed = async (args, keyed) => {
+      const done = await write(args, keyed)
+      if (done.duplicate) this.#newKeys = 0
+      return done
+    }
+    return this.exclusively(place, idempotencyKey, () =>
+      this.#writeOnce(place, idempotencyKey, content, counted, { askFirst: this.#newKeys < newKeysAskedMax, others }),
+    )
+  }
+
+  /**
+   * Asks the log for the key first. A job that runs again then adds nothing to the log, and proves no amount again. If
+   * two processes write at once, or if `askFirst` is false, the log decides.
+   */
+  async #writeOnce(
+    place: CommandPlace,
+    idempotencyKey: string,
+    content: Uint8Array,
+    write: WriteKeyed,
+    { askFirst = true, others }: { readonly askFirst?: boolean; readonly others?: CommandArguments | undefined },
+  ): Promise<Done> {
+    const writer = this.#writer
+    const asked = (async () => {
+      await writer.contexts.of(place)
+      const keyed = await argumentsWith(idempotencyKey, { ...place, content }, writer, others)
+      return {
+        keyed,
+        known: (await knownCommand(writer.done, { client: writer.client, place, keyed, askFirst }))?.done,
+      }
+    })()
+    // Commands with keys keep their order, however long each answer takes.
+    const before = this.#asked
+    this.#asked = Promise.allSettled([before, asked]).then(() => undefined)
+    await before
+    const { keyed, known } = await asked
+    const { args, contents } = keyed
+    this.#newKeys = known === undefined ? this.#newKeys + 1 : 0
+    return (
+      known ??
+      write(args, {
+        ...place,
+        get contents() {
+          return [...contents]
+        },
+      })
+    )
+  }
+}

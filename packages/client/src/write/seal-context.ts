@@ -1,0 +1,187 @@
+/**
+ * Checks a write against the proven registry before anything is sealed: its namespace, the client's key and grant, and the active
+ * key version. The result is a {@link Sealing}, from which the command is built.
+ */
+import { CipherlogError, toHex, type Random } from '@cipherlog/core'
+import { type NamespaceDefinition } from '@cipherlog/format'
+import { type ContentKey } from '../keys/envelopes.ts'
+import { checkMayWrite, requireIdentity, type Identity } from '../keys/identity.ts'
+import { type Names } from '../keys/names.ts'
+import { sealContent, startHead } from '../keys/seal-command.ts'
+import { checkFits } from '../model/content.ts'
+import { type CallLimits } from '../model/deadline.ts'
+import { despitePassingFaults } from '../transport/read-retries.ts'
+import { type Replicas } from '../transport/replicas.ts'
+import { groupsFollowing } from '../verify/following.ts'
+import { activeVersion, checkGrant, findNamespace, type ActiveVersion, type MachineName } from '../verify/namespaces.ts'
+import { type ProvenView, type RegistryView } from '../verify/registry-view.ts'
+import { HeadPattern } from './head-template.ts'
+import { type Command } from './seal-bundle.ts'
+import { type SealedCommand } from './session.ts'
+
+export interface CommandPlace {
+  readonly namespace: string
+  readonly machine: MachineName
+  readonly op: string
+  /**
+   * The stored key, if the command has one. Its position is remembered, so that no older state of the key is accepted
+   * later.
+   */
+  readonly key?: Uint8Array | undefined
+  /** What the stored key hides. */
+  readonly hides?: { readonly name: string; readonly partition?: string | undefined } | undefined
+  /** As in `KeyedArguments`, of a command with an idempotency key. */
+  readonly contents?: readonly Uint8Array[]
+  /** Of a sealed content: its subject, hidden. */
+  readonly subject?: Uint8Array | undefined
+  /** Of the call that writes it. */
+  readonly limits?: CallLimits | undefined
+}
+
+/** A content to seal. */
+export interface Write {
+  readonly place: CommandPlace
+  readonly content: Uint8Array
+  /** Encoded command arguments. */
+  readonly args: Uint8Array | undefined
+}
+
+/** Everything that is needed to seal one command. */
+export interface Sealing {
+  readonly identity: Identity
+  readonly proven: ProvenView
+  readonly namespace: NamespaceDefinition
+  readonly active: ActiveVersion
+  /** The content key of the last content. Its envelope is on the log, or was handed in. */
+  contentKey?: ContentKey
+  /** Patterns of the heads made so far. */
+  readonly patterns: HeadPattern[]
+}
+
+export interface SealContextsOptions {
+  readonly identity: Identity | undefined
+  readonly view: RegistryView
+  readonly replicas: Replicas
+  readonly names: Names
+  readonly proposeMsMax: number
+}
+
+export class SealContexts {
+  readonly #options: SealContextsOptions
+  /** The contexts of each proven view, which are valid as long as the view is. A new lookup takes 2 µs for each command. */
+  readonly #ofView = new WeakMap<ProvenView, Map<string, Sealing>>()
+  /** Pairs of a name key version and a namespace whose groups have all synced that version. */
+  readonly #syncedNameKeys = new Set<string>()
+
+  constructor(options: SealContextsOptions) {
+    this.#options = options
+  }
+
+  /** The context of an earlier write to the same target, if its view is still fresh. */
+  cached(place: CommandPlace): Sealing | undefined {
+    const view = this.#options.view.young
+    return view && this.#ofView.get(view)?.get(cacheKeyOf(place))
+  }
+
+  /** The contexts of several writes, all from one view, so that they have the same key version. */
+  async ofAll(writes: readonly Write[]): Promise<Sealing[]> {
+    for (;;) {
+      const sealings: Sealing[] = []
+      for (const { place } of writes) sealings.push(await this.of(place))
+      if (sealings.every(({ proven }) => proven === sealings[0]!.proven)) return sealings
+    }
+  }
+
+  /** Checks everything that can be checked before sealing. */
+  async of(place: CommandPlace): Promise<Sealing> {
+    return this.cached(place) ?? this.beforeSending(place.limits, () => this.#create(place))
+  }
+
+  /** Runs a read that a write needs first. Like the write itself, it waits through passing faults for `proposeMsMax`. */
+  beforeSending<T>(limits: CallLimits | undefined, read: () => Promise<T>): Promise<T> {
+    const { replicas, proposeMsMax } = this.#options
+    return despitePassingFaults(replicas, { timeoutMs: proposeMsMax, signal: limits?.signal }, read)
+  }
+
+  async #create(place: CommandPlace): Promise<Sealing> {
+    const { namespace: name, machine, op } = place
+    const { view } = this.#options
+    const identity = requireIdentity(this.#options.identity)
+    const namespace = await findNamespace(view, name, machine)
+    await checkMayWrite(identity, view)
+    await checkGrant(view, identity.client, name, op)
+    await this.#untilNameKeyIsSynced(name)
+    const proven = view.current
+    const sealing = { identity, proven, namespace, active: activeVersion(proven, namespace.keyset), patterns: [] }
+    const ofView = this.#ofView.get(proven) ?? new Map<string, Sealing>()
+    this.#ofView.set(proven, ofView.set(cacheKeyOf(place), sealing))
+    return sealing
+  }
+
+  /**
+   * Groups follow the root log one after the other. Before a new name key hides anything in a namespace, all its groups must have
+   * followed. Else a client that has not heard of the key could still write under the earlier one, and nobody would read that.
+   * @throws CipherlogError `ERR_UNAVAILABLE` if a group does not follow in time.
+   */
+  async #untilNameKeyIsSynced(namespace: string): Promise<void> {
+    const { view, names, replicas } = this.#options
+    const newest = view.current.registry.nameKeys.at(-1)
+    if (newest === undefined || !view.logs.areMany || !names.areSeveral(namespace)) return
+    const name = `${newest.version} ${namespace}`
+    if (this.#syncedNameKeys.has(name)) return
+    for await (const { group, follows } of groupsFollowing(
+      { view, clock: replicas.clock },
+      { number: newest.eventNumber },
+      { namespace },
+    )) {
+      if (follows) continue
+      throw new CipherlogError(
+        'ERR_UNAVAILABLE',
+        `Group ${group} has not taken over the newest name key, so nothing was written; try again once a majority of it runs.`,
+      )
+    }
+    this.#syncedNameKeys.add(name)
+  }
+}
+
+/** A command whose content is sealed now. @throws RangeError if the content fits no bundle. */
+export function sealedCommand(
+  { place, content, args }: Write,
+  sealing: Sealing,
+  contentKey: ContentKey,
+  random: Random,
+): SealedCommand {
+  const { identity, namespace, active, proven } = sealing
+  const { cluster, genesis } = proven.registry
+  checkFits(content, genesis.limits.bodiesBytesMax)
+  const { op, key } = place
+  const { envelope } = contentKey
+  const head = startHead({ namespace, op, keyEpoch: active.keyEpoch, random, key, envelope, args })
+  return sealContent({ cluster, client: identity.client, head, contentKey: contentKey.key, content, random })
+}
+
+/** A command whose content is sealed when its bundle is sent. @throws RangeError if the content fits no bundle. */
+export function openCommand(
+  { op, key }: CommandPlace,
+  content: Uint8Array,
+  { identity, namespace, active, proven, patterns }: Sealing,
+  { key: contentKey, envelope }: ContentKey,
+  args: Uint8Array | undefined,
+): Command {
+  const { cluster, genesis } = proven.registry
+  checkFits(content, genesis.limits.bodiesBytesMax)
+  let pattern = patterns.find((known) => known.fits({ envelope, key, args }))
+  if (pattern === undefined) {
+    const commandId = new Uint8Array(16)
+    const { name, keyset, suite } = namespace
+    const like = { namespace: name, op, keyset, keyEpoch: active.keyEpoch, suite, commandId, key, envelope, args }
+    patterns.push((pattern = new HeadPattern(cluster, identity.client, like)))
+  }
+  return { pattern, key, args, contentKey, content }
+}
+
+/** Names of machines, operations and namespaces have no spaces. */
+function cacheKeyOf({ namespace, machine, op, subject }: CommandPlace): string {
+  const name = `${machine} ${op} ${namespace}`
+  return subject === undefined ? name : `${name} ${toHex(subject)}`
+}
