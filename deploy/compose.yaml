@@ -1,4 +1,4 @@
-# Three replicas on one machine, to try a cluster. `docker compose run --rm cipherlog …` is the command beside them.
+# Three replicas on one machine, to try a cluster. `docker compose run --rm cipherlog …` runs commands against them.
 x-node: &node
   image: cipherlog
   restart: on-failure

@@ -5,7 +5,7 @@ metadata: { name: cipherlog, labels: { app: cipherlog } }
 spec:
   # Each replica has a name of its own, such as cipherlog-0.cipherlog: clients and the other replicas connect to that.
   clusterIP: None
-  # They look for each other before they are ready.
+  # Replicas must resolve each other before they are ready.
   publishNotReadyAddresses: true
   selector: { app: cipherlog }
   ports:
@@ -31,7 +31,7 @@ spec:
   template:
     metadata: { labels: { app: cipherlog } }
     spec:
-      # A node that stops writes everything that it has.
+      # A stopping node needs time to flush its data.
       terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       securityContext:
@@ -92,7 +92,7 @@ spec:
         accessModes: [ReadWriteOnce]
         resources: { requests: { storage: 50Gi } }
 ---
-# Commands of the administrator run here, beside the replicas, because their names mean nothing outside.
+# Commands of the administrator run here, beside the replicas, because the replicas' names do not resolve outside.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: { name: cipherlog-admin, labels: { app: cipherlog-admin } }

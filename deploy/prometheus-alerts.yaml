@@ -1,6 +1,6 @@
-# Alert rules for Prometheus. Each needs the time under `for` until it fires. Give the scrape job of the nodes the name `cipherlog`.
-# docs/operating/monitoring.md explains them, and the findings (`cipherlog_finding`) on which some of them rest. Nodes of the first version
-# have neither findings nor `cipherlog_node_info`, so during an upgrade other series stand in for them.
+# Alert rules for Prometheus. Name the scrape job of the nodes `cipherlog`.
+# docs/operating/monitoring.md explains them, and the findings (`cipherlog_finding`) that some of them use. Nodes of the first release
+# have neither findings nor `cipherlog_node_info`, so during an upgrade the rules fall back on other series.
 groups:
   - name: cipherlog
     rules:
@@ -18,7 +18,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'No replica has a leader, so nothing can be written.'
-          action: 'Start the replicas that are down, or mend the network between them. `cipherlog cluster status` shows who answers.'
+          action: 'Start the replicas that are down, or repair the network between them. `cipherlog cluster status` shows which replicas answer.'
 
       - alert: CipherlogSlowDisk
         expr: |
@@ -30,7 +30,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The disk of {{ $labels.instance }} is slow, or a write to it hangs.'
-          action: 'Look for other programs on that disk. Until it is fast again, let another replica lead: `cipherlog cluster transfer`.'
+          action: 'Check for other programs that use the disk. Meanwhile, make another replica the leader: `cipherlog cluster transfer`.'
 
       - alert: CipherlogDiskNearlyFull
         expr: cipherlog_finding{code=~"disk-full|disk-full-soon"}
@@ -38,7 +38,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The disk of {{ $labels.instance }} is nearly full, or will be within two weeks.'
-          action: 'Make room or give the node a larger disk. A leader with a full disk takes no commands.'
+          action: 'Free some space or give the node a larger disk. A leader with a full disk refuses commands.'
 
       - alert: CipherlogWrongClock
         expr: abs(cipherlog_clock_offset_seconds) > 10
@@ -46,16 +46,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off.'
-          action: 'Set it, and keep it by NTP. From 40 s on, signatures of this replica may not count.'
+          action: 'Correct the clock and run NTP. At an offset of 40 s or more, clients may not accept the signatures of this replica.'
 
       - alert: CipherlogLinkCut
-        # The peer itself runs: its own series are there.
+        # The peer itself is running, because its own series exist.
         expr: cipherlog_peer_connected == 0 and on (peer) cipherlog_node_info
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'Node {{ $labels.instance }} cannot reach replica {{ $labels.peer }}, which runs.'
-          action: 'Look at the network and firewalls between them, and at the `address` of the peer in node.toml.'
+          summary: 'Node {{ $labels.instance }} cannot reach replica {{ $labels.peer }}, which is running.'
+          action: 'Check the network and firewalls between them, and the `address` of the peer in node.toml.'
 
       - alert: CipherlogFollowerBehind
         expr: |
@@ -67,7 +67,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Replica {{ $labels.instance }} is more than a minute behind the others.'
-          action: 'Look at its disk, its processor, and the network to it.'
+          action: 'Check its disk, its CPU load and its network connection.'
 
       - alert: CipherlogDamagedFile
         expr: |
@@ -77,7 +77,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A file of {{ $labels.instance }} is damaged.'
-          action: 'The node mends it from the others. If it comes again, replace the disk.'
+          action: 'The node repairs it from its peers. If the damage recurs, replace the disk.'
 
       - alert: CipherlogPublishingStalled
         # The finding needs a minute without a checkpoint.
@@ -88,29 +88,29 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Replica {{ $labels.instance }} publishes no checkpoints, so clients get no receipts.'
-          action: 'A quorum has to sign them: look for replicas that are down, behind, or have a wrong clock.'
+          action: 'A quorum must sign each checkpoint. Check for replicas that are down, behind, or have a wrong clock.'
 
       - alert: CipherlogOtherRoot
         expr: max by (job, subject) (cipherlog_finding{code=~"other-root|witness-differs"})
         labels: { severity: critical }
         annotations:
-          summary: 'In the log of {{ $labels.job }}, {{ $labels.subject }} signed another root than others computed.'
-          action: 'Keep what /findings of the other nodes has as evidence, and the disks of all. Then replace the replica that is wrong.'
+          summary: 'In the log of {{ $labels.job }}, {{ $labels.subject }} signed a different root from the one that others computed.'
+          action: 'Save the evidence from /findings of the other nodes, and the disks of all nodes. Then replace the faulty replica.'
 
       - alert: CipherlogWitnessSilent
         expr: max by (job, subject) (cipherlog_finding{code="witness-silent"})
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: 'The outside {{ $labels.subject }} signs no checkpoints, so clients that demand it will stop.'
-          action: 'Ask who runs it. Until it works, let another one sign: `witnesses` in node.toml.'
+          summary: 'The outside {{ $labels.subject }} signs no checkpoints, so clients that require it will stop.'
+          action: 'Contact its operator. Meanwhile, configure another witness: `witnesses` in node.toml.'
 
       - alert: CipherlogNodeInTrouble
         expr: cipherlog_finding{code=~"applying-behind|applying-paused|archive-fails|in-doubt|isolated|removed|stopped|token-fails"}
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Node {{ $labels.instance }} does not do its part: {{ $labels.code }}.'
+          summary: 'Node {{ $labels.instance }} is not working normally: {{ $labels.code }}.'
           action: 'https://{{ $labels.instance }}/findings says what to do.'
 
       - alert: CipherlogEndsSoon
@@ -119,13 +119,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A key or certificate has to be replaced: {{ $labels.subject }}.'
-          action: '`cipherlog status` says until when, and how.'
+          action: '`cipherlog status` shows the deadline and the remedy.'
 
       - alert: CipherlogBackupLate
-        # A node that was down may not have heard of the newest backup. The finding needs a day without one.
+        # A node that was down may not know of the newest backup. The finding needs a day without one.
         expr: |
           count by (job) (cipherlog_finding{code="backup-late"}) == count by (job) (cipherlog_backup_timestamp_seconds > 0)
         labels: { severity: warning }
         annotations:
-          summary: 'The backups of {{ $labels.job }} came regularly, and have stopped.'
-          action: 'Look at the log of what runs `cipherlog backup`: `journalctl -u cipherlog-backup`.'
+          summary: 'The regular backups of {{ $labels.job }} have stopped.'
+          action: 'Check the log of the job that runs `cipherlog backup`: `journalctl -u cipherlog-backup`.'

@@ -23,19 +23,19 @@ const rows: readonly (readonly Panel[])[] = [
   [
     {
       title: 'Alerts',
-      description: 'Rules of prometheus-alerts.yaml that fire.',
+      description: 'Firing alerts of prometheus-alerts.yaml.',
       kind: 'table',
       queries: { '': 'ALERTS{alertname=~"Cipherlog.*", alertstate="firing"}' },
     },
     {
       title: 'Findings',
-      description: 'What the nodes find. /findings of a node says more, and what to do.',
+      description: 'Problems that the nodes have detected. /findings of a node has details and remedies.',
       kind: 'state-timeline',
       queries: { '{{instance}} {{code}}': 'cipherlog_finding{NODES}' },
     },
   ],
   [
-    { title: 'Leads', kind: 'state-timeline', queries: { '{{instance}}': 'cipherlog_is_leader{NODES}' } },
+    { title: 'Leader', kind: 'state-timeline', queries: { '{{instance}}': 'cipherlog_is_leader{NODES}' } },
     {
       title: 'Term',
       description: 'It grows with each election.',
@@ -75,7 +75,7 @@ const rows: readonly (readonly Panel[])[] = [
       unit: 's',
       queries: { '{{stage}}': quantile('cipherlog_stage_duration_seconds', 'stage') },
     },
-    { title: 'Commands that wait', queries: { '{{instance}}': 'cipherlog_proposals_pending{NODES}' } },
+    { title: 'Pending commands', queries: { '{{instance}}': 'cipherlog_proposals_pending{NODES}' } },
     {
       title: 'Age of the checkpoint',
       description: 'Clients accept it for 60 s.',
@@ -83,7 +83,7 @@ const rows: readonly (readonly Panel[])[] = [
       queries: { '{{instance}}': 'time() - cipherlog_checkpoint_time_seconds{NODES}' },
     },
     {
-      title: 'Leaves not published',
+      title: 'Unpublished leaves',
       queries: { '{{instance}}': 'cipherlog_tree_size{NODES} - cipherlog_published_size{NODES}' },
     },
   ],
@@ -102,7 +102,7 @@ const rows: readonly (readonly Panel[])[] = [
   ],
   [
     {
-      title: 'Clocks, ahead of the others',
+      title: 'Clock offset',
       unit: 's',
       queries: { '{{instance}}': 'cipherlog_clock_offset_seconds{NODES}' },
     },
@@ -112,7 +112,7 @@ const rows: readonly (readonly Panel[])[] = [
       queries: { '{{instance}} to {{peer}}': quantile('cipherlog_peer_round_trip_time_seconds', 'instance, peer') },
     },
     {
-      title: 'Bytes that wait for a peer',
+      title: 'Bytes queued for a peer',
       unit: 'bytes',
       queries: { '{{instance}} to {{peer}}': 'cipherlog_peer_queue_bytes{NODES}' },
     },
@@ -125,7 +125,7 @@ const rows: readonly (readonly Panel[])[] = [
       queries: { '{{instance}}': 'rate(process_cpu_seconds_total{NODES}[$__rate_interval])' },
     },
     {
-      title: 'Time until something ends',
+      title: 'Time until the next expiry',
       description: 'Certificates, grants and keys.',
       unit: 's',
       queries: { '{{what}}': 'min by (what) (cipherlog_next_end_time_seconds{NODES}) - time()' },

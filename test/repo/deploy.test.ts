@@ -63,13 +63,13 @@ test('a start changes the permissions of no file, so that only a node reads its 
 test('pods have the names, ports and probes of the nodes that the manual makes for them', () => {
   const [service, , set] = manifests() as [Service, unknown, StatefulSet]
   const manual = readFileSync(new URL('../../docs/operating/containers.md', import.meta.url), 'utf8')
-  const [, init] = /admin cipherlog (init --host cipherlog-0\..*)/.exec(manual)!
+  const [, init] = /admin cipherlog (init --hosts cipherlog-0\..*)/.exec(manual)!
   const names = Array.from(
     { length: set.spec!.replicas! },
     (_, i) => `${set.metadata!.name}-${i}.${service.metadata!.name}`,
   )
   expect(set.spec!.serviceName).toBe(service.metadata!.name)
-  expect(init!.match(/(?<=--host )\S+/g)).toEqual(names)
+  expect(/(?<=--hosts )\S+/.exec(init!)![0].split(',')).toEqual(names)
   const port = Number(/(?<=--base-port )\d+/.exec(init!))
   const [node] = set.spec!.template.spec!.containers
   // Replicas listen for each other 100 above their APIs.
