@@ -47,9 +47,9 @@ export const groupsMutants: readonly Mutant[] = [
     source: 'docs/reference/protocol.md "Many logs"',
     patches: [
       {
-        file: ledger('ledger'),
-        find: '    checkServes(log)\n    if (log instanceof GroupLog) log.checkPlace(namespace, key)\n',
-        replace: '    if (log instanceof GroupLog) log.checkPlace(namespace, key)\n',
+        file: ledger('ledger-reads'),
+        find: '    checkServes(log)\n    log.checkKey(namespace, key)\n',
+        replace: '    log.checkKey(namespace, key)\n',
       },
     ],
     caughtBy: 'many logs',

@@ -1,3 +1,4 @@
+/** Waits for a condition by polling, on a clock that the caller provides. */
 import { sleep, type TimedClock } from './environment.ts'
 
 export interface PollOptions {

@@ -1,14 +1,14 @@
+/** Reads of the replicated state. A log answers only while it serves data, and only for the keys in its range. */
 import { storedValue, type CellProof, type StoredEnvelope, type StoredKeyUse } from '@cipherlog/format'
 import { givenNames } from './cells/cell-names.ts'
 import { isGone, newestValue } from './state/newest-value.ts'
 import { checkServes, type PlanContext } from './plan/context.ts'
 import { listEnvelopes, readableEnvelope, type ListedEnvelope } from './plan/rewrap.ts'
 import { openSessions, session, type StoredAnswer } from './state/sessions.ts'
-import { placedPairs } from './logs/served-pairs.ts'
+import { pairsInRange } from './logs/served-pairs.ts'
 import { stateKeys } from './state/state-keys.ts'
 import { decodeStored } from './state/state.ts'
 
-/** Reads of the replicated state. A log answers only while it serves data, and only for the keys in its range. */
 export class LedgerReads {
   readonly #context: PlanContext
   readonly #logTime: () => number
@@ -43,7 +43,7 @@ export class LedgerReads {
     const range = checkServes(log)
     const start = stateKeys.value(namespace, after)
     const keyAt = start.length - after.length
-    for await (const [key, value] of placedPairs(state, stateKeys.value(namespace, prefix), start, range)) {
+    for await (const [key, value] of pairsInRange(state, stateKeys.value(namespace, prefix), start, range)) {
       const isHere = !isGone(decodeStored(storedValue, value), Math.max(now, this.#logTime()), this.#context.envelopes)
       if (isHere) yield [key.subarray(keyAt), value]
     }

@@ -28,6 +28,7 @@ import { type TransitionEnd } from '@cipherlog/format/policy-chain'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { batchLeavesMax, Registry, rulesVersionMax, unknownRules, type KeyRange } from '@cipherlog/registry'
 import { Cells, type CellEvaluator } from './cells/cells.ts'
+import { becomeSuccessor } from './logs/successors.ts'
 import { checkCircuits } from './state/circuits.ts'
 import { resetBackupPoint, readBackupPoint, writeBackupPoint } from './logs/backup-point.ts'
 import { EnvelopeOwners } from './state/envelopes.ts'
@@ -39,16 +40,14 @@ import {
   type Plan,
   type Proposal,
 } from './state/entry.ts'
-import { Erasures, positionOf } from './state/erasures.ts'
-import { Retention } from './state/retention.ts'
+import { eraseListed, Erasures, positionOf } from './state/erasures.ts'
+import { deleteExpired, Retention } from './state/retention.ts'
 import { type Directory } from './logs/directory.ts'
 import { endGeneration, linksOf, openRegistry } from './logs/generations.ts'
 import { GroupLog } from './logs/group-log.ts'
 import { IdempotencyKeys } from './state/idempotency-keys.ts'
 import { type RightGroup } from './logs/merge-states.ts'
-import { deleteExpired } from './state/lapsed-records.ts'
 import { LeafTree } from './state/leaf-tree.ts'
-import { eraseListed } from './state/listed-erasures.ts'
 import { type LogRole, type LogSigners, type Successor } from './logs/log-role.ts'
 import { Machines } from './machines/built-in.ts'
 import { type OpenedBundle } from './plan/open-bundle.ts'
@@ -63,7 +62,6 @@ import { checkRestoredGroups, restoreGroups } from './logs/restored-groups.ts'
 import { SeenTable } from './state/seen-table.ts'
 import { EndedSessions } from './state/sessions.ts'
 import { snapshotPairs, outOfRangeKeys } from './logs/served-pairs.ts'
-import { becomeSuccessor } from './logs/start-successor.ts'
 import { stateKeys } from './state/state-keys.ts'
 import { decodeStored, type State } from './state/state.ts'
 import { type StateMachine } from './machines/state-machine.ts'
@@ -99,7 +97,7 @@ export interface BegunLedger {
 const stopsBefore: ReadonlySet<string> = new Set(['ERR_RULES_UNKNOWN', 'ERR_MACHINE_UNKNOWN', 'ERR_QUARANTINE_APPLIED'])
 
 /** Entries that no quarantine sets aside. */
-const aboutGroups: ReadonlySet<number> = new Set([
+const groupEntryKinds: ReadonlySet<number> = new Set([
   ...[entryKinds.handOver, entryKinds.checkpoints, entryKinds.order, entryKinds.members, entryKinds.registry],
 ])
 
@@ -420,7 +418,7 @@ export class Ledger {
     invariant(effect.logTime === place.logTime, 'A plan was applied at another log time than it was made for.')
     this.#beginEntry(place)
     const leaf = this.#append(kind, effect.run(proofsGood, place, this.#tree.size))
-    if (aboutGroups.has(kind)) this.#context.quarantines.keep(place.logIndex, leaf.leafIndex)
+    if (groupEntryKinds.has(kind)) this.#context.quarantines.keep(place.logIndex, leaf.leafIndex)
     return leaf
   }
 

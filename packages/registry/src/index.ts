@@ -18,8 +18,7 @@ export {
   type StaleCause,
   type UnprovenReason,
 } from './registry-proof.ts'
-export { encodeReceipt, openReceipt, receiptBytesMax, verifyReceipt } from './verify/receipt.ts'
-export { type VerifiedReceipt } from './verify/receipt-leaf.ts'
+export { encodeReceipt, openReceipt, receiptBytesMax, verifyReceipt, type VerifiedReceipt } from './verify/receipt.ts'
 export {
   openEntry,
   openRootAttestation,
@@ -88,7 +87,7 @@ export {
   type ChainPosition,
   type OpenedKeyEvent,
 } from './events/key-event.ts'
-export { clientKeySignature, hasSigned } from './events/client-keys.ts'
+export { clientKeySignature, hasSigned } from './events/check-client.ts'
 export { signAsClient, signAsNode } from './events/signed-alone.ts'
 export { openListing } from './events/listing.ts'
 export {
@@ -138,10 +137,12 @@ export {
   type KeyVersionClaim,
 } from './model/claims.ts'
 export { type ClientEntry } from './registry-state.ts'
-export { dueAt, endOfUse, endsAt, isDueByUse, type VersionUse } from './model/key-life.ts'
+export { endOfUse, isDueByUse, type VersionUse } from './model/key-life.ts'
 export { type NameKeyVersions } from './events/name-keys.ts'
 export {
   activeVersion as activeVersionOf,
+  dueAt,
+  endsAt,
   keyStateAt,
   readersOf,
   type Ending,
@@ -158,4 +159,16 @@ export {
 export { checkVector, vectorMargin } from './events/check-namespace.ts'
 export { covers } from './model/grants.ts'
 export { type RegistryRefusalCode } from './model/refusal.ts'
-export * from './deprecated.ts'
+export {
+  followRoot,
+  openRootWord,
+  placeOf,
+  servesPlace,
+  splitPlace,
+  type FollowedEvent,
+  type FollowedRoot,
+  type LogPlace,
+  type PlacedKeyEvent,
+  type PlaceRange,
+  type RootWord,
+} from './deprecated.ts'

@@ -18,9 +18,9 @@ import {
   type NamespaceDefinition,
   type Suite,
 } from '@cipherlog/format'
+import { withKey } from './events/check-client.ts'
 import { type GroupSettings, type NodeEntry } from './events/check-groups.ts'
 import { type CosignerSetEntry } from './model/cosigner-sets.ts'
-import { withKey } from './events/client-keys.ts'
 import { type NameKeyEntry } from './events/name-keys.ts'
 import { operatorsAfter, operatorsOfGenesis, addedKeys, type OperatorSet } from './events/operator-sets.ts'
 import { type KeyUse, useOfClient, useOfReader, usesOfCosignerSet, usesOfGenesis } from './model/key-uses.ts'

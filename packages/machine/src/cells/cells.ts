@@ -60,7 +60,7 @@ interface PendingSum {
 }
 
 /** Place of a contribution, and its weight in the declared bound. */
-interface ContributionPlace {
+interface ContributionContext {
   readonly namespace: { readonly name: string }
   readonly leaf: number
   readonly command: number
@@ -184,7 +184,7 @@ export class Cells {
    * @param more.offset - another ciphertext that is added to the sum with it.
    */
   contribute(
-    place: ContributionPlace,
+    place: ContributionContext,
     head: CommandHead,
     ciphertext: Uint8Array,
     { bound, offset }: { readonly bound: number; readonly offset?: Uint8Array | undefined },
@@ -222,7 +222,7 @@ export class Cells {
    * @returns whether it was moved. A slice stays if it is gone, or if contributions have come since its sum was read.
    */
   rekey(
-    place: Pick<ContributionPlace, 'leaf' | 'command'> & { readonly namespace: string; readonly suite: Suite },
+    place: Pick<ContributionContext, 'leaf' | 'command'> & { readonly namespace: string; readonly suite: Suite },
     { from, to }: { readonly from: number; readonly to: number },
     { key, moved, countMax = Infinity }: MovedSlice,
   ): boolean {

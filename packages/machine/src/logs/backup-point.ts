@@ -7,8 +7,8 @@
 import { encode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
 import { storedCut, type StoredCut } from '@cipherlog/format/group-state'
+import { groupKeys } from '../state/state-keys.ts'
 import { Directory } from './directory.ts'
-import { groupKeys } from '../state/group-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
 
 /** Undefined if no backup was made since the cluster has many logs. */

@@ -8,7 +8,7 @@ import { encode, equalBytes, invariant } from '@cipherlog/core'
 import { directoryRootAlgorithm, groupEntry, type EntryProof, type GroupEntry } from '@cipherlog/format'
 import { rangeContains } from '@cipherlog/registry'
 import { CellTree } from '../cells/cell-tree.ts'
-import { groupKeys, groupPrefixes } from '../state/group-keys.ts'
+import { groupKeys, groupPrefixes } from '../state/state-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
 
 export class Directory {

@@ -17,10 +17,9 @@ import {
 import { storedFollowedEvent } from '@cipherlog/format/group-state'
 import { idempotencyKeysSince, openGroupStart, openPolicyChain, Registry } from '@cipherlog/registry'
 import { checkCircuits } from '../state/circuits.ts'
-import { groupPrefixes } from '../state/group-keys.ts'
 import { inheritKeyUses, keyUseLogs } from '../state/idempotency-keys.ts'
 import { type Ledger } from '../ledger.ts'
-import { stateKeys, statePrefixes } from '../state/state-keys.ts'
+import { groupPrefixes, stateKeys, statePrefixes } from '../state/state-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
 
 /** The registry of a state. @throws CipherlogError `ERR_RULES_UNKNOWN` if it needs an unknown circuit. */
@@ -94,7 +93,7 @@ export async function clear(state: State, prefix: Uint8Array): Promise<void> {
   for (const [key] of await pairs(state, prefix)) state.delete(key)
 }
 
-export async function pairs(state: State, prefix: Uint8Array): Promise<[Uint8Array, Uint8Array][]> {
+export async function pairs(state: Pick<State, 'iterate'>, prefix: Uint8Array): Promise<[Uint8Array, Uint8Array][]> {
   const found: [Uint8Array, Uint8Array][] = []
   for await (const pair of state.iterate(prefix)) found.push(pair)
   return found

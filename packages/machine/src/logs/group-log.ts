@@ -29,8 +29,8 @@ import {
   type Registry,
 } from '@cipherlog/registry'
 import { type Cells } from '../cells/cells.ts'
+import { groupKeys } from '../state/state-keys.ts'
 import { type BatchEnd, type LogRole, type LogSigners, type Successor } from './log-role.ts'
-import { groupKeys } from '../state/group-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
 import { readSuccessors, writeSuccessors } from './successors.ts'
 

@@ -8,14 +8,14 @@
 import { concatBytes, emptyBytes, encode, readU64, utf8, writeU64 } from '@cipherlog/core'
 import { storedCell, storedEnvelope, storedErasure, type StoredCell, type StoredErasure } from '@cipherlog/format'
 import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
+import { dropStrayRewraps } from '../state/envelopes.ts'
 import { isAfter } from '../state/erasures.ts'
-import { groupPrefixes } from '../state/group-keys.ts'
 import { keyUsesMissing } from '../state/idempotency-keys.ts'
-import { dropStrayRewraps } from '../plan/rewrap.ts'
-import { placedPairs } from './served-pairs.ts'
-import { stateKeys, statePrefixes } from '../state/state-keys.ts'
+import { pairs } from './generations.ts'
+import { pairsInRange } from './served-pairs.ts'
+import { groupPrefixes, stateKeys, statePrefixes } from '../state/state-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
-import { joinVersionUses } from '../state/version-uses.ts'
+import { mergeVersionUses } from '../state/version-uses.ts'
 
 type ReadableState = Pick<State, 'get' | 'iterate'>
 
@@ -44,7 +44,7 @@ const letters = {
  * @param state - of the left group, at its end. It becomes that of both.
  * @returns the number of cells.
  */
-export async function joinStates(
+export async function mergeStates(
   state: State,
   leftRange: KeyRange,
   right: JoinedLog & Pick<RightGroup, 'isJoined'>,
@@ -59,8 +59,8 @@ export async function joinStates(
   await renumber(state, statePrefixes.cells, cellValues(cells))
 
   for (const letter of right.isJoined === true ? [] : [letters.values, letters.cellNames, letters.erasures]) {
-    for await (const [key] of placedPairs(state, letter, emptyBytes, right.range)) state.delete(key)
-    for await (const [key, value] of placedPairs(right.state, letter, emptyBytes, right.range)) state.put(key, value)
+    for await (const [key] of pairsInRange(state, letter, emptyBytes, right.range)) state.delete(key)
+    for await (const [key, value] of pairsInRange(right.state, letter, emptyBytes, right.range)) state.put(key, value)
   }
   const { envelopes, clientSessions, sessions } = statePrefixes
   const ofEndedLogs = [clientSessions, sessions, groupPrefixes.clientSessions, groupPrefixes.sessions]
@@ -76,7 +76,7 @@ export async function joinStates(
   if (others !== undefined && (own === undefined || isAfter(erasureIn(others), erasureIn(own)))) {
     state.put(stateKeys.newestErasure, others)
   }
-  await joinVersionUses(state, right.state)
+  await mergeVersionUses(state, right.state)
   await dropStrayRewraps(state)
   return cells.length
 }
@@ -102,12 +102,6 @@ async function cellsOf({ state, range }: JoinedLog): Promise<StoredCell[]> {
  */
 const cellValues = (cells: readonly StoredCell[]): Uint8Array[] =>
   cells.map((cell, number) => encode(storedCell, { ...cell, number }))
-
-async function pairs(state: ReadableState, prefix: Uint8Array): Promise<[Uint8Array, Uint8Array][]> {
-  const found: [Uint8Array, Uint8Array][] = []
-  for await (const pair of state.iterate(prefix)) found.push(pair)
-  return found
-}
 
 function numbered(prefix: Uint8Array, number: number): Uint8Array {
   const key = concatBytes(prefix, new Uint8Array(8))

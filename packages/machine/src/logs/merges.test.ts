@@ -25,13 +25,13 @@ import {
   LedgerDriver,
   ledgerOptions,
 } from '../fixtures/ledger-driver.fixture.ts'
-import { withoutLapsed } from '../state/lapsed-records.ts'
 import { Ledger } from '../ledger.ts'
 import { handOverProposal } from '../plan/order-answer.ts'
 import { orderProposal } from '../plan/order.ts'
 import { driveRandomly } from '../fixtures/random-log.fixture.ts'
-import { valueKeys } from './start-successor.ts'
+import { withoutExpired } from '../state/retention.ts'
 import { stateKeys } from '../state/state-keys.ts'
+import { valueKeys } from './successors.ts'
 
 /** Fails with its name, so that `CIPHERLOG_SEED=<seed>` repeats the run. */
 const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
@@ -224,7 +224,7 @@ async function startedWithValues(left: LedgerDriver, right: LedgerDriver): Promi
 async function stillCounting(contents: ReadonlyMap<string, string>, logTime: number): Promise<Map<string, string>> {
   const pairs = [...contents].map(([key, value]) => [fromHex(key), fromHex(value)] as const)
   const kept = new Map<string, string>()
-  for await (const [key, value] of withoutLapsed(pairs, logTime)) kept.set(toHex(key), toHex(value))
+  for await (const [key, value] of withoutExpired(pairs, logTime)) kept.set(toHex(key), toHex(value))
   return kept
 }
 

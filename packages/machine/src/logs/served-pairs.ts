@@ -6,8 +6,8 @@
 import { compareBytes, concatBytes, emptyBytes, utf8 } from '@cipherlog/core'
 import { storedCell, type SnapshotPair } from '@cipherlog/format'
 import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
-import { groupKeys } from '../state/group-keys.ts'
-import { withoutLapsed } from '../state/lapsed-records.ts'
+import { withoutExpired } from '../state/retention.ts'
+import { groupKeys } from '../state/state-keys.ts'
 import { type LogRole } from './log-role.ts'
 import { stateLetters } from './state-records.ts'
 import { decodeStored, type State } from '../state/state.ts'
@@ -16,7 +16,7 @@ type ReadableState = Pick<State, 'get' | 'iterate'>
 type Pairs = Iterable<SnapshotPair> | AsyncIterable<SnapshotPair>
 
 /** Kinds of records whose keys are places: values, names of cells, erasures. */
-const placedLetters = ['k', 'n', 'z']
+const routedLetters = ['k', 'n', 'z']
 /** Kinds of records that the root log keeps once it has handed its data over. */
 const rootLetters = 'BEGLOadgrtu'
 
@@ -26,16 +26,16 @@ export function snapshotPairs(
   log: Pick<LogRole, 'kept'>,
   logTime: number,
 ): AsyncGenerator<SnapshotPair> {
-  return withoutLapsed(ownPairs(state, log), logTime)
+  return withoutExpired(ownPairs(state, log), logTime)
 }
 
 function ownPairs(state: ReadableState, { kept }: Pick<LogRole, 'kept'>): AsyncGenerator<SnapshotPair> {
-  if (kept === undefined) return inTurn([...rootLetters].map((letter) => state.iterate(utf8(letter))))
-  if (isWhole(kept)) return inTurn([state.iterate(emptyBytes)])
-  return inTurn(
+  if (kept === undefined) return concatenated([...rootLetters].map((letter) => state.iterate(utf8(letter))))
+  if (isWhole(kept)) return concatenated([state.iterate(emptyBytes)])
+  return concatenated(
     stateLetters.map((letter): Pairs => {
       const prefix = utf8(letter)
-      if (placedLetters.includes(letter)) return placedPairs(state, prefix, emptyBytes, kept)
+      if (routedLetters.includes(letter)) return pairsInRange(state, prefix, emptyBytes, kept)
       const pairs = state.iterate(prefix)
       return letter === 'c' ? cellsIn(pairs, kept) : pairs
     }),
@@ -59,12 +59,12 @@ export async function* outOfRangeKeys(
     return
   }
   for await (const [key, value] of state.iterate(utf8('c'))) {
-    if (!rangeContains(kept, placeOfPair(key, value))) yield key
+    if (!rangeContains(kept, routingKeyOfPair(key, value))) yield key
   }
   // The log's own values may be millions, so they are not read.
-  for (const letter of placedLetters) {
+  for (const letter of routedLetters) {
     for (const range of rangesBeside(kept)) {
-      for await (const [key] of placedPairs(state, utf8(letter), emptyBytes, range)) yield key
+      for await (const [key] of pairsInRange(state, utf8(letter), emptyBytes, range)) yield key
     }
   }
 }
@@ -75,18 +75,18 @@ function rangesBeside({ from, to }: KeyRange): KeyRange[] {
 }
 
 /** The places of the values and cells in a range, in no order, each with the size of its pair. */
-export async function* placesIn(
+export async function* routingKeysIn(
   state: ReadableState,
   range: KeyRange,
 ): AsyncGenerator<{ readonly place: Uint8Array; readonly bytes: number }> {
-  const values = placedPairs(state, utf8('k'), emptyBytes, range)
-  for await (const pair of inTurn([cellsIn(state.iterate(utf8('c')), range), values])) {
-    yield { place: placeOfPair(...pair), bytes: pair[0].length + pair[1].length }
+  const values = pairsInRange(state, utf8('k'), emptyBytes, range)
+  for await (const pair of concatenated([cellsIn(state.iterate(utf8('c')), range), values])) {
+    yield { place: routingKeyOfPair(...pair), bytes: pair[0].length + pair[1].length }
   }
 }
 
 /** The place of a cell (c), or of a record whose key is its place. */
-function placeOfPair(pairKey: Uint8Array, value: Uint8Array): Uint8Array {
+function routingKeyOfPair(pairKey: Uint8Array, value: Uint8Array): Uint8Array {
   if (pairKey[0] !== 0x63) return pairKey.subarray(1)
   const { namespace, key } = decodeStored(storedCell, value)
   return routingKeyOf(namespace, key)
@@ -97,7 +97,7 @@ function placeOfPair(pairKey: Uint8Array, value: Uint8Array): Uint8Array {
  * @param prefix - the letter of the kind, and perhaps the first bytes of the place.
  * @param after - begins behind this key.
  */
-export function placedPairs(state: ReadableState, prefix: Uint8Array, after: Uint8Array, range: KeyRange): Pairs {
+export function pairsInRange(state: ReadableState, prefix: Uint8Array, after: Uint8Array, range: KeyRange): Pairs {
   if (isWhole(range)) return state.iterate(prefix, after)
   const { from, to } = range
   const letter = prefix.subarray(0, 1)
@@ -131,11 +131,11 @@ async function* upTo(
 
 async function* cellsIn(pairs: Pairs, range: KeyRange): AsyncGenerator<SnapshotPair> {
   for await (const pair of pairs) {
-    if (rangeContains(range, placeOfPair(...pair))) yield pair
+    if (rangeContains(range, routingKeyOfPair(...pair))) yield pair
   }
 }
 
-async function* inTurn(parts: readonly Pairs[]): AsyncGenerator<SnapshotPair> {
+async function* concatenated(parts: readonly Pairs[]): AsyncGenerator<SnapshotPair> {
   try {
     for (const pairs of parts) yield* pairs
   } finally {

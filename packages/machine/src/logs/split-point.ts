@@ -4,7 +4,7 @@
  */
 import { compareBytes } from '@cipherlog/core'
 import { alignSplitKey, type KeyRange, type Registry } from '@cipherlog/registry'
-import { placesIn } from './served-pairs.ts'
+import { routingKeysIn } from './served-pairs.ts'
 import { type State } from '../state/state.ts'
 
 /** Places that are compared at the end. Of a large state only every n-th is taken. */
@@ -25,7 +25,7 @@ export async function findSplitPoint(
 ): Promise<SplitPoint | undefined> {
   let sample: Uint8Array[] = []
   let [count, every, bytes] = [0, 1, 0]
-  for await (const { place, bytes: size } of placesIn(state, range)) {
+  for await (const { place, bytes: size } of routingKeysIn(state, range)) {
     bytes += size
     if (count++ % every !== 0) continue
     sample.push(place.slice())

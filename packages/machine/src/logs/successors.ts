@@ -1,11 +1,30 @@
-/** Logs that go on from an ended one, as they stand in its state. */
-import { decode, encode, toHex } from '@cipherlog/core'
-import { memberAddress, successorStart, type CosignerSet, type SuccessorStart } from '@cipherlog/format'
-import { storedSuccessors, type StoredSuccessor } from '@cipherlog/format/group-state'
+/**
+ * Logs that go on from an ended one, as they stand in its state.
+ *
+ * Makes the state of an ended log that of its successor. What the two have in common stays where it is, so that the time
+ * this takes does not depend on the number of values: data of other groups are left out whenever the state is read.
+ */
+import {
+  CipherlogError,
+  concatBytes,
+  decode,
+  encode,
+  equalBytes,
+  invariant,
+  readU64,
+  toHex,
+  utf8,
+} from '@cipherlog/core'
+import { memberAddress, storedLedger, successorStart, type CosignerSet, type SuccessorStart } from '@cipherlog/format'
+import { storedGroup, storedSuccessors, type StoredSuccessor } from '@cipherlog/format/group-state'
+import { type KeyRange } from '@cipherlog/registry'
+import { inheritKeyUses, keyUseLogs, keyUsesMissing } from '../state/idempotency-keys.ts'
+import { putMemberAddresses } from '../state/member-addresses.ts'
+import { clear, pairs } from './generations.ts'
 import { type Successor } from './log-role.ts'
-import { groupKeys } from '../state/group-keys.ts'
-import { stateKeys } from '../state/state-keys.ts'
+import { groupKeys, groupPrefixes, stateKeys, statePrefixes } from '../state/state-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
+import { mergeStates, type RightGroup } from './merge-states.ts'
 
 /** The successors of an ended log; undefined while it serves. */
 export function readSuccessors(state: Pick<State, 'get'>): readonly Successor[] | undefined {
@@ -38,4 +57,102 @@ function opened({ start, members, addresses, cellCount }: StoredSuccessor): Succ
     addresses: addresses.map((address) => ({ ...address, peerId: toHex(address.peerId) })),
     cellCount,
   }
+}
+
+/** A log that goes on from another, with what it begins with. */
+export interface BegunSuccessor {
+  readonly start: SuccessorStart
+  readonly cellCount: number
+}
+
+/**
+ * @param state - of the ended log, at its end or, of the root log, at any later batch record.
+ * @param right - of a merge. `state` is that of the left group.
+ * @throws CipherlogError `ERR_GROUP_STATE` if the root log's replica has the data no more, or never had them.
+ */
+export async function becomeSuccessor(
+  state: State,
+  { start: startBytes, members, addresses, cellCount }: Successor,
+  right?: RightGroup,
+): Promise<BegunSuccessor> {
+  const start = decodeStored(successorStart, startBytes)
+  const before = state.get(groupKeys.group)
+  if (before === undefined && state.get(groupKeys.handedOver) === undefined) {
+    throw new CipherlogError(
+      'ERR_GROUP_STATE',
+      'This replica lacks the data that the root log has handed over; take a snapshot of the group from its other members.',
+    )
+  }
+  const endedAt = start.startedAt
+  const keyUses = [state, ...(right === undefined ? [] : [right.state])].flatMap((each) => {
+    const ended = each.get(groupKeys.group)
+    // The first group goes on from the root log, whose generation is the one before.
+    const generation = ended === undefined ? start.generation - 1 : startIn(ended).generation
+    return [...keyUseLogs(each), { generation, endedAt }]
+  })
+  const joined = start.predecessors[1] === undefined ? undefined : await join(state, start, right)
+  const { heardAt, rootSize } =
+    before === undefined
+      ? { heardAt: start.startedAt, rootSize: start.predecessors[0]!.end.treeSize }
+      : decodeStored(storedGroup, before)
+  // The left half of a split goes on counting, so that all groups together have counted each command once.
+  const isRightHalf = before !== undefined && right === undefined && !equalBytes(start.from, rangeOf(before).from)
+  if (isRightHalf) await clear(state, statePrefixes.versionUses)
+  const { seen, quarantines, memberAddresses, quotas } = statePrefixes
+  for (const prefix of [seen, quarantines, memberAddresses, quotas, groupPrefixes.entries]) await clear(state, prefix)
+  for (const key of [groupKeys.successors, groupKeys.lastOrder, groupKeys.handedOver]) state.delete(key)
+  // The root log may have gone on. Its later key events come as they come to every group.
+  for (const [key] of await pairs(state, statePrefixes.keyEvents)) {
+    if (readU64(key, 1) > start.registryHead.number) state.delete(key)
+  }
+  inheritKeyUses(state, keyUses, endedAt)
+  putMemberAddresses(state, addresses)
+  state.put(groupKeys.group, encode(storedGroup, { start: startBytes, members, heardAt, rootSize }))
+  return { start, cellCount: joined ?? cellCount }
+}
+
+/** @returns the number of cells of both groups. */
+async function join(state: State, { predecessors }: SuccessorStart, right: RightGroup | undefined): Promise<number> {
+  const [left, other] = [state, right?.state].map((each, i) => {
+    const [ledger, group] = [each?.get(stateKeys.ledger), each?.get(groupKeys.group)]
+    invariant(each !== undefined && ledger !== undefined && group !== undefined, 'A merge lacks the state of a group.')
+    const { origin, treeSize } = decodeStored(storedLedger, ledger)
+    const { origin: expected, end } = predecessors[i]!
+    invariant(origin === expected && treeSize === end.treeSize, 'A merge got the state of another log.', { origin })
+    return { state: each, range: rangeOf(group) }
+  })
+  return mergeStates(state, left!.range, { ...right, ...other! })
+}
+
+/** @param group - its `stored-group`. */
+const startIn = (group: Uint8Array): SuccessorStart =>
+  decodeStored(successorStart, decodeStored(storedGroup, group).start)
+
+function rangeOf(group: Uint8Array): KeyRange {
+  const { from, to } = startIn(group)
+  return to === undefined ? { from } : { from, to }
+}
+
+/**
+ * Ranges of keys under which the right group of a merge has its values, names of cells, erasures and idempotency keys, in
+ * order. Their number has no bound, so a merge need not copy them before the successor begins ({@link RightGroup}).
+ * @param left - the state of the left group.
+ */
+export function valueKeys(
+  right: Pick<State, 'get'>,
+  left: Pick<State, 'get'>,
+): { readonly from: Uint8Array; readonly to: Uint8Array }[] {
+  const group = right.get(groupKeys.group)
+  invariant(group !== undefined, 'The state is of no group.')
+  const { from, to } = rangeOf(group)
+  return [
+    ...keyUsesMissing(left, right).map((generation) => ({
+      from: stateKeys.keyUsesOf(generation),
+      to: stateKeys.keyUsesOf(generation + 1),
+    })),
+    ...['k', 'n', 'z'].map((letter) => ({
+      from: concatBytes(utf8(letter), from),
+      to: to === undefined ? utf8(String.fromCharCode(letter.charCodeAt(0) + 1)) : concatBytes(utf8(letter), to),
+    })),
+  ]
 }

@@ -11,9 +11,9 @@ import {
   type StoredValue,
 } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
-import { hasExactly } from '../state/head-parts.ts'
-import { mayBeDeleted } from '../state/lapsed-records.ts'
+import { hasExactly } from '../state/command-arguments.ts'
 import { isGone } from '../state/newest-value.ts'
+import { mayBeDeleted } from '../state/retention.ts'
 import { stateKeys } from '../state/state-keys.ts'
 import { type CommandContext, type StateMachine } from './state-machine.ts'
 import { decodeStored } from '../state/state.ts'

@@ -40,7 +40,13 @@ import { findCircuit } from '@cipherlog/proof'
 import { erasureEndsBatchSince, type Registry } from '@cipherlog/registry'
 import { argumentsOf, headForMachine } from '../state/command-arguments.ts'
 import { keepCellName } from '../cells/cell-names.ts'
-import { acceptsEnvelope, applyEnvelope, envelope, envelopeOperation, indexSubject } from '../state/envelopes.ts'
+import {
+  acceptsEnvelope,
+  applyEnvelope,
+  storedEnvelopeOf,
+  envelopeOperation,
+  indexSubject,
+} from '../state/envelopes.ts'
 import {
   acceptsErasure,
   applyErasure,
@@ -52,14 +58,13 @@ import {
   type Subject,
 } from '../state/erasures.ts'
 import { type EntryStamp, type LeafContent, type NeededProof, type Proposal } from '../state/entry.ts'
-import { hasEarlierNames, hasOtherNameKey } from './name-keys.ts'
 import { bodiesOf, isSignedBy, openBundle, type OpenedBundle } from './open-bundle.ts'
 import { type LogRole } from '../logs/log-role.ts'
 import { checkServes, entryCostMs, type PlanContext, type Planned, type PlanMode } from './context.ts'
 import { QuotaUse } from '../state/quotas.ts'
 import { acceptsRekey, applyRekey, checkRekey, isRekey, proofOfRekey, rekeyCostMs } from './rekey.ts'
 import { acceptsRewrap, applyRewrap, rewrapIn } from './rewrap.ts'
-import { Routes, type Route } from './routes.ts'
+import { hasEarlierNames, hasOtherNameKey, Routes, type Route } from './routes.ts'
 import { checkSequence, recordBundle } from '../state/sessions.ts'
 import { knowsOperation, type CommandContext } from '../machines/state-machine.ts'
 import { Transaction } from '../state/state.ts'
@@ -84,7 +89,7 @@ export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanM
   const opened = mode.opened ?? openBundle(proposal)
   const { bundle, digest } = opened
   checkServes(context.log)
-  checkKey(context, opened)
+  checkDestination(context, opened)
   const { verdictsOnTrust } = proposal
   const bodies = verdictsOnTrust === undefined ? bodiesOf(opened, proposal) : []
 
@@ -193,7 +198,7 @@ function costOf(registry: Registry, { head, route: { namespace, machine } }: Pla
 }
 
 /** Checks that the bundle is for this log and within its limits. */
-function checkKey(context: PlanContext, { bundle, bytes }: OpenedBundle): void {
+function checkDestination(context: PlanContext, { bundle, bytes }: OpenedBundle): void {
   const { registry } = context
   if (!equalBytes(bundle.cluster, registry.cluster)) {
     throw new RefusedError('ERR_OTHER_CLUSTER', 'The bundle is for another cluster; connect to the one it names.')
@@ -349,14 +354,14 @@ function gate(registry: Registry, head: CommandHead, bodies: CommandBodies): Cip
   }
 }
 
-interface PlacedBundle {
+interface BundleEntry {
   readonly proposal: Proposal
   readonly bundle: CommandBundle
   readonly digest: Uint8Array
   readonly quarantined: boolean
 }
 
-interface PlannedBundle extends PlacedBundle {
+interface PlannedBundle extends BundleEntry {
   readonly commands: readonly PlannedCommand[]
   readonly quota: QuotaUse
 }
@@ -424,12 +429,12 @@ function applyBundle(
 /** Records the bundle as the last of its session, and makes its leaf. */
 function recordDecided(
   context: PlanContext,
-  { proposal, bundle, digest, quarantined }: PlacedBundle,
+  { proposal, bundle, digest, quarantined }: BundleEntry,
   decided: readonly number[],
   place: EntryStamp,
   leaf: number,
 ): LeafContent {
-  if (quarantined) context.quarantines.setAside({ index: place.logIndex, digest }, leaf)
+  if (quarantined) context.quarantines.recordQuarantined({ index: place.logIndex, digest }, leaf)
   context.versionUses.add(bundle.heads, decided)
   context.erasures.decided(bundle.heads, decided)
   const answer = { leaf, digest, verdicts: decided }
@@ -465,7 +470,7 @@ function slicesPerCellMax({ readersChange, genesis }: Registry, suite: number): 
 
 /** The envelope that a well-formed command adds or names. */
 function envelopeOf(state: Transaction, head: CommandHead): KeyEnvelope | undefined {
-  if (head.op !== envelopeOperation) return head.envelope && envelope(state, head.envelope)?.envelope
+  if (head.op !== envelopeOperation) return head.envelope && storedEnvelopeOf(state, head.envelope)?.envelope
   return rewrapIn(head) === undefined ? decode(keyEnvelope, head.args!) : undefined
 }
 

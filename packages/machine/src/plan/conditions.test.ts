@@ -120,8 +120,8 @@ describe('a condition', () => {
       changed,
     ])
     expect(driver.ledger.reads.value('orders', keyOf('a'))).toBeUndefined()
-    const inTurn = [put('a', absent), remove('a', at(leaf + 1)), put('a', absent)]
-    expect(await driver.apply(alice.bundle(inTurn, { atomic: true }))).toEqual([applied, applied, applied])
+    const concatenated = [put('a', absent), remove('a', at(leaf + 1)), put('a', absent)]
+    expect(await driver.apply(alice.bundle(concatenated, { atomic: true }))).toEqual([applied, applied, applied])
   })
 
   test('comes after the idempotency key: a job that runs again is a repetition, whatever it has read', async () => {

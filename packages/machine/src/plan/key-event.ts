@@ -57,7 +57,7 @@ export function planKeyEvent(
       const record = { kind: leafKinds.keyEvent, group, ...place, digest }
       // The chain does not change, so operators can sign another event with the same number.
       if (quarantined) {
-        quarantines.setAside({ index: place.logIndex, digest }, leafIndex)
+        quarantines.recordQuarantined({ index: place.logIndex, digest }, leafIndex)
         return leafWithoutBody(signed, { ...record, verdicts: [verdicts.quarantined] })
       }
       for (const entry of changed) log.directory!.put(entry)

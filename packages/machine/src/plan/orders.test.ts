@@ -16,7 +16,7 @@ import {
   wordOf,
 } from '../fixtures/groups.fixture.ts'
 import { contentsOf as wholeOf, firstDifference, LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
-import { deleteExpired } from '../state/lapsed-records.ts'
+import { deleteExpired } from '../state/retention.ts'
 import { handOverProposal } from './order-answer.ts'
 import { checkpointsProposal, orderProposal } from './order.ts'
 import { registryProposal } from './root-sync.ts'

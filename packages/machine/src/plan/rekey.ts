@@ -33,7 +33,7 @@ import { rekeyCheck, type ProofCheck } from '@cipherlog/proof'
 import { rekeySince, type Registry } from '@cipherlog/registry'
 import { renameCell } from '../cells/cell-names.ts'
 import { type Cells, type MovedSlice } from '../cells/cells.ts'
-import { hasExactly } from '../state/head-parts.ts'
+import { hasExactly } from '../state/command-arguments.ts'
 import { type Transaction } from '../state/state.ts'
 
 const operation = 'rekey'

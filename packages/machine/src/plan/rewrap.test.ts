@@ -14,10 +14,10 @@ import { type Registry } from '@cipherlog/registry'
 import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, keyOf, opaque, seedOf } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, test } from 'vitest'
-import { fillWraps, storedEnvelopes } from '../state/envelopes.ts'
+import { dropStrayRewraps, fillWraps, storedEnvelopes } from '../state/envelopes.ts'
 import { joinedLate } from '../fixtures/groups.fixture.ts'
 import { contentsOf, copyOf, firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
-import { applyRewrap, dropStrayRewraps } from './rewrap.ts'
+import { applyRewrap } from './rewrap.ts'
 import { Transaction } from '../state/state.ts'
 
 const { applied, command: notTaken, envelope: notUsable, epoch: oldEpoch } = verdicts

@@ -9,7 +9,6 @@ import { concatBytes, decode, DecodeError, encode, equalBytes } from '@cipherlog
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import {
-  keyEnvelope,
   rewrap as rewrapCodec,
   rewrapClaim,
   rewrapKeyOf,
@@ -22,17 +21,13 @@ import {
   type Verdict,
 } from '@cipherlog/format'
 import { type KeysetEntry, type Registry } from '@cipherlog/registry'
-import { hasExactly } from '../state/head-parts.ts'
+import { hasExactly } from '../state/command-arguments.ts'
+import { storedEnvelopeOf } from '../state/envelopes.ts'
 import { checkServes, type PlanContext } from './context.ts'
 import { stateKeys, statePrefixes } from '../state/state-keys.ts'
-import { decodeStored, type State, type Transaction } from '../state/state.ts'
+import { type State, type Transaction } from '../state/state.ts'
 
 type Readable = Pick<State, 'get'>
-
-function stored(state: Readable, id: Uint8Array): StoredEnvelope | undefined {
-  const bytes = state.get(stateKeys.envelope(id))
-  return bytes === undefined ? undefined : decodeStored(storedEnvelope, bytes)
-}
 
 /** The rewrap or confirmation in the command of an envelope; undefined: it holds something else. */
 export function rewrapIn({ args }: Pick<CommandHead, 'args'>): Rewrap | undefined {
@@ -75,7 +70,7 @@ export function applyRewrap(
 ): Verdict {
   // Versions in their grace period are accepted for other commands.
   if (registry.activeEpoch(head.keyset) !== head.keyEpoch) return verdicts.epoch
-  const found = stored(state, asked.envelope)
+  const found = storedEnvelopeOf(state, asked.envelope)
   // A rewrap has no further ones: the next one is of the envelope again.
   if (found === undefined || found.madeBy !== undefined || found.erased !== undefined) return verdicts.envelope
   if (!equalBytes(found.envelope.keyset, head.keyset)) return verdicts.envelope
@@ -92,7 +87,7 @@ function add(
   // A replay from a trail has no wraps. They decide no verdict.
   { id, wraps = new Uint8Array(0), leaf }: { id: Uint8Array; wraps: Uint8Array | undefined; leaf: number },
 ): Verdict {
-  if (stored(state, id) !== undefined) return verdicts.envelope
+  if (storedEnvelopeOf(state, id) !== undefined) return verdicts.envelope
   if (found.offered !== undefined) state.delete(stateKeys.envelope(found.offered))
   state.put(
     stateKeys.envelope(id),
@@ -109,7 +104,7 @@ function confirm(
   { offered, rewrapped, ...found }: StoredEnvelope,
 ): Verdict {
   if (offered === undefined || !equalBytes(offered, confirmed!)) return verdicts.envelope
-  const isOwn = equalBytes(stored(state, offered)!.madeBy!, reader)
+  const isOwn = equalBytes(storedEnvelopeOf(state, offered)!.madeBy!, reader)
   if (isOwn && keyset.readers.size > 1) return verdicts.envelope
   if (rewrapped !== undefined) state.delete(stateKeys.envelope(rewrapped))
   state.put(
@@ -121,8 +116,8 @@ function confirm(
 
 /** An envelope with the wraps that readers get: its own, or those of a rewrap. */
 export function readableEnvelope(state: Readable, id: Uint8Array): StoredEnvelope | undefined {
-  const found = stored(state, id)
-  return found?.rewrapped === undefined ? found : { ...found, wraps: stored(state, found.rewrapped)!.wraps }
+  const found = storedEnvelopeOf(state, id)
+  return found?.rewrapped === undefined ? found : { ...found, wraps: storedEnvelopeOf(state, found.rewrapped)!.wraps }
 }
 
 /** An envelope for readers who look for those that are to be rewrapped. */
@@ -146,28 +141,12 @@ export async function* listEnvelopes(
     // The newest record, so that it fits those that it names.
     const found = readableEnvelope(state, id)
     if (found === undefined || found.madeBy !== undefined || found.erased !== undefined) continue
-    const rewrap = found.offered && stored(state, found.offered)
+    const rewrap = found.offered && storedEnvelopeOf(state, found.offered)
     yield {
       id,
       envelope: found.envelope,
       wraps: found.wraps,
       offered: rewrap && { id: found.offered!, madeBy: rewrap.madeBy!, wraps: rewrap.wraps },
     }
-  }
-}
-
-/**
- * Deletes rewraps that no envelope names. In two states that become one, an envelope may have been rewrapped or erased in one of
- * them only.
- */
-export async function dropStrayRewraps(state: State): Promise<void> {
-  const { envelopes: prefix } = statePrefixes
-  for await (const [key, value] of state.iterate(prefix)) {
-    const found = decodeStored(storedEnvelope, value)
-    if (found.madeBy === undefined) continue
-    const of = stored(state, labelledHash(labels.envelopeId, encode(keyEnvelope, found.envelope)))
-    const id = key.subarray(prefix.length)
-    const isNamed = [of?.offered, of?.rewrapped].some((named) => named !== undefined && equalBytes(named, id))
-    if (!isNamed) state.delete(key)
   }
 }

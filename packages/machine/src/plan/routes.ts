@@ -1,9 +1,13 @@
 /**
  * Finds grant, namespace, machine and key version for a command in the registry. Nearly all commands need the same, so
  * the last result is kept.
+ *
+ * Names are hidden under the name key in force (docs/reference/protocol.md "Name keys"). What an earlier key hides can be read and erased,
+ * and never changes again.
  */
 import { equalBytes } from '@cipherlog/core'
 import { type CommandHead, type Grant, type NamespaceDefinition } from '@cipherlog/format'
+import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import { type Registry } from '@cipherlog/registry'
 import { eraseOperation } from '../state/erasures.ts'
 import { type Machines } from '../machines/built-in.ts'
@@ -42,7 +46,7 @@ export class Routes {
   }
 
   of(head: CommandHead): Route {
-    if (this.#last !== undefined && goTogether(this.#last.head, head)) return this.#last.route
+    if (this.#last !== undefined && haveSameRoute(this.#last.head, head)) return this.#last.route
     const { registry, machines, versionUses, client, logTime } = this.#options
     const namespace = registry.namespace(head.namespace)
     const route = {
@@ -63,6 +67,29 @@ export class Routes {
   }
 }
 
-function goTogether(a: CommandHead, b: CommandHead): boolean {
+function haveSameRoute(a: CommandHead, b: CommandHead): boolean {
   return a.namespace === b.namespace && a.op === b.op && a.keyEpoch === b.keyEpoch && equalBytes(a.keyset, b.keyset)
+}
+
+/** Whether an older value of a name may stand under an earlier key. Then the newest one leaves a record when it goes. */
+export function hasEarlierNames(
+  registry: Pick<Registry, 'nameKeysOf'>,
+  namespace: Pick<NamespaceDefinition, 'name' | 'ordered'> | undefined,
+): boolean {
+  if (namespace === undefined || namespace.ordered === true) return false
+  const versions = registry.nameKeysOf(namespace.name)
+  return versions !== undefined && versions.first < versions.current
+}
+
+/** Whether a command for a state machine names something under a key that is not in force. */
+export function hasOtherNameKey(
+  registry: Pick<Registry, 'nameKeysOf'>,
+  { key, op }: CommandHead,
+  { namespace, machine }: Route,
+): boolean {
+  // Erasures and moved sums are no operations of a machine.
+  if (namespace === undefined || namespace.ordered === true || namespace.application !== undefined) return false
+  if (key === undefined || machine?.operations.includes(op) !== true) return false
+  const [versions, version] = [registry.nameKeysOf(namespace.name), nameKeyVersionOf(key)]
+  return versions !== undefined && version !== undefined && version !== versions.current
 }

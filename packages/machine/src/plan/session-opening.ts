@@ -54,7 +54,7 @@ export function planOpening(context: PlanContext, proposal: Proposal, { logTime,
     proofs: [],
     admission: { owner: toHex(opening.client), costMs: entryCostMs, proofsOfRejected: [], inadmissible: undefined },
     run: (_proofs, place, leaf) => {
-      if (quarantined) quarantines.setAside({ index: place.logIndex, digest }, leaf)
+      if (quarantined) quarantines.recordQuarantined({ index: place.logIndex, digest }, leaf)
       const { number } = opening
       const evicted = recordOpening(
         state,

@@ -2,6 +2,9 @@
  * Arguments of commands for built-in state machines (docs/reference/formats/command-arguments.md). The machine sees `args`
  * unchanged if the rules do not know arguments, if it is an application's own machine, or if `args` hold none. Built-in
  * machines refuse such `args`.
+ *
+ * The optional parts of a command's head. Every operation has exactly the parts that it needs. An unused part would be
+ * signed and kept for ever, and an unchecked circuit would look like a proof.
  */
 import { decode, DecodeError } from '@cipherlog/core'
 import {
@@ -42,4 +45,13 @@ export function headForMachine(
   rulesVersion: number,
 ): CommandHead {
   return argumentsOf(head, namespace, rulesVersion) === undefined ? head : { ...head, args: undefined }
+}
+
+const optionalParts = ['key', 'envelope', 'circuit', 'args', 'ciphertext', 'proof', 'wraps'] as const
+export type HeadPart = (typeof optionalParts)[number]
+
+/** Whether the head has exactly these optional parts. */
+export function hasExactly(head: CommandHead, parts: readonly HeadPart[]): boolean {
+  for (const part of optionalParts) if ((head[part] !== undefined) !== parts.includes(part)) return false
+  return true
 }

@@ -1,5 +1,5 @@
 /** Key envelopes on the log: which commands may name them, and how readers get them. */
-import { concatBytes, decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
+import { BoundedCache, concatBytes, decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   keyEnvelope,
@@ -15,14 +15,14 @@ import {
   type StoredValue,
   type Verdict,
 } from '@cipherlog/format'
-import { hasExactly } from './head-parts.ts'
+import { hasExactly } from './command-arguments.ts'
 import { stateKeys, statePrefixes } from './state-keys.ts'
 import { decodeStored, mapKey, type State, type Transaction } from './state.ts'
 
 /** The operation that writes an envelope, in any namespace of its keyset. */
 export const envelopeOperation = 'envelope'
 
-export function envelope(
+export function storedEnvelopeOf(
   state: { get(key: Uint8Array): Uint8Array | undefined },
   id: Uint8Array,
 ): StoredEnvelope | undefined {
@@ -58,7 +58,7 @@ export function isSubjectRecord(key: Uint8Array, value: Uint8Array): boolean {
 /** Stores an envelope. A second one of the same id is rejected, so that wraps cannot be replaced. */
 export function applyEnvelope(state: Transaction, head: CommandHead, bodies: CommandBodies, leaf: number): Verdict {
   const id = labelledHash(labels.envelopeId, head.args!)
-  if (envelope(state, id) !== undefined) return verdicts.envelope
+  if (storedEnvelopeOf(state, id) !== undefined) return verdicts.envelope
   state.put(
     stateKeys.envelope(id),
     encode(storedEnvelope, {
@@ -88,7 +88,7 @@ const knownMax = 4096
  */
 export class EnvelopeOwners {
   readonly #state: Pick<State, 'get'>
-  readonly #known = new Map<string, KeyEnvelope>()
+  readonly #known = new BoundedCache<string, KeyEnvelope>(knownMax)
   /** The last requested envelope, because the commands of a bundle name the same one. */
   #last: { readonly id: Uint8Array; readonly owner: KeyEnvelope } | undefined
 
@@ -104,7 +104,7 @@ export class EnvelopeOwners {
       equalBytes(owner.client, client) &&
       equalBytes(owner.keyset, keyset) &&
       owner.keyEpoch === keyEpoch &&
-      (owner.subject === undefined || envelope(transaction, id!)!.erased === undefined)
+      (owner.subject === undefined || storedEnvelopeOf(transaction, id!)!.erased === undefined)
     )
   }
 
@@ -116,7 +116,7 @@ export class EnvelopeOwners {
   /** Where the subject of a committed envelope was erased; undefined if it was not, or if the root log has handed it over. */
   erasedAt(id: Uint8Array): StoredErasure | undefined {
     const owner = this.#ownerOf(this.#state, id)
-    return owner?.subject === undefined ? undefined : envelope(this.#state, id)?.erased
+    return owner?.subject === undefined ? undefined : storedEnvelopeOf(this.#state, id)?.erased
   }
 
   /** Whether a value counts as absent because its subject was erased. */
@@ -133,11 +133,10 @@ export class EnvelopeOwners {
       this.#last = { id: id.slice(), owner: known }
       return known
     }
-    const committed = envelope(this.#state, id)
+    const committed = storedEnvelopeOf(this.#state, id)
     // An envelope of the same bundle may still be undone.
-    if (committed === undefined) return envelope(transaction, id)?.envelope
+    if (committed === undefined) return storedEnvelopeOf(transaction, id)?.envelope
     this.#known.set(name, committed.envelope)
-    if (this.#known.size > knownMax) this.#known.delete(this.#known.keys().next().value!)
     return committed.envelope
   }
 }
@@ -176,5 +175,21 @@ export async function fillWraps(state: State, wrapsOf: (id: Uint8Array) => Promi
     const wraps = await wrapsOf(key.slice(statePrefixes.envelopes.length))
     checkWraps(wraps)
     state.put(key, encode(storedEnvelope, { ...decodeStored(storedEnvelope, value), wraps }))
+  }
+}
+
+/**
+ * Deletes rewraps that no envelope names. In two states that become one, an envelope may have been rewrapped or erased in one of
+ * them only.
+ */
+export async function dropStrayRewraps(state: State): Promise<void> {
+  const { envelopes: prefix } = statePrefixes
+  for await (const [key, value] of state.iterate(prefix)) {
+    const found = decodeStored(storedEnvelope, value)
+    if (found.madeBy === undefined) continue
+    const of = storedEnvelopeOf(state, labelledHash(labels.envelopeId, encode(keyEnvelope, found.envelope)))
+    const id = key.subarray(prefix.length)
+    const isNamed = [of?.offered, of?.rewrapped].some((named) => named !== undefined && equalBytes(named, id))
+    if (!isNamed) state.delete(key)
   }
 }

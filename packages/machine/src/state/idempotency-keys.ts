@@ -15,8 +15,7 @@ import {
 } from '@cipherlog/format'
 import { storedGroup } from '@cipherlog/format/group-state'
 import { idempotencyKeyMs } from '@cipherlog/registry'
-import { groupKeys } from './group-keys.ts'
-import { stateKeys } from './state-keys.ts'
+import { groupKeys, stateKeys } from './state-keys.ts'
 import { decodeStored, mapKey, type State } from './state.ts'
 
 interface KeyUse {
@@ -27,7 +26,7 @@ interface KeyUse {
   readonly command: number
 }
 
-interface BundlePlace {
+interface BundlePosition {
   readonly leaf: number
   readonly generation: number
 }
@@ -96,7 +95,7 @@ export class IdempotencyKeys {
   record(
     client: Uint8Array,
     uses: readonly KeyUse[],
-    { leaf, generation, logTime }: BundlePlace & { readonly logTime: number },
+    { leaf, generation, logTime }: BundlePosition & { readonly logTime: number },
   ): void {
     for (const { namespace, key, command } of uses) {
       const use = { leaf, command, logTime, generation: generation === 0 ? undefined : generation }
@@ -134,7 +133,7 @@ export class KeysOfBundle {
   }
 
   /** Records the keys once the bundle counts. A failed atomic bundle records none. */
-  record(place: BundlePlace): void {
+  record(place: BundlePosition): void {
     if (this.#uses === undefined) return
     this.#keys.record(this.#client, [...this.#uses.values()], { ...place, logTime: this.#logTime })
   }

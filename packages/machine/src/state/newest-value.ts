@@ -2,7 +2,6 @@
 import { encode } from '@cipherlog/core'
 import { storedValue, type StoredValue } from '@cipherlog/format'
 import { type EnvelopeOwners } from './envelopes.ts'
-import { hasExpired } from './lapsed-records.ts'
 import { decodeStored } from './state.ts'
 
 type Erased = Pick<EnvelopeOwners, 'hasErased'>
@@ -16,4 +15,9 @@ export function newestValue(bytes: Uint8Array, time: number, envelopes: Erased):
   const value = decodeStored(storedValue, bytes)
   if (!isGone(value, time, envelopes)) return bytes
   return value.removed === undefined ? undefined : encode(storedValue, { ...value, removed: true })
+}
+
+/** Whether the value counts as absent. */
+export function hasExpired({ expiresAt = Infinity }: StoredValue, logTime: number): boolean {
+  return expiresAt <= logTime
 }

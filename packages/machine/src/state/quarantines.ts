@@ -43,7 +43,7 @@ export class Quarantines {
   }
 
   /** Records that the entry was set aside with this leaf. */
-  setAside({ index, digest }: NamedEntry, leaf: number): void {
+  recordQuarantined({ index, digest }: NamedEntry, leaf: number): void {
     this.#state.put(stateKeys.quarantine(index, digest), encode(storedQuarantine, { leaf }))
   }
 

@@ -4,12 +4,23 @@
  * Replicas then drop the body, each when it gets to it. No verdict depends on that, so the state says nothing about it.
  *
  * Invariant: the newest value of a name never falls out.
+ *
+ * Records that the log time alone has made void (rules 3): values that have expired, and idempotency keys that hold no
+ * longer. They count as absent. Snapshots leave them out, and each replica deletes them when it likes.
  */
-import { storedValue, type CommandBundle, type CommandHead, type NamespaceDefinition } from '@cipherlog/format'
+import {
+  storedKeyUse,
+  storedValue,
+  type CommandBundle,
+  type CommandHead,
+  type NamespaceDefinition,
+  type StoredValue,
+} from '@cipherlog/format'
 import { routingKeyOf, rangeContains, type Registry } from '@cipherlog/registry'
 import { type Erasures } from './erasures.ts'
 import { type LogRole } from '../logs/log-role.ts'
-import { isGone } from './newest-value.ts'
+import { isFree } from './idempotency-keys.ts'
+import { hasExpired, isGone } from './newest-value.ts'
 import { stateKeys } from './state-keys.ts'
 import { decodeStored, type State } from './state.ts'
 
@@ -96,5 +107,44 @@ export class Retention {
     if (isGone(value, this.#context.logTime, undefined)) return true
     const { generation = 0, leaf, command } = value
     return generation !== at.generation || leaf !== at.leaf || command !== at.command
+  }
+}
+
+type Pairs = AsyncIterable<readonly [Uint8Array, Uint8Array]> | Iterable<readonly [Uint8Array, Uint8Array]>
+
+/** First bytes of the keys of values and of idempotency keys. */
+const [values, keyUses] = [0x6b, 0x69]
+
+/** Whether a replica may have deleted the record of a value. Where an older value of the name would come back, it stays. */
+export function mayBeDeleted(value: StoredValue, logTime: number): boolean {
+  return value.removed === undefined && hasExpired(value, logTime)
+}
+
+function isExpiredRecord([key, value]: readonly [Uint8Array, Uint8Array], logTime: number): boolean {
+  if (key[0] === values) return mayBeDeleted(decodeStored(storedValue, value), logTime)
+  return key[0] === keyUses && isFree(decodeStored(storedKeyUse, value).logTime, logTime)
+}
+
+/** The pairs that still count. */
+export async function* withoutExpired(
+  pairs: Pairs,
+  logTime: number,
+): AsyncGenerator<readonly [key: Uint8Array, value: Uint8Array]> {
+  for await (const pair of pairs) if (!isExpiredRecord(pair, logTime)) yield pair
+}
+
+/**
+ * Deletes lapsed records. It yields the key of each, so that the caller can rest.
+ * @param logTime - the present one.
+ */
+export async function* deleteExpired(state: State, logTime: () => number): AsyncGenerator<Uint8Array> {
+  for (const letter of [keyUses, values]) {
+    for await (const [key] of state.iterate(Uint8Array.of(letter))) {
+      // The log goes on meanwhile, and may have written the key again.
+      const value = state.get(key)
+      if (value === undefined || !isExpiredRecord([key, value], logTime())) continue
+      state.delete(key)
+      yield key
+    }
   }
 }

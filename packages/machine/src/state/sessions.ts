@@ -7,9 +7,8 @@
  */
 import { encode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
 import { group0, storedClientSessions, storedSession, type StoredSession } from '@cipherlog/format'
-import { groupKeys } from './group-keys.ts'
 import { decodeStored } from './state.ts'
-import { stateKeys } from './state-keys.ts'
+import { groupKeys, stateKeys } from './state-keys.ts'
 
 interface ReadState {
   get(key: Uint8Array): Uint8Array | undefined

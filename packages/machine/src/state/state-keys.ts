@@ -1,4 +1,8 @@
-/** The layout of keys in the state store: one letter for the kind, then the id of the record. */
+/**
+ * The layout of keys in the state store: one letter for the kind, then the id of the record.
+ *
+ * `groupPrefixes` and `groupKeys` exist only in clusters with many logs.
+ */
 import { concatBytes, utf8, writeU64 } from '@cipherlog/core'
 
 const separator = Uint8Array.of(0)
@@ -82,4 +86,33 @@ export const stateKeys = {
   keyUsesOf: (generation: number) => concatBytes(keyUsePrefix, u64(generation)),
   /** The logs before this one whose idempotency keys may hold. */
   keyUseLogs: utf8('I'),
+} as const
+
+/** Prefixes to iterate over when a ledger opens. */
+export const groupPrefixes = {
+  entries: utf8('d'),
+  followedEvents: utf8('R'),
+  clientSessions: utf8('H'),
+  sessions: utf8('S'),
+} as const
+
+export const groupKeys = {
+  /** In the root log: an entry of the directory. */
+  entry: (number: number) => concatBytes(groupPrefixes.entries, u64(number)),
+  /** In the root log: number of the last order. */
+  lastOrder: utf8('O'),
+  /** In the root log: the data that it has handed over are here. Snapshots leave out both the data and this. */
+  handedOver: utf8('D'),
+  /** In every log: where the newest backup cuts it. */
+  cut: utf8('B'),
+  /** In an ended log: those that go on from it. */
+  successors: utf8('E'),
+  /** In a group: what it is. */
+  group: utf8('M'),
+  /** In a group: a key event that came from the root log. */
+  followedEvent: (number: number) => concatBytes(groupPrefixes.followedEvents, u64(number)),
+  /** The sessions of a client in a group. Those of ended logs stay, because clients may ask for their answers. */
+  clientSessions: (group: Uint8Array, client: Uint8Array) => concatBytes(groupPrefixes.clientSessions, group, client),
+  session: (group: Uint8Array, client: Uint8Array, number: number) =>
+    concatBytes(groupPrefixes.sessions, group, client, u64(number)),
 } as const

@@ -111,7 +111,7 @@ function isUsedUp(entry: KeysetEntry, use: StoredVersionUse): boolean {
 type ReadableState = Pick<State, 'get' | 'iterate'>
 
 /** Adds up what two groups have counted that become one. @param state - of the left one; it becomes that of both. */
-export async function joinVersionUses(state: State, right: ReadableState): Promise<void> {
+export async function mergeVersionUses(state: State, right: ReadableState): Promise<void> {
   for await (const [key, value] of right.iterate(statePrefixes.versionUses)) {
     const own = state.get(key)
     if (own === undefined) {

@@ -10,7 +10,7 @@ import { suiteNames, suites, type KeyOperation, type KeyVersion, type Suite } fr
 import { membersMax } from '@cipherlog/format/key-event'
 import { checkReaders } from './check-client.ts'
 import { endorses, type KeyVersionClaim, saysReady } from '../model/claims.ts'
-import { type KeysetEntry, type KeyVersionEntry, readersOf } from '../model/key-versions.ts'
+import { keysetOf, readersOf, versionOf, type KeysetEntry } from '../model/key-versions.ts'
 import { refuse } from '../model/refusal.ts'
 import { type RegistryState, sealingKeyIds } from '../registry-state.ts'
 import { cellNamesSince, readersChangeSince, requireReadersChange } from '../model/rules.ts'
@@ -135,20 +135,6 @@ function checkNewMembers(state: RegistryState, keyset: KeysetShape, keyEpoch: nu
   if (readersOf(keyset.suite, version).length !== keyset.members.length) {
     refuse('ERR_REGISTRY_KEY_VERSION', 'The version must reach every member that it names; add the missing shares.')
   }
-}
-
-export function keysetOf(state: RegistryState, id: Uint8Array): KeysetEntry {
-  const keyset = state.keysets.get(toHex(id))
-  if (keyset === undefined) refuse('ERR_REGISTRY_UNKNOWN', `There is no keyset ${toHex(id)}; create it first.`)
-  return keyset
-}
-
-export function versionOf(keyset: KeysetEntry, keyEpoch: number): KeyVersionEntry {
-  const entry = keyset.versions.get(keyEpoch)
-  if (entry === undefined) {
-    refuse('ERR_REGISTRY_UNKNOWN', `The keyset ${toHex(keyset.id)} has no version ${keyEpoch}; add it first.`)
-  }
-  return entry
 }
 
 /** Checks the content of a version: exactly the fields that its suite needs, for existing members, with new keys. */

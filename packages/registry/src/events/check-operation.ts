@@ -3,8 +3,7 @@
  * each.
  */
 import { type KeyOperation } from '@cipherlog/format'
-import { checkAddClient, checkRevokeClient, checkSetGrants } from './check-client.ts'
-import { checkChangeClientKey } from './client-keys.ts'
+import { checkAddClient, checkChangeClientKey, checkRevokeClient, checkSetGrants } from './check-client.ts'
 import { checkCosignerSet } from './check-cosigner-set.ts'
 import { checkBackup, checkGroups, checkRestoreGroup, checkNodes } from './check-groups.ts'
 import {

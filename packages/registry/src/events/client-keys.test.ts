@@ -3,7 +3,7 @@ import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import { expect, test } from 'vitest'
 import { possessionOf } from '../model/claims.ts'
-import { clientKeySignature, hasSigned, keyChangeMsMin } from './client-keys.ts'
+import { clientKeySignature, hasSigned, keyChangeMsMin } from './check-client.ts'
 import {
   addClient,
   cluster,

@@ -14,7 +14,8 @@ import {
   shareFor,
   signedEvent,
 } from '../example-cluster.fixture.ts'
-import { dueAt, endOfUse, isDueByUse } from './key-life.ts'
+import { endOfUse, isDueByUse } from './key-life.ts'
+import { dueAt } from './key-versions.ts'
 
 const id = idOf('orders')
 const day = 86_400_000

@@ -6,8 +6,7 @@
  */
 import { suites, type KeyOperation } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { keysetOf, versionOf } from '../events/check-keyset.ts'
-import { type KeysetEntry, type KeyVersionEntry } from './key-versions.ts'
+import { keysetOf, versionOf, type KeysetEntry } from './key-versions.ts'
 import { refuse } from './refusal.ts'
 import { type RegistryState } from '../registry-state.ts'
 import { keyLifeSince } from './rules.ts'
@@ -103,21 +102,4 @@ export function endOfUse({ rules }: Pick<KeysetEntry, 'rules'>, before: VersionU
     entries: Math.max(rotateAfterEntries, before.entries) + endAfterEntries,
     bytes: Math.max(rotateAfterBytes, before.bytes) + endAfterBytes,
   }
-}
-
-/** Log time at which a version is due to be replaced by its age; undefined if no rule says so, or if it is not active. */
-export function dueAt({ rules }: Pick<KeysetEntry, 'rules'>, entry: KeyVersionEntry): number | undefined {
-  const { activatedAt, replacedBy, compromised } = entry
-  if (rules?.rotateAfterMs === undefined || activatedAt === undefined) return undefined
-  return replacedBy === undefined && compromised === undefined ? activatedAt + rules.rotateAfterMs : undefined
-}
-
-/**
- * Log time from which on an active version takes no more commands, by the rules of its keyset. Rules that come late leave as
- * much time as if it were due when they came.
- */
-export function endsAt(keyset: Pick<KeysetEntry, 'rules'>, entry: KeyVersionEntry): number | undefined {
-  const due = dueAt(keyset, entry)
-  const { endAfterMs, since = 0 } = keyset.rules ?? {}
-  return due === undefined || endAfterMs === undefined ? undefined : Math.max(due, since) + endAfterMs
 }

@@ -4,10 +4,11 @@
  *
  * Invariant: at most one version is active. No version with a higher epoch was ever activated.
  */
-import { equalBytes } from '@cipherlog/core'
+import { equalBytes, toHex } from '@cipherlog/core'
 import { keyEnds, type SetKeyRules } from '@cipherlog/format/key-rules'
-import { endsAt } from './key-life.ts'
-import { type KeysetMember, type KeyState, type KeyVersion, type Suite, suites } from '@cipherlog/format'
+import { type RegistryState } from '../registry-state.ts'
+import { suites, type KeysetMember, type KeyState, type KeyVersion, type Suite } from '@cipherlog/format'
+import { refuse } from './refusal.ts'
 
 /** The place of an event. A client that folds a proven chain knows its number only. */
 export interface EventStamp {
@@ -191,4 +192,35 @@ function lastActivated(versions: ReadonlyMap<number, KeyVersionEntry>): KeyVersi
     if (entry.activatedBy !== undefined && (last === undefined || entry.keyEpoch > last.keyEpoch)) last = entry
   }
   return last
+}
+
+export function keysetOf(state: RegistryState, id: Uint8Array): KeysetEntry {
+  const keyset = state.keysets.get(toHex(id))
+  if (keyset === undefined) refuse('ERR_REGISTRY_UNKNOWN', `There is no keyset ${toHex(id)}; create it first.`)
+  return keyset
+}
+
+export function versionOf(keyset: KeysetEntry, keyEpoch: number): KeyVersionEntry {
+  const entry = keyset.versions.get(keyEpoch)
+  if (entry === undefined) {
+    refuse('ERR_REGISTRY_UNKNOWN', `The keyset ${toHex(keyset.id)} has no version ${keyEpoch}; add it first.`)
+  }
+  return entry
+}
+
+/** Log time at which a version is due to be replaced by its age; undefined if no rule says so, or if it is not active. */
+export function dueAt({ rules }: Pick<KeysetEntry, 'rules'>, entry: KeyVersionEntry): number | undefined {
+  const { activatedAt, replacedBy, compromised } = entry
+  if (rules?.rotateAfterMs === undefined || activatedAt === undefined) return undefined
+  return replacedBy === undefined && compromised === undefined ? activatedAt + rules.rotateAfterMs : undefined
+}
+
+/**
+ * Log time from which on an active version takes no more commands, by the rules of its keyset. Rules that come late leave as
+ * much time as if it were due when they came.
+ */
+export function endsAt(keyset: Pick<KeysetEntry, 'rules'>, entry: KeyVersionEntry): number | undefined {
+  const due = dueAt(keyset, entry)
+  const { endAfterMs, since = 0 } = keyset.rules ?? {}
+  return due === undefined || endAfterMs === undefined ? undefined : Math.max(due, since) + endAfterMs
 }

@@ -5,20 +5,36 @@
  * A receipt shows the verdict that the replicas cosigned. Only an audit shows whether it was right, because the
  * client's key, grant and proof are on the log and not in the receipt.
  */
-import { decode, encode, equalBytes, PolicyError } from '@cipherlog/core'
+import { decode, encode, equalBytes, PolicyError, VerificationError } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
 import {
+  bundleBytesMax,
+  commandBundle,
   formatVersion,
   groupReceipt as groupReceiptCodec,
+  leafKinds,
+  leafRecord as leafRecordCodec,
   receipt as receiptCodec,
+  signedCommandBundle,
+  type CommandHead,
   type GroupReceipt,
+  type LeafRecord,
   type TrustPolicy,
+  type Verdict,
 } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
-import { formatTlogProof, parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
+import {
+  formatTlogProof,
+  leafHash,
+  parseCheckpoint,
+  parseNote,
+  parseTlogProof,
+  verifyInclusion,
+} from '@cipherlog/merkle/verify'
+import { type VerifiedCheckpoint } from './checkpoint-policy.ts'
 import { openEntry, openRootAttestation, verifyGroupCheckpoint } from './group-directory.ts'
 import { ownCopy } from '../model/own-copy.ts'
 import { openPolicyChain, splitView, type PolicyView } from './policy-chain.ts'
-import { openLeaf, type VerifiedReceipt } from './receipt-leaf.ts'
 
 /** Bytes of an encoded receipt. */
 export const receiptBytesMax = policyChainBytesMax + 524_288
@@ -119,4 +135,83 @@ function openGroupReceipt(
 function isEnd(policy: PolicyView, note: string): boolean {
   const { origin, size } = parseCheckpoint(parseNote(note).text)
   return policy.groupStarts.some(({ start }) => start.oldOrigin === origin && start.end.treeSize === size)
+}
+
+/** Bytes of a signed command bundle. */
+const signedBundleBytesMax = bundleBytesMax + 128
+
+export interface VerifiedReceipt {
+  /** `origin#leaf`, or `origin#leaf.command` if a command was named. */
+  readonly position: string
+  readonly leafIndex: number
+  readonly leafRecord: LeafRecord
+  readonly checkpoint: VerifiedCheckpoint
+  /**
+   * Set if the receipt's policy chain names a later generation. True: that generation continues from before this leaf,
+   * so only the old log has the leaf. A receipt from before the restore never has this field.
+   */
+  readonly lostInRestore?: boolean
+  /** Verdict of the named command. */
+  readonly verdict?: Verdict
+  /** Head of the named command, if its bundle was passed in. */
+  readonly head?: CommandHead
+}
+
+/**
+ * Verifies that a leaf stands under a checkpoint that was verified.
+ * @param parts.bundle - as for `verifyReceipt`.
+ * @param parts.endedAt - set if a restore went on from this tree size of the log.
+ * @returns a function that reads one command, or the leaf if none is named.
+ */
+export function openLeaf(parts: {
+  readonly leafRecord: Uint8Array
+  readonly leafIndex: number
+  readonly proof: readonly Uint8Array[]
+  readonly checkpoint: VerifiedCheckpoint
+  readonly group: Uint8Array
+  readonly bundle?: Uint8Array | undefined
+  readonly endedAt?: number | undefined
+}): (command?: number) => VerifiedReceipt {
+  const { leafIndex, proof, checkpoint, group, bundle, endedAt } = parts
+  const { size: treeSize, rootHash, origin } = checkpoint
+  verifyInclusion({ leafIndex, treeSize, rootHash, leafHash: leafHash(parts.leafRecord), proof })
+  const leafRecord = decode(leafRecordCodec, parts.leafRecord)
+  if (!equalBytes(leafRecord.group, group)) {
+    throw new VerificationError('ERR_VERIFY_LEAF', 'The leaf names another group than its trail; keep the receipt.')
+  }
+  const heads = bundle === undefined ? undefined : headsOf(leafRecord, bundle)
+  const verified = {
+    leafIndex,
+    leafRecord,
+    checkpoint,
+    ...(endedAt === undefined ? {} : { lostInRestore: leafIndex >= endedAt }),
+  }
+  return (command) => {
+    if (command === undefined) return { position: `${origin}#${leafIndex}`, ...verified }
+    const verdict = leafRecord.verdicts?.[command]
+    if (verdict === undefined) {
+      throw new VerificationError('ERR_VERIFY_LEAF', `The leaf has no command ${command}; they count from 0.`)
+    }
+    const head = heads?.[command]
+    return {
+      position: `${origin}#${leafIndex}.${command}`,
+      ...verified,
+      verdict,
+      ...(head === undefined ? {} : { head }),
+    }
+  }
+}
+
+/** Heads of the leaf's bundle; undefined for other kinds of leaves. */
+function headsOf(leaf: LeafRecord, signed: Uint8Array): readonly CommandHead[] | undefined {
+  if (!equalBytes(sha256(signed), leaf.digest)) {
+    throw new VerificationError('ERR_VERIFY_BUNDLE', 'The receipt is about another bundle; look up the one you sent.')
+  }
+  if (leaf.kind !== leafKinds.commandBundle) return undefined
+  const [bundleBytes] = decode(signedCommandBundle, ownCopy(signed, signedBundleBytesMax, 'signed bundle'))
+  const { heads } = decode(commandBundle, bundleBytes)
+  if (leaf.verdicts?.length !== heads.length) {
+    throw new VerificationError('ERR_VERIFY_LEAF', 'The leaf has not one verdict for each command; keep the receipt.')
+  }
+  return heads
 }
