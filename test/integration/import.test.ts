@@ -95,8 +95,8 @@ longTest('each command of the README takes the files of the program that it name
   ]
   await file('aws-cur.csv', bill.map((row) => row.join()).join('\n'))
 
-  const readme = await readFile(new URL('../../packages/cli/README.md', import.meta.url), 'utf8')
-  const shown = /<!-- import -->\n```sh\n([\s\S]*?)```\n<!-- \/import -->/.exec(readme)![1]!
+  const page = await readFile(new URL('../../docs/coding/import-export.md', import.meta.url), 'utf8')
+  const shown = /<!-- import -->\n```sh\n([\s\S]*?)```\n<!-- \/import -->/.exec(page)![1]!
   const commands = shown.split('\n').filter((line) => line.startsWith('cipherlog '))
   const outcomeOf = async (command: string): Promise<unknown> => {
     const [, , namespace, source, ...options] = command.split(' ')
