@@ -4,8 +4,7 @@ import { equalBytes, errorCode, InvariantViolation } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { otherMembers } from '../pipeline/membership/members.ts'
 import { NodePlacement } from '../pipeline/placement/node-placement.ts'
-import { type GroupRouter } from '../pipeline/groups/group-router.ts'
-import { type NodeGroups } from '../pipeline/groups/node-groups.ts'
+import { type NodePipeline } from '../pipeline/node.ts'
 import { BackupAge } from './backup/backup-age.ts'
 import { BackupSource } from './backup/backup-source.ts'
 import { createClusterServer } from './admin/cluster-service.ts'
@@ -36,8 +35,7 @@ export interface ConnectedPeers {
 /** @throws CipherlogError `ERR_LISTEN_*` */
 export async function connectPeers(
   context: NodeContext,
-  groups: NodeGroups,
-  router: GroupRouter,
+  { groups, router }: NodePipeline,
   network: PeerTransport,
   opened: Disposables,
 ): Promise<ConnectedPeers> {
@@ -60,7 +58,11 @@ export async function connectPeers(
     send: peers.send,
   })
   const placement = new NodePlacement({
-    ...{ selfId, groups, load: context.load, clock, logger },
+    selfId,
+    groups,
+    load: context.load,
+    clock,
+    logger,
     send: (to, header) => void network.send(to, header),
     disk: context.diskSpace,
     observer: placementObserver(metrics),
@@ -71,7 +73,9 @@ export async function connectPeers(
   findings.add(() => backups.problems(clock.now()))
   const administrators = createClusterServer({
     backups: new BackupSource({
-      ...{ dataDir: context.config.dataDir, replica: selfId, groups },
+      dataDir: context.config.dataDir,
+      replica: selfId,
+      groups,
       onDone: (time) => backups.record(time, clock.now()),
     }),
     cluster: findings.watchedCluster(member.cluster),

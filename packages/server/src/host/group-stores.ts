@@ -19,12 +19,14 @@ import { JoiningMember } from '../pipeline/groups/joining-member.ts'
 import { beginGroup, isUnused } from '../pipeline/groups/begin-log.ts'
 import { type GroupStores, type KeptTrailFiles, type LeftGroup } from '../pipeline/groups/group-stores.ts'
 import { emptyLog, endDoubt, noLaterOrder } from '../pipeline/groups/left-log.ts'
+import { type GroupMember } from '../pipeline/group-member.ts'
+import { type OpenMember } from '../pipeline/node.ts'
 import { type OlderTrails } from '../pipeline/repair/older-trails.ts'
 import { type NodeContext } from './node-context.ts'
 import { groupLeadershipObserver, metricsOfGroup } from './telemetry/observers.ts'
 import { openOlderTrail } from './data/older-trails.ts'
 import { openFolder, type NodeData, type NodeDisk } from './data/open-data.ts'
-import { memberOptions, openMember, type MemberSource } from './open-member.ts'
+import { groupRaftSettings, memberOptions, type MemberSource } from './open-member.ts'
 import { type Disposables } from './disposables.ts'
 import { readIfThere, removeFile, replaceFile } from './data/replace-file.ts'
 import { openSignedHead } from './data/signed-head.ts'
@@ -39,7 +41,8 @@ const ownFiles = ['state', 'snapshots', 'join-notes', 'apply-note', 'tidy']
 export function fileGroupStores(
   context: NodeContext,
   disk: NodeDisk,
-  source: Omit<MemberSource, 'data'>,
+  source: MemberSource,
+  openMember: OpenMember,
   opened: Disposables,
 ): GroupStores {
   const { directory, wal } = disk
@@ -133,11 +136,15 @@ export function fileGroupStores(
       await removeFile(leftMarkerOf(group))
       context.logger.info({ group: name }, 'this replica takes the data of a group from the others')
       const data = await dataOf(group)
-      return JoiningMember.open(memberOptions(context, { ...source, data }, neverAsked), toJoin)
+      const raft = groupRaftSettings(context.config.tuning)
+      return JoiningMember.open(memberOptions(context, source, { data, raft, member: neverAsked }), toJoin)
     },
     async open(group, olderTrails) {
       const metrics = metricsOfGroup(context.metrics, toHex(group))
-      const member = await openMember(context, { ...source, data: await dataOf(group, olderTrails), metrics })
+      const data = await dataOf(group, olderTrails)
+      const raft = groupRaftSettings(context.config.tuning)
+      const options = memberOptions(context, source, { data, raft, metrics, member: () => member })
+      const member: GroupMember = await openMember(options)
       member.replicator.onLeadershipChange(groupLeadershipObserver(metrics, context.logger, toHex(group)))
       return member
     },

@@ -8,8 +8,6 @@ import { type DiskLatency } from './health/disk-latency.ts'
 import { type Findings } from './health/findings.ts'
 import { type NodeLogger } from './telemetry/logging.ts'
 import { type NodeLoad } from '../pipeline/placement/node-load.ts'
-import { type MarksOfNode } from '../pipeline/propose/marks.ts'
-import { type SnapshotPauses } from '../pipeline/snapshots/snapshot-pauses.ts'
 import { type Metrics } from './telemetry/metrics.ts'
 import { type PeerTraces } from './telemetry/peer-traces.ts'
 import { type BoundAddresses } from './config/own-addresses.ts'
@@ -28,8 +26,6 @@ export interface NodeContext {
   readonly metrics: Metrics
   /** What each group costs this node. */
   readonly load: NodeLoad
-  readonly marksOfGroups: MarksOfNode
-  readonly snapshotPauses: SnapshotPauses
   readonly traces: PeerTraces
   readonly findings: Findings
   readonly diskSpace: DiskSpaceMonitor

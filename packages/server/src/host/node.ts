@@ -13,10 +13,9 @@ import { cachedVerifier } from '@cipherlog/proof'
 import { createWorkerVerifier } from '@cipherlog/proof/worker'
 import { openGenesis, rulesVersionMax } from '@cipherlog/registry'
 import { type GroupMember } from '../pipeline/group-member.ts'
-import { GroupRouter } from '../pipeline/groups/group-router.ts'
-import { NodeGroups } from '../pipeline/groups/node-groups.ts'
+import { type NodeGroups } from '../pipeline/groups/node-groups.ts'
+import { NodePipeline } from '../pipeline/node.ts'
 import { NodeLoad } from '../pipeline/placement/node-load.ts'
-import { rootLogOf } from '../pipeline/root/root-log.ts'
 import { type admit } from '../pipeline/propose/admission.ts'
 import { type Replica } from '../pipeline/replica.ts'
 import { apiIdentities } from './api/api-identities.ts'
@@ -32,16 +31,13 @@ import { createLogger, type NodeLogger } from './telemetry/logging.ts'
 import { leadershipObserver, observeLog } from './telemetry/observers.ts'
 import { createMetrics, type Metrics } from './telemetry/metrics.ts'
 import { type NodeContext } from './node-context.ts'
-import { nodeOfEnded } from '../pipeline/groups/ended-group.ts'
-import { nodeOf } from '../pipeline/node-facade.ts'
-import { SnapshotPauses } from '../pipeline/snapshots/snapshot-pauses.ts'
 import { DiskDamage } from './health/disk-damage.ts'
 import { DiskSpaceMonitor } from './health/disk-space.ts'
 import { DiskLatency } from './health/disk-latency.ts'
 import { Expiries, keyProblems } from './health/expiries.ts'
 import { Findings } from './health/findings.ts'
-import { openData, openDisk, type NodeData } from './data/open-data.ts'
-import { openMember } from './open-member.ts'
+import { openData, openDisk, type NodeData, type NodeDisk } from './data/open-data.ts'
+import { memberOptions, raftSettings, type MemberSource } from './open-member.ts'
 import { Disposables } from './disposables.ts'
 import { advertisedApi, localUrl, missingAddresses } from './config/own-addresses.ts'
 import { PeerTraces } from './telemetry/peer-traces.ts'
@@ -102,39 +98,18 @@ export interface RunningNode {
  */
 export async function startNode(config: NodeConfig, options: NodeOptions = {}): Promise<RunningNode> {
   await findTracing()
-  const logger = options.logger ?? createLogger({ ...config.log })
-  const metrics = createMetrics({ process: options.processMetrics ?? false })
-  const clock = options.clock === undefined ? hostClock() : timed(options.clock)
-  const keys = await readNodeKeys(config.keysFile, config.token)
-  const signedGenesis = await readGenesis(config.genesisFile)
-  const { cluster, genesis } = openGenesis(signedGenesis)
-  const usedMark = openKeysUsedMarker(config, keys.peerId)
-  await checkMember(keys, genesis.cosigners.members, config)
-
-  const selfId = toHex(keys.peerId)
-  const load = new NodeLoad({ clock, cpuMs })
-  const parts = { keys, selfId, cluster, clock, logger, metrics, load, snapshotPauses: new SnapshotPauses(clock) }
-  const room = new DiskSpaceMonitor({ selfId, directory: config.dataDir, clock })
-  const findings = new Findings({ clock, logger, disk: () => room.status() })
-  const diskTimes = new DiskLatency({ selfId, clock, registry: metrics.registry })
-  const seen = {
-    findings,
-    diskSpace: room,
-    diskTimes,
-    diskDamage: new DiskDamage(selfId, clock),
-    traces: new PeerTraces(),
-  }
-  const context: NodeContext = { ...parts, ...seen, config, bound: {}, marksOfGroups: new Set() }
+  const { context, keysUsed, signedGenesis } = await createContext(config, options)
+  const { selfId, logger, metrics, findings, diskSpace } = context
   const opened = new Disposables()
   const faults: unknown[] = []
   let isUp = false
-  /** The members share one disk and one set of keys, so a fault in one ends them all. */
-  let haltAll = (): void => {}
+  let running: NodePipeline | undefined
   const onFatal = (error: unknown): void => {
     faults.push(error)
-    haltAll()
+    // The members share one disk and one set of keys, so a fault in one stops them all.
+    running?.groups.halt()
     logger.error({ err: error }, 'the node stops: keep its disk and read the error')
-    // A start under way closes what it has opened itself.
+    // During the start, the handler below closes what is open.
     if (isUp) {
       opened
         .close()
@@ -144,130 +119,39 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
   }
   try {
     const disk = await openDisk(context, opened)
-    room.observe(metrics.registry)
+    diskSpace.observe(metrics.registry)
     findings.observe(metrics.registry)
-    const data = await openData(context, disk, usedMark, opened)
-    const evaluator = opened.add(createThreadedEvaluator())
-    const threads = Math.max(1, config.tuning.proofThreads)
-    const verifier = opened.add(cachedVerifier(await createWorkerVerifier({ threads }), verifiedProofsMax))
-    const network = createPeerTransport({
-      self: { peerId: selfId, tlsSeed: keys.tls },
-      cluster,
-      rulesVersionMax,
-      listen: config.listen.peers,
-      logger,
-      metrics,
-    })
-    // The latest possible moment: the replica may sign while its member opens, and votes as soon as peers reach it.
-    await usedMark.set()
-    const shared = {
+    const data = await openData(context, disk, keysUsed, opened)
+    const { evaluator, verifier } = await startWorkers(config, opened)
+    const network = createNetwork(context)
+    // As late as possible: the replica may sign while its member opens, and votes as soon as peers reach it.
+    await keysUsed.set()
+    const source: MemberSource = {
       signedGenesis,
       ledgerOptions: { evaluator, rootOfBatch, machines: options.machines ?? [] },
       verifier,
       network,
-      admit: options.admit ?? room.admit,
+      admit: options.admit ?? diskSpace.admit,
       version: nodeVersion,
       onFatal,
     }
-    const member = await openMember(context, { ...shared, data })
-    opened.defer(() => member.stop())
-    observeLog(metrics.registry, member)
-    member.replicator.onLeadershipChange(leadershipObserver(metrics, logger))
-
-    const router = new GroupRouter((from) => metrics.peerStrayFrames.inc({ peer: from }))
-    // Each group's files are closed after its member has stopped.
-    const groupFiles = opened.add(new Disposables())
-    const groups: NodeGroups = new NodeGroups({
-      selfId,
-      clock,
-      logger,
-      root: member,
-      wal: data.stores.wal,
-      bytesMax: () => context.config.storage.logBytesMax,
-      stores: fileGroupStores(
-        context,
-        disk,
-        { ...shared, root: rootLogOf(member, (group) => groups.find(group)) },
-        groupFiles,
-      ),
-      router,
-      send: (to, header, bodies) => network.send(to, header, bodies),
-      connected: (peerId) => network.connected(peerId),
-      onFatal,
-    })
-    haltAll = () => groups.halt()
-    findings.add(() => groups.problems())
-    findings.add(() => room.problems())
-    findings.add(() => [...diskTimes.problems(), ...context.diskDamage.problems()])
-    findings.add(() =>
-      keyProblems(
-        member.ledger.registry,
-        groups.members.flatMap(({ ledger }) => ledger.usedVersions),
-        clock.now(),
-      ),
-    )
-    const endings = new Expiries({ selfId, clock, registry: () => member.ledger.registry })
-    endings.observe(metrics.registry)
-    findings.add(() => endings.problems())
-    if (options.processMetrics === true) {
-      const host = new HostProblems({ selfId, clock, look: () => lookAtHost(config.keysFile) })
-      findings.add(() => host.problems())
-    }
-    const peers = await connectPeers(context, groups, router, network, opened)
+    const pipeline = (running = await openPipeline(context, source, { disk, data }, opened))
+    const { root: member, groups } = pipeline
+    const expiries = monitorHealth(context, groups)
+    if (options.processMetrics === true) monitorHost(context)
+    const peers = await connectPeers(context, pipeline, network, opened)
     opened.defer(() => groups.stop())
     const archiver = trailArchiver(context, groups, onFatal)
     if (archiver !== undefined) opened.defer(() => archiver.stop())
-    opened.defer(startTicks(context, data.stores, groups, peers, { room, archiver }))
-    member.start()
-    await groups.openAll()
-    const witnesses = opened.add(witnessMember(context, member, onFatal))
-
-    const trailOfRoot = trailOfLog(member, member.olderTrails)
-    const ceremonies = new CeremonyFiles({
-      directory: join(config.dataDir, 'ceremonies'),
-      accepted: () => member.ledger.registry.circuits.flatMap(({ ceremony }) => (ceremony ? [toHex(ceremony)] : [])),
-      others: () => member.replica.status().peers.map(({ apiAddress }) => apiAddress),
-      logger,
-    })
-    opened.defer(ceremonies.keepComplete())
-    const http = createApiServer({
-      node: findings.watched(nodeOf(member, witnesses.hasWitnesses)),
-      nodeOfGroup: (group) => {
-        const found = groups.find(group)
-        if (found === undefined) return nodeOfEnded(groups.members, group)
-        load.asked(group)
-        return nodeOf(found, witnesses.hasWitnesses)
-      },
-      trailOfLog: (log) =>
-        trailOfRoot(log) ??
-        groups.members.map((other) => trailOfLog(other, new Map())(log)).find((trail) => trail) ??
-        trailOfGroup(groups, log),
-      ceremonies,
-      settings: commonSettings(config),
-      metrics,
-      listen: config.listen.api,
-      tls: endings.certificates(await apiIdentities(config, keys), config.tls === undefined),
-      logger,
-    })
-    const api = await http.start()
-    context.bound.api = api
-    // Closed first, so that requests under way still get their answers.
-    opened.add(http)
+    opened.defer(startTicks(context, data.stores, groups, peers, archiver))
+    await pipeline.start()
+    opened.add(witnessMember(context, member, onFatal))
+    const { http, api } = await serveClients(context, pipeline, expiries, opened)
     for (const missing of missingAddresses(config)) logger.warn({}, missing)
     if (faults.length > 0) throw faults[0]
     isUp = true
-    const { origin, treeSize } = member.ledger
     const apiUrl = localUrl(api)
-    logger.info(
-      {
-        api: advertisedApi(config, context.bound) || apiUrl,
-        peerId: selfId,
-        origin,
-        treeSize,
-        membership: member.membership,
-      },
-      'the node is up',
-    )
+    logStarted(context, member, apiUrl)
     return {
       apiUrl,
       peersAddress: peers.address,
@@ -278,13 +162,155 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
       member,
       groups,
       metrics,
-      reload: (next) => reload(context, next, { http, network, endings }),
+      reload: (next) => reload(context, next, { http, network, expiries }),
       stop: () => opened.close(),
     }
   } catch (error) {
     await opened.close()
     throw error
   }
+}
+
+/** Reads and checks the keys and the genesis, and creates the shared parts that need no closing. */
+async function createContext(config: NodeConfig, options: NodeOptions) {
+  const logger = options.logger ?? createLogger({ ...config.log })
+  const metrics = createMetrics({ process: options.processMetrics ?? false })
+  const clock = options.clock === undefined ? hostClock() : timed(options.clock)
+  const keys = await readNodeKeys(config.keysFile, config.token)
+  const signedGenesis = await readGenesis(config.genesisFile)
+  const { cluster, genesis } = openGenesis(signedGenesis)
+  const keysUsed = openKeysUsedMarker(config, keys.peerId)
+  await checkMember(keys, genesis.cosigners.members, config)
+  const selfId = toHex(keys.peerId)
+  const diskSpace = new DiskSpaceMonitor({ selfId, directory: config.dataDir, clock })
+  const context: NodeContext = {
+    keys,
+    selfId,
+    cluster,
+    config,
+    bound: {},
+    clock,
+    logger,
+    metrics,
+    load: new NodeLoad({ clock, cpuMs }),
+    findings: new Findings({ clock, logger, disk: () => diskSpace.status() }),
+    diskSpace,
+    diskTimes: new DiskLatency({ selfId, clock, registry: metrics.registry }),
+    diskDamage: new DiskDamage(selfId, clock),
+    traces: new PeerTraces(),
+  }
+  return { context, keysUsed, signedGenesis }
+}
+
+/** Starts the threads that evaluate vectors and verify proofs. */
+async function startWorkers({ tuning }: NodeConfig, opened: Disposables) {
+  const evaluator = opened.add(createThreadedEvaluator())
+  const threads = Math.max(1, tuning.proofThreads)
+  const verifier = opened.add(cachedVerifier(await createWorkerVerifier({ threads }), verifiedProofsMax))
+  return { evaluator, verifier }
+}
+
+function createNetwork({ selfId, keys, cluster, config, logger, metrics }: NodeContext): PeerTransport {
+  const self = { peerId: selfId, tlsSeed: keys.tls }
+  return createPeerTransport({ self, cluster, rulesVersionMax, listen: config.listen.peers, logger, metrics })
+}
+
+/** Opens the root log on the files and the network of this host. */
+async function openPipeline(
+  context: NodeContext,
+  source: MemberSource,
+  { disk, data }: { readonly disk: NodeDisk; readonly data: NodeData },
+  opened: Disposables,
+): Promise<NodePipeline> {
+  const { config, clock, logger, metrics } = context
+  const { network } = source
+  const groupFiles = new Disposables()
+  const pipeline: NodePipeline = await NodePipeline.open({
+    root: memberOptions(context, source, { data, raft: raftSettings(config.tuning), member: () => pipeline.root }),
+    groupStores: (openMember) => fileGroupStores(context, disk, source, openMember, groupFiles),
+    transport: {
+      send: (to, header, bodies) => network.send(to, header, bodies),
+      connected: (peerId) => network.connected(peerId),
+    },
+    clock,
+    logBytesMax: () => context.config.storage.logBytesMax,
+    hasWitnesses: () => (context.config.witnesses ?? []).length > 0,
+    onStrayFrame: (from) => metrics.peerStrayFrames.inc({ peer: from }),
+  })
+  const { root } = pipeline
+  opened.defer(() => root.stop())
+  // The groups stop before their files are closed, because they are started later.
+  opened.add(groupFiles)
+  observeLog(metrics.registry, root)
+  root.replicator.onLeadershipChange(leadershipObserver(metrics, logger))
+  return pipeline
+}
+
+/** Reports the problems of the logs, the disk and the keys as findings. */
+function monitorHealth(context: NodeContext, groups: NodeGroups): Expiries {
+  const { selfId, clock, metrics, findings, diskSpace, diskTimes, diskDamage } = context
+  const { root: member } = groups
+  findings.add(() => groups.problems())
+  findings.add(() => diskSpace.problems())
+  findings.add(() => [...diskTimes.problems(), ...diskDamage.problems()])
+  findings.add(() =>
+    keyProblems(
+      member.ledger.registry,
+      groups.members.flatMap(({ ledger }) => ledger.usedVersions),
+      clock.now(),
+    ),
+  )
+  const expiries = new Expiries({ selfId, clock, registry: () => member.ledger.registry })
+  expiries.observe(metrics.registry)
+  findings.add(() => expiries.problems())
+  return expiries
+}
+
+function monitorHost({ selfId, clock, config, findings }: NodeContext): void {
+  const host = new HostProblems({ selfId, clock, look: () => lookAtHost(config.keysFile) })
+  findings.add(() => host.problems())
+}
+
+/** Starts the API server. @throws CipherlogError `ERR_LISTEN_*` */
+async function serveClients(context: NodeContext, pipeline: NodePipeline, expiries: Expiries, opened: Disposables) {
+  const { config, keys, logger, metrics, findings, load } = context
+  const { root: member, groups } = pipeline
+  const trailOfRoot = trailOfLog(member, member.olderTrails)
+  const ceremonies = new CeremonyFiles({
+    directory: join(config.dataDir, 'ceremonies'),
+    accepted: () => member.ledger.registry.circuits.flatMap(({ ceremony }) => (ceremony ? [toHex(ceremony)] : [])),
+    others: () => member.replica.status().peers.map(({ apiAddress }) => apiAddress),
+    logger,
+  })
+  opened.defer(ceremonies.keepComplete())
+  const http = createApiServer({
+    node: findings.watched(pipeline.api),
+    nodeOfGroup: (group) => {
+      if (groups.find(group) !== undefined) load.asked(group)
+      return pipeline.groupApi(group)
+    },
+    trailOfLog: (log) =>
+      trailOfRoot(log) ??
+      groups.members.map((other) => trailOfLog(other, new Map())(log)).find((trail) => trail) ??
+      trailOfGroup(groups, log),
+    ceremonies,
+    settings: commonSettings(config),
+    metrics,
+    listen: config.listen.api,
+    tls: expiries.certificates(await apiIdentities(config, keys), config.tls === undefined),
+    logger,
+  })
+  const api = await http.start()
+  context.bound.api = api
+  // The server closes first, so that requests in flight still get their answers.
+  opened.add(http)
+  return { http, api }
+}
+
+function logStarted({ config, bound, selfId, logger }: NodeContext, member: GroupMember, apiUrl: string): void {
+  const { origin, treeSize } = member.ledger
+  const api = advertisedApi(config, bound) || apiUrl
+  logger.info({ api, peerId: selfId, origin, treeSize, membership: member.membership }, 'the node is up')
 }
 
 /** Processor time of this process. */
@@ -299,15 +325,15 @@ function startTicks(
   { wal, readOnly }: NodeData['stores'],
   groups: NodeGroups,
   peers: ConnectedPeers,
-  { room, archiver }: { readonly room: DiskSpaceMonitor; readonly archiver: TrailArchiver | undefined },
+  archiver: TrailArchiver | undefined,
 ): () => Promise<void> {
-  const { config, metrics, findings } = context
+  const { config, metrics, findings, diskSpace } = context
   const { root: member } = groups
   const scrubbing = readOnly ? undefined : scrubbingOf(wal, context)
   const ticks = setInterval(() => {
     groups.tick()
     peers.tick()
-    room.tick()
+    diskSpace.tick()
     findings.tick()
     archiver?.tick()
     scrubbing?.tick().catch((error: unknown) => member.fail(error))
@@ -321,12 +347,16 @@ function startTicks(
 async function reload(
   context: NodeContext,
   next: NodeConfig,
-  { http, network, endings }: { readonly http: ApiServer; readonly network: PeerTransport; readonly endings: Expiries },
+  {
+    http,
+    network,
+    expiries,
+  }: { readonly http: ApiServer; readonly network: PeerTransport; readonly expiries: Expiries },
 ): Promise<SettingsChange> {
   const change = changedSettings(context.config, next)
   // Steps that can fail come first. The files of a certificate are read again even if their names are unchanged.
   if (next.tls !== undefined || change.applied.some((path) => /^(tls|advertise)\./.test(path))) {
-    http.setTls(endings.certificates(await apiIdentities(next, context.keys), next.tls === undefined))
+    http.setTls(expiries.certificates(await apiIdentities(next, context.keys), next.tls === undefined))
   }
   context.config = reloaded(context.config, next)
   context.logger.setLevel(context.config.log.level)

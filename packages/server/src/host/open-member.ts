@@ -1,9 +1,9 @@
-/** Opens this replica's part in its group. The pipeline gets the settings, files and connections of this host. */
+/** Translates the settings, files and connections of this host into the options of a member. */
 import { tracing } from '@cipherlog/api/tracing'
 import { toHex } from '@cipherlog/core'
-import { type ProofVerifier } from '@cipherlog/proof'
 import { rulesVersionMax } from '@cipherlog/registry'
-import { GroupMember, type GroupMemberOptions } from '../pipeline/group-member.ts'
+import { type GroupMember } from '../pipeline/group-member.ts'
+import { type GroupMemberOptions } from '../pipeline/member-options.ts'
 import { crossCheckTree } from '../pipeline/publish/cross-check.ts'
 import { type NodeConfig } from './config/config.ts'
 import { knownMembers } from './peers/known-replicas.ts'
@@ -16,41 +16,45 @@ const pendingProposalsMax = 4096
 /** Ticks without work after which a group sends no heartbeats. */
 const groupQuiesceTicks = 50
 
+/** The inputs that all members of a node have in common. */
 export interface MemberSource extends Pick<
   GroupMemberOptions,
-  'signedGenesis' | 'ledgerOptions' | 'root' | 'admit' | 'version' | 'onFatal'
+  'signedGenesis' | 'ledgerOptions' | 'verifier' | 'admit' | 'version' | 'onFatal'
 > {
-  readonly data: NodeData
-  /** Default: the series of the node, which are those of the root log. */
-  readonly metrics?: MemberMetrics
-  readonly verifier: ProofVerifier
-  /** Not started yet. The member may already sign and send while it opens, and those frames are dropped. */
+  /** Not started yet. A member may already sign and send while it opens, and those frames are dropped. */
   readonly network: PeerTransport
 }
 
-/** @throws as {@link GroupMember.open} */
-export async function openMember(context: NodeContext, source: MemberSource): Promise<GroupMember> {
-  const member: GroupMember = await GroupMember.open(memberOptions(context, source, () => member))
-  return member
+/** The inputs that differ between the logs of a node. */
+export interface MemberLog {
+  readonly data: NodeData
+  readonly raft: GroupMemberOptions['raft']
+  /** Default: the series of the node, which are those of the root log. */
+  readonly metrics?: MemberMetrics
+  /** Called only once the member is open. */
+  readonly member: () => GroupMember
 }
 
-/** @param member - called once it is open. */
 export function memberOptions(
   context: NodeContext,
-  source: MemberSource,
-  member: () => GroupMember,
+  { signedGenesis, ledgerOptions, verifier, admit, version, onFatal, network }: MemberSource,
+  { data, raft, metrics = context.metrics, member }: MemberLog,
 ): GroupMemberOptions {
   const { keys, selfId, config, clock, logger } = context
-  const { data, verifier, network, metrics = context.metrics, ...passedOn } = source
   const { tuning } = config
   const counted = replicaObserver(metrics)
   const rulesOf = (peerId: string): number | undefined =>
     peerId === selfId ? rulesVersionMax : network.rulesVersionMax(peerId)
   return {
-    ...passedOn,
-    ...data,
+    signedGenesis,
+    ledgerOptions,
+    admit,
+    version,
+    onFatal,
+    stores: data.stores,
+    applyMarker: data.applyMarker,
     keys,
-    raft: source.root === undefined ? raftSettings(tuning) : groupSettings(tuning),
+    raft,
     tickMs: tuning.tickMs,
     clock,
     logger,
@@ -83,15 +87,9 @@ export function memberOptions(
     crossCheck: crossCheckTree,
     onMembersChanged: () => network.membersChanged(),
     idleMarkMs: tuning.idleMarkMs,
-    // The groups follow the root log, so that does not wait.
-    marksOfNode: source.root === undefined ? undefined : context.marksOfGroups,
-    snapshotPauses: context.snapshotPauses,
     pendingProposalsMax,
     unappliedCostMsMax: tuning.unappliedCostMsMax,
-    votersSupport: () => {
-      const { voters, votersOutgoing } = member().replicator.status().configuration
-      return Math.min(...[...voters, ...votersOutgoing].map((voter) => rulesOf(voter) ?? 1))
-    },
+    rulesVersionOf: rulesOf,
     members: () =>
       knownMembers(member(), context).map((known) => ({
         ...known,
@@ -105,12 +103,12 @@ export function memberOptions(
  * A node may have hundreds of groups, so they sleep if the operator has not said otherwise. The root log's heartbeats show
  * that its connections work.
  */
-const groupSettings = (tuning: NodeConfig['tuning']): GroupMemberOptions['raft'] => ({
+export const groupRaftSettings = (tuning: NodeConfig['tuning']): GroupMemberOptions['raft'] => ({
   ...raftSettings(tuning),
   quiesceTicks: tuning.quiesceTicks || groupQuiesceTicks,
 })
 
-const raftSettings = (tuning: NodeConfig['tuning']): GroupMemberOptions['raft'] => ({
+export const raftSettings = (tuning: NodeConfig['tuning']): GroupMemberOptions['raft'] => ({
   electionTicks: tuning.electionTicks,
   heartbeatTicks: tuning.heartbeatTicks,
   preVote: true,

@@ -16,18 +16,12 @@ const answerMsMax = 5_000
 /** Enough for a few signature lines. */
 const answerBytesMax = 65_536
 
-export interface WitnessMember {
-  /** Whether the settings name witnesses. */
-  readonly hasWitnesses: () => boolean
-  close(): Promise<void>
-}
-
 /** @param member - of the root log. That records the checkpoints of groups, so witnesses see these too. */
 export function witnessMember(
   context: NodeContext,
   member: GroupMember,
   onFatal: (error: unknown) => void,
-): WitnessMember {
+): { close(): Promise<void> } {
   const { clock, logger, keys, metrics, findings } = context
   const self = toHex(keys.peerId)
   const { send, close } = witnessRequests()
@@ -69,7 +63,6 @@ export function witnessMember(
   })
   const endTicks = every(clock, tickMs, () => client.tick())
   return {
-    hasWitnesses: () => (context.config.witnesses ?? []).length > 0,
     close: () => {
       endTicks()
       close()

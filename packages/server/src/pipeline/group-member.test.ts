@@ -8,6 +8,7 @@ import { toPeerHeader } from './consensus/peer-messages.ts'
 import { createdAt, idOf, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
 import { type GroupHeader } from './groups/group-router.ts'
 import { createMemberDisk, openMemoryMember } from './fixtures/member.fixture.ts'
+import { groupRole } from './member-role.ts'
 import { until } from './replica.fixture.ts'
 import { type RootLog } from './root/root-log.ts'
 
@@ -46,24 +47,26 @@ class LoneMember {
     const wal = createMemoryWal({ identity, segmentBytes: 4096 }, this.#log)
     const opened = await wal.open()
     const contents = opened.group(group0)
-    const member = await openMemoryMember({
-      cluster: this.#cluster,
-      group: group0,
-      wal,
-      contents: opened,
-      disk: this.#disk,
-      readOnly,
-      root,
-      clock: {
-        ...systemClock,
-        now: () => createdAt + Math.floor(performance.now()),
-        monotonic: () => performance.now() + this.laterMs,
+    const member = await openMemoryMember(
+      {
+        cluster: this.#cluster,
+        group: group0,
+        wal,
+        contents: opened,
+        disk: this.#disk,
+        readOnly,
+        clock: {
+          ...systemClock,
+          now: () => createdAt + Math.floor(performance.now()),
+          monotonic: () => performance.now() + this.laterMs,
+        },
+        send: (_to, header) => {
+          this.sent.push(header)
+          return true
+        },
       },
-      send: (_to, header) => {
-        this.sent.push(header)
-        return true
-      },
-    })
+      root && groupRole(root),
+    )
     const ticks = ticking ? setInterval(() => member.tick(), 5) : undefined
     member.start()
     return {

@@ -1,330 +1,195 @@
 /**
- * One replica's part in one group. It creates the parts of the pipeline, joins them, and passes each frame of a peer to
- * the part that handles it. It does no I/O of its own.
+ * One node's member of one log. It creates the parts of the pipeline, starts and stops them, and passes each frame of a peer
+ * to the part that handles it. It does no I/O of its own.
  *
  * Invariant: compactedIndex <= persistedIndex <= appliedIndex <= min(commitIndex, durableIndex).
  */
-import { errorCode, fromHex, toHex, type TimedClock, type Logger } from '@cipherlog/core'
-import { entryKinds, type NodeKeys } from '@cipherlog/format'
+import { fromHex, toHex } from '@cipherlog/core'
+import { entryKinds } from '@cipherlog/format'
 import { splitPayloads } from '@cipherlog/format/peer-frame'
-import { type Ledger, readMemberAddresses, type LedgerOptions } from '@cipherlog/machine'
-import { membershipKind, type RaftConfig } from '@cipherlog/raft'
-import {
-  type StateLocation,
-  type StateStore,
-  type TrailSource,
-  type TrailStore,
-  type WalRetention,
-} from '@cipherlog/storage'
-import { type Configuration, type ReplicaAddress } from '../replicator.ts'
-import { toPeerHeader, toRaftMessage } from './consensus/peer-messages.ts'
+import { type Ledger, readMemberAddresses } from '@cipherlog/machine'
+import { membershipKind } from '@cipherlog/raft'
+import { type StateLocation, type StateStore, type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { type ErasuresAnswer, type MembershipState } from '../node-api.ts'
 import { type Problem } from '../problem.ts'
+import { type ReplicaAddress } from '../replicator.ts'
 import { type AppliedState } from './applied-state.ts'
-import { ClusterControl } from './membership/cluster-control.ts'
+import { EarlyElection } from './consensus/early-election.ts'
+import { toRaftMessage } from './consensus/peer-messages.ts'
+import { type RaftReplicator } from './consensus/raft-replicator.ts'
+import { readRaftState } from './consensus/raft-state.ts'
+import { Eraser, inMemoryErasureMarker } from './erase/eraser.ts'
+import { erasuresAnswer } from './erase/statement.ts'
 import { type GroupEndpoint, type GroupHeader } from './groups/group-router.ts'
-import { coreStart, openStores, emptyRaftState, type MemberStores } from './snapshots/installation.ts'
-import { payloadAnswer } from './repair/payload-answer.ts'
+import { cleanUpState } from './groups/range-cleanup.ts'
+import { createInstaller, createReplicator, type GroupMemberOptions, type NodeLinks } from './member-options.ts'
+import { ClusterControl } from './membership/cluster-control.ts'
 import { GroupMove } from './membership/group-move.ts'
 import { LagMonitor } from './membership/lag-monitor.ts'
 import { Members } from './membership/members.ts'
-import { OwnSnapshots } from './snapshots/own-snapshots.ts'
-import { type SnapshotPauses } from './snapshots/snapshot-pauses.ts'
-import { PayloadRepair, type EntryName } from './repair/payload-repair.ts'
+import { type Resumed } from './publish/publication.ts'
 import { type CosigningMessage } from './publish/publisher.ts'
 import { PublishingMonitor } from './publish/publishing-monitor.ts'
-import { RaftReplicator } from './consensus/raft-replicator.ts'
-import { readRaftState } from './consensus/raft-state.ts'
-import { Recovery } from './repair/recovery.ts'
-import { Eraser, inMemoryErasureMarker } from './erase/eraser.ts'
-import { erasuresAnswer } from './erase/statement.ts'
-import { Replica, type ReplicaOptions } from './replica.ts'
-import { RootSync } from './root/root-sync.ts'
-import { type Resumed } from './publish/publication.ts'
-import { type TrailsByGeneration } from './read/ended-logs.ts'
-import { droppedIn } from './read/trail-leaves.ts'
-import { fetchedTrail, type TrailHolders } from './read/fetched-trail.ts'
-import { type MemberInfo } from './replica-status.ts'
-import { SnapshotInstaller } from './snapshots/snapshot-installer.ts'
-import { type SnapshotProblem } from './snapshots/snapshot-fetcher.ts'
-import { olderTreesOf } from './repair/older-trails.ts'
-import { cleanUpState } from './groups/range-cleanup.ts'
-import { TrailExchange } from './repair/trail-exchange.ts'
-import { Backfill } from './repair/backfill.ts'
 import { resumedWith } from './publish/transition-notes.ts'
+import { type TrailsByGeneration } from './read/ended-logs.ts'
+import { fetchedTrail } from './read/fetched-trail.ts'
+import { PayloadRepair } from './repair/payload-repair.ts'
+import { Recovery } from './repair/recovery.ts'
+import { TrailSharing } from './repair/trail-sharing.ts'
+import { Replica } from './replica.ts'
+import { type RootLog } from './root/root-log.ts'
+import { RootSync } from './root/root-sync.ts'
+import { coreStart, emptyRaftState, openStores } from './snapshots/installation.ts'
+import { OwnSnapshots } from './snapshots/own-snapshots.ts'
+import { type SnapshotInstaller } from './snapshots/snapshot-installer.ts'
 
-/** Long enough that the first candidate has its votes before the next one asks. */
-const campaignMsMax = 300
-
-/** Events of a member, for metrics. */
-export interface MemberObserver {
-  snapshotTaken(bytes: number, durationMs: number): void
-  snapshotInstalled(): void
-  snapshotProblem(problem: SnapshotProblem): void
-  snapshotChunk(bytes: number): void
-  payloadRepaired(bytes: number): void
-  compacted(index: number): void
-  trailFrom(leaf: number): void
-  configuration(configuration: Configuration): void
-  appended(bytes: number, durationMs: number): void
-}
-
-type PassedOn = Pick<
-  ReplicaOptions,
-  | 'verifier'
-  | 'observer'
-  | 'crossCheck'
-  | 'admit'
-  | 'idleMarkMs'
-  | 'marksOfNode'
-  | 'pendingProposalsMax'
-  | 'unappliedCostMsMax'
-  | 'applyMarker'
-  | 'votersSupport'
-  | 'version'
-  | 'onMembersChanged'
-  | 'root'
->
-
-export interface GroupMemberOptions extends PassedOn {
-  readonly keys: NodeKeys
-  readonly signedGenesis: Uint8Array
-  readonly ledgerOptions: LedgerOptions
-  readonly stores: MemberStores
-  readonly raft: Omit<RaftConfig, 'id' | 'initialTimeMs' | 'maxClockErrorMs'>
-  readonly tickMs: number
-  readonly clock: TimedClock
-  readonly logger: Logger
-  readonly memberObserver: MemberObserver
-  /** The members that the host knows, this replica included. */
-  readonly members: () => readonly Omit<MemberInfo, 'trailFrom'>[]
-  /** @returns false if the frame was dropped. */
-  readonly send: (to: string, header: GroupHeader, bodies: readonly Uint8Array[]) => boolean
-  readonly connected: (peerId: string) => boolean
-  /** Bytes of a snapshot that are fetched in a second, at most. */
-  readonly snapshotBytesPerSecond: number
-  /** Log that is kept for lagging peers although a snapshot covers it. */
-  readonly retention: WalRetention
-  /** Shared by the logs of a node. Default: snapshots never pause. */
-  readonly snapshotPauses?: SnapshotPauses
-  /** Called once. From then on the replica answers, signs and writes nothing. */
-  readonly onFatal: (error: unknown) => void
+/** The parts that have to be read from the disk before a member can be built. */
+interface OpenedLog {
+  readonly replicator: RaftReplicator
+  readonly repair: PayloadRepair
+  readonly applied: AppliedState
+  readonly resumed: Resumed
+  readonly addresses: readonly ReplicaAddress[]
 }
 
 export class GroupMember implements GroupEndpoint {
   readonly #options: GroupMemberOptions
+  readonly #node: NodeLinks
   readonly #members: Members
   readonly #replicator: RaftReplicator
+  readonly #election: EarlyElection
   readonly #repair: PayloadRepair
   readonly #recovery: Recovery
+  readonly #sharing: TrailSharing
   readonly #ownSnapshots: OwnSnapshots
   readonly #installer: SnapshotInstaller
-  readonly #exchange: TrailExchange
-  readonly #background: {
-    readonly filling: Backfill
-    readonly publishing: PublishingMonitor
-    readonly lag: LagMonitor
-    readonly eraser: Eraser
-    /** The members of this node, whose erasures can concern this log. */
-    neighbours?: () => readonly GroupMember[]
-  }
+  readonly #eraser: Eraser
+  readonly #publishing: PublishingMonitor
+  readonly #lag: LagMonitor
+  /** Undefined for the root log itself. */
+  readonly #rootSync: RootSync | undefined
   readonly cluster: ClusterControl
   #applied: AppliedState
-  /** Answers from the applied state. After a snapshot a new replica object answers, once the log goes on from there. */
+  /** Answers from the applied state. An installed snapshot gets a new object, once the log continues from it. */
   #replica: Replica
-  /** Lets a group follow the root log; undefined for the root log itself. */
-  readonly #rootSync: RootSync | undefined
-  /** Of the root log: groups, in hex, whose newest checkpoint is to be recorded soon, because somebody waits for it. */
-  readonly requestedRecords = new Set<string>()
   #phase: 'open' | 'running' | 'stopped' = 'open'
 
-  private constructor(
-    options: GroupMemberOptions,
-    parts: {
-      readonly replicator: RaftReplicator
-      readonly repair: PayloadRepair
-      readonly applied: AppliedState
-      readonly resumed: Resumed
-      readonly addresses: readonly ReplicaAddress[]
-    },
-  ) {
+  private constructor(options: GroupMemberOptions, node: NodeLinks, log: OpenedLog) {
+    const { keys, stores, raft, retention, send, connected, memberObserver, clock, logger } = options
+    const { role, snapshotPauses } = node
+    const { replicator, repair, addresses } = log
     this.#options = options
-    const { replicator, repair, applied, addresses } = parts
+    this.#node = node
     this.#replicator = replicator
     this.#repair = repair
-    this.#applied = applied
-    const { keys, logger, stores, memberObserver, send, connected, clock } = options
-    const { olderTrails } = stores
-    const { group } = applied.ledger
-    const shared = { group, logger, onFatal: (error: unknown): void => this.fail(error) }
+    this.#applied = log.applied
     const selfId = toHex(keys.peerId)
+    const { group } = this.ledger
+    const applied = (): AppliedState => this.#applied
+    const ledger = (): Ledger => this.ledger
+    const status = () => this.#replica.status()
+    const monotonic = (): number => clock.monotonic()
+    const onFatal = (error: unknown): void => this.fail(error)
+
     this.#members = new Members({ selfId, replicator, addresses, connected, logger })
-    this.#exchange = new TrailExchange({
-      ...shared,
-      trail: (generation) => (generation === undefined ? this.#applied.trail : olderTrails?.get(generation)),
-      // Others may have dropped what has fallen out of its namespace.
-      erased: (leaf, bundle, body) => droppedIn(this.ledger, leaf, bundle, body),
+    this.#election = new EarlyElection({ selfId, group, replicator, raft, clock, stopped: () => this.#isStopped })
+    this.#sharing = new TrailSharing({
+      applied,
+      olderTrails: stores.olderTrails,
+      role,
+      members: this.#members,
       send,
-    })
-    const filling = new Backfill({
-      ...shared,
-      trail: () => this.#applied.trail,
-      olderTrails,
-      olderTrees: () => (options.root === undefined ? olderTreesOf(this.ledger.registry) : []),
-      ...this.#holders,
-      onFilled: (trailFrom) => {
-        memberObserver.trailFrom(trailFrom)
-        this.#sayStatusToAll()
-      },
+      logger,
+      onFilled: (trailFrom) => memberObserver.trailFrom(trailFrom),
+      onFatal,
     })
     this.#ownSnapshots = new OwnSnapshots({
-      ...options,
-      ...shared,
-      applied: () => this.#applied,
+      applied,
       replicator,
+      stores,
       transitionPublished: (treeSize, waitMs) => this.#replica.transitionPublished(treeSize, waitMs),
+      retention,
+      snapshotPauses,
+      send,
+      clock,
+      logger,
       observer: memberObserver,
+      onFatal,
     })
-    this.#installer = new SnapshotInstaller({
-      ...options,
-      ...shared,
-      cluster: applied.ledger.registry.cluster,
-      members: this.#members,
-      applied: () => this.#applied,
-      send: (to, request) => send(to, request, []),
-      bytesPerSecond: options.snapshotBytesPerSecond,
-      onProblem: (problem) => memberObserver.snapshotProblem(problem),
-      onChunk: (bytes) => memberObserver.snapshotChunk(bytes),
-      trailOf: (peer) => this.#exchange.source(peer),
-      leave: async () => {
-        await this.#replica.stop()
-        await Promise.allSettled([
-          this.#ownSnapshots.idle(),
-          this.#background.filling.idle(),
-          this.#background.publishing.idle(),
-        ])
-      },
-      enter: (next) => {
-        this.#applied = next
-      },
-      begin: (index) => this.#beginFromSnapshot(index),
-    })
+    this.#installer = this.#createInstaller()
     replicator.onSnapshotOffer(this.#installer)
-    const publishing = new PublishingMonitor({
-      ...shared,
+    this.#eraser = this.#createEraser()
+    this.#publishing = new PublishingMonitor({
       self: keys.peerId,
       replica: () => this.#replica,
-      ledger: () => this.ledger,
-      trail: () => this.#applied.trail,
+      ledger,
+      trail: () => this.trail,
       joinNotes: stores.joinNotes,
-      monotonic: () => clock.monotonic(),
+      monotonic,
+      onFatal,
     })
-    const eraser = new Eraser({
-      ...shared,
-      applied: () => this.#applied,
-      olderTrails: () => this.olderTrails,
-      publishedSize: () => this.#replica.status().publishedSize,
-      snapshots: stores.snapshots,
-      wantSnapshot: () => this.#ownSnapshots.request(true),
-      dropLog: async (index) => {
-        if (replicator.isRecovering) return false
-        await this.#ownSnapshots.compact()
-        await replicator.compactTo(index)
-        return stores.wal.purge()
-      },
-      marker: stores.erasureMarker ?? inMemoryErasureMarker(),
-    })
-    const lag = new LagMonitor({ status: () => this.#replica.status(), monotonic: () => clock.monotonic() })
-    this.#background = { filling, publishing, lag, eraser }
-    this.cluster = new ClusterControl({
-      selfId,
-      replicator,
-      ledger: () => this.ledger,
-      status: () => this.#replica.status(),
-      trailFromOf: (peerId) => this.trailFromOf(peerId),
-      clock,
-    })
-    this.#rootSync =
-      options.root &&
-      new RootSync({
-        ledger: () => this.ledger,
-        root: options.root,
-        move: new GroupMove({ replicator, addressOf: (peerId) => options.root?.addressOf(peerId), clock }),
-        isLeader: () => replicator.leadingSince() !== undefined,
-        // The root log waits for an answer until it is published.
-        propose: (proposal) => this.#replica.propose({ ...proposal, receipt: proposal.kind !== entryKinds.registry }),
-        admit: options.admit,
-        clock,
-        logger,
-      })
+    this.#lag = new LagMonitor({ status, monotonic })
+    const trailFromOf = (peerId: string) => this.trailFromOf(peerId)
+    this.cluster = new ClusterControl({ selfId, replicator, ledger, status, trailFromOf, clock })
+    this.#rootSync = role.root && this.#createRootSync(role.root)
     this.#recovery = new Recovery({
-      ...shared,
       selfId,
       stores,
-      ledger: () => this.ledger,
+      ledger,
       replicator,
       repair,
       peers: () => this.#members.connected(),
-      send: (to, header, bodies) => void send(to, header, bodies),
+      send,
       install: (meta, from) => this.#installer.installInDoubt(meta, from),
-      random: options.raft.random,
+      random: raft.random,
+      logger,
+      onFatal,
     })
     replicator.onConfigurationChange((configuration, index, named) => {
       this.#members.configured(configuration, index, named)
       memberObserver.configuration(configuration)
       options.onMembersChanged()
     })
-    this.#replica = this.#createReplica(parts.resumed)
+    this.#replica = this.#createReplica(log.resumed)
     memberObserver.configuration(replicator.status().configuration)
-    memberObserver.trailFrom(applied.trail.trailFrom)
+    memberObserver.trailFrom(this.trail.trailFrom)
   }
 
   /**
-   * Opens the group on its disk, and finishes an installation that a crash interrupted. Does not start it.
+   * Opens the log on its disk, and finishes a snapshot installation that a crash interrupted. Does not start the member.
    * @throws CipherlogError `ERR_WAL_LOST`, `ERR_SNAPSHOT_LOST`, `ERR_RULES_UNKNOWN`, `ERR_TRAIL_*`; {@link
    *   InvariantViolation} if the disk contradicts itself.
    */
-  static async open(options: GroupMemberOptions): Promise<GroupMember> {
-    const { stores, keys, raft, clock, logger, memberObserver } = options
+  static async open(options: GroupMemberOptions, node: NodeLinks): Promise<GroupMember> {
+    const { stores, signedGenesis, ledgerOptions, send, logger, memberObserver } = options
     const { wal } = stores
-    const { state, ledger, trail, created, contents, isCertain } = await openStores(stores, options)
+    const opened = await openStores(stores, { signedGenesis, ledgerOptions, logger })
+    const { state, ledger, trail, created, contents, isCertain } = opened
+    const { group } = ledger
+    const onFatal = (error: unknown): void => member.fail(error)
     // The core must know every change of membership before it can take part.
     const recovering = !isCertain || stores.contents.holes.some(({ kind }) => kind === membershipKind)
-    const { genesis } = ledger.registry
     const repair = new PayloadRepair({
-      group: ledger.group,
+      group,
       wal,
       peers: () => member.#members.connected(),
-      request: (to, entries) =>
-        options.send(to, { type: 'payloadRequest', group: ledger.group, entries: [...entries] }, []),
+      request: (to, entries) => send(to, { type: 'payloadRequest', group, entries: [...entries] }, []),
       logger,
       onRepaired: (bytes) => memberObserver.payloadRepaired(bytes),
-      onFatal: (error) => member.fail(error),
+      onFatal,
     })
     const start = coreStart(stores, contents, ledger)
-    const replicator: RaftReplicator = new RaftReplicator({
-      config: {
-        ...raft,
-        id: toHex(keys.peerId),
-        maxClockErrorMs: genesis.limits.maxClockErrorMs,
-        initialTimeMs: ledger.registry.startedAt,
-      },
+    const replicator = createReplicator(options, ledger.registry, {
+      group,
       recovering,
       state: recovering
         ? emptyRaftState(ledger, start.confState)
-        : await readRaftState({ group: ledger.group, wal, contents, applied: ledger.appliedIndex, ...start }),
-      group: ledger.group,
-      wal,
-      clock,
-      logger,
-      send: (to, message, payloads) => void options.send(to, toPeerHeader(message, ledger.group), payloads),
-      declineSnapshot: (to, index) =>
-        void options.send(to, { type: 'snapshotStatus', group: ledger.group, index, ok: false }, []),
+        : await readRaftState({ group, wal, contents, applied: ledger.appliedIndex, ...start }),
       filled: (index) => repair.filled(index),
       onAppended: (bytes, durationMs) => memberObserver.appended(bytes, durationMs),
-      onFatal: (error) => member.fail(error),
+      onFatal,
     })
-    const member: GroupMember = new GroupMember(options, {
+    const member: GroupMember = new GroupMember(options, node, {
       replicator,
       repair,
       applied: { state, ledger, trail },
@@ -333,11 +198,118 @@ export class GroupMember implements GroupEndpoint {
     })
     if (created === undefined) {
       const newest = await member.#replica.resume()
-      // A replica that lacks the data of a group can only begin with a snapshot.
-      if (options.root !== undefined && stores.snapshots.list().length === 0) member.#ownSnapshots.batchClosed(newest)
+      if (node.role.needsSnapshot && stores.snapshots.list().length === 0) member.#ownSnapshots.batchClosed(newest)
     } else member.#replica.begin(created.leaf, created.closed)
     return member
   }
+
+  #createInstaller(): SnapshotInstaller {
+    return createInstaller(this.#options, {
+      cluster: this.ledger.registry.cluster,
+      group: this.ledger.group,
+      members: this.#members,
+      applied: () => this.#applied,
+      trailOf: (peer) => this.trailOf(peer),
+      leave: async () => {
+        await this.#replica.stop()
+        await Promise.allSettled([this.#ownSnapshots.idle(), this.#sharing.backfill.idle(), this.#publishing.idle()])
+      },
+      enter: (next) => {
+        this.#applied = next
+      },
+      begin: (index) => this.#beginFromSnapshot(index),
+      onFatal: (error) => this.fail(error),
+    })
+  }
+
+  #createEraser(): Eraser {
+    const { stores, logger } = this.#options
+    return new Eraser({
+      applied: () => this.#applied,
+      olderTrails: () => this.olderTrails,
+      publishedSize: () => this.#replica.status().publishedSize,
+      snapshots: stores.snapshots,
+      wantSnapshot: () => this.#ownSnapshots.request(true),
+      dropLog: async (index) => {
+        if (this.#replicator.isRecovering) return false
+        await this.#ownSnapshots.compact()
+        await this.#replicator.compactTo(index)
+        return stores.wal.purge()
+      },
+      marker: stores.erasureMarker ?? inMemoryErasureMarker(),
+      logger,
+      onFatal: (error) => this.fail(error),
+    })
+  }
+
+  #createRootSync(root: RootLog): RootSync {
+    const { admit, clock, logger } = this.#options
+    const replicator = this.#replicator
+    return new RootSync({
+      ledger: () => this.ledger,
+      root,
+      move: new GroupMove({ replicator, addressOf: (peerId) => root.addressOf(peerId), clock }),
+      isLeader: () => replicator.leadingSince() !== undefined,
+      // The root log can record the answer to an order only once it is published.
+      propose: (proposal) => this.#replica.propose({ ...proposal, receipt: proposal.kind !== entryKinds.registry }),
+      admit,
+      clock,
+      logger,
+    })
+  }
+
+  #createReplica(resumed: Resumed): Replica {
+    const options = this.#options
+    const { stores, members, rulesVersionOf } = options
+    const { role, ledgersOfNode } = this.#node
+    const { ledger, state, trail } = this.#applied
+    const sendCosigning = (to: string, message: CosigningMessage): void => {
+      options.send(to, { ...message, group: ledger.group }, [])
+    }
+    return new Replica(
+      {
+        role,
+        keys: options.keys,
+        ledger,
+        state,
+        trail: role.servedTrail(trail, this.#sharing.holders),
+        olderTrails: stores.olderTrails,
+        ledgersOfNode,
+        signedHead: stores.signedHead,
+        applyMarker: options.applyMarker,
+        replicator: this.#replicator,
+        verifier: options.verifier,
+        admit: this.#rootSync?.admit ?? options.admit,
+        crossCheck: options.crossCheck,
+        broadcast: (message) => {
+          for (const peer of this.#members.cosigners(ledger.signers)) sendCosigning(peer, message)
+        },
+        send: (to, message) => sendCosigning(toHex(to), message),
+        batchIntervalMs: ledger.registry.genesis.limits.batchIntervalMs,
+        idleMarkMs: options.idleMarkMs,
+        pendingProposalsMax: options.pendingProposalsMax,
+        unappliedCostMsMax: options.unappliedCostMsMax,
+        version: options.version,
+        votersSupport: () => Math.min(...this.#members.voters.map((voter) => rulesVersionOf(voter) ?? 1)),
+        members: () => members().map((member) => ({ ...member, trailFrom: this.trailFromOf(member.peerId) })),
+        condition: () => ({
+          membership: this.membership,
+          damagedEntries: stores.wal.holes(ledger.group).length,
+          inDoubt: this.#replicator.isRecovering,
+        }),
+        clock: options.clock,
+        logger: options.logger,
+        observer: options.observer,
+        onMembersChanged: options.onMembersChanged,
+        onClosed: (closed) => this.#ownSnapshots.batchClosed(closed),
+        onPersisted: (logIndex) => this.#ownSnapshots.persisted(logIndex),
+        onFatal: (error) => this.fail(error),
+      },
+      resumed,
+    )
+  }
+
+  // --- the current state ---
 
   /** The replica object that answers clients now. It changes when a snapshot is installed. */
   get replica(): Replica {
@@ -351,21 +323,12 @@ export class GroupMember implements GroupEndpoint {
 
   /** The trail now. Leaves that are missing here are fetched when they are read. */
   get wholeTrail(): TrailStore {
-    return fetchedTrail(() => this.#applied.trail, this.#holders)
+    return fetchedTrail(() => this.#applied.trail, this.#sharing.holders)
   }
 
   /** Files of the trail of another member. */
   trailOf(peerId: string): TrailSource {
-    return this.#exchange.source(peerId)
-  }
-
-  /** Nodes that have leaves of this log. Those of a group may have left it since. */
-  get #holders(): TrailHolders {
-    return {
-      peers: () => (this.#rootSync === undefined ? this.#members.connected() : this.#members.withTrail()),
-      trailFromOf: (peer) => this.#members.trailFromOf(peer),
-      source: (peer, generation) => this.#exchange.source(peer, generation),
-    }
+    return this.#sharing.exchange.source(peerId)
   }
 
   /** Trails of the logs before this one, by generation. */
@@ -376,12 +339,12 @@ export class GroupMember implements GroupEndpoint {
   /** How far the erasures of this log are on this disk. */
   erasures(): ErasuresAnswer {
     const { keys, clock } = this.#options
-    return erasuresAnswer(this.#background.eraser.progress, { ledger: this.ledger, keys, now: clock.now() })
+    return erasuresAnswer(this.#eraser.progress, { ledger: this.ledger, keys, now: clock.now() })
   }
 
   /** As {@link Eraser.forget}. */
   forget(leaf: number): Promise<boolean> {
-    return this.#background.eraser.forget(leaf)
+    return this.#eraser.forget(leaf)
   }
 
   get ownSnapshots(): OwnSnapshots {
@@ -404,8 +367,8 @@ export class GroupMember implements GroupEndpoint {
   }
 
   /** Copies the state as of the last batch record that is durable. */
-  copyStateTo(place: StateLocation): Promise<void> {
-    return this.#applied.state.copyTo(place)
+  copyStateTo(location: StateLocation): Promise<void> {
+    return this.#applied.state.copyTo(location)
   }
 
   /**
@@ -442,13 +405,7 @@ export class GroupMember implements GroupEndpoint {
   }
 
   problems(): readonly Problem[] {
-    const { publishing, lag } = this.#background
-    return [...this.#replica.problems(), ...publishing.problems(), ...lag.problems()]
-  }
-
-  /** Lets this replica withhold what the other logs of its node have erased in ended logs. */
-  joinNode(members: () => readonly GroupMember[]): void {
-    this.#background.neighbours = members
+    return [...this.#replica.problems(), ...this.#publishing.problems(), ...this.#lag.problems()]
   }
 
   /** Addresses that the log names. */
@@ -471,7 +428,7 @@ export class GroupMember implements GroupEndpoint {
     this.#phase = 'running'
     void this.#replica.run()
     this.#recovery.start()
-    this.#electSoon()
+    this.#electEarly()
   }
 
   /** Advances all timers by one tick. */
@@ -481,14 +438,14 @@ export class GroupMember implements GroupEndpoint {
     this.#recovery.tick()
     this.#repair.tick()
     this.#installer.tick()
-    this.#exchange.tick()
+    this.#sharing.exchange.tick()
     if (this.#phase !== 'running' || this.#installer.isReplacing) return
     this.#rootSync?.tick()
-    this.#options.snapshotPauses?.watch(this.#applied.ledger.role)
-    this.#background.filling.tick()
-    this.#background.publishing.tick()
-    this.#background.lag.tick()
-    this.#background.eraser.tick()
+    this.#node.snapshotPauses?.watch(this.#applied.ledger.role)
+    this.#sharing.backfill.tick()
+    this.#publishing.tick()
+    this.#lag.tick()
+    this.#eraser.tick()
   }
 
   /** Ends everything at once. */
@@ -510,50 +467,22 @@ export class GroupMember implements GroupEndpoint {
     this.#phase = 'stopped'
     this.#endWork()
     await this.#replica.stop()
-    const { filling, publishing, eraser } = this.#background
-    await Promise.allSettled([this.#ownSnapshots.ended(), filling.idle(), publishing.idle(), eraser.idle()])
+    const { backfill } = this.#sharing
+    await Promise.allSettled([
+      this.#ownSnapshots.ended(),
+      backfill.idle(),
+      this.#publishing.idle(),
+      this.#eraser.idle(),
+    ])
     await this.#installer.ended()
     await this.#applied.trail.close()
     await this.#applied.state.close()
   }
 
   #endWork(): void {
-    const { filling, eraser } = this.#background
-    const parts = [this.#recovery, this.#replicator, this.#repair, this.#installer, this.#exchange, this.#ownSnapshots]
-    for (const part of [...parts, filling, eraser]) part.stop()
-  }
-
-  #createReplica(resumed: Resumed): Replica {
-    const { stores, members, root } = this.#options
-    const { ledger, trail } = this.#applied
-    return new Replica(
-      {
-        ...this.#options,
-        ...this.#applied,
-        // A group can have lost all members that had its first leaves.
-        trail: root === undefined ? trail : fetchedTrail(() => trail, this.#holders),
-        admit: this.#rootSync?.admit ?? this.#options.admit,
-        replicator: this.#replicator,
-        signedHead: stores.signedHead,
-        olderTrails: stores.olderTrails,
-        ledgersOfNode: () => this.#background.neighbours?.().map((member) => member.ledger) ?? [],
-        broadcast: (message) => {
-          for (const peer of this.#members.cosigners(ledger.signers)) this.#sendCosigning(peer, message)
-        },
-        send: (to, message) => this.#sendCosigning(toHex(to), message),
-        batchIntervalMs: ledger.registry.genesis.limits.batchIntervalMs,
-        members: () => members().map((member) => ({ ...member, trailFrom: this.trailFromOf(member.peerId) })),
-        condition: () => ({
-          membership: this.membership,
-          damagedEntries: stores.wal.holes(ledger.group).length,
-          inDoubt: this.#replicator.isRecovering,
-        }),
-        onClosed: (closed) => this.#ownSnapshots.batchClosed(closed),
-        onPersisted: (logIndex) => this.#ownSnapshots.persisted(logIndex),
-        onFatal: (error) => this.fail(error),
-      },
-      resumed,
-    )
+    const { exchange, backfill } = this.#sharing
+    const parts = [this.#recovery, this.#replicator, this.#repair, this.#installer, exchange, this.#ownSnapshots]
+    for (const part of [...parts, backfill, this.#eraser]) part.stop()
   }
 
   /** State and log are those of the snapshot as of entry `index`. Continues from there. */
@@ -568,13 +497,9 @@ export class GroupMember implements GroupEndpoint {
     memberObserver.snapshotInstalled()
     memberObserver.trailFrom(trail.trailFrom)
     onMembersChanged()
-    this.#sayStatusToAll()
+    this.#sharing.announceToAll()
     if (this.#isStopped) await this.#replica.stop()
     else if (this.#phase === 'running') void this.#replica.run()
-  }
-
-  #sendCosigning(to: string, message: CosigningMessage): void {
-    this.#options.send(to, { ...message, group: this.ledger.group }, [])
   }
 
   // --- frames ---
@@ -613,26 +538,18 @@ export class GroupMember implements GroupEndpoint {
         this.#replicator.snapshotStatus(from, header.ok)
         return
       case 'payloadRequest':
-        void this.#answerPayloads(from, header.entries)
-        return
       case 'payloads':
-        this.#recovery.missing(from, header)
-        if (header.entries.length === 0) return
-        this.#repair
-          .received(from, header.entries, splitPayloads(header.entries, bodies))
-          .catch((error: unknown) => this.#options.logger.warn({ err: error, from }, 'a peer sent a wrong payload'))
-        return
       case 'doubtQuestion':
       case 'doubtAnswer':
         this.#recovery.receive(from, header, bodies)
         return
       case 'replicaStatus':
-        this.#members.saysTrailFrom(from, header.trailFrom)
-        this.#electSoon()
+        this.#members.recordTrailFrom(from, header.trailFrom)
+        this.#electEarly()
         return
       case 'trailRequest':
       case 'trailPiece':
-        this.#exchange.receive(from, header, bodies)
+        this.#sharing.exchange.receive(from, header, bodies)
     }
   }
 
@@ -640,69 +557,19 @@ export class GroupMember implements GroupEndpoint {
     if (this.#isStopped) return
     if (!connected) {
       this.#replicator.unreachable(peerId)
-      this.#leaderLeft(peerId)
+      this.#election.peerDisconnected(peerId)
       return
     }
-    this.#sayStatus(peerId)
+    this.#sharing.announce(peerId)
     this.#replica.peerConnected()
   }
 
-  /**
-   * A process that ends closes its connections, so an election can begin before the leader's silence is noticed. If the
-   * leader still runs, the others hear it and refuse their votes, and this replica soon hears it again.
-   */
-  #leaderLeft(peerId: string): void {
-    const { leaseMs = 0 } = this.#options.raft
-    // A leader that reads by lease relies on the others to wait for the end of the lease.
-    if (leaseMs > 0 || this.#replicator.status().leaderId !== peerId) return
-    this.#replicator.forgetLeader()
-    this.#campaignIn(this.#options.raft.random() * campaignMsMax)
+  #electEarly(): void {
+    if (this.#node.role.electsEarly) this.#election.ensureLeader()
   }
 
-  /**
-   * Writers wait for the halves of a group that was split. So a group that begins does not wait for an election timeout: it
-   * elects its leader as soon as another member is there. The group's id says who asks first, so that no two ask at once.
-   */
-  #electSoon(): void {
-    const { leaderId, configuration } = this.#replicator.status()
-    if (this.#options.root === undefined || leaderId !== undefined) return
-    const voters = configuration.voters.toSorted()
-    const place = voters.indexOf(this.#members.selfId) - (this.ledger.group[0]! % voters.length)
-    this.#campaignIn(((place + voters.length) % voters.length) * campaignMsMax)
-  }
-
-  #campaignIn(ms: number): void {
-    this.#options.clock.after(ms, () => {
-      if (this.#isStopped) return
-      const { leaderId, role } = this.#replicator.status()
-      // A candidate has asked already, and another question would end the term in which it may win.
-      if (leaderId === undefined && role !== 'candidate') this.#replicator.campaign()
-    })
-  }
-
-  /** A member says that, as of entry `index`, this replica has no part in the group. */
+  /** A peer reports that this replica is not a member as of entry `index`. */
   notMember(index: number): void {
     this.#members.notMember(index)
-  }
-
-  async #answerPayloads(to: string, entries: readonly EntryName[]): Promise<void> {
-    try {
-      const answer = await payloadAnswer(this.#replicator, this.ledger.group, entries)
-      if (answer !== undefined) this.#options.send(to, answer.header, answer.bodies)
-    } catch (error) {
-      if (errorCode(error) !== 'ERR_STORAGE_CLOSED') this.fail(error)
-    }
-  }
-
-  #sayStatus(to: string): void {
-    this.#options.send(
-      to,
-      { type: 'replicaStatus', group: this.ledger.group, trailFrom: this.#applied.trail.trailFrom },
-      [],
-    )
-  }
-
-  #sayStatusToAll(): void {
-    for (const peer of this.#members.connected()) this.#sayStatus(peer)
   }
 }

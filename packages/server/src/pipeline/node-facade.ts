@@ -7,7 +7,7 @@ import { readinessOf } from '../problem.ts'
 import { type GroupMember } from './group-member.ts'
 
 /** @param hasWitnesses - whether this node collects signatures of outside witnesses for the log; default: it does not. */
-export function nodeOf(
+export function memberApi(
   member: Pick<GroupMember, 'replica' | 'erasures' | 'problems'>,
   hasWitnesses: () => boolean = () => false,
 ): NodeApi {

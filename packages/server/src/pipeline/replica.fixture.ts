@@ -23,6 +23,7 @@ import { crossCheckTree } from './publish/cross-check.ts'
 import { MemoryReplicator, type MemoryLog } from './consensus/memory-replicator.fixture.ts'
 import { MemorySignedHead } from './publish/memory-signed-head.fixture.ts'
 import { type CosigningMessage } from './publish/publisher.ts'
+import { rootRole } from './member-role.ts'
 import { Replica, type ReplicaOptions } from './replica.ts'
 import { resumedFrom } from './publish/publication.ts'
 
@@ -109,6 +110,7 @@ export async function startReplica<R extends Replicator & { stop(): void }>(opti
   const faults: unknown[] = []
   const replica = new Replica(
     {
+      role: rootRole,
       ledger,
       keys,
       replicator,

@@ -26,34 +26,13 @@ import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { type StateStore } from '@cipherlog/storage'
 import {
-  type CellQuery,
-  type ClientSessions,
-  type CommandPlace,
-  type EnvelopesRequest,
-  type FoundValues,
-  type HistoryRequest,
-  type KeyHistory,
-  type KeyQuery,
-  type CellsRequest,
-  type ListedCells,
-  type ListedEnvelopes,
-  type ListedValues,
-  type ListRequest,
   type NodeApi,
   type NodeStatus,
   type Proposal,
   type ProposalAnswer,
-  type ProvenCell,
-  type PublishedCheckpoint,
   type PublishedGroups,
   type Readiness,
-  type SignedReader,
   type StatusQuery,
-  type StoredLeaf,
-  type StoredValue,
-  type TrailFile,
-  type ValueQuery,
-  type ValuesRequest,
   type WatchedLeaf,
   type WatchQuery,
 } from '../node-api.ts'
@@ -62,7 +41,7 @@ import { type Replicator } from '../replicator.ts'
 import { type admit } from './propose/admission.ts'
 import { inMemoryApplyMarker, type ApplyMarker } from './apply/apply-guard.ts'
 import { ApplyLoop, type AppliedEntry } from './apply/apply-loop.ts'
-import { Marks, type MarksOfNode } from './propose/marks.ts'
+import { Marks } from './propose/marks.ts'
 import { Persistence } from './apply/persistence.ts'
 import { Proposer } from './propose/proposer.ts'
 import { Publication, type Resumed } from './publish/publication.ts'
@@ -71,7 +50,7 @@ import { type SignatureLines } from './publish/cosignatures.ts'
 import { type TrailsByGeneration } from './read/ended-logs.ts'
 import { Reads, type ReadsOptions } from './read/reads.ts'
 import { WitnessedReads } from './read/witnessed-reads.ts'
-import { type RootLog } from './root/root-log.ts'
+import { type MemberRole } from './member-role.ts'
 import { problemsOf, statusOf, type ReplicaMoment, type ReplicaView } from './replica-status.ts'
 
 /** Interval at which cosignatures are sent again, in case they were lost. */
@@ -96,6 +75,7 @@ export interface ReplicaObserver {
 }
 
 export interface ReplicaOptions extends ReplicaView {
+  readonly role: MemberRole
   readonly keys: NodeKeys
   readonly replicator: Replicator
   readonly verifier: ProofVerifier
@@ -114,8 +94,6 @@ export interface ReplicaOptions extends ReplicaView {
   readonly onFatal: (error: unknown) => void
   readonly batchIntervalMs: number
   readonly idleMarkMs: number
-  /** Of the groups that take turns with batches for which nobody waits. */
-  readonly marksOfNode?: MarksOfNode | undefined
   readonly pendingProposalsMax: number
   readonly unappliedCostMsMax: number
   /** The trails of the logs before this one. */
@@ -126,8 +104,6 @@ export interface ReplicaOptions extends ReplicaView {
    * The newest rules that every voter claims to support. Default: the rules in force, so that they cannot be raised.
    */
   readonly votersSupport?: () => number
-  /** The root log. Undefined if this log is the root log itself. */
-  readonly root?: RootLog | undefined
   /** The notes of entries at which this replica has stopped. Default: in memory only. */
   readonly applyMarker?: ApplyMarker
   /** The checks of the leader before it appends. Replicas repeat them, in case the leader is faulty. */
@@ -161,14 +137,14 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     this.#options = options
     this.#clock = options.clock ?? systemClock
     this.#leaves = new Signal(this.#clock)
-    const { ledger, replicator, keys, trail, state, logger, observer } = options
+    const { role, ledger, replicator, keys, trail, state, logger, observer } = options
     this.#cosignerSets = ledger.signers.sets.length
     const onFatal = (error: unknown): void => this.#fail(error)
     this.#publication = new Publication(
       {
         ledger,
         trail,
-        root: options.root,
+        root: role.root,
         clock: this.#clock,
         onPublished: (size, durationMs) => {
           observer.published(size)
@@ -184,7 +160,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       setsFor: (size) => ledger.signers.setsFor(size),
       transitionNote: (size) => this.#publication.transitionNote(size),
       signedHead: options.signedHead,
-      isRenewed: options.root === undefined,
+      isRenewed: role.renewsCheckpoints,
       clock: this.#clock,
       logger,
       broadcast: options.broadcast,
@@ -210,13 +186,20 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       clock: this.#clock,
       batchIntervalMs: options.batchIntervalMs,
       idleMarkMs: options.idleMarkMs,
-      ofNode: options.marksOfNode,
+      ofNode: role.marks,
       openLeaves: () => ledger.openLeaves,
     })
     this.#proposer = new Proposer({
-      ...options,
+      ledger,
+      replicator,
+      verifier: options.verifier,
       clock: this.#clock,
       answerKey: keys.answer,
+      pendingProposalsMax: options.pendingProposalsMax,
+      unappliedCostMsMax: options.unappliedCostMsMax,
+      votersSupport: options.votersSupport,
+      admit: options.admit,
+      observer,
       applying: () => this.#apply,
       wantMark: () => this.#marks.want(),
       onFatal,
@@ -250,21 +233,20 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       stopped: () => this.#phase !== 'open',
       lastClosed: () => this.#closedBatch?.batch,
       policyChain: () => this.#publication.policyChain(),
-      root: options.root,
       olderTrails: options.olderTrails ?? new Map(),
       ledgersOfNode: options.ledgersOfNode,
       caughtUp: async () => this.#apply.reached(await replicator.readBarrier()),
       wantMark: () => this.#marks.want(),
     }
-    this.#reads = new Reads({ ...reading, publisher: this.#publisher, note: () => trail.checkpoint() })
-    this.witnessedReads = new WitnessedReads({
-      ...reading,
+    this.#reads = new Reads(reading, { root: role.root, publisher: this.#publisher, note: () => trail.checkpoint() })
+    this.witnessedReads = new WitnessedReads(reading, {
+      root: role.root,
       guarded: (read) => this.#guarded(read),
       nodes: () => this.#nodes(),
     })
     // The outcome of a deposed leader's proposals is unknown here. Its successor answers a retry.
-    replicator.onLeadershipChange(({ role }) => {
-      if (role !== 'leader') this.#proposer.pending.failAll(new ProposalOutcomeUnknownError())
+    replicator.onLeadershipChange((leadership) => {
+      if (leadership.role !== 'leader') this.#proposer.pending.failAll(new ProposalOutcomeUnknownError())
     })
   }
 
@@ -435,10 +417,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   // --- what readers ask ---
 
   get followed(): number | undefined {
-    const { root, ledger } = this.#options
-    const { head, nameKeys } = ledger.registry
-    // A reader who does not know the newest name key would miss what it hides.
-    return root === undefined ? nameKeys.at(-1)?.eventNumber : head.number
+    return this.#options.role.syncedEvent(this.#options.ledger.registry)
   }
 
   status(query?: StatusQuery): NodeStatus {
@@ -484,13 +463,20 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     }
   }
 
-  keyEvents(from: number, max: number): Promise<readonly Uint8Array[]> {
-    return this.#guarded(() => this.#reads.keyEvents(from, max))
-  }
-
-  checkpoint(): Promise<PublishedCheckpoint> {
-    return this.#guarded(() => this.#reads.checkpoint())
-  }
+  readonly keyEvents: NodeApi['keyEvents'] = (from, max) => this.#guarded(() => this.#reads.keyEvents(from, max))
+  readonly checkpoint: NodeApi['checkpoint'] = () => this.#guarded(() => this.#reads.checkpoint())
+  readonly leaf: NodeApi['leaf'] = (index, generation, reader) =>
+    this.#guarded(() => this.#reads.leaf(index, generation, reader))
+  readonly value: NodeApi['value'] = (query) => this.#guarded(() => this.#reads.value(query))
+  readonly values: NodeApi['values'] = (query) => this.#guarded(() => this.#reads.many.values(query))
+  readonly list: NodeApi['list'] = (query) => this.#guarded(() => this.#reads.many.list(query))
+  readonly history: NodeApi['history'] = (query) => this.#guarded(() => this.#reads.older.history(query))
+  readonly cell: NodeApi['cell'] = (query) => this.#guarded(() => this.#reads.cell(query))
+  readonly cells: NodeApi['cells'] = (query) => this.#guarded(() => this.#reads.many.cells(query))
+  readonly envelopes: NodeApi['envelopes'] = (query) => this.#guarded(() => this.#reads.envelopes(query))
+  readonly envelope: NodeApi['envelope'] = (id, reader) => this.#guarded(() => this.#reads.envelope(id, reader))
+  readonly findCommand: NodeApi['findCommand'] = (query) => this.#guarded(() => this.#reads.findCommand(query))
+  readonly trailFile: NodeApi['trailFile'] = (path) => this.#guarded(() => this.#reads.trailFile(path))
 
   async groups(): Promise<PublishedGroups> {
     const { entries, ...published } = await this.#guarded(() => this.#reads.groups())
@@ -506,43 +492,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     return this.#guarded(() => this.#reads.receipt(leaf, waitMs, signal, generation))
   }
 
-  leaf(index: number, generation?: number, reader?: SignedReader): Promise<StoredLeaf> {
-    return this.#guarded(() => this.#reads.leaf(index, generation, reader))
-  }
-
-  value(query: ValueQuery): Promise<{ readonly value: StoredValue | undefined; readonly appliedLeafCount: number }> {
-    return this.#guarded(() => this.#reads.value(query))
-  }
-
-  values(query: ValuesRequest): Promise<FoundValues> {
-    return this.#guarded(() => this.#reads.many.values(query))
-  }
-
-  list(query: ListRequest): Promise<ListedValues> {
-    return this.#guarded(() => this.#reads.many.list(query))
-  }
-
-  history(query: HistoryRequest): Promise<KeyHistory> {
-    return this.#guarded(() => this.#reads.older.history(query))
-  }
-
-  cell(query: CellQuery): Promise<ProvenCell | undefined> {
-    return this.#guarded(() => this.#reads.cell(query))
-  }
-
-  cells(query: CellsRequest): Promise<ListedCells> {
-    return this.#guarded(() => this.#reads.many.cells(query))
-  }
-
-  envelopes(query: EnvelopesRequest): Promise<ListedEnvelopes> {
-    return this.#guarded(() => this.#reads.envelopes(query))
-  }
-
-  envelope(id: Uint8Array, reader?: SignedReader): Promise<{ readonly fixed: Uint8Array; readonly wraps: Uint8Array }> {
-    return this.#guarded(() => this.#reads.envelope(id, reader))
-  }
-
-  session(client: Uint8Array, number?: number, ended?: Uint8Array): Promise<ClientSessions> {
+  session(client: Uint8Array, number?: number, ended?: Uint8Array): ReturnType<NodeApi['session']> {
     const { ledger } = this.#options
     return this.#guarded(() => {
       const origin = ended && this.#reads.endedOrigin(ended)
@@ -552,10 +502,6 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
         lastAnswer: last && this.#proposer.answer(last, true, origin).applied,
       }
     })
-  }
-
-  findCommand(query: KeyQuery): Promise<CommandPlace | undefined> {
-    return this.#guarded(() => this.#reads.findCommand(query))
   }
 
   async *watch(query: WatchQuery, signal: AbortSignal): AsyncGenerator<WatchedLeaf> {
@@ -569,10 +515,6 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     } finally {
       await leaves.return(undefined)
     }
-  }
-
-  trailFile(path: string): Promise<TrailFile | undefined> {
-    return this.#guarded(() => this.#reads.trailFile(path))
   }
 
   bodiesArePublic(): boolean {

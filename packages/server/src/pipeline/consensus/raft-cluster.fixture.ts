@@ -111,7 +111,7 @@ export class RaftCluster {
       send: (to, message, payloads) => this.#deliver(name, to, message, payloads),
       onFatal: (error) => faults.push(error),
     })
-    const recovery = this.#rejoiningOf({ name, id, replicator, wal, faults }, log, applied)
+    const recovery = this.#recoveryOf({ name, id, replicator, wal, faults }, log, applied)
     const node = { name, id, disk, replicator, wal, faults, recovery }
     this.nodes.set(name, node)
     recovery.start()
@@ -134,7 +134,7 @@ export class RaftCluster {
     return confStateOf(this.#names.map((name) => toHex(idOf(name))))
   }
 
-  #rejoiningOf(
+  #recoveryOf(
     { name, id, replicator, wal, faults }: Omit<RaftNode, 'disk' | 'recovery'>,
     contents: WalGroupContents,
     appliedIndex: number,

@@ -115,7 +115,8 @@ export class RaftReplicator implements Replicator {
 
   constructor(options: RaftReplicatorOptions) {
     this.#options = options
-    const { config, state, clock, recovering = false, payloadCacheBytesMax = payloadCacheBytesMaxDefault } = options
+    const { config, state, group, wal, send, filled, clock, logger } = options
+    const { recovering = false, payloadCacheBytesMax = payloadCacheBytesMaxDefault } = options
     this.#raft = new Raft(config, state.persisted)
     this.#recovering = recovering
     this.#payloads = new PayloadCache(payloadCacheBytesMax)
@@ -131,14 +132,26 @@ export class RaftReplicator implements Replicator {
       clock,
     )
     this.#committed = new CommittedEntries(state.persisted.applied ?? 0, {
-      ...options,
+      group,
+      wal,
+      clock,
+      filled,
       payloads: this.#payloads,
       refOf: (index) => this.#raft.log.ref(index),
       compactedIndex: () => this.#compactedIndex,
       isInstalling: () => this.isInstalling,
     })
     this.#configurations = new Configurations(state.addresses)
-    this.#outbox = new Outbox({ ...options, payloads: this.#payloads, unreachable: (peer) => this.unreachable(peer) })
+    this.#outbox = new Outbox({
+      group,
+      wal,
+      send,
+      filled,
+      clock,
+      logger,
+      payloads: this.#payloads,
+      unreachable: (peer) => this.unreachable(peer),
+    })
   }
 
   /** Joins the group with a log that is certain again. */

@@ -16,20 +16,23 @@ import { type GroupMember } from '../group-member.ts'
 import { type GroupAnswer } from './group-questions.ts'
 import { groupEnded } from '../read/log-end.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
-import { nodeOf } from '../node-facade.ts'
+import { memberApi } from '../node-facade.ts'
 
 /**
- * @param members - of this node.
- * @param group - 32 hex digits.
- * @returns undefined if no group here goes on from it.
+ * Finds a member that has the trail of an ended group, and the generation of that trail.
+ * @param members - the members of this node.
+ * @param group - its id in hex.
  */
-export function nodeOfEnded(members: readonly GroupMember[], group: string): NodeApi | undefined {
+export function findSuccessor(
+  members: readonly GroupMember[],
+  group: string,
+): { readonly successor: GroupMember; readonly generation: number } | undefined {
   for (const member of members) {
     for (const generation of member.olderTrails.keys()) {
       const note = member.olderTrails.get(generation)?.checkpoint()
       // The origin is the first line. Clients ask often while a group begins, so no signature is read.
       if (note?.slice(0, note.indexOf('\n')).includes(`/${group}/`) !== true) continue
-      return endedNode(member, generation)
+      return { successor: member, generation }
     }
   }
   return undefined
@@ -46,11 +49,15 @@ async function lastCheckpoint({ olderTrails, replica }: GroupMember, generation:
   return { checkpoint: note, policyChain: replica.policyChain(), lastLeaf, proof }
 }
 
-function endedNode(member: GroupMember, generation: number): NodeApi {
-  const node = nodeOf(member)
+/** The API of an ended group that has no replica here. @param member - its successor. */
+export function endedGroupApi(member: GroupMember, generation: number): NodeApi {
+  const node = memberApi(member)
   const ended = (): Promise<never> => Promise.reject(groupEnded())
   return {
     ...node,
+    get followed() {
+      return node.followed
+    },
     checkpoint: () => lastCheckpoint(member, generation),
     receipt: (leaf, waitMs, signal, asked = generation) => node.receipt(leaf, waitMs, signal, asked),
     leaf: (index, asked = generation, reader) => node.leaf(index, asked, reader),

@@ -13,14 +13,14 @@ import { confStateOf } from '@cipherlog/raft'
 import { openMemoryTrail } from '@cipherlog/storage'
 import { type OfferedSnapshot, type SnapshotReceiver } from '../../replicator.ts'
 import { type AppliedState } from '../applied-state.ts'
-import { toPeerHeader, toRaftMessage } from '../consensus/peer-messages.ts'
-import { RaftReplicator } from '../consensus/raft-replicator.ts'
+import { toRaftMessage } from '../consensus/peer-messages.ts'
+import { type RaftReplicator } from '../consensus/raft-replicator.ts'
 import { readRaftState } from '../consensus/raft-state.ts'
-import { type GroupMemberOptions } from '../group-member.ts'
+import { createInstaller, createReplicator, type GroupMemberOptions } from '../member-options.ts'
 import { type GroupToJoin } from './group-stores.ts'
 import { type GroupEndpoint, type GroupHeader } from './group-router.ts'
 import { Members } from '../membership/members.ts'
-import { SnapshotInstaller } from '../snapshots/snapshot-installer.ts'
+import { type SnapshotInstaller } from '../snapshots/snapshot-installer.ts'
 
 /** What it hears of Raft. It answers none that asks for its vote or its leadership. */
 const heard: ReadonlySet<string> = new Set(['append', 'heartbeat', 'snapshot'])
@@ -62,45 +62,24 @@ export class JoiningMember implements GroupEndpoint {
     options: GroupMemberOptions,
     { group, members: { members }, addresses, root }: GroupToJoin,
   ): Promise<JoiningMember> {
-    const { stores, keys, raft, clock, logger, send, connected, memberObserver, onFatal } = options
+    const { stores, keys, logger, send, connected, onFatal } = options
     const { wal, contents } = stores
     const isInDoubt = contents.doubt !== undefined || stores.readOnly === true
     const selfId = toHex(keys.peerId)
     const confState = confStateOf(members.map(({ peerId }) => toHex(peerId)))
-    const replicator = new RaftReplicator({
-      config: {
-        ...raft,
-        id: selfId,
-        maxClockErrorMs: root.registry.genesis.limits.maxClockErrorMs,
-        initialTimeMs: root.registry.startedAt,
-      },
-      state: await readRaftState({
-        ...{ group, wal, applied: 0, confState, confIndex: 0 },
-        contents: isInDoubt ? emptyLog : contents,
-      }),
-      group,
-      wal,
-      clock,
-      logger,
-      send: (to, message, payloads) => void send(to, toPeerHeader(message, group), payloads),
-      declineSnapshot: (to, index) => void send(to, { type: 'snapshotStatus', group, index, ok: false }, []),
-      onFatal,
-    })
+    const log = isInDoubt ? emptyLog : contents
+    const state = await readRaftState({ group, wal, contents: log, applied: 0, confState, confIndex: 0 })
+    const replicator = createReplicator(options, root.registry, { group, state, onFatal })
     // Files of an earlier trail stay as they are: the new one takes from them what fits.
     let applied: AppliedState = { state: stores.state, trail: await openMemoryTrail(0), ledger: root }
     let onJoined = (): void => {}
     const joined = new Promise<void>((resolve) => (onJoined = resolve))
     const known = new Members({ selfId, replicator, addresses, connected, logger })
-    const installer = new SnapshotInstaller({
-      ...options,
-      group,
+    const installer = createInstaller(options, {
       cluster: root.registry.cluster,
+      group,
       members: known,
       applied: () => applied,
-      send: (to, request) => send(to, request, []),
-      bytesPerSecond: options.snapshotBytesPerSecond,
-      onProblem: (problem) => memberObserver.snapshotProblem(problem),
-      onChunk: (bytes) => memberObserver.snapshotChunk(bytes),
       // The members of a group never change by a transition, so no note of one is needed.
       trailOf: () => ({ file: () => Promise.resolve(undefined) }),
       leave: () => Promise.resolve(),
@@ -108,6 +87,7 @@ export class JoiningMember implements GroupEndpoint {
         applied = next
       },
       begin: () => Promise.resolve(onJoined()),
+      onFatal,
     })
     /**
      * The members that the directory names now confirm a snapshot. Those of its own time may all have left: a group without
@@ -125,7 +105,16 @@ export class JoiningMember implements GroupEndpoint {
     }
     replicator.onSnapshotOffer(receiver)
     return new JoiningMember({
-      ...{ selfId, receiver, group, members: known, isInDoubt, replicator, installer, joined, send, onFatal },
+      selfId,
+      receiver,
+      group,
+      members: known,
+      isInDoubt,
+      replicator,
+      installer,
+      joined,
+      send,
+      onFatal,
       applied: () => applied,
     })
   }

@@ -36,9 +36,11 @@ export class KeptTrail implements GroupEndpoint {
 
   constructor(options: KeptTrailOptions) {
     this.#options = options
-    const { answers } = options
+    const { group, answers, send, logger, onFatal } = options
     this.#exchange = new TrailExchange({
-      ...options,
+      group,
+      send,
+      logger,
       trail: (older) => (older === undefined ? this.#store : undefined),
       // The state that says what was erased may be on other nodes only.
       erased: (_leaf, bundle, body) => zeroedInLeaf(bundle, body),
@@ -50,12 +52,13 @@ export class KeptTrail implements GroupEndpoint {
     }
     this.trail = fetchedTrail(() => this.#store!, holders)
     this.#backfill = new Backfill({
-      ...options,
       ...holders,
       trail: () => this.#store!,
       olderTrails: undefined,
       olderTrees: () => [],
+      logger,
       onFilled: () => {},
+      onFatal,
     })
   }
 

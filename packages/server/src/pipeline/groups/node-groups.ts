@@ -29,15 +29,17 @@ export interface NodeGroupsOptions
 export class NodeGroups {
   readonly #options: NodeGroupsOptions
   readonly #running: RunningGroups
-  readonly #recording: CheckpointRecorder
+  readonly #recorder: CheckpointRecorder
   readonly #logLength: LogLength
   readonly #sweeps = new Map<GroupMember, RetentionSweeps>()
 
   constructor(options: NodeGroupsOptions) {
     this.#options = options
-    this.#running = new RunningGroups(options)
-    this.#recording = new CheckpointRecorder({ ...options, find: (group) => this.find(group) })
-    this.#logLength = new LogLength({ ...options, members: () => this.members })
+    const { selfId, root, stores, router, wal, bytesMax, send, connected, clock, logger, onFatal } = options
+    const find = (group: string) => this.find(group)
+    this.#running = new RunningGroups({ selfId, root, stores, router, connected, send, wal, clock, logger, onFatal })
+    this.#recorder = new CheckpointRecorder({ selfId, root, find, send, connected, clock, logger })
+    this.#logLength = new LogLength({ wal, bytesMax, members: () => this.members, clock, onFatal })
   }
 
   get root(): GroupMember {
@@ -59,10 +61,15 @@ export class NodeGroups {
     return this.#running.trailOf(group)
   }
 
+  /** Has the root log record the newest checkpoint of a group within seconds. @param group - its id in hex. */
+  recordSoon(group: string): void {
+    this.#recorder.request(group)
+  }
+
   /** A frame of an authenticated peer. @throws CipherlogError if the peer is at fault: its connection ends. */
   receive(from: string, header: GroupHeader | NodeFrame, bodies: Uint8Array): void {
     const { type } = header
-    if (type === 'checkpointQuestion' || type === 'checkpointAnswer') this.#recording.receive(from, header)
+    if (type === 'checkpointQuestion' || type === 'checkpointAnswer') this.#recorder.receive(from, header)
     else if (type === 'groupQuestion' || type === 'groupAnswer') this.#running.receive(from, header)
     else if (type === 'erasedBodies' || type === 'bodiesGone') this.#running.receiveErasure(from, header)
     else this.#options.router.receive(from, header, bodies)
@@ -109,7 +116,7 @@ export class NodeGroups {
   /** Advances all timers. */
   tick(): void {
     this.#running.tick()
-    this.#recording.tick()
+    this.#recorder.tick()
     this.#logLength.tick()
     this.#sweep()
   }
@@ -134,23 +141,23 @@ export class NodeGroups {
     return this.#running.openAll()
   }
 
-  /** A place near the middle of a group's keys. Undefined if it has no replica here, or its keys cannot be divided. */
+  /** A routing key near the middle of a group's keys. Undefined if it has no replica here, or its keys cannot be divided. */
   async middleOf(group: Uint8Array): Promise<Uint8Array | undefined> {
     return (await this.find(toHex(group))?.ledger.splitPoint())?.at
   }
 
   /**
    * Orders a group to split. Resolves once the root log has the order.
-   * @param at - first place of the upper half; default: near the middle of its keys.
+   * @param at - first routing key of the upper half; default: near the middle of its keys.
    * @returns the number of the order.
    * @throws NotLeaderError; RefusedError `ERR_GROUP_ORDER`, `ERR_OTHER_GROUP`.
    */
   async split(group: Uint8Array, at?: Uint8Array): Promise<number> {
-    const place = at ?? (await this.middleOf(group))
-    if (place === undefined) {
+    const splitPoint = at ?? (await this.middleOf(group))
+    if (splitPoint === undefined) {
       throw new RefusedError('ERR_GROUP_ORDER', 'This replica knows no place at which to split the group; name one.')
     }
-    return this.#order(group, { type: 'split', at: place })
+    return this.#order(group, { type: 'split', at: splitPoint })
   }
 
   /**
@@ -191,6 +198,6 @@ export class NodeGroups {
     await this.#logLength.idle()
     // An erasure may wait its turn behind a fetch from a peer, which ends with the member. Closing a trail waits for both.
     for (const sweep of this.#sweeps.values()) void sweep.stop()
-    await this.#running.stop(() => this.#recording.idle())
+    await this.#running.stop(() => this.#recorder.idle())
   }
 }

@@ -54,10 +54,14 @@ export class NodeTrails {
 
   constructor(options: NodeTrailsOptions) {
     this.#options = options
-    const { running } = options
+    const { selfId, running, entries, nodes, send, onFatal } = options
     this.leftEntries = new LeftEntries(options.wal)
     this.earlier = new EarlierLogs({
-      ...options,
+      selfId,
+      entries,
+      nodes,
+      send,
+      onFatal,
       purgeLeft: async () => options.canPurge() && this.leftEntries.purge(),
       trailOf: (generation) => this.#ofGeneration(generation),
       needsTrail: (generation) => running().some(({ ledger }) => this.#lineageOf(ledger.group).has(generation)),
@@ -105,8 +109,8 @@ export class NodeTrails {
   #keptOf(group: Uint8Array): KeptTrail {
     const found = this.#kept.get(toHex(group))
     if (found !== undefined) return found.trail
-    const { questions, router } = this.#options
-    const trail = new KeptTrail({ ...this.#options, group, answers: () => questions.answers(group) })
+    const { files, questions, router, send, logger, onFatal } = this.#options
+    const trail = new KeptTrail({ group, files, answers: () => questions.answers(group), send, logger, onFatal })
     this.#kept.set(toHex(group), { trail, leave: router.add(group, trail) })
     return trail
   }

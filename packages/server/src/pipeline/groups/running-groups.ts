@@ -66,21 +66,26 @@ export class RunningGroups {
 
   constructor(options: RunningGroupsOptions) {
     this.#options = options
-    this.#questions = new GroupQuestions(options)
-    this.#cleanup = new RangeCleanup({
-      ...options,
-      markers: options.stores.cleanupMarkers,
+    const { selfId, stores, router, connected, send, wal, clock, logger, onFatal } = options
+    this.#questions = new GroupQuestions({ connected, send, clock })
+    this.#cleanup = new RangeCleanup({ logger, markers: stores.cleanupMarkers,
       stopped: () => this.#stopped,
     })
     this.#trails = new NodeTrails({
-      ...options,
-      files: options.stores.trails,
+      selfId,
+      files: stores.trails,
+      router,
+      send,
+      wal,
+      clock,
+      logger,
+      onFatal,
       questions: this.#questions,
       running: () => this.members,
       find: (group) => this.#members.get(group),
       entries: () => this.#view.entries,
       nodes: () => this.#nodes(),
-      canPurge: () => this.#isKnown && options.stores.readOnly !== true,
+      canPurge: () => this.#isKnown && stores.readOnly !== true,
     })
     this.#add(options.root)
   }
@@ -121,7 +126,6 @@ export class RunningGroups {
 
   #add(member: GroupMember): void {
     const { group } = member.ledger
-    member.joinNode(() => this.members)
     const [root, ...others] = [...this.#members.entries(), [toHex(group), member] as const]
     others.sort(([, a], [, b]) => a.ledger.generation - b.ledger.generation)
     this.#members = new Map([root!, ...others])

@@ -50,7 +50,7 @@ export class Members {
     return this.#trailFrom.get(peerId)
   }
 
-  saysTrailFrom(peerId: string, leaf: number): void {
+  recordTrailFrom(peerId: string, leaf: number): void {
     this.#trailFrom.set(peerId, leaf)
   }
 
@@ -60,6 +60,12 @@ export class Members {
     if (this.#removedAt !== undefined) return 'removed'
     if (!isMember(configuration, this.selfId)) return this.#wasMember ? 'removed' : 'joining'
     return configuration.learners.includes(this.selfId) ? 'learner' : 'voter'
+  }
+
+  /** The voters, of both configurations if it is joint. */
+  get voters(): readonly string[] {
+    const { voters, votersOutgoing } = this.#configuration
+    return [...voters, ...votersOutgoing]
   }
 
   /** The other members that frames can be sent to. */

@@ -34,10 +34,13 @@ export class NodePlacement {
 
   constructor(options: NodePlacementOptions) {
     this.#options = options
-    const { groups } = options
-    this.#report = new OwnReport({ ...options, members: () => groups.members })
+    const { groups, load, disk, clock, logger, observer, onFatal } = options
+    this.#report = new OwnReport({ members: () => groups.members, load, disk, clock, logger })
     this.#driver = new PlacementDriver({
-      ...options,
+      clock,
+      logger,
+      observer,
+      onFatal,
       root: groups.root,
       order: (order) => this.#order(order),
       transfer: (leader, { group, to }) =>

@@ -50,21 +50,25 @@ describe('Reads', () => {
     replicator.lead()
     const leaves = new Signal(systemClock)
     leaves.wait = () => new Promise((resolve) => waiting.push(resolve))
-    reads = new Reads({
-      ledger: bench.ledger,
-      self: new Uint8Array(16),
-      trail: bench.trail,
-      publisher: { publishedSize: Infinity, published: () => Promise.resolve(true) },
-      note: () => bench.trail.checkpoint(),
-      clock: { now: () => createdAt, monotonic: () => 0 },
-      leaves,
-      stopped: () => false,
-      lastClosed: () => lastClosed,
-      olderTrails: new Map(),
-      policyChain: () => new Uint8Array(0),
-      caughtUp: () => Promise.resolve(),
-      wantMark: () => {},
-    })
+    reads = new Reads(
+      {
+        ledger: bench.ledger,
+        self: new Uint8Array(16),
+        trail: bench.trail,
+        clock: { now: () => createdAt, monotonic: () => 0 },
+        leaves,
+        stopped: () => false,
+        lastClosed: () => lastClosed,
+        olderTrails: new Map(),
+        policyChain: () => new Uint8Array(0),
+        caughtUp: () => Promise.resolve(),
+        wantMark: () => {},
+      },
+      {
+        publisher: { publishedSize: Infinity, published: () => Promise.resolve(true) },
+        note: () => bench.trail.checkpoint(),
+      },
+    )
   })
   afterEach(() => bench.stop())
 

@@ -84,17 +84,12 @@ export interface ReadsOptions {
   /** This replica, 16 bytes. */
   readonly self: Uint8Array
   readonly trail: TrailStore
-  readonly publisher: Pick<Publisher, 'published' | 'publishedSize'>
-  /** The note of the checkpoint under which leaves are proven: what `publisher` has published. */
-  readonly note: () => string | undefined
   readonly clock: Clock
   /** Wakes with every leaf and batch record. */
   readonly leaves: Signal
   readonly stopped: () => boolean
   readonly lastClosed: () => ClosedBatch | undefined
   readonly policyChain: () => Uint8Array
-  /** The root log, which says who signs for a group. Undefined if this log is the root log itself. */
-  readonly root?: RootLog | undefined
   /** The trails of the logs before this one. */
   readonly olderTrails: TrailsByGeneration
   /** The ledgers of all logs on this node. */
@@ -105,8 +100,18 @@ export interface ReadsOptions {
   readonly wantMark: () => void
 }
 
+/** The checkpoints under which answers are proven: those of the replicas, or those that outside witnesses have signed too. */
+export interface ProofSource {
+  readonly publisher: Pick<Publisher, 'published' | 'publishedSize'>
+  /** The note of the newest checkpoint that `publisher` has published. */
+  readonly note: () => string | undefined
+  /** The root log, which attests the signers of a group. Undefined if this log is the root log itself. */
+  readonly root?: RootLog | undefined
+}
+
 export class Reads {
   readonly #options: ReadsOptions
+  readonly #proofs: ProofSource
   readonly #semaphore = new Semaphore(readsAtOnceMax)
   readonly #ended: EndedLogs
   readonly #permission: ReadPermission
@@ -115,14 +120,17 @@ export class Reads {
   /** All values that a key has had. */
   readonly older: HistoryReads
 
-  constructor(options: ReadsOptions) {
+  constructor(options: ReadsOptions, proofs: ProofSource) {
     this.#options = options
+    this.#proofs = proofs
+    const { ledger, self, trail, clock, caughtUp } = options
+    const { publisher, note } = proofs
     this.#ended = new EndedLogs(options.olderTrails)
-    this.#permission = new ReadPermission(options)
+    this.#permission = new ReadPermission({ ledger, self, clock, caughtUp })
     const [ended, permission, semaphore] = [this.#ended, this.#permission, this.#semaphore]
-    const leaves = new ValueLeaves({ ...options, ended, semaphore })
-    this.many = new ValueReads({ ...options, permission, leaves })
-    this.older = new HistoryReads({ ...options, ended, permission, semaphore, leaves })
+    const leaves = new ValueLeaves({ ledger, trail, publisher, note, ended, semaphore })
+    this.many = new ValueReads({ ledger, clock, permission, leaves })
+    this.older = new HistoryReads({ ledger, clock, ended, permission, semaphore, leaves })
   }
 
   /** Generations before a restore whose logs can be read here, oldest first. */
@@ -160,7 +168,8 @@ export class Reads {
 
   /** The directory at the newest published checkpoint. */
   async groups(): Promise<Omit<PublishedGroups, 'nodes'>> {
-    const { ledger, publisher } = this.#options
+    const { ledger } = this.#options
+    const { publisher } = this.#proofs
     for (;;) {
       const { checkpoint, lastLeaf, proof } = await this.checkpoint()
       const { directory } = ledger
@@ -181,7 +190,8 @@ export class Reads {
 
   /** @throws CipherlogError `ERR_NOT_PUBLISHED`; `ERR_UNAVAILABLE` while the trail does not reach it again. */
   #published(): { readonly note: string; readonly checkpoint: Checkpoint } {
-    const { trail, note: noteNow } = this.#options
+    const { trail } = this.#options
+    const { note: noteNow } = this.#proofs
     const note = noteNow()
     if (note === undefined) throw notPublished()
     const checkpoint = parseCheckpoint(parseNote(note).text)
@@ -202,7 +212,8 @@ export class Reads {
   }
 
   async receipt(leaf: number, waitMs: number, signal?: AbortSignal, generation?: number): Promise<Uint8Array> {
-    const { ledger, publisher, trail, lastClosed, wantMark, policyChain, root } = this.#options
+    const { ledger, trail, lastClosed, wantMark, policyChain } = this.#options
+    const { publisher, root } = this.#proofs
     const ended = this.#endedLog(generation)
     if (ended !== undefined) return this.#receiptOfEnded(ended, leaf)
     this.#requireLeaf(leaf)
@@ -230,7 +241,8 @@ export class Reads {
    * restore kept the leaf.
    */
   async #receiptOfEnded(ended: EndedLog, leaf: number): Promise<Uint8Array> {
-    const { root, policyChain } = this.#options
+    const { policyChain } = this.#options
+    const { root } = this.#proofs
     this.#requireLeaf(leaf, ended.trail)
     const proven = await this.#semaphore.take(async () => {
       const leafRecord = await ended.trail.readEntry(leaf)
@@ -276,7 +288,8 @@ export class Reads {
   async value(
     query: ValueQuery,
   ): Promise<{ readonly value: StoredValue | undefined; readonly appliedLeafCount: number }> {
-    const { ledger, trail, publisher, clock, caughtUp } = this.#options
+    const { ledger, trail, clock, caughtUp } = this.#options
+    const { publisher } = this.#proofs
     const { namespace, key, linearizable, reader } = query
     const asker = await this.#permission.identify(reader, { call: readCalls.value, namespace, key, linearizable })
     if (linearizable && asker.client === undefined) await caughtUp()
@@ -308,7 +321,8 @@ export class Reads {
 
   /** The cell as of the first batch record that covers every entry applied when the read was confirmed. */
   async cell(query: CellQuery): Promise<ProvenCell | undefined> {
-    const { ledger, publisher, clock, leaves, caughtUp, wantMark, stopped } = this.#options
+    const { ledger, clock, leaves, caughtUp, wantMark, stopped } = this.#options
+    const { publisher } = this.#proofs
     const { namespace, key, reader } = query
     const asker = await this.#permission.identify(reader, { call: readCalls.cell, namespace, key })
     if (asker.client === undefined) await caughtUp()
@@ -348,7 +362,8 @@ export class Reads {
 
   /** The first command under an idempotency key. */
   async findCommand({ client, namespace, idempotencyKey }: KeyQuery): Promise<CommandPlace | undefined> {
-    const { ledger, root, caughtUp } = this.#options
+    const { ledger, caughtUp } = this.#options
+    const { root } = this.#proofs
     // A writer relies on this answer when its command goes to another group, which cannot know the key.
     if (root !== undefined && !ledger.hasEnded) await caughtUp()
     const use = ledger.reads.firstUse(client, namespace, idempotencyKey)
@@ -511,7 +526,8 @@ export class Reads {
 
   /** A checkpoint is not served while the trail is shorter than its tree: some of its tiles are missing. */
   async trailFile(path: string): Promise<TrailFile | undefined> {
-    const { trail, publisher } = this.#options
+    const { trail } = this.#options
+    const { publisher } = this.#proofs
     if (path === 'checkpoint' && publisher.publishedSize > trail.size) return undefined
     const file = await this.#semaphore.take(() => trail.file(path))
     return file && { ...file, read: (start, length) => this.#semaphore.take(() => file.read(start, length)) }

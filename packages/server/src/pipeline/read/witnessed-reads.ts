@@ -6,11 +6,10 @@ import { CipherlogError, errorCode, type TimedClock } from '@cipherlog/core'
 import { type GroupNode } from '@cipherlog/api'
 import { type ProvenAnswers } from '../../node-api.ts'
 import { WitnessedCheckpoint } from '../publish/witnessed-checkpoint.ts'
-import { Reads, type ReadsOptions } from './reads.ts'
+import { Reads, type ProofSource, type ReadsOptions } from './reads.ts'
 import { RecordedCheckpoint } from './recorded-checkpoint.ts'
 
-export interface WitnessedReadsOptions extends Omit<ReadsOptions, 'publisher' | 'note'> {
-  readonly clock: TimedClock
+export interface WitnessedReadsOptions extends Pick<ProofSource, 'root'> {
   /** Runs a read. A fault in it stops the replica. */
   readonly guarded: <T>(read: () => Promise<T>) => Promise<T>
   readonly nodes: () => readonly GroupNode[]
@@ -21,17 +20,17 @@ export class WitnessedReads {
   /** In a group only receipts differ: the root log vouches for the rest. */
   readonly answers: ProvenAnswers
 
-  constructor({ guarded, nodes, ...options }: WitnessedReadsOptions) {
-    const { trail, clock, root, ledger } = options
+  constructor(log: ReadsOptions & { readonly clock: TimedClock }, { root, guarded, nodes }: WitnessedReadsOptions) {
+    const { trail, clock, ledger } = log
     const ask = <T>(read: () => Promise<T>): Promise<T> => guarded(read).catch(notWitnessed)
     this.checkpoint = new WitnessedCheckpoint(trail, clock)
     if (root !== undefined) {
       const recorded = new RecordedCheckpoint({ root, group: ledger.group, clock, newest: () => trail.checkpoint() })
-      const reads = new Reads({ ...options, root: recorded.root, publisher: recorded, note: () => recorded.note })
+      const reads = new Reads(log, { root: recorded.root, publisher: recorded, note: () => recorded.note })
       this.answers = { receipt: (...asked) => ask(() => reads.receipt(...asked)) }
       return
     }
-    const reads = new Reads({ ...options, publisher: this.checkpoint, note: () => trail.witnessed() })
+    const reads = new Reads(log, { publisher: this.checkpoint, note: () => trail.witnessed() })
     this.answers = {
       checkpoint: () => ask(() => reads.checkpoint()),
       groups: async () => ({ ...(await ask(() => reads.groups())), nodes: nodes() }),

@@ -1,4 +1,4 @@
-import { errorCode, silentLogger } from '@cipherlog/core'
+import { emptyBytes, errorCode, silentLogger } from '@cipherlog/core'
 import { entryKinds, group0 } from '@cipherlog/format'
 import { type PeerHeader } from '@cipherlog/format/peer-frame'
 import { eventually } from '@cipherlog/testkit/eventually'
@@ -67,7 +67,7 @@ function replicaWith({
     logger: silentLogger,
     onFatal: (error: unknown) => calls.push(`fatal ${errorCode(error) ?? String(error)}`),
   }
-  return { rejoining: new Recovery(options as unknown as RecoveryOptions), calls, asked }
+  return { recovery: new Recovery(options as unknown as RecoveryOptions), calls, asked }
 }
 
 const answer = (part: object) =>
@@ -77,48 +77,48 @@ const lacking = answer({ lacking: [{ index: 5, term: 2, digest }], currentTerm: 
 
 describe('a committed entry that is damaged', () => {
   it('is replaced by what the others have, once none of them has it any more', async () => {
-    const { rejoining, calls, asked } = replicaWith({})
-    rejoining.missing('b', compacted)
+    const { recovery, calls, asked } = replicaWith({})
+    recovery.receive('b', compacted, emptyBytes)
     expect(calls).toEqual([])
-    rejoining.missing('c', compacted)
+    recovery.receive('c', compacted, emptyBytes)
     expect(calls).toEqual(['suspend', 'distrust 5'])
     await eventually(() => {
-      rejoining.tick()
+      recovery.tick()
       expect(asked).toEqual(['b', 'c'])
     })
   })
 
   it('costs the group no vote that it needs', () => {
-    const { rejoining, calls } = replicaWith({ connected: ['b'] })
-    rejoining.missing('b', compacted)
+    const { recovery, calls } = replicaWith({ connected: ['b'] })
+    recovery.receive('b', compacted, emptyBytes)
     expect(calls).toEqual([])
   })
 
   it('costs the group no leader, and is left alone while there is none to ask', () => {
     for (const leaderId of ['self', undefined]) {
-      const { rejoining, calls } = replicaWith({ leader: { leaderId } })
-      for (const peer of ['b', 'c']) rejoining.missing(peer, compacted)
+      const { recovery, calls } = replicaWith({ leader: { leaderId } })
+      for (const peer of ['b', 'c']) recovery.receive(peer, compacted, emptyBytes)
       expect(calls).toEqual([])
     }
   })
 
   it('is left alone while a snapshot takes the place of the log', () => {
-    const { rejoining, calls } = replicaWith({ isInstalling: true })
-    for (const peer of ['b', 'c']) rejoining.missing(peer, compacted)
+    const { recovery, calls } = replicaWith({ isInstalling: true })
+    for (const peer of ['b', 'c']) recovery.receive(peer, compacted, emptyBytes)
     expect(calls).toEqual([])
   })
 })
 
 describe('a damaged change of membership that was never committed', () => {
   it('is not waited for, once all others say that they have not got it', async () => {
-    const { rejoining, calls, asked } = replicaWith({ kind: entryKinds.membership, isRecovering: true })
-    rejoining.start()
+    const { recovery, calls, asked } = replicaWith({ kind: entryKinds.membership, isRecovering: true })
+    recovery.start()
     await eventually(() => {
-      for (const peer of ['b', 'c']) rejoining.missing(peer, lacking)
+      for (const peer of ['b', 'c']) recovery.receive(peer, lacking, emptyBytes)
       expect(calls).toEqual(['distrust 5'])
     })
     await eventually(() => {
-      rejoining.tick()
+      recovery.tick()
       expect(asked).toEqual(['b', 'c'])
     })
   })

@@ -12,12 +12,18 @@ import { type PeerHeader, type PeerSnapshotMeta, splitPayloads } from '@cipherlo
 import { type Ledger } from '@cipherlog/machine'
 import { type WalGroupContents } from '@cipherlog/storage'
 import { answerDoubt } from './doubt-answers.ts'
-import { DoubtSettlement, type DoubtAnswer, type DoubtfulContents, type DoubtQuestion } from './doubt-settlement.ts'
+import { DoubtSettlement, type DoubtfulContents, type DoubtQuestion } from './doubt-settlement.ts'
 import { coreStart, type MemberStores, emptyRaftState } from '../snapshots/installation.ts'
 import { LostEntries } from './lost-entries.ts'
-import { type PayloadRepair } from './payload-repair.ts'
+import { payloadAnswer, type PayloadAnswer } from './payload-answer.ts'
+import { type EntryName, type PayloadRepair } from './payload-repair.ts'
 import { type RaftReplicator } from '../consensus/raft-replicator.ts'
 import { readRaftState } from '../consensus/raft-state.ts'
+
+type RecoveryFrame = Extract<
+  PeerHeader,
+  { readonly type: 'doubtQuestion' | 'doubtAnswer' | 'payloadRequest' | 'payloads' }
+>
 
 export interface RecoveryOptions {
   readonly selfId: string
@@ -28,7 +34,7 @@ export interface RecoveryOptions {
   readonly repair: PayloadRepair
   /** Members that can be asked now. */
   readonly peers: () => readonly string[]
-  readonly send: (to: string, header: DoubtQuestion | DoubtAnswer, bodies: readonly Uint8Array[]) => void
+  readonly send: (to: string, header: RecoveryFrame, bodies: readonly Uint8Array[]) => void
   /** Fetches a snapshot, and installs it unless the state is ahead of it; false: it cannot be had now. */
   readonly install: (meta: PeerSnapshotMeta, from: string) => Promise<boolean>
   /** Uniform in [0, 1). */
@@ -81,13 +87,36 @@ export class Recovery {
   }
 
   /** @throws CipherlogError `ERR_PEER_PAYLOAD`, `ERR_DECODE_*`: the peer is at fault. */
-  receive(from: string, header: DoubtQuestion | DoubtAnswer, bodies: Uint8Array): void {
-    if (header.type === 'doubtQuestion') this.#run(this.#answer(from, header))
-    else this.#settlement?.receive(from, header, splitPayloads(header.log?.entries ?? [], bodies))
+  receive(from: string, header: RecoveryFrame, bodies: Uint8Array): void {
+    switch (header.type) {
+      case 'doubtQuestion':
+        return this.#run(this.#answer(from, header))
+      case 'doubtAnswer':
+        return this.#settlement?.receive(from, header, splitPayloads(header.log?.entries ?? [], bodies))
+      case 'payloadRequest':
+        return this.#run(this.#answerPayloads(from, header.entries))
+      case 'payloads':
+        return this.#receivePayloads(from, header, bodies)
+    }
+  }
+
+  async #answerPayloads(to: string, entries: readonly EntryName[]): Promise<void> {
+    const { replicator, ledger, send } = this.#options
+    const answer = await payloadAnswer(replicator, ledger().group, entries)
+    if (answer !== undefined) send(to, answer.header, answer.bodies)
+  }
+
+  #receivePayloads(from: string, header: PayloadAnswer['header'], bodies: Uint8Array): void {
+    const { repair, logger } = this.#options
+    this.#missing(from, header)
+    if (header.entries.length === 0) return
+    repair
+      .received(from, header.entries, splitPayloads(header.entries, bodies))
+      .catch((error: unknown) => logger.warn({ err: error, from }, 'a peer sent a wrong payload'))
   }
 
   /** Handles the part of a peer's answer about payloads that it did not send. */
-  missing(from: string, { lacking, currentTerm, compacted }: Extract<PeerHeader, { readonly type: 'payloads' }>): void {
+  #missing(from: string, { lacking, currentTerm, compacted }: PayloadAnswer['header']): void {
     if (lacking !== undefined && currentTerm !== undefined) this.#lostEntries.lacking(from, currentTerm, lacking)
     const { replicator, stores, ledger, peers, selfId, logger } = this.#options
     const awaited = this.#awaited

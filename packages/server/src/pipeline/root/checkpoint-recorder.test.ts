@@ -47,7 +47,6 @@ class Leader {
   readonly recorded: GroupCheckpoint[] = []
   readonly sent: { readonly to: string; readonly frame: CheckpointFrame }[] = []
   readonly recording: CheckpointRecorder
-  readonly requestedRecords = new Set<string>()
   /** Node that leads the root log; 1 is this one. */
   leads = 1
 
@@ -73,7 +72,6 @@ class Leader {
         status: () => ({ leaderId: toHex(idOf(this.leads)) }),
       },
       replica: { propose },
-      requestedRecords: this.requestedRecords,
     }
     const member = {
       ledger: { group, role: this.group },
@@ -242,7 +240,7 @@ test('a checkpoint for which somebody waits goes to the leader, at most once a s
   const follower = new Leader()
   follower.leads = 3
   for (const laterMs of [0, 100, 1000]) {
-    follower.requestedRecords.add(toHex(group))
+    follower.recording.request(toHex(group))
     await follower.tick(laterMs)
   }
   const frame = { type: 'checkpointAnswer', checkpoint: { group, checkpoint: note } }

@@ -65,6 +65,8 @@ export class CheckpointRecorder {
   /** What members have answered, by the number of the group. */
   readonly #answers = new Map<number, GroupCheckpoint>()
   #readsForPeers = 0
+  /** The groups, in hex, whose newest checkpoint is to be recorded soon, because a client waits for it. */
+  readonly #requested = new Set<string>()
   /** When wishes were last passed on, and when one for a group was last taken, by its number. */
   #requestedAt = -Infinity
   readonly #takenAt = new Map<number, number>()
@@ -75,12 +77,16 @@ export class CheckpointRecorder {
     this.#wrong = new WrongSignatures(options.clock)
   }
 
+  /** Has the newest checkpoint of a group recorded within seconds. @param group - its id in hex. */
+  request(group: string): void {
+    this.#requested.add(group)
+  }
+
   tick(): void {
     const { root, clock, logger } = this.#options
     const now = clock.monotonic()
     const { directory } = root.ledger
-    if (directory !== undefined && root.requestedRecords.size > 0 && now >= this.#requestedAt + requestMs)
-      this.#passOn(now)
+    if (directory !== undefined && this.#requested.size > 0 && now >= this.#requestedAt + requestMs) this.#passOn(now)
     if (directory === undefined || this.#recording !== undefined || now < this.#retryAt) return
     if (root.replicator.leadingSince() === undefined) return
     if (now >= this.#recordAt) {
@@ -119,7 +125,7 @@ export class CheckpointRecorder {
     this.#requestedAt = now
     for (const entry of root.ledger.directory!.entries) {
       const group = toHex(entry.group)
-      const member = root.requestedRecords.delete(group) ? find(group) : undefined
+      const member = this.#requested.delete(group) ? find(group) : undefined
       const checkpoint = member && newestCheckpoint(member, { treeSize: entry.recorded?.treeSize ?? 0 })
       checkpoint?.then(
         (found) => this.#sendToLeader(found),
@@ -127,7 +133,7 @@ export class CheckpointRecorder {
         (error: unknown) => logger.debug({ err: error, group }, 'could not prove the checkpoint of a group'),
       )
     }
-    root.requestedRecords.clear()
+    this.#requested.clear()
   }
 
   #sendToLeader(checkpoint: GroupCheckpoint): void {

@@ -14,6 +14,8 @@ import { rootLogOf } from './root-log.ts'
 
 const bytes = (fill: number): Uint8Array => new Uint8Array(32).fill(fill)
 
+const noGroups = { find: () => undefined, recordSoon: () => {} }
+
 /** The newest published attestation of a root log whose directory has this root. */
 function published(directoryRoot: Uint8Array) {
   const lastLeaf = encode(batchRecord, {
@@ -54,7 +56,7 @@ it('a group gets its entry also while a change of the directory is not published
       },
     },
   }
-  const root = rootLogOf(member as unknown as Parameters<typeof rootLogOf>[0])
+  const root = rootLogOf(member as unknown as Parameters<typeof rootLogOf>[0], noGroups)
   expect(await root.attestation(group)).toMatchObject({ entry: proven, batchRecord: published(bytes(2)).lastLeaf })
 })
 
@@ -81,7 +83,7 @@ it('a recorded note is searched for in the newest leaves, however long the log i
   }
   const registry = { cluster, genesis: { name: 'example' } }
   const ledger = { registry, directory: { entries: [{ number: 1, group, generation: 1 }] } }
-  const root = rootLogOf({ ledger, trail } as unknown as Parameters<typeof rootLogOf>[0])
+  const root = rootLogOf({ ledger, trail } as unknown as Parameters<typeof rootLogOf>[0], noGroups)
   expect([await root.recordedNote(group, { treeSize: 20, rootHash }), searches]).toEqual([text, 2])
   expect(await root.recordedNote(group, { treeSize: 19, rootHash })).toBeUndefined()
   expect(searches).toBeLessThan(12)

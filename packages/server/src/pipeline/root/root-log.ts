@@ -82,10 +82,15 @@ export interface RootLog {
   keyEvents(from: number, count: number): Promise<readonly Uint8Array[]>
 }
 
-/** @param find - the replica of a group on this node, by its id in hex. */
+/** The groups on this node. Each is named by its id in hex. */
+interface LocalGroups {
+  find(group: string): Pick<GroupMember, 'isCopying'> | undefined
+  recordSoon(group: string): void
+}
+
 export function rootLogOf(
-  member: Pick<GroupMember, 'ledger' | 'replica' | 'trail' | 'addresses' | 'requestedRecords'>,
-  find: (group: string) => Pick<GroupMember, 'isCopying'> | undefined = () => undefined,
+  member: Pick<GroupMember, 'ledger' | 'replica' | 'trail' | 'addresses'>,
+  groups: LocalGroups,
 ): RootLog {
   const entryOf = (group: Uint8Array | undefined): GroupEntry | undefined =>
     group && member.ledger.directory?.entries.find((each) => equalBytes(each.group, group))
@@ -134,7 +139,7 @@ export function rootLogOf(
         ({ to, successors }) =>
           successors === undefined && to !== undefined && from !== undefined && equalBytes(to, from),
       )
-      return left !== undefined && find(toHex(left.group))?.isCopying === true
+      return left !== undefined && groups.find(toHex(left.group))?.isCopying === true
     },
     policyChain: () => member.replica.policyChain(),
     keyEvents: (from, count) => member.replica.keyEvents(from, count),
@@ -142,7 +147,7 @@ export function rootLogOf(
     attestation: (group) => attestationFrom(member.replica, group),
     // The root log has all of them.
     witnessedAttestation: (group) => attestationFrom(member.replica.witnessedReads.answers as ProvenRoot, group),
-    recordSoon: (group) => void member.requestedRecords.add(toHex(group)),
+    recordSoon: (group) => groups.recordSoon(toHex(group)),
     recordedNote: (group, recorded) =>
       noteInTrail(member.trail, originOfGroup(member.ledger.registry, entryOf(group)!), recorded),
   }

@@ -55,8 +55,17 @@ export class SnapshotInstaller implements SnapshotReceiver {
   constructor(options: SnapshotInstallerOptions) {
     this.#options = options
     this.#fetcher = new SnapshotFetcher({
-      ...options,
       selfId: options.members.selfId,
+      cluster: options.cluster,
+      group: options.group,
+      connected: options.connected,
+      send: options.send,
+      bytesPerSecond: options.bytesPerSecond,
+      tickMs: options.tickMs,
+      logger: options.logger,
+      onProblem: options.onProblem,
+      onChunk: options.onChunk,
+      onFatal: options.onFatal,
       snapshots: options.stores.snapshots,
       check: (snapshot) => this.#check(snapshot),
     })

@@ -6,7 +6,7 @@ import { CipherlogError, emptyBytes, ProposalOutcomeUnknownError, toHex } from '
 import { fromErrorDetail, toErrorDetail } from '@cipherlog/api'
 import { type Connection, type Dial } from '@cipherlog/client'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
-import { nodeOf, nodeOfEnded } from '@cipherlog/server/pipeline'
+import { type NodeApi } from '@cipherlog/server/pipeline'
 import { type Scheduler, type SimulatedProcess } from './scheduler.ts'
 import { type SimulatedNetwork } from './simulated-network.ts'
 import { type SimulatedReplica } from './simulated-replica.ts'
@@ -28,9 +28,8 @@ export interface LinkWorld {
 
 type Answer<T> = { readonly value: T } | { readonly error: ReturnType<typeof toErrorDetail> }
 type Member = NonNullable<SimulatedReplica['running']>['member']
-type Api = ReturnType<typeof nodeOf>
 /** @param member - of the log that the request names. Undefined if its replica has left the node. */
-type Ask<T> = (api: Api, member: Member | undefined) => T | Promise<T>
+type Ask<T> = (api: NodeApi, member: Member | undefined) => T | Promise<T>
 
 /** Dials as the client `process`. */
 export function simulatedDial({ scheduler, network, wire, at }: LinkWorld, process: SimulatedProcess): Dial {
@@ -162,11 +161,8 @@ function memberOf(running: SimulatedReplica['running'], group: string | undefine
 }
 
 /** As the API of a node: of an ended log it has the trail, if a group here goes on from it. */
-function apiOf(running: SimulatedReplica['running'], group: string | undefined): Api | undefined {
-  const member = memberOf(running, group)
-  if (member !== undefined) return nodeOf(member)
-  if (running === undefined || group === undefined) return undefined
-  return nodeOfEnded(running.groups.members, group)
+function apiOf(running: SimulatedReplica['running'], group: string | undefined): NodeApi | undefined {
+  return group === undefined ? running?.node.api : running?.node.groupApi(group)
 }
 
 /** The answer of a replica. An error of the replica is encoded as such. */

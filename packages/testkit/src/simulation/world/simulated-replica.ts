@@ -8,13 +8,13 @@ import { encodePeerFrameHead, PeerFrameReader } from '@cipherlog/format/peer-fra
 import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
 import {
   crossCheckTree,
-  GroupRouter,
-  NodeGroups,
-  rootLogOf,
   toRaftMessage,
   type GroupMember,
   type GroupMemberOptions,
+  type GroupRouter,
   type MemberObserver,
+  type NodeGroups,
+  type NodePipeline,
   type RaftReplicator,
   type Replica,
   type ReplicaObserver,
@@ -104,7 +104,8 @@ const observer: ReplicaObserver = {
 
 interface Running {
   readonly process: SimulatedProcess
-  /** Of the root log. */
+  readonly node: NodePipeline
+  /** The member of the root log. */
   readonly member: GroupMember
   readonly groups: NodeGroups
   readonly router: GroupRouter
@@ -123,10 +124,9 @@ interface Shared {
 }
 
 /** What a member has for itself. */
-interface MemberSource extends Pick<GroupMemberOptions, 'root'> {
+interface MemberSource {
   readonly group: Uint8Array
   readonly folder: SimulatedDisk
-  readonly snapshots: GroupMemberOptions['stores']['snapshots']
   readonly olderTrails?: GroupMemberOptions['stores']['olderTrails']
 }
 
@@ -252,48 +252,40 @@ export class SimulatedReplica {
       scheduler.after(0, undefined, 'exit', () => this.#stopped(process, error))
     }
     const shared: Shared = { process, clock, wal, contents, rulesHeard: new Map(), fatal }
-    const snapshots = await openMemorySnapshots(disk.files(process, 'snapshots'))
-    const options = this.#optionsOf(shared, { group: group0, folder: disk, snapshots })
-    const root = await software.GroupMember.open(options)
-    this.#watchApplied(root.replicator, group0)
-    const router = new GroupRouter(ignore)
-    const optionsOf = async (
-      group: Uint8Array,
-      folder: SimulatedDisk,
-      olderTrails?: MemberSource['olderTrails'],
-    ): Promise<GroupMemberOptions> =>
-      this.#optionsOf(shared, {
-        group,
-        folder,
-        snapshots: await openMemorySnapshots(folder.files(process, 'snapshots')),
-        root: rootLogOf(root),
-        olderTrails,
-      })
-    const groups = new NodeGroups({
-      selfId: this.id,
-      root,
+    const optionsOf = (group: Uint8Array, folder: SimulatedDisk, olderTrails?: MemberSource['olderTrails']) =>
+      this.#optionsOf(shared, { group, folder, olderTrails })
+    const node = await software.NodePipeline.open({
+      root: await optionsOf(group0, disk),
+      groupStores: (open) =>
+        simulatedGroupStores({
+          name,
+          self: keys.peerId,
+          process,
+          disk,
+          wal,
+          contents,
+          checkers,
+          counts,
+          optionsOf,
+          open: async (group, folder, olderTrails) => {
+            const member = await open(await optionsOf(group, folder, olderTrails))
+            this.#watchApplied(member.replicator, group)
+            return member
+          },
+        }),
+      transport: {
+        send: (to, header, bodies = []) => this.#sendFrame(to, header, bodies),
+        connected: (peerId) => this.#isLinkedTo(peerId),
+      },
       clock,
-      logger: silentLogger,
-      router,
-      send: (to, header, bodies = []) => this.#sendFrame(to, header, bodies),
-      connected: (peerId) => this.#isLinkedTo(peerId),
-      onFatal: fatal,
-      wal,
-      bytesMax: () => logBytesMax,
-      stores: simulatedGroupStores({
-        ...{ name, self: keys.peerId, process, disk, wal, contents, checkers, counts },
-        optionsOf,
-        open: async (group, folder, olderTrails) => {
-          const member = await software.GroupMember.open(await optionsOf(group, folder, olderTrails))
-          this.#watchApplied(member.replicator, group)
-          return member
-        },
-      }),
+      logBytesMax: () => logBytesMax,
     })
-    this.#running = { process, member: root, groups, router, rulesHeard: shared.rulesHeard }
+    const { root, groups, router } = node
+    this.#watchApplied(root.replicator, group0)
+    this.#running = { process, node, member: root, groups, router, rulesHeard: shared.rulesHeard }
     if (contents.group(group0).doubt !== undefined) this.#world.onDoubt(this)
     every(clock, tickMs, () => groups.tick())
-    root.start()
+    void node.start()
     for (const other of this.#world.replicas().values()) {
       if (other === this || !other.isUp) continue
       router.peerStateChanged(other.id, true)
@@ -301,15 +293,16 @@ export class SimulatedReplica {
     }
   }
 
-  #optionsOf(
+  async #optionsOf(
     { process, clock, wal, contents, rulesHeard, fatal }: Shared,
-    { group, folder, root, olderTrails, snapshots }: MemberSource,
-  ): GroupMemberOptions {
+    { group, folder, olderTrails }: MemberSource,
+  ): Promise<GroupMemberOptions> {
     const { blueprint, tickMs, leaseMs, quiesceTicks, counts } = this.#world
     const checkers = this.#world.checkers.of(group)
     const { keys, software } = this
     const rulesOf = (peerId: string): number | undefined =>
       peerId === this.id ? software.rulesVersionMax : rulesHeard.get(peerId)
+    const snapshots = await openMemorySnapshots(folder.files(process, 'snapshots'))
     const trailDisk = folder.files(process, 'trail')
     return {
       keys,
@@ -328,7 +321,6 @@ export class SimulatedReplica {
         joinNotes: folder.joinNotes(process),
         olderTrails,
       },
-      root,
       raft: { ...raftConfig, leaseMs, quiesceTicks, random: process.prng.float },
       tickMs,
       clock,
@@ -342,10 +334,7 @@ export class SimulatedReplica {
           connected: replica.isUp,
           rulesVersionMax: rulesOf(replica.id),
         })),
-      votersSupport: () => {
-        const { voters, votersOutgoing } = this.#running!.groups.find(toHex(group))!.replicator.status().configuration
-        return Math.min(...[...voters, ...votersOutgoing].map((voter) => rulesOf(voter) ?? 1))
-      },
+      rulesVersionOf: rulesOf,
       send: (to, header, bodies) => {
         const message = toRaftMessage(header, this.id, to)
         if (message !== undefined) checkers.raft.sent(message)

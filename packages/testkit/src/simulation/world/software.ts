@@ -5,7 +5,7 @@
 import { invariant } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
 import type * as Registry from '@cipherlog/registry'
-import { GroupMember } from '@cipherlog/server/pipeline'
+import { NodePipeline } from '@cipherlog/server/pipeline'
 import type * as Pipeline from '@cipherlog/server/pipeline'
 import { registerHooks } from 'node:module'
 import { olderRulesVersion, withOlderRules } from '../../preload/older-software.ts'
@@ -13,10 +13,10 @@ import { olderRulesVersion, withOlderRules } from '../../preload/older-software.
 export interface Software {
   /** The newest rules that it knows and names to its peers. */
   readonly rulesVersionMax: number
-  readonly GroupMember: typeof GroupMember
+  readonly NodePipeline: typeof NodePipeline
 }
 
-export const presentSoftware: Software = { rulesVersionMax, GroupMember }
+export const presentSoftware: Software = { rulesVersionMax, NodePipeline }
 
 /** End of the address of every module of the older software. */
 const mark = `?rules=${olderRulesVersion}`
@@ -50,7 +50,7 @@ async function loadOlder(): Promise<Software> {
     const pipeline = (await load('@cipherlog/server/pipeline')) as typeof Pipeline
     const known: number = registry.rulesVersionMax
     invariant(known === olderRulesVersion, 'The older software knows newer rules.', { known })
-    return { rulesVersionMax: known, GroupMember: pipeline.GroupMember }
+    return { rulesVersionMax: known, NodePipeline: pipeline.NodePipeline }
   } finally {
     hooks.deregister()
   }

@@ -1,0 +1,128 @@
+/** The inputs of a member, and the two parts that both a full and a joining member build from them. */
+import { toHex, type Logger, type TimedClock } from '@cipherlog/core'
+import { type NodeKeys } from '@cipherlog/format'
+import { type LedgerOptions } from '@cipherlog/machine'
+import { type RaftConfig } from '@cipherlog/raft'
+import { type Registry } from '@cipherlog/registry'
+import { type WalRetention } from '@cipherlog/storage'
+import { type Configuration } from '../replicator.ts'
+import { toPeerHeader } from './consensus/peer-messages.ts'
+import { RaftReplicator, type RaftReplicatorOptions } from './consensus/raft-replicator.ts'
+import { type GroupHeader } from './groups/group-router.ts'
+import { type MemberRole } from './member-role.ts'
+import { type MemberInfo } from './replica-status.ts'
+import { type ReplicaOptions } from './replica.ts'
+import { type MemberStores } from './snapshots/installation.ts'
+import { type SnapshotProblem } from './snapshots/snapshot-fetcher.ts'
+import { SnapshotInstaller, type SnapshotInstallerOptions } from './snapshots/snapshot-installer.ts'
+import { type SnapshotPauses } from './snapshots/snapshot-pauses.ts'
+
+/** The events of a member, for metrics. */
+export interface MemberObserver {
+  snapshotTaken(bytes: number, durationMs: number): void
+  snapshotInstalled(): void
+  snapshotProblem(problem: SnapshotProblem): void
+  snapshotChunk(bytes: number): void
+  payloadRepaired(bytes: number): void
+  compacted(index: number): void
+  trailFrom(leaf: number): void
+  configuration(configuration: Configuration): void
+  appended(bytes: number, durationMs: number): void
+}
+
+type ReplicaSettings = Pick<
+  ReplicaOptions,
+  | 'verifier'
+  | 'observer'
+  | 'crossCheck'
+  | 'admit'
+  | 'idleMarkMs'
+  | 'pendingProposalsMax'
+  | 'unappliedCostMsMax'
+  | 'applyMarker'
+  | 'version'
+  | 'onMembersChanged'
+>
+
+/** The settings, stores and connections that a member gets from its host. */
+export interface GroupMemberOptions extends ReplicaSettings {
+  readonly keys: NodeKeys
+  readonly signedGenesis: Uint8Array
+  readonly ledgerOptions: LedgerOptions
+  readonly stores: MemberStores
+  readonly raft: Omit<RaftConfig, 'id' | 'initialTimeMs' | 'maxClockErrorMs'>
+  readonly tickMs: number
+  readonly clock: TimedClock
+  readonly logger: Logger
+  readonly memberObserver: MemberObserver
+  /** The members that the host knows, this replica included. */
+  readonly members: () => readonly Omit<MemberInfo, 'trailFrom'>[]
+  /** The newest rules that a replica, this one included, claims to support. Undefined until it has reported them. */
+  readonly rulesVersionOf: (peerId: string) => number | undefined
+  /** @returns false if the frame was dropped. */
+  readonly send: (to: string, header: GroupHeader, bodies: readonly Uint8Array[]) => boolean
+  readonly connected: (peerId: string) => boolean
+  /** The highest rate at which a snapshot is fetched. */
+  readonly snapshotBytesPerSecond: number
+  /** How much of the log is kept for lagging peers although a snapshot covers it. */
+  readonly retention: WalRetention
+  /** Called once. From then on the replica answers, signs and writes nothing. */
+  readonly onFatal: (error: unknown) => void
+}
+
+/** The links between a member and the other logs of its node. */
+export interface NodeLinks extends Pick<ReplicaOptions, 'ledgersOfNode'> {
+  readonly role: MemberRole
+  /** Default: snapshots never pause. */
+  readonly snapshotPauses?: SnapshotPauses
+}
+
+/** Connects the Raft core of a log to the write-ahead log and the transport of the host. */
+export function createReplicator(
+  { keys, raft, stores, send, clock, logger }: GroupMemberOptions,
+  registry: Pick<Registry, 'genesis' | 'startedAt'>,
+  log: Pick<RaftReplicatorOptions, 'group' | 'state' | 'recovering' | 'filled' | 'onAppended' | 'onFatal'>,
+): RaftReplicator {
+  const { group } = log
+  const { maxClockErrorMs } = registry.genesis.limits
+  return new RaftReplicator({
+    ...log,
+    config: { ...raft, id: toHex(keys.peerId), maxClockErrorMs, initialTimeMs: registry.startedAt },
+    wal: stores.wal,
+    clock,
+    logger,
+    send: (to, message, payloads) => void send(to, toPeerHeader(message, group), payloads),
+    declineSnapshot: (to, index) => void send(to, { type: 'snapshotStatus', group, index, ok: false }, []),
+  })
+}
+
+/** Connects the snapshot installer of a log to the stores, the transport and the metrics of the host. */
+export function createInstaller(
+  {
+    stores,
+    ledgerOptions,
+    send,
+    connected,
+    snapshotBytesPerSecond,
+    tickMs,
+    memberObserver,
+    logger,
+  }: GroupMemberOptions,
+  log: Pick<
+    SnapshotInstallerOptions,
+    'cluster' | 'group' | 'members' | 'applied' | 'trailOf' | 'leave' | 'enter' | 'begin' | 'onFatal'
+  >,
+): SnapshotInstaller {
+  return new SnapshotInstaller({
+    ...log,
+    stores,
+    ledgerOptions,
+    connected,
+    send: (to, request) => send(to, request, []),
+    bytesPerSecond: snapshotBytesPerSecond,
+    tickMs,
+    logger,
+    onProblem: (problem) => memberObserver.snapshotProblem(problem),
+    onChunk: (bytes) => memberObserver.snapshotChunk(bytes),
+  })
+}

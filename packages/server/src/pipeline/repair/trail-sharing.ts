@@ -1,0 +1,73 @@
+/** A member's trail among its peers: it tells them where the trail begins, serves its files, and backfills missing leaves. */
+import { type Logger } from '@cipherlog/core'
+import { type AppliedState } from '../applied-state.ts'
+import { type GroupHeader } from '../groups/group-router.ts'
+import { type MemberRole } from '../member-role.ts'
+import { type Members } from '../membership/members.ts'
+import { type TrailHolders } from '../read/fetched-trail.ts'
+import { droppedIn } from '../read/trail-leaves.ts'
+import { Backfill } from './backfill.ts'
+import { type OlderTrails } from './older-trails.ts'
+import { TrailExchange } from './trail-exchange.ts'
+
+export interface TrailSharingOptions {
+  readonly applied: () => AppliedState
+  readonly olderTrails: OlderTrails | undefined
+  readonly role: Pick<MemberRole, 'trailPeers' | 'olderTrees'>
+  readonly members: Members
+  /** @returns false if the frame was dropped. */
+  readonly send: (to: string, header: GroupHeader, bodies: readonly Uint8Array[]) => boolean
+  readonly logger: Logger
+  /** Called when the trail begins earlier than before. */
+  readonly onFilled: (trailFrom: number) => void
+  readonly onFatal: (error: unknown) => void
+}
+
+export class TrailSharing {
+  readonly #options: TrailSharingOptions
+  readonly exchange: TrailExchange
+  readonly backfill: Backfill
+  /** The nodes that have leaves of this log. */
+  readonly holders: TrailHolders
+
+  constructor(options: TrailSharingOptions) {
+    this.#options = options
+    const { applied, olderTrails, role, members, send, logger, onFilled, onFatal } = options
+    this.exchange = new TrailExchange({
+      group: applied().ledger.group,
+      trail: (generation) => (generation === undefined ? applied().trail : olderTrails?.get(generation)),
+      // A peer may have dropped bodies whose retention has expired.
+      erased: (leaf, bundle, body) => droppedIn(applied().ledger, leaf, bundle, body),
+      send,
+      logger,
+    })
+    this.holders = {
+      peers: () => role.trailPeers(members),
+      trailFromOf: (peer) => members.trailFromOf(peer),
+      source: (peer, generation) => this.exchange.source(peer, generation),
+    }
+    this.backfill = new Backfill({
+      ...this.holders,
+      trail: () => applied().trail,
+      olderTrails,
+      olderTrees: () => role.olderTrees(applied().ledger.registry),
+      logger,
+      onFilled: (trailFrom) => {
+        onFilled(trailFrom)
+        this.announceToAll()
+      },
+      onFatal,
+    })
+  }
+
+  /** Tells a peer where this trail begins. */
+  announce(to: string): void {
+    const { applied, send } = this.#options
+    const { ledger, trail } = applied()
+    send(to, { type: 'replicaStatus', group: ledger.group, trailFrom: trail.trailFrom }, [])
+  }
+
+  announceToAll(): void {
+    for (const peer of this.#options.members.connected()) this.announce(peer)
+  }
+}
