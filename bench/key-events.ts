@@ -18,7 +18,7 @@ export async function submitKeyEvents(
   const { cluster, keyring, view, replicas, clock } = log
   const signers = keyring.operators(cluster)
   const { registry, batchRecord } = await view.refresh()
-  const { treeSize, rootHash } = view.history.head!
+  const { treeSize, rootHash } = view.trusted.head!
   const notAfter = Math.max(clock.now(), batchRecord.logTime) + eventMsMax
   let after: ChainPosition = registry
   for (const operation of operations) {

@@ -15,7 +15,7 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
     ...['LowLevel.proposeBundle', 'Counter.sealAdd'],
   ],
   'It is needed only if a restore has more erasures than a group start can list (faults/restored-erasures.test.ts).': [
-    'LowLevel.eraseHidden',
+    ...['LowLevel.eraseBlinded', 'LowLevel.eraseHidden'],
   ],
   'It settles a write whose outcome is unknown, and the model allows no write to end so (once.test.ts).': [
     ...['Cipherlog.resume', 'Cipherlog.lookUp'],

@@ -24,7 +24,7 @@ import { ReadSigner } from './keys/read-signer.ts'
 import { LowLevel } from './low-level.ts'
 import { checkArgument, checkOptions } from './model/arguments.ts'
 import { type Value } from './model/content.ts'
-import { withinLimits, type CallOptions } from './model/deadline.ts'
+import { withDeadline, type CallOptions } from './model/deadline.ts'
 import { type TlsTrust } from './node/http2-session.ts'
 import { nodeDial } from './node/node-connection.ts'
 import { type AppliedEvent } from './operator/operator.ts'
@@ -38,7 +38,7 @@ import { Vector } from './sums/vector.ts'
 import { type ConnectionEvent } from './transport/connection-events.ts'
 import { type Dial, type ReplicaStatus } from './transport/connection.ts'
 import { requireMajorities } from './transport/groups-ready.ts'
-import { despitePassingFaults, lacksQuorum, readWithinLimits } from './transport/read-retries.ts'
+import { retryTransient, lacksQuorum, readWithDeadline } from './transport/read-retries.ts'
 import { Replicas } from './transport/replicas.ts'
 import { AppendLog } from './values/append-log.ts'
 import { writeAtomically, type AtomicWrite } from './values/atomic.ts'
@@ -58,14 +58,14 @@ import { fetchReceipt } from './verify/receipt.ts'
 import { RegistryView } from './verify/registry-view.ts'
 import { inMemory, type ClientMemory } from './verify/trusted-state.ts'
 import { Consumers, type ConsumeOptions } from './watch/consume.ts'
-import { type ConsumerPlace } from './watch/consumer-offset.ts'
+import { type StoredOffset } from './watch/consumer-offset.ts'
 import { type LogContext, type WatchEntry } from './watch/log-entry.ts'
 import { readLog, type LogPage, type ReadOptions } from './watch/read-log.ts'
 import { watch, type CaughtUp, type WatchOptions } from './watch/watch.ts'
 import { type CommandOutcome } from './write/bundler.ts'
 import { type Done } from './write/done.ts'
 import { type WriteOptions } from './write/idempotency-key.ts'
-import { RoutedBundles } from './write/router.ts'
+import { Router } from './write/router.ts'
 import { SentCommands } from './write/sent-commands.ts'
 import { Writer } from './write/writer.ts'
 
@@ -167,7 +167,7 @@ export class Cipherlog {
   /** The proven registry, for tools that need more than this class offers. */
   readonly view: RegistryView
   readonly replicas: Replicas
-  readonly #bundles: RoutedBundles | undefined
+  readonly #router: Router | undefined
   readonly #reader: Reader
   readonly #writer: Writer
   readonly #cells: CellsContext
@@ -188,7 +188,7 @@ export class Cipherlog {
     this.clock = clock
     this.random = random
     this.proposeMsMax = proposeMsMax
-    this.origin = view.history.origin
+    this.origin = view.trusted.origin
     this.keyring = keyring
     this.view = view
     this.replicas = replicas
@@ -198,7 +198,7 @@ export class Cipherlog {
     if (identity !== undefined) replicas.signWith(new ReadSigner({ identity, view, clock }))
     const session =
       identity === undefined ? undefined : { replicas, view, clock, random, deadlineMs: proposeMsMax, identity }
-    this.#bundles = session === undefined ? undefined : new RoutedBundles(session)
+    this.#router = session === undefined ? undefined : new Router(session)
     const envelopes = new Envelopes({ cluster, keyring, replicas, view, random })
     this.#reader = new Reader({ cluster, keyring, view, replicas, envelopes })
     const done = {
@@ -223,7 +223,7 @@ export class Cipherlog {
       view,
       replicas,
       envelopes,
-      bundles: this.#bundles,
+      router: this.#router,
       trustPolicy,
       random,
       proposeMsMax,
@@ -237,8 +237,8 @@ export class Cipherlog {
     this.lowLevel = new LowLevel({ session, reader: this.#reader, writer: this.#writer })
     if (options.onKeyDue !== undefined) {
       const due = new DueKeys({ view, replicas, clock, identity }, options.onKeyDue)
-      view.onProven = () => due.look()
-      due.look()
+      view.onProven = () => due.check()
+      due.check()
     }
   }
 
@@ -291,8 +291,8 @@ export class Cipherlog {
     })
     try {
       // Other faults are not retried here, so that a wrong address is reported within seconds.
-      await withinLimits(clock, { timeoutMs, signal }, (limits) =>
-        despitePassingFaults(replicas, { timeoutMs, signal: limits?.signal }, () => view.refresh(), lacksQuorum),
+      await withDeadline(clock, { timeoutMs, signal }, (limits) =>
+        retryTransient(replicas, { timeoutMs, signal: limits?.signal }, () => view.refresh(), lacksQuorum),
       )
       return new Cipherlog(others, { replicas, view, clock })
     } catch (error) {
@@ -343,7 +343,7 @@ export class Cipherlog {
   async erasureStatus(erased: Erased, options: CallOptions = {}): Promise<ErasureStatus> {
     checkArgument('the erasure', erased, 'string', 'object')
     checkOptions('erasureStatus', options, optionKinds.call)
-    return withinLimits(this.clock, options, () => erasureStatus(this.#log, positionsOf(erased)))
+    return withDeadline(this.clock, options, () => erasureStatus(this.#log, positionsOf(erased)))
   }
 
   /**
@@ -404,7 +404,7 @@ export class Cipherlog {
   async makeKeySwitches(keyset: Uint8Array, options: CallOptions = {}): Promise<Uint8Array> {
     checkArgument('the keyset', keyset, 'Uint8Array')
     checkOptions('makeKeySwitches', options, optionKinds.call)
-    return withinLimits(this.clock, options, () => makeSwitches(this.#cells, keyset))
+    return withDeadline(this.clock, options, () => makeSwitches(this.#cells, keyset))
   }
 
   /**
@@ -415,7 +415,7 @@ export class Cipherlog {
     checkArgument('the keyset', keyset, 'Uint8Array')
     checkArgument('the key version', keyEpoch, 'number')
     checkOptions('sumsUnder', options, optionKinds.call)
-    return withinLimits(this.clock, options, () => sumsUnder(this.#cells, keyset, keyEpoch))
+    return withDeadline(this.clock, options, () => sumsUnder(this.#cells, keyset, keyEpoch))
   }
 
   /**
@@ -436,13 +436,14 @@ export class Cipherlog {
    * entry is given at least once, and counts as done when the next one is asked for.
    * @param name - of the consumer. One process at a time uses it: if another one starts under the same name, that one
    *   goes on, and this iteration ends with `ERR_CONSUMER_TAKEN`. For about a second both may be given the same entries.
-   * @param options.places - a `kv` namespace for the places of consumers. The log must follow rules 3.
+   * @param options.offsets - a `kv` namespace for the places of consumers. The log must follow rules 3.
    */
   consume(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
     checkArgument('the name of the consumer', name, 'string')
     checkOptions('consume', options, optionKinds.consume)
-    checkArgument('the option places of consume()', options.places, 'string')
-    return this.#consumers.consume(this.kv<ConsumerPlace>(options.places), name, options)
+    const offsets = options.offsets ?? options.places
+    checkArgument('the option offsets of consume()', offsets, 'string')
+    return this.#consumers.consume(this.kv<StoredOffset>(offsets!), name, options)
   }
 
   /**
@@ -454,7 +455,7 @@ export class Cipherlog {
   async read(options: ReadOptions = {}): Promise<LogPage> {
     checkOptions('read', options, optionKinds.read)
     const { readMsMax = readMsMaxDefault } = this.#options
-    return readWithinLimits(this.replicas, options, (signal) => readLog(this.#log, options, readMsMax, signal))
+    return readWithDeadline(this.replicas, options, (signal) => readLog(this.#log, options, readMsMax, signal))
   }
 
   /**
@@ -516,7 +517,7 @@ export class Cipherlog {
   async envelopesUnder(keyset: Uint8Array, options: CallOptions = {}): Promise<Map<number, number>> {
     checkArgument('the keyset', keyset, 'Uint8Array')
     checkOptions('envelopesUnder', options, optionKinds.call)
-    return withinLimits(this.clock, options, () => envelopesUnder(this, keyset))
+    return withDeadline(this.clock, options, () => envelopesUnder(this, keyset))
   }
 
   /** Runs `use` on this handle while it is open, and otherwise on a temporary one. */
@@ -540,7 +541,7 @@ export class Cipherlog {
   async ready(options: CallOptions = {}): Promise<void> {
     checkOptions('ready', options, optionKinds.call)
     const { timeoutMs = answerMsMax, signal } = options
-    return withinLimits(this.clock, { timeoutMs, signal }, async () => {
+    return withDeadline(this.clock, { timeoutMs, signal }, async () => {
       await this.view.fresh()
       const status = await this.replicas.read(async (connection) => {
         const answer = await connection.status()
@@ -563,10 +564,10 @@ export class Cipherlog {
     checkOptions('status', options, optionKinds.call)
     const { timeoutMs = answerMsMax, signal } = options
     const { checkpoint, batchRecord, registry } = this.view.current
-    const { treeSize, rootHash } = this.view.history.head!
+    const { treeSize, rootHash } = this.view.trusted.head!
     const statusOf = async (endpoint: string): Promise<ReplicaStatus | undefined> => {
       try {
-        return await withinLimits(this.clock, { timeoutMs, signal }, () => this.replicas.connection(endpoint).status())
+        return await withDeadline(this.clock, { timeoutMs, signal }, () => this.replicas.connection(endpoint).status())
       } catch (error) {
         const code = errorCode(error)
         if (code === undefined || code === 'ERR_ABORTED' || code === 'ERR_CLOSED') throw error
@@ -597,11 +598,11 @@ export class Cipherlog {
     const storing = this.#consumers.close()
     if (storing !== undefined) await storing
     this.#closed = true
-    this.#bundles?.close()
+    this.#router?.close()
     this.replicas.close()
     await this.#cells.prover.close()
     await this.view.logs.close()
-    await this.view.history.flush()
+    await this.view.trusted.flush()
   }
 }
 

@@ -221,7 +221,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
 const followers: typeof calls = {
   'Cipherlog.watch': (options) => next(log.watch(options)),
   'Cipherlog.watch, from a time on': (options) => next(log.watch({ since: 1, ...options })),
-  'Cipherlog.consume': (options) => next(log.consume('billing', { places: 'orders', ...options })),
+  'Cipherlog.consume': (options) => next(log.consume('billing', { offsets: 'orders', ...options })),
 }
 
 /** They do not wait for the cluster, or have limits of their own. */

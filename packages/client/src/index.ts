@@ -33,7 +33,7 @@ export { type WriteOptions } from './write/idempotency-key.ts'
 export { type NameWriteOptions, type ValueOptions } from './values/condition.ts'
 export { type ExpiryOptions } from './values/expiry.ts'
 export { type SubjectOptions } from './values/subject.ts'
-export { type HiddenErasures, type HiddenName } from './values/erasures.ts'
+export { type BlindedErasures, type BlindedName, type HiddenErasures, type HiddenName } from './values/erasures.ts'
 export { type Erased, type ErasureOptions, type ErasureStatus, type ReplicaErasure } from './values/erasures.ts'
 export {
   CipherlogError,

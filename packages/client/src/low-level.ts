@@ -10,7 +10,7 @@ import { checkedName, type Value } from './model/content.ts'
 import { type CallOptions } from './model/deadline.ts'
 import { identityMissing } from './model/errors.ts'
 import { type Reader } from './read/reader.ts'
-import { eraseHidden, type HiddenErasures } from './values/erasures.ts'
+import { eraseBlinded, type BlindedErasures } from './values/erasures.ts'
 import { deliver } from './write/delivery.ts'
 import { type Done } from './write/done.ts'
 import { ClientSession, type SealedBundle, type SealedCommand, type SessionOptions } from './write/session.ts'
@@ -101,8 +101,13 @@ export class LowLevel {
    * Erases names and subjects that are known only as the log shows them, such as those that a restore has brought back.
    * @throws as `kv.erase` and `log.eraseSubject`.
    */
-  eraseHidden(erasures: HiddenErasures, options: CallOptions = {}): Promise<Done[]> {
-    return eraseHidden(this.#options.writer, erasures, options)
+  eraseBlinded(erasures: BlindedErasures, options: CallOptions = {}): Promise<Done[]> {
+    return eraseBlinded(this.#options.writer, erasures, options)
+  }
+
+  /** @deprecated Use {@link LowLevel.eraseBlinded}. */
+  eraseHidden(erasures: BlindedErasures, options: CallOptions = {}): Promise<Done[]> {
+    return this.eraseBlinded(erasures, options)
   }
 
   #sessionOptions(): SessionOptions {

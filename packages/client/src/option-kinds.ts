@@ -101,7 +101,7 @@ export const optionKinds = {
     cursor: string,
   }),
   watch: { ...watching, caughtUp: boolean },
-  consume: kindsOf<ConsumeOptions>({ ...watching, places: string }),
+  consume: kindsOf<ConsumeOptions>({ ...watching, offsets: string, places: string }),
   untilErased: kindsOf<ErasureOptions>({ ...call, onProgress: callback }),
   rekey: kindsOf<RekeyOptions>({ ...call, keySwitches: ['Uint8Array'], onProgress: callback }),
   rewrap: kindsOf<RewrapOptions>({ ...call, onProgress: callback }),

@@ -58,7 +58,7 @@ export const following = {
       consumed.set(step.namespace, done)
       const pending = commandsOf(scene, step.namespace).filter(({ position }) => !done.has(position))
       const stop = new AbortController()
-      const options = { namespace: step.namespace, places: 'offsets', signal: stop.signal }
+      const options = { namespace: step.namespace, offsets: 'offsets', signal: stop.signal }
       const consumer = (await scene.handle(step.by)).consume(step.namespace, options)
       const given: WatchEntry[] = []
       const missing = (): Command[] => pending.filter((each) => isOwed(each) && !given.some(isAt(each)))

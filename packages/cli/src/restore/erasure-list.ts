@@ -2,7 +2,7 @@
  * Lists of erasures: what a restore from an older backup must not bring back. The names in them are hidden as on the log. A line is
  * `name`, namespace and key, or `subject` and its bytes, in hex. Then comes where the erasure stands: origin#leaf.
  */
-import type { HiddenErasures } from '@cipherlog/client'
+import type { BlindedErasures } from '@cipherlog/client'
 import { encode, fromHex, toHex } from '@cipherlog/core'
 import { listedErasures, listedErasuresBytesMax, type ListedErasures } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
@@ -10,7 +10,7 @@ import { UsageError } from '../exit-codes.ts'
 
 /** One name or one subject. */
 export interface Erasure {
-  readonly name?: HiddenErasures['names'][number]
+  readonly name?: BlindedErasures['names'][number]
   readonly subject?: Uint8Array
   /** Absent in a list that was written by hand: the erasure is newer than any backup. */
   readonly place?: { readonly origin: string; readonly leaf: number }
@@ -46,7 +46,7 @@ export function parseErasures(text: string): Erasure[] {
 }
 
 /** The same as the log names it, without places and repetitions. */
-export function hiddenOf(erasures: readonly Erasure[]): HiddenErasures {
+export function hiddenOf(erasures: readonly Erasure[]): BlindedErasures {
   const names = new Map(erasures.flatMap(({ name }) => (name ? [[`${name.namespace} ${toHex(name.key)}`, name]] : [])))
   const subjects = new Map(erasures.flatMap(({ subject }) => (subject ? [[toHex(subject), subject]] : [])))
   return { names: [...names.values()], subjects: [...subjects.values()] }

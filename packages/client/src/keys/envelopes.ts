@@ -108,17 +108,17 @@ export class Envelopes {
   ): Promise<ContentKey> {
     const subject = of?.subject
     const keys = this.#keysOf(subject)
-    const place = placeOf(active.keyset, active.keyEpoch, of)
-    let current = keys.get(place)
+    const cacheKey = cacheKeyOf(active.keyset, active.keyEpoch, of)
+    let current = keys.get(cacheKey)
     if (current === undefined) {
       const known = subject === undefined ? this.#fromKeyring(client, active) : undefined
       current = known === undefined ? this.#create(client, namespace, active, of) : Promise.resolve(known)
-      keys.set(place, current)
-      current.catch(() => keys.delete(place))
+      keys.set(cacheKey, current)
+      current.catch(() => keys.delete(cacheKey))
       if (keys === this.#ofSubjects && keys.size > subjectsMax) keys.delete(keys.keys().next().value!)
     } else if (subject !== undefined) {
-      keys.delete(place)
-      keys.set(place, current)
+      keys.delete(cacheKey)
+      keys.set(cacheKey, current)
     }
     return current
   }
@@ -148,12 +148,12 @@ export class Envelopes {
   ): Promise<void> {
     this.#options.keyring.removeContentKey(this.#options.cluster, envelope)
     const keys = this.#keysOf(subject)
-    const place = placeOf(keyset, keyEpoch, { subject, log })
-    const current = keys.get(place)
+    const cacheKey = cacheKeyOf(keyset, keyEpoch, { subject, log })
+    const current = keys.get(cacheKey)
     const known = await current?.catch(() => undefined)
     if (known === undefined || !equalBytes(known.envelope, envelope)) return
     known.isForgotten = true
-    if (keys.get(place) === current) keys.delete(place)
+    if (keys.get(cacheKey) === current) keys.delete(cacheKey)
   }
 
   /**
@@ -319,7 +319,7 @@ function infoOf(id: Uint8Array, wrapEpoch: number, readerKey: Uint8Array): Uint8
   return encode(wrapInfo, [utf8(labels.envelopeInfo), id, wrapEpoch, readerKey])
 }
 
-function placeOf(keyset: Uint8Array, keyEpoch: number, of?: Pick<ContentKey, 'subject' | 'log'>): string {
+function cacheKeyOf(keyset: Uint8Array, keyEpoch: number, of?: Pick<ContentKey, 'subject' | 'log'>): string {
   const ofAll = `${toHex(keyset)}/${keyEpoch}`
   // No two logs of a cluster have the same generation.
   return of?.subject === undefined ? ofAll : `${ofAll}/${toHex(of.subject)}/${of.log?.view.generation}`

@@ -131,7 +131,7 @@ export class Keyring {
     const content = await this.#load?.()
     if (content === undefined) return
     for (const entry of decode(keyringContent, content, keyringBytesMax).entries) {
-      const isNew = !this.#entries.has(placeOf(entry)) && entry.type !== 'contentKey'
+      const isNew = !this.#entries.has(purposeOf(entry)) && entry.type !== 'contentKey'
       if (isNew || entry.type === 'client') this.add(entry)
     }
   }
@@ -147,15 +147,15 @@ export class Keyring {
 
   /** Adds a secret. It replaces one for the same purpose. @throws RangeError above 4,096 entries. */
   add(entry: KeyringEntry): void {
-    const place = placeOf(entry)
-    if (!this.#entries.has(place) && this.#entries.size >= keyringEntriesMax) {
+    const purpose = purposeOf(entry)
+    if (!this.#entries.has(purpose) && this.#entries.size >= keyringEntriesMax) {
       // Without a content key, the client makes a new envelope. Any other entry may be the only copy, so content keys
       // are removed first.
       const oldest = this.entries.find(({ type }) => type === 'contentKey')
       if (oldest === undefined) throw new RangeError(`a keyring has at most ${keyringEntriesMax} entries`)
-      this.#entries.delete(placeOf(oldest))
+      this.#entries.delete(purposeOf(oldest))
     }
-    this.#entries.set(place, entry)
+    this.#entries.set(purpose, entry)
     this.#nameKeys = undefined
     this.#changes++
   }
@@ -193,7 +193,7 @@ export class Keyring {
     const present = this.of('client', cluster).find((entry) => equalBytes(entry.client, client))
     if (present !== undefined) this.add({ ...present, type: 'formerClient' })
     this.add({ type: 'client', cluster, client, secretKey })
-    this.#entries.delete(nextClientPlace(cluster, client))
+    this.#entries.delete(nextClientPurpose(cluster, client))
   }
 
   /** Operator keys, by index. */
@@ -244,7 +244,7 @@ export class Keyring {
     const gone = [...this.of('keyVersion', cluster), ...this.of('contentKey', cluster)].filter(
       (entry) => entry.keyEpoch === keyEpoch && equalBytes(entry.keyset, keyset),
     )
-    for (const entry of gone) this.#entries.delete(placeOf(entry))
+    for (const entry of gone) this.#entries.delete(purposeOf(entry))
     this.#changes += gone.length
   }
 
@@ -255,18 +255,18 @@ export class Keyring {
 
   /** Removes the content key of an envelope that is not on the log. */
   removeContentKey(cluster: Uint8Array, envelope: Uint8Array): void {
-    if (this.#entries.delete(contentKeyPlace(cluster, envelope))) this.#changes++
+    if (this.#entries.delete(contentKeyPurpose(cluster, envelope))) this.#changes++
   }
 }
 
 /** The purpose of an entry, as a key of the map. */
-function placeOf(entry: KeyringEntry): string {
+function purposeOf(entry: KeyringEntry): string {
   const cluster = toHex(entry.cluster)
   switch (entry.type) {
     case 'client':
       return `client ${cluster} ${toHex(entry.client)}`
     case 'nextClient':
-      return nextClientPlace(entry.cluster, entry.client)
+      return nextClientPurpose(entry.cluster, entry.client)
     case 'formerClient':
       return `formerClient ${cluster} ${toHex(entry.client)} ${toHex(entry.secretKey)}`
     case 'operator':
@@ -278,14 +278,14 @@ function placeOf(entry: KeyringEntry): string {
     case 'keyVersion':
       return `keyVersion ${cluster} ${toHex(entry.keyset)} ${entry.keyEpoch}`
     case 'contentKey':
-      return contentKeyPlace(entry.cluster, entry.envelope)
+      return contentKeyPurpose(entry.cluster, entry.envelope)
   }
 }
 
-function nextClientPlace(cluster: Uint8Array, client: Uint8Array): string {
+function nextClientPurpose(cluster: Uint8Array, client: Uint8Array): string {
   return `nextClient ${toHex(cluster)} ${toHex(client)}`
 }
 
-function contentKeyPlace(cluster: Uint8Array, envelope: Uint8Array): string {
+function contentKeyPurpose(cluster: Uint8Array, envelope: Uint8Array): string {
   return `contentKey ${toHex(cluster)} ${toHex(envelope)}`
 }

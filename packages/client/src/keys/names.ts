@@ -24,7 +24,7 @@ export interface NamesOptions {
 }
 
 /** A namespace, or one of its partitions. */
-export interface NamePlace {
+export interface NameScope {
   readonly namespace: string
   readonly partition?: string | undefined
 }
@@ -90,7 +90,7 @@ export class Names {
   }
 
   /** The stored keys that a name may have, the one in force first. */
-  keysOf({ namespace, partition }: NamePlace, name: string): StoredName[] {
+  keysOf({ namespace, partition }: NameScope, name: string): StoredName[] {
     const { first, current } = this.versionsOf(namespace)
     const length = this.isOrdered(namespace) ? 1 : current - first + 1
     return Array.from({ length }, (_, i) => {
@@ -100,7 +100,7 @@ export class Names {
   }
 
   /** Whether a name may have this stored key. */
-  isKeyOf({ namespace, partition }: NamePlace, name: string, key: Uint8Array): boolean {
+  isKeyOf({ namespace, partition }: NameScope, name: string, key: Uint8Array): boolean {
     const { first, current } = this.versionsOf(namespace)
     const version = this.isOrdered(namespace) ? current : nameKeyVersionOf(key)
     if (version === undefined || version < first || version > current) return false
@@ -111,7 +111,7 @@ export class Names {
    * What the stored keys of a namespace or of one of its partitions begin with, in order. Keys of partitions may begin with it
    * by chance.
    */
-  prefixesOf({ namespace, partition }: NamePlace): Uint8Array[] {
+  prefixesOf({ namespace, partition }: NameScope): Uint8Array[] {
     if (this.isOrdered(namespace)) return [new Uint8Array(0)]
     if (partition !== undefined) return [this.keyOf(namespace, 'any', partition).subarray(0, partitionBytes)]
     const { first, current } = this.versionsOf(namespace)

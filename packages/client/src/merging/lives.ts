@@ -10,7 +10,7 @@ import { type Mergeable } from './mergeable.ts'
 
 const separator = '\0'
 /** Ends the names of other lives while a change runs. */
-const setAside = `${separator}-`
+const otherLife = `${separator}-`
 
 /** The name under which the clock of a map counts the removals of an entry. */
 export const removalsOf = (name: string): string => `${separator}${name}${separator}removed`
@@ -27,10 +27,10 @@ export function changeInLife<State>(
   const isPlain = (writer: string): boolean => life === 0 && !writer.includes(separator)
   const plain = type.renameWriters(state, (writer) => {
     if (isPlain(writer)) return writer
-    return writer.endsWith(suffix) ? writer.slice(0, -suffix.length) : writer + setAside
+    return writer.endsWith(suffix) ? writer.slice(0, -suffix.length) : writer + otherLife
   })
   return type.renameWriters(change(plain), (writer) => {
     if (isPlain(writer)) return writer
-    return writer.endsWith(setAside) ? writer.slice(0, -setAside.length) : writer + suffix
+    return writer.endsWith(otherLife) ? writer.slice(0, -otherLife.length) : writer + suffix
   })
 }

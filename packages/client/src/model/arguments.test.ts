@@ -77,7 +77,7 @@ test.each<[handle: string, method: string, args: unknown[], message: string]>([
   ['vector', 'add', [[1], { subjectId: 'a' }], 'add() has no option subjectId'],
   ['vector', 'add', [5], 'the values of add() must be an array'],
   ['log', 'kv', [], 'the namespace must be a string, not undefined'],
-  ['log', 'consume', ['a', {}], 'the option places of consume() must be a string'],
+  ['log', 'consume', ['a', {}], 'the option offsets of consume() must be a string'],
   ['log', 'atomic', [[Promise.resolve()]], 'must come from toPut()'],
   ['log', 'rewrap', ['00ff'], 'the keyset must be a Uint8Array'],
 ])('%s.%s(%o) is a TypeError', async (handle, method, args, message) => {

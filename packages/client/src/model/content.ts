@@ -171,11 +171,11 @@ export function checkFits({ length }: Uint8Array, bodiesBytesMax: number): void 
 const sealedBytes = (contentBytes: number): number => 48 + padme(4 + contentBytes)
 
 /** What becomes of a value that CBOR has no type for, on its way in or out. Undefined: it is refused. */
-type Convert = (value: bigint | object, place: string) => unknown
+type Convert = (value: bigint | object, path: string) => unknown
 
-const tagged: Convert = (value, place) => {
+const tagged: Convert = (value, path) => {
   if (typeof value === 'bigint') return becomesNumber(value) ? tagOfBigint(value) : value
-  return isDate(value) ? tagOfDate(value, place) : undefined
+  return isDate(value) ? tagOfDate(value, path) : undefined
 }
 const untagged: Convert = (value) => (typeof value === 'bigint' ? value : undefined)
 const untag: Convert = (value) => {
@@ -184,17 +184,17 @@ const untag: Convert = (value) => {
 }
 
 /** A copy that holds nothing but what {@link Value} allows, its bytes plain. */
-function checkedValue(value: Value, place: string, depth: number, convert: Convert): unknown {
-  if (depth > depthMax) throw new RangeError(`${place} is nested deeper than ${depthMax}`)
+function checkedValue(value: Value, path: string, depth: number, convert: Convert): unknown {
+  if (depth > depthMax) throw new RangeError(`${path} is nested deeper than ${depthMax}`)
   switch (typeof value) {
     case 'boolean':
     case 'number':
       return value
     case 'bigint':
-      if (value > integerMax || value < -integerMax - 1n) throw new RangeError(`${place} does not fit 64 bits`)
-      return convert(value, place)
+      if (value > integerMax || value < -integerMax - 1n) throw new RangeError(`${path} does not fit 64 bits`)
+      return convert(value, path)
     case 'string':
-      if (!value.isWellFormed()) throw new TypeError(`${place} holds a lone surrogate`)
+      if (!value.isWellFormed()) throw new TypeError(`${path} holds a lone surrogate`)
       return value
     case 'object':
       if (value === null) return null
@@ -202,34 +202,34 @@ function checkedValue(value: Value, place: string, depth: number, convert: Conve
       if (Array.isArray(value)) {
         // Not map(), which skips holes.
         return Array.from(value as readonly Value[], (item, i) =>
-          checkedValue(item, `${place}[${i}]`, depth + 1, convert),
+          checkedValue(item, `${path}[${i}]`, depth + 1, convert),
         )
       }
-      return checkedObject(value as { readonly [name: string]: Value }, place, depth, convert)
+      return checkedObject(value as { readonly [name: string]: Value }, path, depth, convert)
     case 'undefined':
-      throw new TypeError(`${place} is undefined; leave it out, or write null`)
+      throw new TypeError(`${path} is undefined; leave it out, or write null`)
     case 'function':
     case 'symbol':
-      throw new TypeError(`${place} is ${typeof value}; seal null, booleans, numbers, text, bytes, arrays and objects`)
+      throw new TypeError(`${path} is ${typeof value}; seal null, booleans, numbers, text, bytes, arrays and objects`)
   }
 }
 
 function checkedObject(
   value: { readonly [name: string]: Value | undefined },
-  place: string,
+  path: string,
   depth: number,
   convert: Convert,
 ): unknown {
   if (!isPlain(value)) {
-    const converted = convert(value, place)
-    if (converted === undefined) throw new TypeError(`${place} is ${insteadOf(value, place)}`)
+    const converted = convert(value, path)
+    if (converted === undefined) throw new TypeError(`${path} is ${insteadOf(value, path)}`)
     return converted
   }
   const fields: [string, unknown][] = []
   for (const [name, item] of Object.entries(value)) {
-    if (!name.isWellFormed()) throw new TypeError(`${place} has a name with a lone surrogate`)
+    if (!name.isWellFormed()) throw new TypeError(`${path} has a name with a lone surrogate`)
     // Database drivers give such fields for columns without a value. Reading a field that is not there gives the same.
-    if (item !== undefined) fields.push([name, checkedValue(item, `${place}.${name}`, depth + 1, convert)])
+    if (item !== undefined) fields.push([name, checkedValue(item, `${path}.${name}`, depth + 1, convert)])
   }
   return Object.fromEntries(fields)
 }
@@ -253,9 +253,9 @@ function bigintOf({ tag, contents }: Tag): bigint | undefined {
 }
 
 /** RFC 8949 §3.4.2: seconds since 1970. */
-function tagOfDate(value: Date, place: string): Tag {
+function tagOfDate(value: Date, path: string): Tag {
   const tag = new Tag(1, value.getTime() / 1000)
-  if (dateOf(tag) === undefined) throw new RangeError(`${place} is no date, or too far away`)
+  if (dateOf(tag) === undefined) throw new RangeError(`${path} is no date, or too far away`)
   return tag
 }
 
@@ -267,14 +267,14 @@ function dateOf({ tag, contents }: Tag): Date | undefined {
 }
 
 /** Names the class of an object, and a value to seal instead. */
-function insteadOf(value: object, place: string): string {
+function insteadOf(value: object, path: string): string {
   if (isDate(value)) {
-    return `a Date, which the log's rules do not know; write ${place}.toISOString(), or have an operator raise the rules`
+    return `a Date, which the log's rules do not know; write ${path}.toISOString(), or have an operator raise the rules`
   }
-  if (kindOf(value) === 'Map') return `a Map; write Object.fromEntries(${place})`
-  if (kindOf(value) === 'Set') return `a Set; write [...${place}]`
+  if (kindOf(value) === 'Map') return `a Map; write Object.fromEntries(${path})`
+  if (kindOf(value) === 'Set') return `a Set; write [...${path}]`
   if (ArrayBuffer.isView(value)) return `a ${value.constructor.name}; write a Uint8Array, or an array of numbers`
-  return `an instance of a class; write a plain object, such as { ...${place} }`
+  return `an instance of a class; write a plain object, such as { ...${path} }`
 }
 
 function stringKey(key: unknown): string {

@@ -16,13 +16,13 @@ export interface CallOptions {
 }
 
 /** The limits of one call. */
-export class CallLimits {
+export class Deadline {
   readonly #ended = new AbortController()
   /**
    * Parts of the work that end by themselves when the signal aborts, and know a better reason: they may have sent
    * something.
    */
-  readonly endingByThemselves = new Set<object>()
+  readonly selfCancelling = new Set<object>()
 
   /** Aborts when the call has to end, with the error as reason. */
   get signal(): AbortSignal {
@@ -38,10 +38,10 @@ export class CallLimits {
  * Does `work` within the limits of a call.
  * @throws CipherlogError `ERR_TIMEOUT`, `ERR_ABORTED` when it has to end; RangeError on an invalid time.
  */
-export function withinLimits<T>(
+export function withDeadline<T>(
   clock: TimedClock,
   options: CallOptions,
-  work: (limits: CallLimits | undefined) => Promise<T>,
+  work: (limits: Deadline | undefined) => Promise<T>,
 ): Promise<T> {
   return hasLimits(options) ? limited(clock, options, work) : work(undefined)
 }
@@ -53,19 +53,19 @@ export function hasLimits({ timeoutMs, signal }: CallOptions): boolean {
 async function limited<T>(
   clock: TimedClock,
   { timeoutMs = Infinity, signal }: CallOptions,
-  work: (limits: CallLimits) => Promise<T>,
+  work: (limits: Deadline) => Promise<T>,
 ): Promise<T> {
   // Not `timeoutMs <= 0`: NaN is to be refused too.
   if (!(timeoutMs > 0)) throw new RangeError('timeoutMs is a number of milliseconds above 0')
   if (signal?.aborted === true) throw aborted(signal.reason)
-  const limits = new CallLimits()
+  const limits = new Deadline()
   const abort = (): void => limits.end(aborted(signal!.reason))
   signal?.addEventListener('abort', abort, { once: true })
   const cancel = timeoutMs === Infinity ? undefined : clock.after(timeoutMs, () => limits.end(late(timeoutMs)))
   try {
     return await new Promise<T>((resolve, reject) => {
       limits.signal.addEventListener('abort', () => {
-        if (limits.endingByThemselves.size === 0) reject(limits.signal.reason as CipherlogError)
+        if (limits.selfCancelling.size === 0) reject(limits.signal.reason as CipherlogError)
       })
       work(limits).then(resolve, reject)
     })
@@ -79,19 +79,19 @@ async function limited<T>(
  * Does work that ends by itself when `signal` aborts, and keeps its error.
  * @throws CipherlogError `ERR_TIMEOUT` if the time was over.
  */
-export async function endingByItself<T>(
-  limits: CallLimits | undefined,
+export async function cancellable<T>(
+  limits: Deadline | undefined,
   work: (signal: AbortSignal | undefined) => Promise<T>,
 ): Promise<T> {
   if (limits === undefined) return work(undefined)
-  limits.endingByThemselves.add(work)
+  limits.selfCancelling.add(work)
   try {
     return await work(limits.signal)
   } catch (error) {
     const reason: unknown = limits.signal.reason
     throw errorCode(reason) === 'ERR_TIMEOUT' ? reason : error
   } finally {
-    limits.endingByThemselves.delete(work)
+    limits.selfCancelling.delete(work)
   }
 }
 
@@ -100,9 +100,9 @@ export async function endingByItself<T>(
  * @param start - its signal aborts when nobody waits for entries any more.
  * @param how.endsQuietly - the iteration ends without an error when the caller's signal aborts.
  * @param how.endMsMax - time to finish in after a limit was reached.
- * @throws as {@link withinLimits}.
+ * @throws as {@link withDeadline}.
  */
-export async function* eachWithinLimits<T>(
+export async function* eachWithDeadline<T>(
   clock: TimedClock,
   options: CallOptions,
   start: (left: AbortSignal) => AsyncGenerator<T>,
@@ -115,7 +115,7 @@ export async function* eachWithinLimits<T>(
   try {
     for (;;) {
       isWaiting = true
-      const next = await withinLimits(clock, { timeoutMs, signal }, () => entries.next())
+      const next = await withDeadline(clock, { timeoutMs, signal }, () => entries.next())
       isWaiting = false
       if (next.done === true) return
       yield next.value
@@ -125,7 +125,7 @@ export async function* eachWithinLimits<T>(
   } finally {
     left.abort()
     const finish = (msMax: number | undefined) =>
-      withinLimits(clock, { timeoutMs: msMax }, () => entries.return(undefined))
+      withDeadline(clock, { timeoutMs: msMax }, () => entries.return(undefined))
     // The entry that it waits for may never come. The caller knows why the iteration ended.
     if (isWaiting) await finish(endMsMax).catch(() => undefined)
     else await finish(timeoutMs)

@@ -4,18 +4,18 @@
  */
 import { fromHex, toHex } from '@cipherlog/core'
 
-/** @param hidden - the subject as an envelope names it. */
-export function subjectIdOf(cluster: Uint8Array, hidden: Uint8Array): string {
-  return `${toHex(cluster)}.${toHex(hidden)}`
+/** @param blinded - the subject as an envelope names it. */
+export function subjectIdOf(cluster: Uint8Array, blinded: Uint8Array): string {
+  return `${toHex(cluster)}.${toHex(blinded)}`
 }
 
 /** @throws RangeError unless the text is a subject id of this cluster. */
 export function parseSubjectId(cluster: Uint8Array, subjectId: string): Uint8Array {
-  const [, ofCluster, hidden] = /^([0-9a-f]+)\.([0-9a-f]{66})$/.exec(subjectId) ?? []
-  if (hidden === undefined) throw new RangeError('subjectId must be the subjectId of a value that was read')
+  const [, ofCluster, blinded] = /^([0-9a-f]+)\.([0-9a-f]{66})$/.exec(subjectId) ?? []
+  if (blinded === undefined) throw new RangeError('subjectId must be the subjectId of a value that was read')
   // Another cluster hashes subjects under other keys, so eraseSubject() would miss the value.
   if (ofCluster !== toHex(cluster)) {
     throw new RangeError('subjectId belongs to another cluster; give the text of the subject as `subject` instead')
   }
-  return fromHex(hidden)
+  return fromHex(blinded)
 }

@@ -5,12 +5,12 @@ import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { array, bytes, decode, encode, systemRandom, text, toHex, tuple } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
-import { historyBytesMax, type ClientMemory } from '../verify/trusted-state.ts'
+import { trustedStateBytesMax, type ClientMemory } from '../verify/trusted-state.ts'
 
 const originsMax = 64
 /** The last save of this process. Several clients may save to the same file, so they take turns. */
 let writing: Promise<void> = Promise.resolve()
-const memoryFile = array(tuple(text(256), bytes(1, historyBytesMax)), originsMax)
+const memoryFile = array(tuple(text(256), bytes(1, trustedStateBytesMax)), originsMax)
 
 /**
  * A memory for a client.
@@ -54,7 +54,7 @@ async function readContents(path: string): Promise<Map<string, Uint8Array>> {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return new Map()
     throw error
   }
-  return new Map(decode(memoryFile, file, originsMax * historyBytesMax))
+  return new Map(decode(memoryFile, file, originsMax * trustedStateBytesMax))
 }
 
 /**

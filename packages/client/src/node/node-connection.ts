@@ -61,8 +61,8 @@ const tileBytesMax = 8_192
  */
 export function nodeDial(trust: SessionTrust, { witnessed = false }: { readonly witnessed?: boolean } = {}): Dial {
   const headers: Readonly<Record<string, string>> = witnessed ? { [witnessedHeader]: '1' } : {}
-  return (address, checkPeerKey, onFollowed) =>
-    new NodeConnection(new Http2Session(address, trust, checkPeerKey), headers, onFollowed)
+  return (address, checkPeerKey, onSynced) =>
+    new NodeConnection(new Http2Session(address, trust, checkPeerKey), headers, onSynced)
 }
 
 class NodeConnection implements Connection {
@@ -73,16 +73,16 @@ class NodeConnection implements Connection {
   readonly #headers: Readonly<Record<string, string>>
   /** The same connection for other logs, by hex of the group. */
   readonly #groups = new Map<string, NodeConnection>()
-  readonly #onFollowed: (event: number) => void
+  readonly #onSynced: (event: number) => void
   #proposals: ProposeStream | undefined
 
   constructor(
     session: Http2Session,
     headers: Readonly<Record<string, string>>,
-    onFollowed: (event: number) => void = () => undefined,
+    onSynced: (event: number) => void = () => undefined,
   ) {
     this.#session = session
-    this.#onFollowed = onFollowed
+    this.#onSynced = onSynced
     this.#headers = headers
     const transport = createConnectTransport({
       baseUrl: this.#session.authority,
@@ -113,7 +113,7 @@ class NodeConnection implements Connection {
     const name = toHex(group)
     let connection = this.#groups.get(name)
     if (connection === undefined) {
-      connection = new NodeConnection(this.#session, { ...this.#headers, [groupHeader]: name }, this.#onFollowed)
+      connection = new NodeConnection(this.#session, { ...this.#headers, [groupHeader]: name }, this.#onSynced)
       this.#groups.set(name, connection)
     }
     return connection
@@ -138,7 +138,7 @@ class NodeConnection implements Connection {
       this.#proposals = new ProposeStream(this.#session, this.#headers)
     }
     const answer = await this.#proposals.propose(proposal)
-    if (answer.followed !== undefined) this.#onFollowed(answer.followed)
+    if (answer.followed !== undefined) this.#onSynced(answer.followed)
     return answer
   }
 
@@ -219,10 +219,10 @@ class NodeConnection implements Connection {
 
   async history({ before, knownLeaves = [], ...query }: HistoryQuery, sign?: SignRead): Promise<KeyHistory> {
     const reader = await this.#signed(sign)
-    const place = before && { ...before, generation: BigInt(before.generation), leaf: BigInt(before.leaf) }
+    const position = before && { ...before, generation: BigInt(before.generation), leaf: BigInt(before.leaf) }
     const { found, next, appliedLeafCount } = await this.#call((options) =>
       this.#client.getHistory(
-        { ...query, knownLeaves: [...knownLeaves], ...reader, ...(place === undefined ? {} : { before: place }) },
+        { ...query, knownLeaves: [...knownLeaves], ...reader, ...(position === undefined ? {} : { before: position }) },
         options,
       ),
     )
@@ -335,7 +335,7 @@ class NodeConnection implements Connection {
     const either = AbortSignal.any([signal, this.#abort.signal, left.signal])
     try {
       for await (const leaf of await open({ timeoutMs: 0, signal: either, headers: this.#headers })) {
-        if (leaf.followed !== undefined) this.#onFollowed(safeNumber(leaf.followed))
+        if (leaf.followed !== undefined) this.#onSynced(safeNumber(leaf.followed))
         yield {
           leaf: safeNumber(leaf.leaf),
           record: copyOf(leaf.record),
@@ -400,7 +400,7 @@ class NodeConnection implements Connection {
         headers: traceparent === undefined ? this.#headers : { ...this.#headers, traceparent },
         onHeader: (headers) => {
           const followed = headers.get(followedHeader)
-          if (followed !== null && /^\d{1,15}$/.test(followed)) this.#onFollowed(Number(followed))
+          if (followed !== null && /^\d{1,15}$/.test(followed)) this.#onSynced(Number(followed))
         },
       })
     } catch (error) {

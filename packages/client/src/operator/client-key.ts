@@ -10,7 +10,7 @@ import { roles, type KeyOperation } from '@cipherlog/format'
 import { clientKeySignature, possessionOf, signAsClient } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
 import { checkMayWrite, LiveIdentity } from '../keys/identity.ts'
-import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing } from '../model/errors.ts'
 import { Operator, type AppliedEvent } from './operator.ts'
 
@@ -46,7 +46,7 @@ export async function nextClientKey(log: Cipherlog): Promise<KeyOperation | unde
 
 /** As `Cipherlog.changeKey`. */
 export function changeClientKey(log: Cipherlog, options: CallOptions): Promise<AppliedEvent | undefined> {
-  return withinLimits(log.clock, options, async () => {
+  return withDeadline(log.clock, options, async () => {
     const operator = new Operator(log, { signers: [] })
     let event: AppliedEvent | undefined
     for (let attempt = 1; event === undefined; attempt++) {

@@ -16,9 +16,9 @@ import {
   type SigningRole,
 } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
-import { hasLimits, withinLimits, type CallOptions } from '../model/deadline.ts'
+import { hasLimits, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
-import { groupsFollowing } from '../verify/following.ts'
+import { groupsSynced } from '../verify/following.ts'
 import { eventMsMax } from '../verify/key-ages.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { deliver, type Delivered } from '../write/delivery.ts'
@@ -62,7 +62,7 @@ export class EventSender {
   async within<T>(options: CallOptions, work: (events: EventSender) => Promise<T>): Promise<T> {
     const events = new EventSender(this.log, this.#signers)
     try {
-      return await withinLimits(this.log.clock, options, (limits) => {
+      return await withDeadline(this.log.clock, options, (limits) => {
         events.#ended = limits?.signal
         return work(events)
       })
@@ -79,7 +79,7 @@ export class EventSender {
   ): Promise<string> {
     const { view, clock } = this.log
     const { registry, batchRecord } = await view.refresh()
-    const { treeSize, rootHash } = view.history.head!
+    const { treeSize, rootHash } = view.trusted.head!
     const notAfter = Math.max(clock.now(), batchRecord.logTime) + validMs
     const events = new EventSender(this.log, this.#signers)
     const draft = new EventDraft(registry, { seen: { treeSize, rootHash }, notAfter })
@@ -92,7 +92,7 @@ export class EventSender {
   async build(operation: KeyOperation): Promise<Uint8Array> {
     const { view, clock } = this.log
     const { registry, batchRecord } = await view.fresh()
-    const { treeSize, rootHash } = view.history.head!
+    const { treeSize, rootHash } = view.trusted.head!
     return buildKeyEvent({
       after: registry,
       operation,
@@ -113,7 +113,7 @@ export class EventSender {
     await view.past(leaf)
     if (!inGroups) return applied
     const openGroups: string[] = []
-    for await (const group of groupsFollowing(this.log, applied, { signal: this.#ended })) {
+    for await (const group of groupsSynced(this.log, applied, { signal: this.#ended })) {
       onGroup?.(group)
       if (!group.follows) openGroups.push(group.group)
     }

@@ -5,7 +5,7 @@
  */
 import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import { type GroupEntry, type KeyOperation, type PlacementLimits } from '@cipherlog/format'
-import { withinLimits } from '../model/deadline.ts'
+import { withDeadline } from '../model/deadline.ts'
 import { type Cipherlog } from '../cipherlog.ts'
 import { type ReplicaStatus } from '../transport/connection.ts'
 import { hasDirectory } from '../verify/directory.ts'
@@ -131,7 +131,7 @@ async function groupInfo(log: Cipherlog, entry: GroupEntry): Promise<GroupInfo> 
 async function statusOf({ view, clock }: Cipherlog, entry: GroupEntry): Promise<ReplicaStatus | undefined> {
   try {
     const { replicas } = await view.logs.of(entry)
-    return await withinLimits(clock, { timeoutMs: answerMsMax }, () => replicas.read((replica) => replica.status()))
+    return await withDeadline(clock, { timeoutMs: answerMsMax }, () => replicas.read((replica) => replica.status()))
   } catch (error) {
     if (errorCode(error) === undefined) throw error
     return undefined

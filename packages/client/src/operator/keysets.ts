@@ -154,7 +154,7 @@ function stayingMembers(
   )
   const present = [...entry.readers]
   const staying = present.filter(
-    ([place, { signingKey }]) => here.some(({ member }) => member === place) || !revoked.has(toHex(signingKey)),
+    ([index, { signingKey }]) => here.some(({ member }) => member === index) || !revoked.has(toHex(signingKey)),
   )
   const changed = joined !== undefined || isShared || staying.length < present.length
   return changed ? staying.map(([, member]) => member) : undefined

@@ -21,7 +21,7 @@ import { type Cipherlog } from '../cipherlog.ts'
 import { type Identity } from '../keys/identity.ts'
 import { type Keyring } from '../keys/keyring.ts'
 import { checkOptions } from '../model/arguments.ts'
-import { hasLimits, withinLimits, type CallOptions } from '../model/deadline.ts'
+import { hasLimits, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { type FollowingGroup } from '../verify/following.ts'
 import { type KeyAge } from '../verify/key-ages.ts'
 import { keyRulesFields, namespaceFields, optionsOf } from './definition-fields.ts'
@@ -104,7 +104,7 @@ export class Operator {
 
   /** The bytes of the next key event, for the operators to sign. Proves the registry anew first. */
   build(operation: KeyOperation, options: CallOptions = {}): Promise<Uint8Array> {
-    return withinLimits(this.#log.clock, options, async () => {
+    return withDeadline(this.#log.clock, options, async () => {
       await this.#log.view.refresh()
       return this.#events.build(operation)
     })

@@ -24,7 +24,7 @@ const operatorKeysMax = 16
  */
 export function requestToOperate(keyring: Keyring, cluster: Uint8Array, random: Random = systemRandom): string {
   const used = new Set(keyring.operators(cluster).map(({ index }) => index))
-  const index = Array.from({ length: operatorKeysMax }, (_, place) => place).find((place) => !used.has(place))
+  const index = Array.from({ length: operatorKeysMax }, (_, i) => i).find((i) => !used.has(i))
   if (index === undefined) throw new RangeError(`a keyring has at most ${operatorKeysMax} operator keys of a cluster`)
   const secretKey = keyring.newSigningKey(random)
   keyring.add({ type: 'operator', cluster, index, secretKey })

@@ -15,7 +15,7 @@ import { BehindError } from '../transport/replicas.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { parsePosition, watchStart } from '../verify/positions.ts'
 import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
-import { notKnown, type ListedPlace } from './listing.ts'
+import { notKnown, type ListScope } from './listing.ts'
 import {
   factsOf,
   readFrom,
@@ -54,7 +54,7 @@ export interface Version<T = Value> extends Omit<Read<T>, 'value' | 'newest'> {
  */
 export async function* versionsOf(
   context: ReadContext,
-  place: ListedPlace,
+  scope: ListScope,
   name: string,
   { until, limit = Infinity, skip }: HistoryOptions & { readonly skip?: string | undefined },
 ): AsyncGenerator<Version> {
@@ -62,13 +62,13 @@ export async function* versionsOf(
     throw new RangeError('limit is a number of versions, 1 or above')
   }
   let left = limit
-  for await (const found of commandsOf(context, place, name, until, limit)) {
+  for await (const found of commandsOf(context, scope, name, until, limit)) {
     const { head, logTime } = found.put
     const op = head.op as Version['op']
     const facts = { ...factsOf(found.put), op, logTime }
     if (facts.position === skip) continue
     try {
-      const content = await openVersion(place, found)
+      const content = await openVersion(scope, found)
       if (content === undefined) continue
       const { value, subjectId } = content
       const subject = subjectId === undefined ? {} : { subjectId }
@@ -85,13 +85,13 @@ export async function* versionsOf(
 /** The value that a name had at a position; undefined if it had none. */
 export async function valueAt(
   context: ReadContext,
-  place: ListedPlace,
+  scope: ListScope,
   name: string,
   position: string,
 ): Promise<Read | undefined> {
-  for await (const found of commandsOf(context, place, name, position, 1)) {
+  for await (const found of commandsOf(context, scope, name, position, 1)) {
     if (found.put.head.op === 'delete') return undefined
-    const content = await openVersion(place, found)
+    const content = await openVersion(scope, found)
     if (content === undefined) return undefined
     const read = readFrom(found.put, content)
     const hasExpired = read.expiresAt !== undefined && read.expiresAt <= (await logTimeAt(context, position))
@@ -105,13 +105,13 @@ interface FoundCommand {
   readonly reader: Reader
   /** The form of the name under which it is stored. */
   readonly name: string
-  readonly place: CommandPlace
+  readonly at: CommandPlace
   readonly put: ProvenPut
 }
 
 /** Undefined if its subject was erased meanwhile. */
 async function openVersion(
-  { partition }: ListedPlace,
+  { partition }: ListScope,
   { reader, name, put }: FoundCommand,
 ): Promise<OpenedContent | undefined> {
   const content = await reader.openUnlessErased(put)
@@ -123,22 +123,22 @@ async function openVersion(
 /** Earlier versions of the SDK stored some names in another form. A name has one history. */
 async function* commandsOf(
   context: ReadContext,
-  place: ListedPlace,
+  scope: ListScope,
   name: string,
   until: string | undefined,
   limit: number,
 ): AsyncGenerator<FoundCommand> {
   const { reader } = context
-  await findNamespace(context.view, place.namespace, 'kv')
-  const forms = reader.hasOlderForms(place) ? readableForms(name) : [composed(name)]
-  const { searches, heads } = await reader.underNameKey(place.namespace, async () => {
-    const searches = forms.map((form) => searchAll(context, place, form, until, Math.min(limit, valuesMax)))
+  await findNamespace(context.view, scope.namespace, 'kv')
+  const forms = reader.hasOlderForms(scope) ? readableForms(name) : [composed(name)]
+  const { searches, heads } = await reader.underNameKey(scope.namespace, async () => {
+    const searches = forms.map((form) => searchAll(context, scope, form, until, Math.min(limit, valuesMax)))
     return { searches, heads: await Promise.all(searches.map((each) => each.next())) }
   })
   for (;;) {
     const newest = heads.reduce<number | undefined>((best, { done, value }, i) => {
       if (done === true) return best
-      return best === undefined || isBefore(heads[best]!.value!.place, value.place) ? i : best
+      return best === undefined || isBefore(heads[best]!.value!.at, value.at) ? i : best
     }, undefined)
     if (newest === undefined) return
     yield heads[newest]!.value!
@@ -149,14 +149,14 @@ async function* commandsOf(
 /** The commands of a name in one form, under all name keys. Everything under a later key was written later. */
 async function* searchAll(
   context: ReadContext,
-  place: ListedPlace,
+  scope: ListScope,
   name: string,
   until: string | undefined,
   max: number,
 ): AsyncGenerator<FoundCommand, undefined> {
   let isLater = false
-  for (const { key } of context.reader.names.keysOf(place, name)) {
-    const query = { namespace: place.namespace, key, max, linearizable: true }
+  for (const { key } of context.reader.names.keysOf(scope, name)) {
+    const query = { namespace: scope.namespace, key, max, linearizable: true }
     for await (const found of searchUntil(context, name, query, isLater ? undefined : until)) {
       isLater = true
       yield found
@@ -187,7 +187,7 @@ async function* searchUntil(
   }
   const logTime = await logTimeAt(context, until!)
   for await (const found of search(context, name, { ...query, max: Math.max(query.max, passedOverMin) }, undefined)) {
-    if ((found.put.logTime - logTime || found.place.generation - log.generation) < 0) yield found
+    if ((found.put.logTime - logTime || found.at.generation - log.generation) < 0) yield found
   }
 }
 
@@ -220,7 +220,7 @@ async function readPage(reader: Reader, name: string, query: HistoryQuery, until
   const start = until === undefined ? undefined : watchStart(view.lineage, { after: until })
   const before =
     query.before ?? (start && { generation: start.generation, leaf: start.leaf, command: start.commandsDone })
-  const seenSize = Math.max(view.history.head!.treeSize, start?.generation === view.generation ? start.knownSize : 0)
+  const seenSize = Math.max(view.trusted.head!.treeSize, start?.generation === view.generation ? start.knownSize : 0)
   return replicas.read(async (connection) => {
     if (connection.history === undefined) throw notKnown('search for older values')
     const answer: KeyHistory = await reader.verifier.ask((knownLeaves) =>
@@ -233,12 +233,12 @@ async function readPage(reader: Reader, name: string, query: HistoryQuery, until
     for (const command of answer.values) {
       const put = await reader.prove(connection, namespace, command, ['put', 'delete'])
       if (!equalBytes(put.head.key!, key)) throw anotherCommand()
-      const place = { generation: view.logAt(put.origin)!.generation, leaf: put.leaf, command: put.command }
-      found.push({ reader, name, place, put })
+      const at = { generation: view.logAt(put.origin)!.generation, leaf: put.leaf, command: put.command }
+      found.push({ reader, name, at, put })
     }
-    checkOrder([...(before === undefined ? [] : [before]), ...found.map(({ place }) => place)])
+    checkOrder([...(before === undefined ? [] : [before]), ...found.map(({ at }) => at)])
     // The next search begins before this one, and at or before the last command.
-    const last = found.at(-1)?.place
+    const last = found.at(-1)?.at
     if (answer.next !== undefined && before !== undefined) checkOrder([before, answer.next])
     if (answer.next !== undefined && last !== undefined && isBefore(last, answer.next)) throw outOfOrder()
     return { found, next: answer.next }
@@ -247,7 +247,7 @@ async function readPage(reader: Reader, name: string, query: HistoryQuery, until
 
 /** The proven log time of a position in any log of the cluster, milliseconds. */
 async function logTimeAt({ view: { logs } }: ReadContext, position: string): Promise<number> {
-  return logs.readingHeirOf(await logs.require(parsePosition(position).origin), async ({ view, replicas }) => {
+  return logs.readingSuccessorOf(await logs.require(parsePosition(position).origin), async ({ view, replicas }) => {
     await logs.trace({ view })
     const { generation, knownSize } = watchStart(view.lineage, { after: position })
     const leaf = knownSize - 1
@@ -268,8 +268,8 @@ function isBefore(a: CommandPlace, b: CommandPlace): boolean {
 }
 
 /** @throws VerificationError unless each place lies before the last one. Otherwise a search could go on for ever. */
-function checkOrder(places: readonly CommandPlace[]): void {
-  if (places.some((place, i) => i > 0 && !isBefore(place, places[i - 1]!))) throw outOfOrder()
+function checkOrder(positions: readonly CommandPlace[]): void {
+  if (positions.some((at, i) => i > 0 && !isBefore(at, positions[i - 1]!))) throw outOfOrder()
 }
 
 function outOfOrder(): VerificationError {

@@ -71,7 +71,7 @@ export interface UnreadableValue {
 export type ListSlice = Pick<ListOptions, 'after' | 'limit'>
 
 /** A namespace, or one of its partitions. */
-export interface ListedPlace {
+export interface ListScope {
   readonly namespace: string
   readonly partition: string | undefined
 }
@@ -82,30 +82,30 @@ export interface ListedPlace {
  */
 export async function* listNames(
   context: ReadContext,
-  place: ListedPlace,
+  scope: ListScope,
   options: Omit<ListOptions, keyof ListSlice>,
   slice: ListSlice,
 ): AsyncGenerator<Listed> {
   let left = checkedLimit(slice.limit)
   const { allPartitions = false } = options
-  if (allPartitions && place.partition !== undefined) {
+  if (allPartitions && scope.partition !== undefined) {
     throw new TypeError('allPartitions lists a whole namespace; use a handle without a partition')
   }
   const wanted = composed(options.prefix ?? '')
-  await findNamespace(context.view, place.namespace, 'kv')
+  await findNamespace(context.view, scope.namespace, 'kv')
   const { names } = context.reader
-  const isOrdered = names.isOrdered(place.namespace)
+  const isOrdered = names.isOrdered(scope.namespace)
   if (!isOrdered && (options.from ?? options.to) !== undefined) {
-    throw new RangeError(`names of ${place.namespace} have no order; from and to are for ordered namespaces`)
+    throw new RangeError(`names of ${scope.namespace} have no order; from and to are for ordered namespaces`)
   }
   // Servers can compare clear names.
-  const prefixes = () => (isOrdered ? [utf8(wanted)] : allPartitions ? [new Uint8Array(0)] : names.prefixesOf(place))
+  const prefixes = () => (isOrdered ? [utf8(wanted)] : allPartitions ? [new Uint8Array(0)] : names.prefixesOf(scope))
   const after = slice.after === undefined ? new Uint8Array(0) : keyOfCursor(slice.after)
   // An answer may show that the name key was replaced. Then there are more.
   for (let i = 0, all = prefixes(); i < all.length; i++, all = prefixes()) {
     const prefix = all[i]!
     if (compareBytes(after.subarray(0, prefix.length), prefix) > 0) continue
-    for await (const entry of listUnder(context, place, { wanted, prefix, after, limit: left }, options)) {
+    for await (const entry of listUnder(context, scope, { wanted, prefix, after, limit: left }, options)) {
       yield entry
       if (--left === 0) return
     }
@@ -122,16 +122,16 @@ interface KeyRange {
 /** The names whose stored keys begin with `prefix`. */
 async function* listUnder(
   context: ReadContext,
-  place: ListedPlace,
+  scope: ListScope,
   { wanted, prefix, after, limit }: KeyRange,
   { from, to, linearizable = true, allPartitions, onProblem }: Omit<ListOptions, keyof ListSlice>,
 ): AsyncGenerator<Listed> {
-  const isOrdered = context.reader.names.isOrdered(place.namespace)
+  const isOrdered = context.reader.names.isOrdered(scope.namespace)
   const end = to === undefined ? undefined : utf8(composed(to))
   const first = from === undefined || from === '' ? after : keyBefore(utf8(composed(from)))
   const pageAfter = (last: Uint8Array, left: number): Promise<Page> => {
     const max = wanted === '' || isOrdered ? Math.min(left, valuesMax) : valuesMax
-    const query = { namespace: place.namespace, prefix, after: last, max, linearizable }
+    const query = { namespace: scope.namespace, prefix, after: last, max, linearizable }
     const page = context.view.logs.unlessEnded(() => readPage(context, query))
     // Nobody may wait for it any more.
     page.catch(() => undefined)
@@ -149,14 +149,14 @@ async function* listUnder(
     // The next page is on its way while this one is opened, unless this one may be enough.
     reading = next !== undefined && puts.length < left ? pageAfter(next, left - puts.length) : undefined
     const openOne = async (put: ProvenPut) => {
-      const entry = await openEntry(reader, place, put, { allPartitions, onProblem })
+      const entry = await openEntry(reader, scope, put, { allPartitions, onProblem })
       if (entry?.name.startsWith(wanted) !== true) return undefined
-      return context.reader.names.areSeveral(place.namespace)
-        ? newestOf(context, { ...place, partition: entry.partition }, { put, entry }, { linearizable, onProblem })
+      return context.reader.names.areSeveral(scope.namespace)
+        ? newestOf(context, { ...scope, partition: entry.partition }, { put, entry }, { linearizable, onProblem })
         : entry
     }
     // Each entry is a question more, and all go together.
-    const opened = context.reader.names.areSeveral(place.namespace) ? await Promise.all(puts.map(openOne)) : undefined
+    const opened = context.reader.names.areSeveral(scope.namespace) ? await Promise.all(puts.map(openOne)) : undefined
     for (const [i, put] of puts.entries()) {
       if (end !== undefined && compareBytes(put.head.key!, end) >= 0) return
       const entry = opened === undefined ? await openOne(put) : opened[i]
@@ -174,18 +174,18 @@ async function* listUnder(
  */
 async function newestOf(
   { reader }: ReadContext,
-  place: ListedPlace,
+  scope: ListScope,
   { put, entry }: { readonly put: ProvenPut; readonly entry: Listed },
   { linearizable, onProblem }: Pick<ListOptions, 'onProblem'> & { readonly linearizable: boolean },
 ): Promise<Listed | undefined> {
-  const all = await reader.newestUnderEach(place, entry.name, { linearizable, replicas: 'one' })
+  const all = await reader.newestUnderEach(scope, entry.name, { linearizable, replicas: 'one' })
   const [newest] = all
   const first = all.findLast((each) => !isGone(each.put))
   if (newest === undefined || first === undefined || isGone(newest.put)) return undefined
   if (first.version !== nameKeyVersionOf(put.head.key!)) return undefined
   if (newest === first) return entry
-  const value = await reader.at(place.namespace, newest.put.head.key!, (there) =>
-    openEntry(there, place, newest.put, { onProblem }),
+  const value = await reader.at(scope.namespace, newest.put.head.key!, (there) =>
+    openEntry(there, scope, newest.put, { onProblem }),
   )
   return value && { ...value, cursor: entry.cursor }
 }
@@ -212,8 +212,8 @@ async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
   const { log, last: lastOfLog } = await context.view.logs.behind(namespace, after, prefix)
   const { view, replicas } = log
   const reader = context.reader.of(log)
-  const { history } = view
-  const seenSize = history.head!.treeSize
+  const { trusted } = view
+  const seenSize = trusted.head!.treeSize
   return replicas.read(async (connection) => {
     if (connection.list === undefined) throw notKnown('list values')
     const answer = await reader.verifier.ask((knownLeaves) => connection.list!({ ...query, knownLeaves }))
@@ -221,8 +221,8 @@ async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
     const puts = await Promise.all(values.map((value) => reader.prove(connection, namespace, value)))
     let last = after
     for (const { head, leaf, command, origin } of puts) {
-      const known = history.position(namespace, head.key!)
-      if (known !== undefined && (origin !== history.origin || isBefore({ leaf, command }, known)))
+      const known = trusted.position(namespace, head.key!)
+      if (known !== undefined && (origin !== trusted.origin || isBefore({ leaf, command }, known)))
         throw behind(namespace)
       // Otherwise a replica could repeat entries for ever.
       if (compareBytes(head.key!, last) <= 0) throw outOfOrder()
@@ -237,7 +237,7 @@ async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
 /** Undefined if the value is erased or of another partition, or if it cannot be opened and `onProblem` takes that. */
 async function openEntry(
   reader: Reader,
-  { namespace, partition }: ListedPlace,
+  { namespace, partition }: ListScope,
   put: ProvenPut,
   { allPartitions, onProblem }: Pick<ListOptions, 'allPartitions' | 'onProblem'>,
 ): Promise<Listed | undefined> {
@@ -268,7 +268,7 @@ export function keyOfCursor(cursor: string): Uint8Array {
   try {
     return fromHex(cursor)
   } catch {
-    throw new RangeError(`${JSON.stringify(cursor.slice(0, 100))} is no place in a list; an entry has it as cursor`)
+    throw new RangeError(`${JSON.stringify(cursor.slice(0, 100))} is no scope in a list; an entry has it as cursor`)
   }
 }
 

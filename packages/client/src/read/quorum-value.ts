@@ -8,7 +8,7 @@ import { commandArguments, expiryTime } from '@cipherlog/format'
 import { type Connection } from '../transport/connection.ts'
 import { anotherCommand } from '../model/errors.ts'
 import { isGone, type ProvenPut, type Reader } from './reader.ts'
-import { askSeveral, type ReplicasAsked } from '../transport/quorum-read.ts'
+import { quorumRead, type ReplicasAsked } from '../transport/quorum-read.ts'
 
 interface KeyOf {
   readonly namespace: string
@@ -20,7 +20,7 @@ const clockErrorMsMax = 60_000
 
 /**
  * @param prove - the value that one replica has.
- * @throws as {@link askSeveral}.
+ * @throws as {@link quorumRead}.
  */
 export async function newestValue(
   reader: Reader,
@@ -30,15 +30,15 @@ export async function newestValue(
 ): Promise<ProvenPut | undefined> {
   const { view } = reader.context
   const ask = () =>
-    askSeveral(reader.context, which, async (connection) => {
+    quorumRead(reader.context, which, async (connection) => {
       const put = await prove(connection)
       return { put, last: put ?? (await removalOf(reader, connection, wanted)) }
     })
   const answers = await ask()
-  const placeOf = ({ origin, leaf, command }: ProvenPut) => [view.logAt(origin)!.generation, leaf, command] as const
+  const positionOf = ({ origin, leaf, command }: ProvenPut) => [view.logAt(origin)!.generation, leaf, command] as const
   const newest = answers.reduce((a, b) => {
     if (a.last === undefined || b.last === undefined) return a.last === undefined ? b : a
-    const [ofA, ofB] = [placeOf(a.last), placeOf(b.last)]
+    const [ofA, ofB] = [positionOf(a.last), positionOf(b.last)]
     const difference = ofB[0] - ofA[0] || ofB[1] - ofA[1] || ofB[2] - ofA[2]
     // Of one command, a replica may know already that it has expired.
     return difference > 0 || (difference === 0 && (b.put === undefined || isGone(b.put))) ? b : a
@@ -46,9 +46,9 @@ export async function newestValue(
   const { last } = newest
   const isOlder = (answer: (typeof answers)[number]): boolean =>
     answer.last?.leaf !== last?.leaf || answer.last?.command !== last?.command
-  if (which === 'all' && last?.origin === view.history.origin && answers.some(isOlder)) {
+  if (which === 'all' && last?.origin === view.trusted.origin && answers.some(isOlder)) {
     // Those that have an older state are asked until they have this one.
-    view.history.note(wanted.namespace, wanted.key, last)
+    view.trusted.record(wanted.namespace, wanted.key, last)
     await ask()
   }
   return newest.put

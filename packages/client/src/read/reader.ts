@@ -5,7 +5,7 @@ import { commandArguments, expiryTime, verdicts, type CommandHead } from '@ciphe
 import { routingKeyOf } from '@cipherlog/registry'
 import { type Envelopes, type OpenedEnvelope } from '../keys/envelopes.ts'
 import { type Keyring } from '../keys/keyring.ts'
-import { Names, type NamePlace } from '../keys/names.ts'
+import { Names, type NameScope } from '../keys/names.ts'
 import { contextOf } from '../keys/seal-command.ts'
 import { decodeContent, type Content, type Value } from '../model/content.ts'
 import { anotherCommand, keyMissing, logEnded } from '../model/errors.ts'
@@ -111,12 +111,12 @@ export class Reader {
     this.verifier = new LeafVerifier(view)
     this.#batches = new ValueBatches({
       verifier: this.verifier,
-      leafOf: (namespace, key) => view.history.position(namespace, key)?.leaf,
+      leafOf: (namespace, key) => view.trusted.position(namespace, key)?.leaf,
     })
   }
 
   /** Whether names may stand there in another form than the composed one. Earlier versions, which wrote them, knew neither partitions nor ordered namespaces. */
-  hasOlderForms({ namespace, partition }: NamePlace) {
+  hasOlderForms({ namespace, partition }: NameScope) {
     return partition === undefined && !this.names.isOrdered(namespace)
   }
 
@@ -150,16 +150,16 @@ export class Reader {
    * The newest value of a name that a replica knows, with a proof that it was written. The name is returned as it was
    * given.
    */
-  async read(place: NamePlace, name: string, asked: HowAsked): Promise<Read | undefined> {
+  async read(scope: NameScope, name: string, asked: HowAsked): Promise<Read | undefined> {
     for (let erased: ProvenPut | undefined; ;) {
-      const newest = await this.newest(place, name, asked)
+      const newest = await this.newest(scope, name, asked)
       if (newest === undefined || isGone(newest.put)) return undefined
       const { put } = newest
       // A replica that is behind may still name the erased value.
       if (erased !== undefined && equalBytes(erased.head.commandId, put.head.commandId)) return undefined
-      const content = await this.at(place.namespace, put.head.key!, (there) => there.openUnlessErased(put))
+      const content = await this.at(scope.namespace, put.head.key!, (there) => there.openUnlessErased(put))
       if (content !== undefined) {
-        if (content.name !== newest.name || content.partition !== place.partition) throw wrongName(put)
+        if (content.name !== newest.name || content.partition !== scope.partition) throw wrongName(put)
         return readFrom(put, content)
       }
       // The subject was erased during the read, and the name may have got another value before that.
@@ -168,12 +168,12 @@ export class Reader {
   }
 
   /** The newest command of a name, under all forms and name keys. Undefined if the replica knows none. */
-  async newest(place: NamePlace, name: string, asked: HowAsked): Promise<NewestCommand | undefined> {
+  async newest(scope: NameScope, name: string, asked: HowAsked): Promise<NewestCommand | undefined> {
     const { view } = this.#options
-    await findNamespace(view, place.namespace, 'kv')
-    const forms = this.hasOlderForms(place) ? readableForms(name) : [composed(name)]
-    const read = async () => (await Promise.all(forms.map((form) => this.newestUnderEach(place, form, asked)))).flat()
-    const found = await (asked.linearizable ? this.underNameKey(place.namespace, read) : read())
+    await findNamespace(view, scope.namespace, 'kv')
+    const forms = this.hasOlderForms(scope) ? readableForms(name) : [composed(name)]
+    const read = async () => (await Promise.all(forms.map((form) => this.newestUnderEach(scope, form, asked)))).flat()
+    const found = await (asked.linearizable ? this.underNameKey(scope.namespace, read) : read())
     return found.reduce<NewestCommand | undefined>((newest, next) => {
       if (newest === undefined) return next
       // Nothing is written under an earlier key once there is a later one. Positions of two logs cannot be compared.
@@ -183,10 +183,10 @@ export class Reader {
   }
 
   /** The newest command of a name in exactly this form under each name key that has one, the key in force first. */
-  async newestUnderEach(place: NamePlace, name: string, asked: HowAsked): Promise<NewestCommand[]> {
-    const { namespace } = place
+  async newestUnderEach(scope: NameScope, name: string, asked: HowAsked): Promise<NewestCommand[]> {
+    const { namespace } = scope
     const found = await Promise.all(
-      this.names.keysOf(place, name).map(async ({ key, version }) => {
+      this.names.keysOf(scope, name).map(async ({ key, version }) => {
         const put = await this.at(namespace, key, (there) => there.#newestAt({ namespace, key }, asked))
         return put === undefined ? [] : [{ put, version, name }]
       }),
@@ -210,21 +210,21 @@ export class Reader {
   ): Promise<ProvenPut | undefined> {
     const { replicas, view } = this.#options
     const prove = async (connection: Connection): Promise<ProvenPut | undefined> => {
-      const known = view.history.position(namespace, key)
-      const seenSize = view.history.head!.treeSize
+      const known = view.trusted.position(namespace, key)
+      const seenSize = view.trusted.head!.treeSize
       const { value, appliedLeafCount } = await this.#batches.value(connection, { namespace, key, linearizable })
       const behind = value === undefined ? known !== undefined && appliedLeafCount <= known.leaf : false
       if (
         behind ||
         appliedLeafCount < seenSize ||
-        (value !== undefined && known !== undefined && isBefore(placeOf(value), known))
+        (value !== undefined && known !== undefined && isBefore(positionOf(value), known))
       ) {
         throw new BehindError(`The replica has an older state of ${namespace} than this client has seen.`)
       }
       if (value === undefined) return undefined
       const proven = await this.#proveNewest(connection, namespace, value)
       if (!equalBytes(proven.head.key!, key)) throw anotherCommand()
-      if (known !== undefined && proven.origin !== view.history.origin) {
+      if (known !== undefined && proven.origin !== view.trusted.origin) {
         throw new BehindError(
           `The replica has a value of ${namespace} from before the restore, this client a newer one.`,
         )
@@ -241,20 +241,20 @@ export class Reader {
     }
     const stored =
       asked === 'one' ? await replicas.read(prove) : await newestValue(this, asked, { namespace, key }, prove)
-    if (stored !== undefined) this.#note(namespace, stored)
+    if (stored !== undefined) this.#record(namespace, stored)
     return stored
   }
 
   /** The newest value of a name, opened. The client remembers its position. */
   readOf(namespace: string, put: ProvenPut, content: OpenedContent): Read {
-    this.#note(namespace, put)
+    this.#record(namespace, put)
     return readFrom(put, content)
   }
 
-  #note(namespace: string, { origin, head, leaf, command }: ProvenPut): void {
-    const { history } = this.#options.view
+  #record(namespace: string, { origin, head, leaf, command }: ProvenPut): void {
+    const { trusted } = this.#options.view
     // Positions of two generations cannot be compared.
-    if (origin === history.origin) history.note(namespace, head.key!, { leaf, command })
+    if (origin === trusted.origin) trusted.record(namespace, head.key!, { leaf, command })
   }
 
   /** Opens the ciphertext of a command whose head is verified. */
@@ -295,10 +295,10 @@ export class Reader {
   async prove(
     connection: Connection,
     namespace: string,
-    { ciphertext, ...place }: ProvenCommand,
+    { ciphertext, ...at }: ProvenCommand,
     ops: readonly string[] = ['put'],
   ): Promise<ProvenPut> {
-    const proven = await this.#proveHead(connection, namespace, place, ops)
+    const proven = await this.#proveHead(connection, namespace, at, ops)
     if (proven.head.ciphertext === undefined) throw anotherCommand()
     return { ...proven, ciphertext: bodyOf(ciphertext, proven.head.ciphertext.sha256) }
   }
@@ -330,7 +330,7 @@ export class Reader {
   }
 }
 
-const placeOf = ({ leaf: { leaf }, command }: ProvenCommand): Position => ({ leaf, command })
+const positionOf = ({ leaf: { leaf }, command }: ProvenCommand): Position => ({ leaf, command })
 
 /** What is proven about a value, whether it can be opened or not. */
 export function factsOf(put: ProvenPut): Omit<Read, 'value' | 'newest'> {

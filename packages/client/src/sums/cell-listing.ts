@@ -137,7 +137,7 @@ async function readPage(context: CellListContext, query: CellsQuery): Promise<Pa
   const { namespace } = query
   const { log, last: lastOfLog } = await context.view.logs.behind(namespace, query.after)
   const { view, replicas } = log
-  const seenSize = view.history.head!.treeSize
+  const seenSize = view.trusted.head!.treeSize
   return replicas.read(async (connection) => {
     if (connection.cells === undefined) throw notKnown('list sums')
     const { cells, more, appliedLeafCount } = await connection.cells(query)

@@ -19,7 +19,7 @@ import { type Reader } from '../read/reader.ts'
 import { RecentKeys } from '../verify/recent-keys.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
 import { type Done } from '../write/done.ts'
-import { type CommandPlace, type Sealing } from '../write/seal-context.ts'
+import { type WriteTarget, type SealContext } from '../write/seal-context.ts'
 import { type Writer } from '../write/writer.ts'
 
 /** Cells whose names are not sent again. */
@@ -54,32 +54,32 @@ export class CellNames {
 
   /** @param write - writes a contribution with these arguments. */
   async give(
-    place: CommandPlace & { readonly key: Uint8Array },
+    target: WriteTarget & { readonly key: Uint8Array },
     name: string,
     write: (others: CommandArguments | undefined) => Promise<Done>,
   ): Promise<Done> {
     const { writer, view } = this.#options
-    const { namespace, key } = place
+    const { namespace, key } = target
     const isKnown = this.#given.get(namespace, key) !== undefined
     // Readers know the stored key of the empty name.
     if (name === '' || isKnown || view.current.registry.rulesVersion < cellNamesSince) return write(undefined)
-    const cellName = await this.sealed(await writer.contexts.of(place), key, name)
+    const cellName = await this.sealed(await writer.contexts.of(target), key, name)
     if (cellName === undefined) return write(undefined)
     const done = await write({ cellName })
     // An earlier command of another process may have had no name.
-    if (!done.duplicate) this.#given.note(namespace, key, done)
+    if (!done.duplicate) this.#given.record(namespace, key, done)
     return done
   }
 
   /** A name for the readers of the key in use. Undefined for BFV keys from before there were names. */
-  async sealed(sealing: Sealing, key: Uint8Array, name: string): Promise<SealedCellName | undefined> {
-    const agreement = await this.#withReaders(sealing)
+  async sealed(sealContext: SealContext, key: Uint8Array, name: string): Promise<SealedCellName | undefined> {
+    const agreement = await this.#withReaders(sealContext)
     if (agreement === undefined) return undefined
-    const { keyEpoch } = sealing.active
+    const { keyEpoch } = sealContext.active
     return { keyEpoch, ephemeral: agreement.ephemeral, name: sealCellName(agreement, key, name) }
   }
 
-  #withReaders({ identity, namespace, active }: Sealing): Promise<Agreement> {
+  #withReaders({ identity, namespace, active }: SealContext): Promise<Agreement> {
     const { publicKey, nameKey } = active.version
     const readers = namespace.suite === suites.elgamalBjj ? publicKey : nameKey
     if (readers === undefined) return Promise.resolve(undefined)
@@ -121,14 +121,14 @@ export class CellNames {
     }
   }
 
-  #agreement(place: string, agree: () => Agreement | Promise<Agreement>): Promise<Agreement> {
-    let agreement = this.#agreements.get(place)
+  #agreement(cacheKey: string, agree: () => Agreement | Promise<Agreement>): Promise<Agreement> {
+    let agreement = this.#agreements.get(cacheKey)
     if (agreement === undefined) {
       agreement = (async () => agree())()
-      this.#agreements.set(place, agreement)
+      this.#agreements.set(cacheKey, agreement)
       if (this.#agreements.size > agreementsMax) this.#agreements.delete(this.#agreements.keys().next().value!)
       // A key may be added to the keyring.
-      const forget = (): void => void this.#agreements.delete(place)
+      const forget = (): void => void this.#agreements.delete(cacheKey)
       agreement.then((found) => found ?? forget(), forget)
     }
     return agreement

@@ -114,7 +114,7 @@ export function readCell({ view }: { readonly view: LogView }, wanted: WantedCel
 
 async function readCellOf({ view, replicas }: OpenLog, wanted: WantedCell): Promise<CellState | undefined> {
   const { namespace, key } = wanted
-  const known = view.history.position(namespace, key)
+  const known = view.trusted.position(namespace, key)
   const state = await replicas.read(
     async (connection) => {
       const proven = await connection.cell({ namespace, key })
@@ -131,7 +131,7 @@ async function readCellOf({ view, replicas }: OpenLog, wanted: WantedCell): Prom
     },
     { worksMs: publishingMs },
   )
-  if (state !== undefined) view.history.note(namespace, key, { leaf: state.batchLeaf, command: 0 })
+  if (state !== undefined) view.trusted.record(namespace, key, { leaf: state.batchLeaf, command: 0 })
   return state
 }
 

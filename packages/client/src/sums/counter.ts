@@ -9,19 +9,19 @@ import { type Keyring } from '../keys/keyring.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { checkedCellName } from '../model/content.ts'
-import { endingByItself, type CallLimits, type CallOptions } from '../model/deadline.ts'
+import { cancellable, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readableForms } from '../model/unicode-forms.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { pageOf, type ListSlice } from '../read/listing.ts'
 import { type Reader } from '../read/reader.ts'
-import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
+import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
 import { type Replicas } from '../transport/replicas.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
 import { type Done } from '../write/done.ts'
 import { type WriteOptions } from '../write/idempotency-key.ts'
 import { underNameKey } from '../write/name-key-barrier.ts'
-import { type Sealing } from '../write/seal-context.ts'
+import { type SealContext } from '../write/seal-context.ts'
 import { type SealedCommand } from '../write/session.ts'
 import { type Writer } from '../write/writer.ts'
 import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
@@ -92,8 +92,8 @@ export class Counter {
     const op = amount < 0n || options.hideSign === true ? 'adjust' : 'add'
     checkAmount(amount, op, 32)
     const name = checkedCellName(options.cell ?? '')
-    const place = { namespace: this.namespace, machine: 'counter', op, hides: { name } } as const
-    return writer.within(options, place, async (limited) => {
+    const target = { namespace: this.namespace, machine: 'counter', op, hides: { name } } as const
+    return writer.within(options, target, async (limited) => {
       if (op === 'adjust') await requireRules(view, adjustmentsSince, 'negative amounts')
       return underNameKey(writer, () => {
         const key = writer.names.keyOf(this.namespace, name)
@@ -101,8 +101,12 @@ export class Counter {
         return names.give(keyed, name, (others) =>
           writer.write(
             keyed,
-            (sealing, args) =>
-              this.#seal(amount, op, key, sealing, { onProgress: options.onProgress, limits: limited.limits, args }),
+            (sealContext, args) =>
+              this.#seal(amount, op, key, sealContext, {
+                onProgress: options.onProgress,
+                limits: limited.limits,
+                args,
+              }),
             { idempotencyKey: options.idempotencyKey, content: () => utf8(String(amount)), others },
           ),
         )
@@ -115,8 +119,8 @@ export class Counter {
     checkOptions('sealAdd', options, optionKinds.sealAmount)
     const { reader, writer } = this.#context
     const key = reader.names.keyOf(this.namespace, checkedCellName(options.cell ?? ''))
-    const sealing = await writer.contexts.of({ namespace: this.namespace, machine: 'counter', op: 'add', key })
-    return this.#seal(amount, 'add', key, sealing, {})
+    const sealContext = await writer.contexts.of({ namespace: this.namespace, machine: 'counter', op: 'add', key })
+    return this.#seal(amount, 'add', key, sealContext, {})
   }
 
   /**
@@ -134,7 +138,7 @@ export class Counter {
     checkOptions('read', options, optionKinds.readAmount)
     const { cell = '', onProgress } = options
     checkedCellName(cell)
-    return readWithinLimits(this.#context.replicas, options, (signal) => {
+    return readWithDeadline(this.#context.replicas, options, (signal) => {
       const progress = (fraction: number): void => {
         // Ends the search too, which would go on for minutes.
         signal?.throwIfAborted()
@@ -172,7 +176,7 @@ export class Counter {
   list(options?: CellListOptions): AsyncGenerator<ListedCell>
   list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
     checkOptions('list', options, optionKinds.listCells)
-    return readEachWithinLimits<ListedCell>(this.#context.replicas, options, ({ last, limit }, left) =>
+    return readEachWithDeadline<ListedCell>(this.#context.replicas, options, ({ last, limit }, left) =>
       this.#list(options, { after: last?.cursor ?? options.after, limit }, left),
     )
   }
@@ -182,7 +186,7 @@ export class Counter {
   page(options?: CellListOptions): Promise<CellPage>
   async page(options: CellListOptions = {}): Promise<CellPage> {
     checkOptions('page', options, optionKinds.listCells)
-    return readWithinLimits(this.#context.replicas, options, (signal) =>
+    return readWithDeadline(this.#context.replicas, options, (signal) =>
       pageOf(options.limit, (limit) => this.#list(options, { after: options.after, limit }, signal)),
     )
   }
@@ -206,14 +210,14 @@ export class Counter {
     const bits = rangeBits(namespace.circuit)
     let [value, count] = [0n, 0]
     for (const [i, slice] of cell.slices.entries()) {
-      const place = `${this.namespace}#${toHex(key)}/${slice.keyEpoch}`
-      const near = openedSums.get(place) ?? 0n
+      const cacheKey = `${this.namespace}#${toHex(key)}/${slice.keyEpoch}`
+      const near = openedSums.get(cacheKey) ?? 0n
       const opened = await openSlice(slice, { secretKey: secrets[i]!, bits, near, onProgress })
-      openedSums.set(place, opened)
+      openedSums.set(cacheKey, opened)
       value += opened
       count += slice.count
     }
-    const position = `${log.history.origin}#${batchLeaf}`
+    const position = `${log.trusted.origin}#${batchLeaf}`
     return { value, count, position, treeSize, logTime: batchRecord.logTime }
   }
 
@@ -221,10 +225,10 @@ export class Counter {
     amount: bigint,
     op: 'add' | 'adjust',
     key: Uint8Array,
-    { identity, proven, namespace, active }: Sealing,
+    { identity, proven, namespace, active }: SealContext,
     options: {
       readonly onProgress?: ((stage: ProveStage) => void) | undefined
-      readonly limits?: CallLimits | undefined
+      readonly limits?: Deadline | undefined
       readonly args?: Uint8Array | undefined
     },
   ): Promise<SealedCommand> {
@@ -260,7 +264,7 @@ export class Counter {
     // A development cluster has the keys of this release.
     const sha256 = accepted?.ceremony
     const ceremony = sha256 && (async () => (await transfer()).ceremonyFile(replicas.addresses, sha256))
-    const proof = await endingByItself(limits, async (signal) =>
+    const proof = await cancellable(limits, async (signal) =>
       (await prover.get()).proveSealedAmount(witness, { onProgress, signal, ceremony }),
     )
     return withBodies(head, { ciphertext, proof })

@@ -20,7 +20,7 @@ import { type Registry } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { type Keyring } from '../keys/keyring.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
-import { type Sealing } from '../write/seal-context.ts'
+import { type SealContext } from '../write/seal-context.ts'
 import { type SealedCommand } from '../write/session.ts'
 
 /** Largest file of key-switching keys. */
@@ -48,12 +48,12 @@ export interface VectorSlice {
 }
 
 /** The place of this keyring's reader in the current version, and the key with which it signs. */
-function readerIn(registry: Registry, keyring: Keyring, keyset: Uint8Array): [place: number, signingKey: Uint8Array] {
-  for (const [place, reader] of registry.keyset(keyset)?.readers ?? []) {
+function readerIn(registry: Registry, keyring: Keyring, keyset: Uint8Array): [index: number, signingKey: Uint8Array] {
+  for (const [index, reader] of registry.keyset(keyset)?.readers ?? []) {
     const own = keyring
       .of('reader', registry.cluster)
       .find(({ signingKey }) => equalBytes(publicKeyOf(signingKey), reader.signingKey))
-    if (own !== undefined) return [place, own.signingKey]
+    if (own !== undefined) return [index, own.signingKey]
   }
   throw new PolicyError(
     'ERR_POLICY_KEYSET',
@@ -71,14 +71,14 @@ export async function makeKeySwitches(
   const { suite, current } = registry.keyset(keyset)!
   const { cluster } = registry
   const { keyEpoch } = current
-  const [place, signingKey] = readerIn(registry, keyring, keyset)
+  const [index, signingKey] = readerIn(registry, keyring, keyset)
   const client = await loadBfvClient(suite as BfvSuiteNumber)
   const to = await secretOfVersion(keyring, registry, keyset, keyEpoch)
   const switches: Switch[] = []
   for (const epoch of epochs) {
     const keySwitch = client.makeKeySwitch({ from: await secretOfVersion(keyring, registry, keyset, epoch), to })
     const claim = encode(keySwitchClaim, [cluster, keyset, epoch, keyEpoch, sha256(keySwitch)])
-    switches.push({ from: epoch, keySwitch, maker: [place, signLabelled(signingKey, labels.statement, claim)] })
+    switches.push({ from: epoch, keySwitch, maker: [index, signLabelled(signingKey, labels.statement, claim)] })
   }
   return encode(keySwitches, { version: 1, cluster, keyset, keyEpoch, switches })
 }
@@ -104,8 +104,8 @@ export function openKeySwitches(
   const { keyEpoch } = registry.keyset(keyset)!.current
   if (file.keyEpoch !== keyEpoch)
     refuse(`The key-switching keys lead to version ${file.keyEpoch}, in use is ${keyEpoch}`)
-  const [place] = readerIn(registry, keyring, keyset)
-  if (file.switches.some(({ maker }) => maker[0] === place))
+  const [index] = readerIn(registry, keyring, keyset)
+  if (file.switches.some(({ maker }) => maker[0] === index))
     refuse('This reader has made the key-switching keys itself')
   return file
 }
@@ -118,7 +118,7 @@ export async function sealMovedVectors(
   { keyring, random }: { readonly keyring: Keyring; readonly random: Random },
   slices: readonly VectorSlice[],
   { from, keySwitch, maker }: Switch,
-  { proven: { registry }, namespace, active: { keyEpoch } }: Sealing,
+  { proven: { registry }, namespace, active: { keyEpoch } }: SealContext,
 ): Promise<SealedCommand> {
   const { cluster } = registry
   const { keyset } = namespace
@@ -131,9 +131,9 @@ export async function sealMovedVectors(
   await compare(namespace.suite as BfvSuiteNumber, keySwitch, sums, { ...secrets, publicKey })
   const named = slices.map(({ key, sum, name }) => ({ key, sum: sha256(sum), ...(name === undefined ? {} : { name }) }))
   const ciphertext = encode(movedVectors, { from, keySwitch, sums: named })
-  const [place, signingKey] = readerIn(registry, keyring, keyset)
+  const [index, signingKey] = readerIn(registry, keyring, keyset)
   const claim = encode(movedVectorsClaim, [cluster, namespace.name, keyset, keyEpoch, sha256(ciphertext)])
-  const proof = encode(attestations, [maker, [place, signLabelled(signingKey, labels.statement, claim)]])
+  const proof = encode(attestations, [maker, [index, signLabelled(signingKey, labels.statement, claim)]])
   const head = startHead({ namespace, op: 'rekey', keyEpoch, random, key: slices[0]!.key })
   return withBodies(head, { ciphertext, proof })
 }

@@ -13,13 +13,13 @@ import { movedSums, movedSumsMax, type KeySwitches } from '@cipherlog/format/rek
 import { rekeySince } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
-import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
+import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { activeVersion, requireRules, type MachineName } from '../verify/namespaces.ts'
 import { type ProvenView } from '../verify/registry-view.ts'
 import { type Done } from '../write/done.ts'
-import { type Sealing } from '../write/seal-context.ts'
+import { type SealContext } from '../write/seal-context.ts'
 import { type SealedCommand } from '../write/session.ts'
 import { listCells } from './cell-listing.ts'
 import { readCell } from './cell-proof.ts'
@@ -79,7 +79,7 @@ interface OldSlice {
 
 /** {@link Cipherlog.rekey} describes it. */
 export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyOptions): Promise<Rekeyed> {
-  return withinLimits(context.writer.clock, options, async (limits) => {
+  return withDeadline(context.writer.clock, options, async (limits) => {
     const { view, keyring } = context
     const { registry } = await sumsOf(context, keyset)
     const { keyEpoch } = activeVersion(view.current, keyset)
@@ -93,11 +93,11 @@ export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyO
     const switches = isAmount ? [] : openKeySwitches(options.keySwitches!, { keyring, registry, keyset }).switches
     const canMove = ({ slice }: OldSlice): boolean =>
       isAmount || (switches.some(({ from }) => from === slice.keyEpoch) && isUsable(slice.sum))
-    const seal = (batch: readonly OldSlice[], sealing: Sealing): Promise<SealedCommand> => {
+    const seal = (batch: readonly OldSlice[], sealContext: SealContext): Promise<SealedCommand> => {
       const keySwitch = switches.find(({ from }) => from === batch[0]!.slice.keyEpoch)
       return keySwitch === undefined
-        ? sealAmounts(context, batch, sealing)
-        : sealVectors(context, batch, keySwitch, sealing)
+        ? sealAmounts(context, batch, sealContext)
+        : sealVectors(context, batch, keySwitch, sealContext)
     }
     let old = await oldSlices(context, await cellsOf(context, keyset), keyEpoch)
     const total = old.length
@@ -174,8 +174,8 @@ async function cellsOf(context: CellsContext, keyset: Uint8Array): Promise<Found
   const cells: FoundCell[] = []
   for (const namespace of context.view.current.registry.namespaces()) {
     if (!equalBytes(namespace.keyset, keyset) || namespace.application !== undefined) continue
-    const place = { namespace: namespace.name, machine: namespace.machine as MachineName }
-    for await (const { name, unnamed, cursor } of listCells(context, place, {}, {})) {
+    const target = { namespace: namespace.name, machine: namespace.machine as MachineName }
+    for await (const { name, unnamed, cursor } of listCells(context, target, {}, {})) {
       cells.push({ namespace, key: fromHex(cursor), name: unnamed === true ? undefined : name })
     }
   }
@@ -204,7 +204,7 @@ function batchesOf(slices: readonly OldSlice[]): OldSlice[][] {
   const open = new Map<string, OldSlice[]>()
   for (const each of slices) {
     const { cell, log, slice } = each
-    const name = `${cell.namespace.name} ${slice.keyEpoch} ${log.history.origin}`
+    const name = `${cell.namespace.name} ${slice.keyEpoch} ${log.trusted.origin}`
     let batch = open.get(name)
     if (batch === undefined || batch.length >= movedSumsMax) {
       batch = []
@@ -220,13 +220,13 @@ function batchesOf(slices: readonly OldSlice[]): OldSlice[][] {
 async function move(
   context: CellsContext,
   slices: readonly OldSlice[],
-  seal: (slices: readonly OldSlice[], sealing: Sealing) => Promise<SealedCommand>,
-  limits: CallLimits | undefined,
+  seal: (slices: readonly OldSlice[], sealContext: SealContext) => Promise<SealedCommand>,
+  limits: Deadline | undefined,
 ): Promise<Done | undefined> {
   const { namespace, key } = slices[0]!.cell
-  const place = { namespace: namespace.name, machine: namespace.machine as MachineName, op: 'rekey', key, limits }
+  const target = { namespace: namespace.name, machine: namespace.machine as MachineName, op: 'rekey', key, limits }
   try {
-    return await context.writer.write(place, (sealing) => seal(slices, sealing), {
+    return await context.writer.write(target, (sealContext) => seal(slices, sealContext), {
       idempotencyKey: undefined,
       content: () => new Uint8Array(0),
     })
@@ -237,30 +237,30 @@ async function move(
 }
 
 /** The cell's name for readers of the key in use. */
-function renamed({ names }: CellsContext, { key, name }: FoundCell, sealing: Sealing) {
-  return name === undefined ? undefined : names.sealed(sealing, key, name)
+function renamed({ names }: CellsContext, { key, name }: FoundCell, sealContext: SealContext) {
+  return name === undefined ? undefined : names.sealed(sealContext, key, name)
 }
 
 async function sealVectors(
   context: CellsContext,
   slices: readonly OldSlice[],
   keySwitch: KeySwitches['switches'][number],
-  sealing: Sealing,
+  sealContext: SealContext,
 ): Promise<SealedCommand> {
   const moved = []
   for (const { cell, slice } of slices) {
-    moved.push({ key: cell.key, sum: slice.sum, name: await renamed(context, cell, sealing) })
+    moved.push({ key: cell.key, sum: slice.sum, name: await renamed(context, cell, sealContext) })
   }
-  return sealMovedVectors(context, moved, keySwitch, sealing)
+  return sealMovedVectors(context, moved, keySwitch, sealContext)
 }
 
 async function sealAmounts(
   context: CellsContext,
   slices: readonly OldSlice[],
-  sealing: Sealing,
+  sealContext: SealContext,
 ): Promise<SealedCommand> {
   const { keyring, random } = context
-  const { identity, proven, namespace, active } = sealing
+  const { identity, proven, namespace, active } = sealContext
   const { registry } = proven
   const from = slices[0]!.slice.keyEpoch
   const head = startHead({ namespace, op: 'rekey', keyEpoch: active.keyEpoch, random, key: slices[0]!.cell.key })
@@ -278,7 +278,7 @@ async function sealAmounts(
   const sums = []
   for (const [i, { cell }] of slices.entries()) {
     const [c1, shift] = [shifts.slice(128 * i, 128 * i + 64), shifts.slice(128 * i + 64, 128 * i + 128)]
-    const name = await renamed(context, cell, sealing)
+    const name = await renamed(context, cell, sealContext)
     sums.push({ key: cell.key, c1, shift, ...(name === undefined ? {} : { name }) })
   }
   return withBodies(head, { ciphertext: encode(movedSums, { from, sums }), proof })

@@ -12,12 +12,12 @@ import { checkedCellName } from '../model/content.ts'
 import { type CallOptions } from '../model/deadline.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { pageOf, type ListSlice } from '../read/listing.ts'
-import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
+import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { type Done } from '../write/done.ts'
 import { type WriteOptions } from '../write/idempotency-key.ts'
 import { underNameKey } from '../write/name-key-barrier.ts'
-import { type Sealing } from '../write/seal-context.ts'
+import { type SealContext } from '../write/seal-context.ts'
 import { type SealedCommand } from '../write/session.ts'
 import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
 import { readCell, secretsOfSlices } from './cell-proof.ts'
@@ -57,15 +57,15 @@ export class Vector {
     // `every` passes over holes; the copy has undefined in their places.
     if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector holds integers')
     const name = checkedCellName(options.cell ?? '')
-    const place = { namespace: this.namespace, machine: 'vector', op: 'add', hides: { name } } as const
-    return writer.within(options, place, (limited) =>
+    const target = { namespace: this.namespace, machine: 'vector', op: 'add', hides: { name } } as const
+    return writer.within(options, target, (limited) =>
       underNameKey(writer, () => {
         const key = writer.names.keyOf(this.namespace, name)
         const keyed = { ...limited, key }
         return names.give(keyed, name, (others) =>
           writer.write(
             keyed,
-            (sealing, args) => sealVector(values, key, sealing, { random: this.#context.random, args }),
+            (sealContext, args) => sealVector(values, key, sealContext, { random: this.#context.random, args }),
             { idempotencyKey: options.idempotencyKey, content: () => utf8(JSON.stringify(values)), others },
           ),
         )
@@ -84,7 +84,7 @@ export class Vector {
     checkOptions('read', options, optionKinds.readVector)
     const { cell = '' } = options
     checkedCellName(cell)
-    return readWithinLimits(this.#context.replicas, options, () =>
+    return readWithDeadline(this.#context.replicas, options, () =>
       readForms(this.#context.reader, this.namespace, cell, (key) => this.#readKey(key), sumOfVectors),
     )
   }
@@ -116,16 +116,16 @@ export class Vector {
     if (reading === undefined) return undefined
     const { values, ...rest } = reading
     const mean = (at: number): number => values[at]! / rest.count
-    const places = Array.from({ length: Math.floor(values.length / 2) }, (_, i) => 2 * i)
-    if (!places.every((at) => areSumsOfSamples(rest.count, BigInt(values[at]!), BigInt(values[at + 1]!)))) {
+    const indexes = Array.from({ length: Math.floor(values.length / 2) }, (_, i) => 2 * i)
+    if (!indexes.every((at) => areSumsOfSamples(rest.count, BigInt(values[at]!), BigInt(values[at + 1]!)))) {
       throw new CipherlogError(
         'ERR_CELL_NO_SAMPLES',
         'The cell has no statistics, because add() has written to it; use addSample() for every contribution, or read().',
       )
     }
     // Rounding must not make a variance of 0 negative.
-    const variances = places.map((at) => Math.max(0, mean(at + 1) - mean(at) ** 2))
-    return { ...rest, means: places.map(mean), variances }
+    const variances = indexes.map((at) => Math.max(0, mean(at + 1) - mean(at) ** 2))
+    return { ...rest, means: indexes.map(mean), variances }
   }
 
   /** As {@link Counter.list}. */
@@ -133,7 +133,7 @@ export class Vector {
   list(options?: CellListOptions): AsyncGenerator<ListedCell>
   list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
     checkOptions('list', options, optionKinds.listCells)
-    return readEachWithinLimits<ListedCell>(this.#context.replicas, options, ({ last, limit }) =>
+    return readEachWithDeadline<ListedCell>(this.#context.replicas, options, ({ last, limit }) =>
       this.#list(options, { after: last?.cursor ?? options.after, limit }),
     )
   }
@@ -143,7 +143,7 @@ export class Vector {
   page(options?: CellListOptions): Promise<CellPage>
   async page(options: CellListOptions = {}): Promise<CellPage> {
     checkOptions('page', options, optionKinds.listCells)
-    return readWithinLimits(this.#context.replicas, options, () =>
+    return readWithDeadline(this.#context.replicas, options, () =>
       pageOf(options.limit, (limit) => this.#list(options, { after: options.after, limit })),
     )
   }
@@ -170,7 +170,7 @@ export class Vector {
       for (const [at, sum] of sums.entries()) values[at]! += sum
       count += slice.count
     }
-    const position = `${log.history.origin}#${batchLeaf}`
+    const position = `${log.trusted.origin}#${batchLeaf}`
     return { values, count, position, treeSize, logTime: batchRecord.logTime }
   }
 }
@@ -188,7 +188,7 @@ const sumOfVectors = (a: VectorReading, b: VectorReading) => ({
 async function sealVector(
   values: readonly number[],
   key: Uint8Array,
-  { namespace, active }: Sealing,
+  { namespace, active }: SealContext,
   { random, args }: { readonly random: Random; readonly args: Uint8Array | undefined },
 ): Promise<SealedCommand> {
   const { length, maxAbs } = limitsOf(namespace)

@@ -18,7 +18,7 @@ const noAnswer: ReadonlySet<string> = new Set([
 ])
 
 export class ConnectionEvents {
-  readonly #tell: (event: ConnectionEvent) => void
+  readonly #notify: (event: ConnectionEvent) => void
   /** Endpoints without an answer since their last one. */
   readonly #lost = new Set<string>()
   #isConnected = false
@@ -26,12 +26,12 @@ export class ConnectionEvents {
 
   constructor(onEvent: ((event: ConnectionEvent) => void) | undefined) {
     // Called later, so that an error of the application does not end a call of the SDK.
-    this.#tell = (event) => onEvent && queueMicrotask(() => onEvent(event))
+    this.#notify = (event) => onEvent && queueMicrotask(() => onEvent(event))
   }
 
   answered(endpoint: string): void {
     this.#lost.delete(endpoint)
-    if (!this.#isConnected) this.#tell({ kind: 'connected', endpoint })
+    if (!this.#isConnected) this.#notify({ kind: 'connected', endpoint })
     this.#isConnected = true
   }
 
@@ -45,13 +45,13 @@ export class ConnectionEvents {
     this.#lost.add(endpoint)
     if (!this.#isConnected || !endpoints.every((each) => this.#lost.has(each))) return
     this.#isConnected = false
-    this.#tell({ kind: 'disconnected', error })
+    this.#notify({ kind: 'disconnected', error })
   }
 
   /** The endpoint has applied a proposal. */
   led(endpoint: string): void {
     this.answered(endpoint)
-    if (this.#leader !== undefined && this.#leader !== endpoint) this.#tell({ kind: 'leaderChanged', endpoint })
+    if (this.#leader !== undefined && this.#leader !== endpoint) this.#notify({ kind: 'leaderChanged', endpoint })
     this.#leader = endpoint
   }
 }

@@ -226,5 +226,5 @@ export type Dial = (
    * To be called before an answer about a group is handed out, with the number of the newest key event that the group
    * follows. Without that, a backup may have what this client writes and lack what it had read before.
    */
-  onFollowed?: (event: number) => void,
+  onSynced?: (event: number) => void,
 ) => Connection

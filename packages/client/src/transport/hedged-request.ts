@@ -59,38 +59,38 @@ export class Answers<T> {
  */
 export class SignsOfLife {
   /** By address: when an answer came last, and the latest time at which an answered question was asked. */
-  readonly #heard = new Map<string, { readonly at: number; readonly askedAt: number }>()
+  readonly #latest = new Map<string, { readonly at: number; readonly askedAt: number }>()
 
   /** Notes an answer that came now. */
-  note(address: string, askedAt: number, now: number): void {
-    const latest = Math.max(askedAt, this.#heard.get(address)?.askedAt ?? 0)
-    this.#heard.set(address, { at: now, askedAt: latest })
+  record(address: string, askedAt: number, now: number): void {
+    const latestAskedAt = Math.max(askedAt, this.#latest.get(address)?.askedAt ?? 0)
+    this.#latest.set(address, { at: now, askedAt: latestAskedAt })
   }
 
   /** Whether other answers come from there, and none to questions that were asked clearly later. */
-  isBusy(address: string, askedAt: number, now: number, patienceMs: number): boolean {
-    const heard = this.#heard.get(address)
-    return heard !== undefined && heard.at > now - patienceMs && heard.askedAt < askedAt + patienceMs
+  isBusy(address: string, askedAt: number, now: number, hedgeMs: number): boolean {
+    const latest = this.#latest.get(address)
+    return latest !== undefined && latest.at > now - hedgeMs && latest.askedAt < askedAt + hedgeMs
   }
 }
 
-const patienceMsMin = 100
-const patienceMsMax = 1_000
+const hedgeMsMin = 100
+const hedgeMsMax = 1_000
 /** Before the first answer. Connecting takes a few round trips. */
-const patienceMsFirst = 500
+const hedgeMsFirst = 500
 
 /** The time after which an answer is late: the usual one and four times its deviation, as TCP computes it (RFC 6298). */
-export class Patience {
+export class HedgeDelay {
   #usualMs: number | undefined
   #deviationMs = 0
 
   get ms(): number {
-    if (this.#usualMs === undefined) return patienceMsFirst
-    return Math.min(patienceMsMax, Math.max(patienceMsMin, this.#usualMs + 4 * this.#deviationMs))
+    if (this.#usualMs === undefined) return hedgeMsFirst
+    return Math.min(hedgeMsMax, Math.max(hedgeMsMin, this.#usualMs + 4 * this.#deviationMs))
   }
 
   /** Notes how long an answer took. */
-  note(ms: number): void {
+  record(ms: number): void {
     if (this.#usualMs === undefined) {
       this.#usualMs = ms
       this.#deviationMs = ms / 2

@@ -13,13 +13,13 @@ import { BehindError, faultOf } from './replicas.ts'
 export type ReplicasAsked = 'one' | 'quorum' | 'all'
 
 /** Time after which addresses that became known meanwhile are asked too. */
-const lookMs = 250
+const pollMs = 250
 
 /**
  * @returns the answers of a quorum, or of all members.
  * @throws CipherlogError `ERR_UNAVAILABLE` if too few answer in time; the last error if too many have no valid answer.
  */
-export async function askSeveral<T>(
+export async function quorumRead<T>(
   { view, replicas }: OpenLog,
   which: Exclude<ReplicasAsked, 'one'>,
   ask: (connection: Connection) => Promise<T>,
@@ -40,7 +40,7 @@ export async function askSeveral<T>(
       } catch (error) {
         replicas.events.failed(address, error, replicas.addresses)
         const pause = replicas.backoff(attempt, error)
-        if (isOver || faultOf(error) !== 'passing' || clock.monotonic() + pause > deadline) throw error
+        if (isOver || faultOf(error) !== 'transient' || clock.monotonic() + pause > deadline) throw error
         await sleep(clock, pause)
       }
     }
@@ -59,7 +59,7 @@ export async function askSeveral<T>(
       }
       const left = deadline - clock.monotonic()
       if (left <= 0 || answers.awaited.length === 0) throw tooFew(found.size, members.length, which, last)
-      const answer = await answers.next(Math.min(left, lookMs))
+      const answer = await answers.next(Math.min(left, pollMs))
       if (answer === undefined) continue
       if ('value' in answer) {
         const { member, value } = answer.value
@@ -68,7 +68,7 @@ export async function askSeveral<T>(
       }
       last = answer.error
       const fault = faultOf(last)
-      if (fault === 'doubtful') invalid.add(answer.address)
+      if (fault === 'invalid') invalid.add(answer.address)
       if (fault === 'final' || invalid.size > members.length - needed) throw last
     }
     return [...found.values()]

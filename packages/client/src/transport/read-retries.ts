@@ -3,14 +3,14 @@
  * the call. A read has many steps, and each of them may give up early. This is the one place that knows the caller's deadline.
  */
 import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
-import { eachWithinLimits, withinLimits, type CallOptions } from '../model/deadline.ts'
+import { eachWithDeadline, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { logEnded } from '../model/errors.ts'
 import { faultOf, type Replicas } from './replicas.ts'
 
 /** Whether the same read may succeed later although neither the caller nor an operator has changed anything. */
-export function passesByItself(error: unknown): boolean {
+export function isTransient(error: unknown): boolean {
   if (!(error instanceof CipherlogError) || error.code === 'ERR_UNIMPLEMENTED') return false
-  return lacksQuorum(error) || error.code === logEnded || faultOf(error) === 'passing'
+  return lacksQuorum(error) || error.code === logEnded || faultOf(error) === 'transient'
 }
 
 /** Whether the newest checkpoint is too old although the clocks are right, as it is for a moment after a cluster has started. */
@@ -26,11 +26,11 @@ export function lacksQuorum(error: unknown): boolean {
  * @param read - its signal aborts when nobody waits for the result any more.
  * @param passes - selects the faults after which the read is repeated.
  */
-export async function despitePassingFaults<T>(
+export async function retryTransient<T>(
   replicas: Replicas,
   { timeoutMs = replicas.readMsMax, signal }: CallOptions,
   read: (signal: AbortSignal | undefined) => Promise<T>,
-  passes: (error: unknown) => boolean = passesByItself,
+  passes: (error: unknown) => boolean = isTransient,
 ): Promise<T> {
   const { clock } = replicas
   const deadline = clock.monotonic() + timeoutMs
@@ -40,7 +40,7 @@ export async function despitePassingFaults<T>(
       // The first attempt may need longer, for example to open a large sum.
       if (attempt === 0) return await read(signal)
       const left = { timeoutMs: Math.max(1, deadline - clock.monotonic()), signal }
-      return await withinLimits(clock, left, (limits) => read(limits!.signal))
+      return await withDeadline(clock, left, (limits) => read(limits!.signal))
     } catch (error) {
       // An earlier fault explains more than the end of the time.
       if (fault === undefined || errorCode(error) !== 'ERR_TIMEOUT') fault = error
@@ -52,14 +52,14 @@ export async function despitePassingFaults<T>(
   }
 }
 
-/** A call that only reads: {@link despitePassingFaults} within the caller's limits. */
-export function readWithinLimits<T>(
+/** A call that only reads: {@link retryTransient} within the caller's limits. */
+export function readWithDeadline<T>(
   replicas: Replicas,
   options: CallOptions,
   read: (signal: AbortSignal | undefined) => Promise<T>,
 ): Promise<T> {
-  return withinLimits(replicas.clock, options, (limits) =>
-    despitePassingFaults(replicas, { timeoutMs: options.timeoutMs, signal: limits?.signal }, read),
+  return withDeadline(replicas.clock, options, (limits) =>
+    retryTransient(replicas, { timeoutMs: options.timeoutMs, signal: limits?.signal }, read),
   )
 }
 
@@ -72,15 +72,15 @@ export interface Progress<T> {
 }
 
 /**
- * As {@link readWithinLimits}, for an iteration. The deadline holds for each entry.
+ * As {@link readWithDeadline}, for an iteration. The deadline holds for each entry.
  * @param start - gives the entries that follow the progress. It must hold nothing that needs to be closed.
  */
-export function readEachWithinLimits<T>(
+export function readEachWithDeadline<T>(
   replicas: Replicas,
   options: CallOptions & { readonly limit?: number | undefined },
   start: (progress: Progress<T>, left: AbortSignal) => AsyncGenerator<T>,
 ): AsyncGenerator<T> {
-  return eachWithinLimits(replicas.clock, options, async function* (signal) {
+  return eachWithDeadline(replicas.clock, options, async function* (signal) {
     let progress: Progress<T> = { last: undefined, limit: options.limit }
     let entries: AsyncGenerator<T> | undefined
     const step = async (): Promise<IteratorResult<T>> => {
@@ -92,7 +92,7 @@ export function readEachWithinLimits<T>(
       return next
     }
     for (;;) {
-      const next = await despitePassingFaults(replicas, { timeoutMs: options.timeoutMs, signal }, step)
+      const next = await retryTransient(replicas, { timeoutMs: options.timeoutMs, signal }, step)
       if (next.done === true) return
       progress = { last: next.value, limit: progress.limit && progress.limit - 1 }
       yield next.value

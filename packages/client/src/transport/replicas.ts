@@ -20,7 +20,7 @@ import {
 import { type ReadSigner } from '../keys/read-signer.ts'
 import { ConnectionEvents, type ConnectionEvent } from './connection-events.ts'
 import { type Connection, type Dial, type Proposal, type ProposalAnswer, type ReplicaStatus } from './connection.ts'
-import { Answers, Patience, SignsOfLife } from './hedged-request.ts'
+import { Answers, HedgeDelay, SignsOfLife } from './hedged-request.ts'
 import { signing } from './signed-connection.ts'
 
 /** Largest number of known addresses: seven replicas, those before a change, and some to spare. */
@@ -71,14 +71,14 @@ export class Replicas {
   readonly #connections = new Map<string, Connection>()
   #preferred = 0
   /** The newest key event that a group follows, as far as answers have said. */
-  #followed = 0
+  #syncedEvent = 0
   #pinned: ReadonlySet<string> | undefined
   /** Whether a replica was asked for the addresses of the pinned keys. */
   #addressesAsked = false
   #renewPins: (() => void) | undefined
   #signer: ReadSigner | undefined
   readonly #closed = new AbortController()
-  readonly #patience = new Patience()
+  readonly #hedgeDelay = new HedgeDelay()
   readonly #life = new SignsOfLife()
   /** Replicas that did not answer when another did, and until when they are asked last, by the monotonic clock. */
   readonly #silent = new Map<string, number>()
@@ -104,13 +104,13 @@ export class Replicas {
   }
 
   /** Number of the newest key event that a group follows, as far as replicas claim; 0: none has said. */
-  get followed(): number {
-    return this.#followed
+  get syncedEvent(): number {
+    return this.#syncedEvent
   }
 
   /** Takes back what no replica of the root log could prove. */
-  forgetFollowed(): void {
-    this.#followed = 0
+  forgetSyncedEvent(): void {
+    this.#syncedEvent = 0
   }
 
   /** Aborts with {@link close}. */
@@ -135,7 +135,7 @@ export class Replicas {
           if (problem !== undefined) this.#renewPins?.()
           return problem
         },
-        (event) => (this.#followed = Math.max(this.#followed, event)),
+        (event) => (this.#syncedEvent = Math.max(this.#syncedEvent, event)),
       )
       connection = signing(dialled, () => this.#signer)
       this.#connections.set(address, connection)
@@ -243,19 +243,19 @@ export class Replicas {
     const noLeader = new NoLeader()
     const without = new WithoutAnswer()
     const answers = new Answers<T>(clock)
-    const patienceMs = this.#patience.ms + worksMs
+    const hedgeMs = this.#hedgeDelay.ms + worksMs
     let waitMs = 0
     for (let attempt = 0; ;) {
       const answer = waitMs === 0 ? undefined : await answers.next(waitMs)
       if (answer === undefined) {
-        if (waitMs > 0 && this.#isBusy(answers, patienceMs)) continue
+        if (waitMs > 0 && this.#isBusy(answers, hedgeMs)) continue
         const address = this.#nextToAsk([...answers.awaited, ...without.done])
         if (address === undefined) {
           if (without.error !== undefined && waitMs === lastMsMax) throw without.error
           waitMs = without.error === undefined ? Infinity : lastMsMax
           continue
         }
-        waitMs = patienceMs
+        waitMs = hedgeMs
         answers.add(address, this.#timed(address, ask, worksMs === 0))
         continue
       }
@@ -266,8 +266,8 @@ export class Replicas {
       const { address, error } = answer
       const fault = faultOf(error)
       if (fault === 'final') throw error
-      noLeader.note(address, error)
-      without.note(address, error, fault === 'doubtful')
+      noLeader.record(address, error)
+      without.record(address, error, fault === 'invalid')
       const isLast = answers.awaited.length === 0 && this.#nextToAsk(without.done) === undefined
       if (without.error !== undefined && isLast) throw without.error
       if (error instanceof NotLeaderError) await this.follow(leaderIdOf(error), address)
@@ -286,17 +286,17 @@ export class Replicas {
   }
 
   /** Whether a replica that was asked is at work on other questions, so that its answer is still to be expected. */
-  #isBusy(answers: Answers<unknown>, patienceMs: number): boolean {
+  #isBusy(answers: Answers<unknown>, hedgeMs: number): boolean {
     const now = this.#options.clock.monotonic()
-    return answers.awaited.some((address) => this.#life.isBusy(address, answers.askedAt(address), now, patienceMs))
+    return answers.awaited.some((address) => this.#life.isBusy(address, answers.askedAt(address), now, hedgeMs))
   }
 
   /** The preferred replica, or the next one that was not asked yet. Silent ones come last. */
   #nextToAsk(asked: readonly string[]): string | undefined {
     const now = this.#options.clock.monotonic()
     const from = this.#addresses.indexOf(this.preferred)
-    const inTurn = [...this.#addresses.slice(from), ...this.#addresses.slice(0, from)]
-    const left = inTurn.filter((address) => !asked.includes(address))
+    const inOrder = [...this.#addresses.slice(from), ...this.#addresses.slice(0, from)]
+    const left = inOrder.filter((address) => !asked.includes(address))
     return left.find((address) => (this.#silent.get(address) ?? 0) <= now) ?? left[0]
   }
 
@@ -307,16 +307,16 @@ export class Replicas {
   ): Promise<T> {
     const { clock } = this.#options
     const start = clock.monotonic()
-    const value = await this.#noting(address, (connection) => ask(connection, address))
+    const value = await this.#reporting(address, (connection) => ask(connection, address))
     const now = clock.monotonic()
-    this.#life.note(address, start, now)
-    if (isUsual) this.#patience.note(now - start)
+    this.#life.record(address, start, now)
+    if (isUsual) this.#hedgeDelay.record(now - start)
     this.#silent.delete(address)
     return value
   }
 
   /** Runs `ask` on one replica, and notes for {@link ReplicasOptions.onConnection} whether it answers. */
-  async #noting<T>(address: string, ask: (connection: Connection) => Promise<T>): Promise<T> {
+  async #reporting<T>(address: string, ask: (connection: Connection) => Promise<T>): Promise<T> {
     try {
       const value = await ask(this.connection(address))
       this.events.answered(address)
@@ -349,7 +349,7 @@ export class Replicas {
 
   /** Proposes to one replica. Throws as {@link Connection.propose}, and as soon as another replica leads. */
   async propose(address: string, proposal: Proposal): Promise<ProposalAnswer> {
-    const answer = await this.#noting(address, (connection) =>
+    const answer = await this.#reporting(address, (connection) =>
       this.#unlessReplaced(address, connection.propose(proposal)),
     )
     this.events.led(address)
@@ -437,7 +437,7 @@ function isRefused(error: unknown): boolean {
 export class NoLeader {
   #said: { readonly address: string; readonly cause: NotLeaderError } | undefined
 
-  note(address: string, error: unknown): void {
+  record(address: string, error: unknown): void {
     if (error instanceof NotLeaderError) this.#said = { address, cause: error }
     else if (this.#said?.address === address) this.#said = undefined
   }
@@ -460,9 +460,9 @@ class WithoutAnswer {
   /** By address. */
   readonly #attemptsLeft = new Map<string, number>()
 
-  note(address: string, error: unknown, isDoubtful: boolean): void {
+  record(address: string, error: unknown, isInvalid: boolean): void {
     if (!(error instanceof CipherlogError)) return
-    if (isDoubtful || error.code === 'ERR_UNIMPLEMENTED') {
+    if (isInvalid || error.code === 'ERR_UNIMPLEMENTED') {
       this.error = error
       this.#attemptsLeft.set(address, 0)
     }
@@ -486,7 +486,7 @@ export function leaderIdOf(error: NotLeaderError): string | undefined {
   return typeof leaderId === 'string' ? leaderId : undefined
 }
 
-const passing: ReadonlySet<string> = new Set([
+const transient: ReadonlySet<string> = new Set([
   ...['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_NOT_LEADER', 'ERR_BUSY', 'ERR_INTERNAL'],
   ...['ERR_NOT_PUBLISHED', 'ERR_OUTCOME_UNKNOWN', 'ERR_REPLICA_BEHIND', 'ERR_POLICY_ENDPOINT', 'ERR_UNIMPLEMENTED'],
   // The replica began with a snapshot, and others have the missing data.
@@ -497,15 +497,15 @@ const passing: ReadonlySet<string> = new Set([
  * `passing`: this replica has the fault at present. `doubtful`: the data is invalid, and another replica may have valid
  * data.
  */
-export function faultOf(error: unknown): 'passing' | 'doubtful' | 'final' {
+export function faultOf(error: unknown): 'transient' | 'invalid' | 'final' {
   if (!(error instanceof CipherlogError)) return 'final'
-  if (passing.has(error.code)) return 'passing'
+  if (transient.has(error.code)) return 'transient'
   // A fork is evidence, and answers of other replicas do not change it.
   if (error.code === 'ERR_VERIFY_SPLIT_VIEW') return 'final'
   // Another replica may have applied it already, or knows that the log goes on.
-  if (error.code === 'ERR_NOT_FOUND' || error.code === 'ERR_GROUP_ENDED') return 'doubtful'
-  const doubtful = error instanceof DecodeError || error instanceof VerificationError || error instanceof PolicyError
-  return doubtful ? 'doubtful' : 'final'
+  if (error.code === 'ERR_NOT_FOUND' || error.code === 'ERR_GROUP_ENDED') return 'invalid'
+  const isInvalid = error instanceof DecodeError || error instanceof VerificationError || error instanceof PolicyError
+  return isInvalid ? 'invalid' : 'final'
 }
 
 function isAddress(address: string): boolean {

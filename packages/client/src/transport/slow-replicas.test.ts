@@ -1,7 +1,7 @@
 import { CipherlogError, systemClock, systemRandom } from '@cipherlog/core'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
-import { Patience } from './hedged-request.ts'
+import { HedgeDelay } from './hedged-request.ts'
 import { Replicas } from './replicas.ts'
 import { type Intercept, JumpingClock } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
@@ -197,15 +197,15 @@ describe('on a clock that jumps, a replica that never answers', () => {
 })
 
 test('the time after which an answer is late follows the times of answers, within bounds', () => {
-  const patience = new Patience()
-  expect(patience.ms).toBe(500)
-  for (let i = 0; i < 50; i++) patience.note(5)
-  expect(patience.ms).toBe(100)
-  for (let i = 0; i < 50; i++) patience.note(i % 2 === 0 ? 180 : 220)
-  expect(patience.ms).toBeGreaterThan(220)
-  expect(patience.ms).toBeLessThan(400)
-  for (let i = 0; i < 50; i++) patience.note(5_000)
-  expect(patience.ms).toBe(1_000)
+  const hedgeDelay = new HedgeDelay()
+  expect(hedgeDelay.ms).toBe(500)
+  for (let i = 0; i < 50; i++) hedgeDelay.record(5)
+  expect(hedgeDelay.ms).toBe(100)
+  for (let i = 0; i < 50; i++) hedgeDelay.record(i % 2 === 0 ? 180 : 220)
+  expect(hedgeDelay.ms).toBeGreaterThan(220)
+  expect(hedgeDelay.ms).toBeLessThan(400)
+  for (let i = 0; i < 50; i++) hedgeDelay.record(5_000)
+  expect(hedgeDelay.ms).toBe(1_000)
 })
 
 test('an error of the only replica that answers is not held up by one that does not', async () => {
@@ -217,5 +217,5 @@ test('an error of the only replica that answers is not held up by one that does 
   const ask = (_connection: unknown, address: string) =>
     address === first ? new Promise(() => undefined) : Promise.reject(new CipherlogError('ERR_UNAVAILABLE', 'x'))
   await expect(replicas.read(ask)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
-  expect(clock.ms).toBe(new Patience().ms)
+  expect(clock.ms).toBe(new HedgeDelay().ms)
 })

@@ -26,8 +26,8 @@ export class AppendLog<T = Value> {
     checkOptions('append', options, optionKinds.append)
     const content = this.#writer.encode('', value as Value)
     return withSubject(this.#writer, options, (subject) => {
-      const place = { namespace: this.namespace, machine: 'log', op: 'append', subject } as const
-      return this.#writer.within(options, place, (limited) =>
+      const target = { namespace: this.namespace, machine: 'log', op: 'append', subject } as const
+      return this.#writer.within(options, target, (limited) =>
         this.#writer.writeContent(limited, content, options.idempotencyKey),
       )
     })

@@ -8,13 +8,13 @@ import { concatBytes, encode, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { commandArguments, commandsPerBundleMax, verdicts, type CommandArguments } from '@cipherlog/format'
 import { idempotencyKeysSince } from '@cipherlog/registry'
-import { type CallLimits } from '../model/deadline.ts'
+import { type Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { requireRules } from '../verify/namespaces.ts'
 import { doneOf, earlier, type Done } from '../write/done.ts'
 import { knownCommand } from '../write/first-command.ts'
 import { argumentsWith, type WriteOptions } from '../write/idempotency-key.ts'
-import { type CommandPlace } from '../write/seal-context.ts'
+import { type WriteTarget } from '../write/seal-context.ts'
 import { type Writer } from '../write/writer.ts'
 
 /** A write for `log.atomic`, from `toPut` or `toDelete` of a handle. It is sent only there. */
@@ -22,7 +22,7 @@ export interface AtomicWrite {
   readonly namespace: string
   readonly partition: string | undefined
   readonly name: string
-  readonly place: CommandPlace
+  readonly place: WriteTarget
   readonly content: Uint8Array
   readonly args: CommandArguments | undefined
   /** The same write under the name key in force, as the log can check it. */
@@ -43,7 +43,7 @@ export async function writeAtomically(
   const [first] = writes
   checkTogether(first, writes)
   return writer.within(options, first.place, ({ limits }) =>
-    writer.turns.take(async () => {
+    writer.nameKeyBarrier.take(async () => {
       const now = writes.map((write) => write.now())
       const ready = now.some((write) => write instanceof Promise)
         ? await Promise.all(now.map((write) => Promise.resolve(write)))
@@ -58,7 +58,7 @@ export async function writeAtomically(
 async function writeAll(
   writer: Writer,
   writes: readonly AtomicWrite[],
-  limits: CallLimits | undefined,
+  limits: Deadline | undefined,
   { idempotencyKey }: WriteOptions,
 ): Promise<Done[]> {
   const first = writes[0]!
@@ -75,13 +75,13 @@ async function writeAll(
     encoded[0] = keyed.args
     contents = keyed.contents
     if (writer.view.logs.areMany) {
-      const place = { ...first.place, limits }
-      const known = await knownCommand(writer.done, { client: writer.client, place, keyed, askFirst: true })
+      const target = { ...first.place, limits }
+      const known = await knownCommand(writer.done, { client: writer.client, target, keyed, askFirst: true })
       if (known !== undefined) return writes.map((_, i) => known.next(i))
     }
   }
   const outcomes = await writer.writeTogether(
-    writes.map(({ place, content }, i) => ({ place: { ...place, limits }, content, args: encoded[i] })),
+    writes.map(({ place, content }, i) => ({ target: { ...place, limits }, content, args: encoded[i] })),
   )
   const failed = outcomes.findIndex(({ verdict }) => verdict !== verdicts.applied && verdict !== verdicts.atomic)
   if (failed === -1) return outcomes.map((outcome, i) => doneOf(writer.done, writes[i]!.place, outcome))
@@ -92,7 +92,7 @@ async function writeAll(
     return writes.map((_, i) => next(i))
   }
   const { name, place } = writes[failed]!
-  const position = `${log.history.origin}#${leaf}.${command}`
+  const position = `${log.trusted.origin}#${leaf}.${command}`
   throw new RejectedError(verdict, position, undefined, { index: failed, op: place.op, name })
 }
 

@@ -70,7 +70,7 @@ export function conditionOf(
  * (docs/reference/protocol.md "Name keys"). Neither may it have a value that the released version has stored under another spelling.
  * @throws PolicyError `ERR_POLICY_READ` if the client may not read such values.
  */
-export async function acrossNameKeys(reader: Reader, writer: Writer, write: AtomicWrite): Promise<AtomicWrite> {
+export async function withCheckableCondition(reader: Reader, writer: Writer, write: AtomicWrite): Promise<AtomicWrite> {
   // From here on nothing is written under an earlier key.
   await writer.contexts.of(write.place)
   const { namespace, name, place, args } = write

@@ -16,7 +16,7 @@ import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { erasureStatement, signedErasureStatement, type CosignerMember } from '@cipherlog/format'
 import { startHead, withBodies } from '../keys/seal-command.ts'
-import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
+import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { type Connection, type ReplicaErasures } from '../transport/connection.ts'
 import { memberAt } from '../transport/quorum-read.ts'
 import { type LogId } from '../verify/log-view.ts'
@@ -25,12 +25,12 @@ import { parsePosition } from '../verify/positions.ts'
 import { type LogContext } from '../watch/log-entry.ts'
 import { type Done } from '../write/done.ts'
 import { type Writer } from '../write/writer.ts'
-import { eraseHiddenSubjects, eraseOperation } from './subject.ts'
+import { eraseBlindedSubjects, eraseOperation } from './subject.ts'
 
 /** Time for one replica to answer. */
 const answerMsMax = 5_000
 /** Time between two looks at replicas that are not done. */
-const lookMs = 500
+const pollMs = 500
 
 /** How far one replica is with an erasure. */
 export interface ReplicaErasure {
@@ -91,13 +91,13 @@ export async function untilErased(
   positions: readonly string[],
   { onProgress, ...limits }: ErasureOptions,
 ): Promise<ErasureStatus> {
-  return withinLimits(context.clock, limits, async (call) => {
+  return withDeadline(context.clock, limits, async (call) => {
     for (;;) {
       const status = await erasureStatus(context, positions)
       call?.signal.throwIfAborted()
       onProgress?.(status)
       if (status.isDone) return status
-      await sleep(context.clock, lookMs)
+      await sleep(context.clock, pollMs)
     }
   })
 }
@@ -111,8 +111,8 @@ async function statusOf(context: ErasureContext, position: string): Promise<Repl
     throw new PolicyError('ERR_POLICY_ORIGIN', `${position} is a position of another cluster's log.`)
   }
   // Replicas of a log say nothing before they have carried out the erasures of all logs before it.
-  const found = (await logs.heirsOf(id)).map((heir) =>
-    statusIn(context, heir, heir.generation === id.generation ? leaf : 0),
+  const found = (await logs.successorsOf(id)).map((successor) =>
+    statusIn(context, successor, successor.generation === id.generation ? leaf : 0),
   )
   return (await Promise.all(found)).flat()
 }
@@ -129,7 +129,7 @@ async function statusIn({ view, clock }: ErasureContext, id: LogId, leaf: number
         if (member !== undefined) answers.set(member, await erasuresOf(connection))
       }
       try {
-        await withinLimits(clock, { timeoutMs: answerMsMax }, ask)
+        await withDeadline(clock, { timeoutMs: answerMsMax }, ask)
       } catch (error) {
         // It counts as not done, whatever the reason.
         if (!(error instanceof CipherlogError) || errorCode(error) === 'ERR_CLOSED') throw error
@@ -174,26 +174,27 @@ function leafIn(signed: Uint8Array, member: CosignerMember, { view }: OpenLog, g
 }
 
 /** A name of a kv namespace as the log shows it. */
-export interface HiddenName {
+export interface BlindedName {
   readonly namespace: string
   readonly key: Uint8Array
 }
 
 /** What a restore from an older backup has brought back. */
-export interface HiddenErasures {
-  readonly names: readonly HiddenName[]
+export interface BlindedErasures {
+  readonly names: readonly BlindedName[]
   readonly subjects: readonly Uint8Array[]
 }
 
+/** @deprecated Use {@link BlindedName}. */
+export type HiddenName = BlindedName
+/** @deprecated Use {@link BlindedErasures}. */
+export type HiddenErasures = BlindedErasures
+
 /** Erases all values that a name had. */
-export function eraseKey(
-  writer: Writer,
-  { namespace, key }: HiddenName,
-  limits: CallLimits | undefined,
-): Promise<Done> {
-  const place = { namespace, machine: 'kv', op: eraseOperation, key, limits } as const
+export function eraseKey(writer: Writer, { namespace, key }: BlindedName, limits: Deadline | undefined): Promise<Done> {
+  const target = { namespace, machine: 'kv', op: eraseOperation, key, limits } as const
   return writer.write(
-    place,
+    target,
     ({ namespace: found, active: { keyEpoch } }) => {
       const head = startHead({ namespace: found, op: eraseOperation, keyEpoch, random: writer.random, key })
       return Promise.resolve(withBodies(head, {}))
@@ -203,14 +204,14 @@ export function eraseKey(
 }
 
 /** @returns the applied commands. @throws as `kv.erase` and `log.eraseSubject`. */
-export function eraseHidden(
+export function eraseBlinded(
   writer: Writer,
-  { names, subjects }: HiddenErasures,
+  { names, subjects }: BlindedErasures,
   options: CallOptions,
 ): Promise<Done[]> {
-  return withinLimits(writer.clock, options, async (limits) => {
+  return withDeadline(writer.clock, options, async (limits) => {
     const done: Done[] = []
     for (const name of names) done.push(await eraseKey(writer, name, limits))
-    return subjects.length === 0 ? done : [...done, ...(await eraseHiddenSubjects(writer, subjects, options))]
+    return subjects.length === 0 ? done : [...done, ...(await eraseBlindedSubjects(writer, subjects, options))]
   })
 }

@@ -5,23 +5,29 @@ import { idempotencyKeysSince } from '@cipherlog/registry'
 import { type StoredName } from '../keys/names.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { checkedName, checkedPartition, type Sealable, type Value } from '../model/content.ts'
-import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
+import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readableForms, storedForms } from '../model/unicode-forms.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { valueAt, versionsOf, type HistoryOptions, type Version } from '../read/key-history.ts'
 import { listNames, pageOf, type Listed, type ListOptions, type ListPage } from '../read/listing.ts'
 import { type Read, type Reader } from '../read/reader.ts'
 import { type ReplicasAsked } from '../transport/quorum-read.ts'
-import { readEachWithinLimits, readWithinLimits } from '../transport/read-retries.ts'
+import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import { type Done } from '../write/done.ts'
 import { underNameKey } from '../write/name-key-barrier.ts'
-import { type CommandPlace } from '../write/seal-context.ts'
+import { type WriteTarget } from '../write/seal-context.ts'
 import { subjectAndExpiryAfter, type UpdateOptions } from '../write/update-options.ts'
 import { type Writer } from '../write/writer.ts'
 import { type AtomicWrite } from './atomic.ts'
-import { acrossNameKeys, conditionOf, hasCondition, type NameWriteOptions, type ValueOptions } from './condition.ts'
+import {
+  withCheckableCondition,
+  conditionOf,
+  hasCondition,
+  type NameWriteOptions,
+  type ValueOptions,
+} from './condition.ts'
 import { eraseKey } from './erasures.ts'
 import { expiryOf, type ExpiryOptions } from './expiry.ts'
 import { subjectOfWrite, type SubjectOptions } from './subject.ts'
@@ -91,7 +97,7 @@ export class Kv<T = Value> {
    */
   async put(name: string, value: Sealable<T>, options: PutOptions = {}): Promise<Done> {
     checkOptions('put', options, optionKinds.put)
-    return withinLimits(this.#writer.clock, options, (limits) =>
+    return withDeadline(this.#writer.clock, options, (limits) =>
       this.#write(() => this.#putOf(name, value, options), limits, options.idempotencyKey),
     )
   }
@@ -111,7 +117,7 @@ export class Kv<T = Value> {
     const { at, linearizable = true, replicas = 'one' } = options
     if (!['one', 'quorum', 'all'].includes(replicas)) throw new RangeError("replicas is 'one', 'quorum' or 'all'")
     if (at !== undefined && replicas !== 'one') throw new TypeError('replicas is for the newest value, not for `at`')
-    return readWithinLimits(this.#reader.context.replicas, options, () =>
+    return readWithDeadline(this.#reader.context.replicas, options, () =>
       at === undefined
         ? this.#reader.read(this, name, { linearizable, replicas })
         : valueAt(this.#reader.context, this, name, at),
@@ -130,7 +136,7 @@ export class Kv<T = Value> {
   list(options: ListOptions = {}): AsyncGenerator<Listed<T>> {
     checkOptions('list', options, optionKinds.list)
     const { context } = this.#reader
-    return readEachWithinLimits<Listed>(context.replicas, options, ({ last, limit }) =>
+    return readEachWithDeadline<Listed>(context.replicas, options, ({ last, limit }) =>
       listNames(context, this, options, { after: last?.cursor ?? options.after, limit }),
     ) as AsyncGenerator<Listed<T>>
   }
@@ -138,7 +144,7 @@ export class Kv<T = Value> {
   /** One page of {@link Kv.list}, of 256 entries if `limit` does not say otherwise. */
   async page(options: ListOptions = {}): Promise<ListPage<T>> {
     checkOptions('page', options, optionKinds.list)
-    return readWithinLimits(this.#reader.context.replicas, options, () =>
+    return readWithDeadline(this.#reader.context.replicas, options, () =>
       pageOf(options.limit, (limit) => listNames(this.#reader.context, this, options, { after: options.after, limit })),
     ) as Promise<ListPage<T>>
   }
@@ -151,7 +157,7 @@ export class Kv<T = Value> {
     checkOptions('history', options, optionKinds.history)
     checkedName(name)
     const { context } = this.#reader
-    return readEachWithinLimits<Version>(context.replicas, options, ({ last, limit }) =>
+    return readEachWithDeadline<Version>(context.replicas, options, ({ last, limit }) =>
       versionsOf(context, this, name, { until: last?.position ?? options.until, limit, skip: last?.position }),
     ) as AsyncGenerator<Version<T>>
   }
@@ -175,7 +181,7 @@ export class Kv<T = Value> {
     // Without a queue, n concurrent updates reject each other and put about n² / 2 commands on the log. It only saves work:
     // the condition of each write keeps updates correct.
     const queued = JSON.stringify(['update', this.namespace, this.partition, checkedName(name)])
-    return withinLimits(this.#writer.clock, options, (limits) =>
+    return withDeadline(this.#writer.clock, options, (limits) =>
       this.#writer.queue.run(queued, async (release) => {
         for (let attempt = 1; ; attempt++) {
           const read = await this.get(name, { timeoutMs: options.timeoutMs, signal: limits?.signal })
@@ -199,10 +205,10 @@ export class Kv<T = Value> {
    */
   async delete(name: string, options: NameWriteOptions = {}): Promise<Done> {
     checkOptions('delete', options, optionKinds.delete)
-    return withinLimits(this.#writer.clock, options, (limits) => this.#delete(name, options, limits))
+    return withDeadline(this.#writer.clock, options, (limits) => this.#delete(name, options, limits))
   }
 
-  async #delete(name: string, options: NameWriteOptions, limits: CallLimits | undefined): Promise<Done> {
+  async #delete(name: string, options: NameWriteOptions, limits: Deadline | undefined): Promise<Done> {
     if (!this.#isKnown) await this.#find(limits)
     const deletion = this.#write(() => this.#deleteOf(name, options), limits, options.idempotencyKey)
     // Other forms of the name come from earlier versions, and nothing writes them any more. These knew no partitions.
@@ -212,7 +218,7 @@ export class Kv<T = Value> {
     const deleteOthers = () =>
       others.map((form) =>
         underNameKey(this.#writer, () =>
-          this.#writer.writeContent({ ...this.#placeOf('delete', form, options), limits }, this.#deletionOf(form)),
+          this.#writer.writeContent({ ...this.#targetOf('delete', form, options), limits }, this.#deletionOf(form)),
         ),
       )
     if (hasCondition(options)) {
@@ -235,7 +241,7 @@ export class Kv<T = Value> {
   async erase(name: string, options: CallOptions = {}): Promise<Done> {
     checkOptions('erase', options, optionKinds.call)
     const stored = checkedName(name)
-    return withinLimits(this.#writer.clock, options, async (limits) => {
+    return withDeadline(this.#writer.clock, options, async (limits) => {
       if (!this.#isKnown) await this.#find(limits)
       await requireRules(this.#writer.view, idempotencyKeysSince, 'erasures')
       // Another client may have replaced the name key.
@@ -243,15 +249,15 @@ export class Kv<T = Value> {
       const forms = this.#reader.hasOlderForms(this) ? storedForms(name) : [stored]
       const { namespace } = this
       const erase = ({ key }: StoredName) => eraseKey(this.#writer, { namespace, key }, limits)
-      const [inForce, earlier] = [new Array<StoredName>(), new Array<StoredName>()]
+      const [current, earlier] = [new Array<StoredName>(), new Array<StoredName>()]
       for (const form of new Set([stored, ...forms])) {
         const [newest, ...others] = this.#writer.names.keysOf(this, form)
-        inForce.push(newest!)
+        current.push(newest!)
         earlier.push(...others)
       }
       // Otherwise an older value would be there for a moment.
       await Promise.all(earlier.map(erase))
-      return (await Promise.all(inForce.map(erase)))[0]!
+      return (await Promise.all(current.map(erase)))[0]!
     })
   }
 
@@ -289,16 +295,16 @@ export class Kv<T = Value> {
     return this.#writer.view.current.registry.namespace(this.namespace) !== undefined
   }
 
-  async #find(limits: CallLimits | undefined): Promise<void> {
+  async #find(limits: Deadline | undefined): Promise<void> {
     await this.#writer.contexts.beforeSending(limits, () => findNamespace(this.#writer.view, this.namespace, 'kv'))
   }
 
-  async #write(writeOf: () => KvWrite, limits: CallLimits | undefined, idempotencyKey?: string): Promise<Done> {
+  async #write(writeOf: () => KvWrite, limits: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
     if (!this.#isKnown) await this.#find(limits)
     // The caller may change the value from here on.
     const given = writeOf()
     let isAgain = false
-    return this.#writer.turns.take(() => {
+    return this.#writer.nameKeyBarrier.take(() => {
       const write = isAgain ? given.now() : this.#asChecked(given)
       isAgain = true
       if (!(write instanceof Promise)) return this.#send(write, limits, idempotencyKey)
@@ -308,7 +314,7 @@ export class Kv<T = Value> {
 
   async #send(
     { place, content, args }: AtomicWrite,
-    limits: CallLimits | undefined,
+    limits: Deadline | undefined,
     idempotencyKey?: string,
   ): Promise<Done> {
     const { view } = this.#writer
@@ -338,7 +344,7 @@ export class Kv<T = Value> {
     const { namespace, partition } = this
     const condition = hasCondition(options) ? this.#conditionOf(name, stored, options) : undefined
     const args = condition === undefined && expiry === undefined ? undefined : { condition, expiry }
-    const place = this.#placeOf(op, stored, options)
+    const place = this.#targetOf(op, stored, options)
     const now = () => this.#asChecked(this.#writeOf(op, name, stored, content, options, expiry))
     return { namespace, partition, name, place, content, args, now, ifPosition: options.ifPosition }
   }
@@ -355,7 +361,7 @@ export class Kv<T = Value> {
     const mayBeElsewhere =
       this.#reader.names.areSeveral(this.namespace) ||
       (condition?.otherKey !== undefined && this.#writer.view.logs.areMany)
-    return condition !== undefined && mayBeElsewhere ? acrossNameKeys(this.#reader, this.#writer, write) : write
+    return condition !== undefined && mayBeElsewhere ? withCheckableCondition(this.#reader, this.#writer, write) : write
   }
 
   #conditionOf(name: string, stored: string, options: ValueOptions): Condition {
@@ -364,7 +370,7 @@ export class Kv<T = Value> {
     return conditionOf(options, this.#writer.view.logs, otherKey)
   }
 
-  #placeOf(op: 'put' | 'delete', stored: string, options: SubjectOptions): CommandPlace {
+  #targetOf(op: 'put' | 'delete', stored: string, options: SubjectOptions): WriteTarget {
     const { namespace, partition } = this
     const { names } = this.#writer
     const subject = subjectOfWrite(this.#writer, options)

@@ -36,14 +36,14 @@ import { type Identity } from '../keys/identity.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { type Keyring } from '../keys/keyring.ts'
 import { withBodies } from '../keys/seal-command.ts'
-import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing, RejectedError } from '../model/errors.ts'
 import { holdsKey, isDamaged, wrapInfoOf } from '../read/damaged-envelopes.ts'
 import { type EnvelopesQuery, type ListedEnvelope, type ListedEnvelopes } from '../transport/connection.ts'
 import { type Replicas } from '../transport/replicas.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
-import { Bundles } from '../write/bundler.ts'
+import { Bundler } from '../write/bundler.ts'
 import { type SealedCommand } from '../write/session.ts'
 
 /** Where the envelopes of a keyset stand. */
@@ -105,19 +105,19 @@ export function rewrapKeyset(
 ): Promise<Rewrapped> {
   const { view, clock, random, proposeMsMax: deadlineMs, identity } = log
   if (identity === undefined) throw identityMissing()
-  return withinLimits(clock, options, async (limits) => {
+  return withDeadline(clock, options, async (limits) => {
     const task = taskOf(log, (await view.refresh()).registry, keyset, identity.client)
     return view.logs.unlessEnded(async () => {
       const total: Total = { keyEpoch: task.keyEpoch, done: 0, unconfirmed: 0, lacking: 0, faulty: [] }
       for (const each of await view.logs.newestOf()) {
-        const bundles = new Bundles({ clock, random, deadlineMs, identity, ...each })
+        const bundler = new Bundler({ clock, random, deadlineMs, identity, ...each })
         for await (const page of envelopePages(each, task.namespace)) {
           // Whoever called has left. What was done is on the log.
           if (limits?.signal.aborted === true) throw limits.signal.reason as CipherlogError
-          await new Page({ by: log, envelopes }, task, each, total).work(page, bundles)
+          await new Page({ by: log, envelopes }, task, each, total).work(page, bundler)
           options.onProgress?.({ ...total, faulty: [...total.faulty] })
         }
-        bundles.close()
+        bundler.close()
       }
       return total
     })
@@ -243,7 +243,7 @@ class Page {
     this.#total = total
   }
 
-  async work(envelopes: readonly ListedEnvelope[], bundles: Bundles): Promise<void> {
+  async work(envelopes: readonly ListedEnvelope[], bundler: Bundler): Promise<void> {
     const commands: SealedCommand[] = []
     /** Of each command: whether its envelope is done when it is applied. */
     const isLast: boolean[] = []
@@ -253,14 +253,14 @@ class Page {
       isLast.push(...made.map(({ head }) => head.wraps === undefined))
     }
     if (commands.length === 0) return
-    const outcomes = await new Promise<Parameters<Parameters<Bundles['handIn']>[1]>[0]>((resolve, reject) =>
-      bundles.handIn(commands, resolve, reject),
+    const outcomes = await new Promise<Parameters<Parameters<Bundler['enqueue']>[1]>[0]>((resolve, reject) =>
+      bundler.enqueue(commands, resolve, reject),
     )
     for (const [i, { verdict, leaf, command, log }] of outcomes.entries()) {
       // Another reader was faster. The next call sees where that has led.
       if (verdict === verdicts.envelope) this.#total.unconfirmed++
       else if (verdict !== verdicts.applied)
-        throw new RejectedError(verdict, `${log.history.origin}#${leaf}.${command}`)
+        throw new RejectedError(verdict, `${log.trusted.origin}#${leaf}.${command}`)
       else if (isLast[i]!) this.#total.done++
       else if (!this.#task.isOnlyReader) this.#total.unconfirmed++
     }

@@ -13,7 +13,7 @@ import { checkMayWrite } from '../keys/identity.ts'
 import { type Entry, type Keyring } from '../keys/keyring.ts'
 import { type Names } from '../keys/names.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
-import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
+import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
 import { parseSubjectId } from '../model/subject-id.ts'
 import { composed, nameBytesMax } from '../model/unicode-forms.ts'
@@ -53,10 +53,10 @@ export function checkedSubject(subject: string): string {
  * The bytes that stand for a subject in envelopes, under each name key of the keyring, the newest first.
  * @throws CipherlogError `ERR_KEY_MISSING` without a name key.
  */
-export function hiddenSubjects(keyring: Keyring, cluster: Uint8Array, subject: string): Uint8Array[] {
+export function blindedSubjects(keyring: Keyring, cluster: Uint8Array, subject: string): Uint8Array[] {
   const nameKeys = keyring.nameKeys(cluster)
   if (nameKeys.length === 0) throw keyMissing('a name key of this cluster, which hides subjects')
-  return nameKeys.map((nameKey) => hiddenUnder(nameKey, subject))
+  return nameKeys.map((nameKey) => blindedUnder(nameKey, subject))
 }
 
 /**
@@ -64,24 +64,24 @@ export function hiddenSubjects(keyring: Keyring, cluster: Uint8Array, subject: s
  * one that this keyring has.
  * @throws CipherlogError `ERR_KEY_MISSING` without that name key.
  */
-export function hiddenSubject(names: Names, subject: string): Uint8Array {
-  return hiddenUnder(names.nameKey(names.versionsOf('').current), subject)
+export function blindedSubject(names: Names, subject: string): Uint8Array {
+  return blindedUnder(names.nameKey(names.versionsOf('').current), subject)
 }
 
 /**
  * The hidden subject that the options of a write name; undefined if they name none.
- * @throws TypeError, RangeError on invalid options; as {@link hiddenSubject}.
+ * @throws TypeError, RangeError on invalid options; as {@link blindedSubject}.
  */
 export function subjectOfWrite(
   writer: Pick<Writer, 'names' | 'cluster'>,
   { subject, subjectId }: SubjectOptions,
 ): Uint8Array | undefined {
-  if (subjectId === undefined) return subject === undefined ? undefined : hiddenSubject(writer.names, subject)
+  if (subjectId === undefined) return subject === undefined ? undefined : blindedSubject(writer.names, subject)
   if (subject !== undefined) throw new TypeError('give subject or subjectId, not both')
   return parseSubjectId(writer.cluster, subjectId)
 }
 
-function hiddenUnder({ key, version, cluster }: Entry<'nameKey'>, subject: string): Uint8Array {
+function blindedUnder({ key, version, cluster }: Entry<'nameKey'>, subject: string): Uint8Array {
   const name = checkedSubject(subject)
   return blindName({ nameKey: key, nameKeyVersion: version, cluster, namespace: '', name })
 }
@@ -94,20 +94,20 @@ function hiddenUnder({ key, version, cluster }: Entry<'nameKey'>, subject: strin
 export async function eraseSubject(writer: Writer, subject: string, options: CallOptions): Promise<Done[]> {
   const { keyring, cluster, view, names } = writer
   // Another client may have replaced the name key, and written under the new one.
-  await withinLimits(writer.clock, options, () => view.refresh())
+  await withDeadline(writer.clock, options, () => view.refresh())
   for (const { version } of view.current.registry.nameKeys) names.nameKey(version)
-  return eraseHiddenSubjects(writer, hiddenSubjects(keyring, cluster, subject), options)
+  return eraseBlindedSubjects(writer, blindedSubjects(keyring, cluster, subject), options)
 }
 
 /** As {@link eraseSubject}, for subjects as envelopes name them. */
-export async function eraseHiddenSubjects(
+export async function eraseBlindedSubjects(
   writer: Writer,
-  hidden: readonly Uint8Array[],
+  blinded: readonly Uint8Array[],
   options: CallOptions,
 ): Promise<Done[]> {
   const { view, clock } = writer
   await requireRules(view, erasuresSince, 'erasures')
-  return withinLimits(clock, options, async (limits) => {
+  return withDeadline(clock, options, async (limits) => {
     const done: Done[] = []
     const holdsAtOnce = view.current.registry.rulesVersion >= erasureEndsBatchSince
     const erased = new Set<string>()
@@ -115,7 +115,7 @@ export async function eraseHiddenSubjects(
     for (let missing = await view.logs.newestOf(); missing.length > 0;) {
       for (const log of missing) {
         for (const namespace of erasableKeysets(view.current.registry).values()) {
-          for (const each of hidden) done.push(await eraseInLog(writer, log, namespace, each, limits))
+          for (const each of blinded) done.push(await eraseInLog(writer, log, namespace, each, limits))
         }
         erased.add(toHex(log.view.group))
       }
@@ -133,7 +133,7 @@ async function eraseInLog(
   log: OpenLog,
   name: string,
   subject: Uint8Array,
-  limits: CallLimits | undefined,
+  limits: Deadline | undefined,
 ): Promise<Done> {
   const { identity, view, random } = writer
   await checkMayWrite(identity, view)
@@ -168,16 +168,16 @@ function erasableKeysets(registry: Pick<Registry, 'namespaces'>): Map<string, st
 /**
  * Calls `write` with the hidden subject of a write. It is called at once if nothing must be asked, so that writes keep the
  * order of their calls.
- * @throws as {@link hiddenSubject}; PolicyError `ERR_POLICY_RULES`.
+ * @throws as {@link blindedSubject}; PolicyError `ERR_POLICY_RULES`.
  */
 export async function withSubject<T>(
   writer: Pick<Writer, 'view' | 'names' | 'cluster'>,
   options: SubjectOptions,
   write: (subject: Uint8Array | undefined) => Promise<T>,
 ): Promise<T> {
-  const hidden = subjectOfWrite(writer, options)
-  if (hidden === undefined) return write(undefined)
+  const blinded = subjectOfWrite(writer, options)
+  if (blinded === undefined) return write(undefined)
   const { view } = writer
   if (view.current.registry.rulesVersion < erasuresSince) await requireRules(view, erasuresSince, 'subjects')
-  return write(hidden)
+  return write(blinded)
 }

@@ -43,7 +43,7 @@ export class Directory {
    */
   static async fetch(connection: Connection, root: LogView): Promise<Directory> {
     if (connection.groups === undefined) throw new BehindError('The replica knows of one log only; ask another one.')
-    const seenSize = root.history.head!.treeSize
+    const seenSize = root.trusted.head!.treeSize
     const { checkpoint: note, lastLeaf, proof, entries: encoded, nodes } = await connection.groups()
     const checkpoint = await root.accept(connection, note)
     const { size: treeSize, rootHash } = checkpoint
@@ -64,8 +64,8 @@ export class Directory {
   }
 
   /** The group that serves a place; of a group that ends, until its successors are there. */
-  at(place: Uint8Array): GroupEntry {
-    const found = this.entries.find((entry) => entry.successors === undefined && rangeContains(entry, place))
+  at(routingKey: Uint8Array): GroupEntry {
+    const found = this.entries.find((entry) => entry.successors === undefined && rangeContains(entry, routingKey))
     if (found === undefined) throw wrongDirectory('leaves out a place')
     return found
   }
@@ -82,21 +82,21 @@ export class Directory {
   }
 
   /** A group that has the sessions of an ended log, and has not ended itself. */
-  heirOf(ended: GroupEntry): GroupEntry {
-    let heir = ended
+  successorOf(ended: GroupEntry): GroupEntry {
+    let successor = ended
     // Each successor stands behind its predecessors, so this ends.
-    while (heir.successors !== undefined) {
-      const next = this.entries.find(({ group }) => equalBytes(group, heir.successors![0]!))
-      if (next === undefined || next.number <= heir.number) {
-        throw wrongDirectory(`names no successor of group ${toHex(heir.group)}`)
+    while (successor.successors !== undefined) {
+      const next = this.entries.find(({ group }) => equalBytes(group, successor.successors![0]!))
+      if (next === undefined || next.number <= successor.number) {
+        throw wrongDirectory(`names no successor of group ${toHex(successor.group)}`)
       }
-      heir = next
+      successor = next
     }
-    return heir
+    return successor
   }
 
   /** The groups that have the data of a log now: itself, or those that go on from it. */
-  heirsOf(log: GroupEntry): GroupEntry[] {
+  successorsOf(log: GroupEntry): GroupEntry[] {
     const names = new Set([toHex(log.group)])
     // Each successor stands behind its predecessors.
     const line = this.entries.filter(({ group, successors = [] }) => {

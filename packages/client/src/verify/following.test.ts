@@ -3,7 +3,7 @@ import { routingKeyOf } from '@cipherlog/registry'
 import { beforeEach, expect, test } from 'vitest'
 import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
-import { groupsFollowing, type FollowingGroup } from './following.ts'
+import { groupsSynced, type FollowingGroup } from './following.ts'
 
 let world: TestWorld
 beforeEach(async () => {
@@ -49,7 +49,7 @@ test('a group that does not follow in time comes last', async () => {
   await upper!.follow()
   const log = await world.connect()
   const told: FollowingGroup[] = []
-  for await (const group of groupsFollowing(log, event, { timeoutMs: 400 })) told.push(group)
+  for await (const group of groupsSynced(log, event, { timeoutMs: 400 })) told.push(group)
   await log.close()
   expect(told).toEqual([
     { group: idOf(upper!), follows: true },

@@ -3,13 +3,13 @@
  * own. So the end of a client holds in one group a moment later than in another.
  */
 import { errorCode, sleep, toHex, type TimedClock } from '@cipherlog/core'
-import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { type LogView } from './log-view.ts'
 import { type OpenLog } from './logs.ts'
 import { newestBatchRecord } from './stored-command.ts'
 
 /** Time for a group to follow. It takes one about a second. */
-const followMsMax = 10_000
+const syncMsMax = 10_000
 
 export interface FollowingGroup {
   /** 32 hex digits. */
@@ -27,10 +27,10 @@ export interface FollowingGroup {
  * @param options.timeoutMs - time for all of them; default 10 s.
  * @param options.namespace - only groups that serve names of it.
  */
-export async function* groupsFollowing(
+export async function* groupsSynced(
   { clock, view }: { readonly clock: TimedClock; readonly view: LogView },
   { number }: { readonly number: number },
-  { timeoutMs = followMsMax, signal, namespace }: CallOptions & { readonly namespace?: string } = {},
+  { timeoutMs = syncMsMax, signal, namespace }: CallOptions & { readonly namespace?: string } = {},
 ): AsyncGenerator<FollowingGroup> {
   if (!view.logs.areMany) return
   const end = clock.monotonic() + timeoutMs
@@ -41,7 +41,7 @@ export async function* groupsFollowing(
     try {
       return {
         group,
-        ...(await withinLimits(clock, limits, (left) => untilFollowed(log, number, clock, left!.signal))),
+        ...(await withDeadline(clock, limits, (left) => untilSynced(log, number, clock, left!.signal))),
       }
     } catch (error) {
       if (errorCode(error) === undefined || signal?.aborted === true) throw error
@@ -62,7 +62,7 @@ export async function* groupsFollowing(
   }
 }
 
-async function untilFollowed({ view, replicas }: OpenLog, number: number, clock: TimedClock, signal: AbortSignal) {
+async function untilSynced({ view, replicas }: OpenLog, number: number, clock: TimedClock, signal: AbortSignal) {
   for (let attempt = 0; ; attempt++) {
     const known = await replicas.read(async (connection, address) => {
       const { registryHead } = await newestBatchRecord(connection, view)

@@ -57,7 +57,7 @@ describe('a client of a restored cluster', () => {
     const log = await world.connect({ memory })
     await log.kv('orders').put('lost', 9)
     await log.view.refresh()
-    const { treeSize, checkpoint } = log.view.history.head!
+    const { treeSize, checkpoint } = log.view.trusted.head!
     await log.close()
     const error = await failure(connect(restored))
     expect(error.code).toBe('ERR_POLICY_RESTORED')

@@ -17,7 +17,7 @@ import { receiptBytesMax, verifyGroupCheckpoint, type VerifiedCheckpoint } from 
 import { type Connection } from '../transport/connection.ts'
 import { checkExtends } from './consistency.ts'
 import { type Directory } from './directory.ts'
-import { type History, type Position } from './trusted-state.ts'
+import { type TrustedState, type Position } from './trusted-state.ts'
 import { GroupLineage, type Lineage } from './lineage.ts'
 import { isSameLog, type LogId, type LogView } from './log-view.ts'
 import { type Logs } from './logs.ts'
@@ -41,7 +41,7 @@ export interface GroupViewOptions {
   readonly entry: GroupEntry
   /** Proves the newest checkpoint of the group. */
   readonly newest: () => Promise<unknown>
-  readonly history: History
+  readonly trusted: TrustedState
   /** The logs that ended with the beginning of this one. */
   readonly before: readonly LogView[]
 }
@@ -49,18 +49,18 @@ export interface GroupViewOptions {
 export class GroupView implements LogView {
   readonly group: Uint8Array
   readonly generation: number
-  readonly history: History
+  readonly trusted: TrustedState
   readonly logTime = undefined
   #lineage: Lineage | undefined
   readonly #options: GroupViewOptions
   readonly #opened = new Map<string, Promise<VerifiedCheckpoint>>()
 
   constructor(options: GroupViewOptions) {
-    const { entry, history } = options
+    const { entry, trusted } = options
     this.#options = options
     this.group = entry.group
     this.generation = entry.generation
-    this.history = history
+    this.trusted = trusted
   }
 
   /** @throws PolicyError `ERR_KEY_UNPROVEN` before {@link GroupView.begin}. */
@@ -81,7 +81,7 @@ export class GroupView implements LogView {
     }
     const start = decode(successorStart, decode(unsignedLeaf, signed)[0])
     const before = this.#options.before.map(({ lineage }) => lineage)
-    this.#lineage = new GroupLineage(before, this.history.origin, start)
+    this.#lineage = new GroupLineage(before, this.trusted.origin, start)
   }
 
   get logs(): Logs {
@@ -100,8 +100,8 @@ export class GroupView implements LogView {
     return this.#options.root.current
   }
 
-  get young(): ProvenView | undefined {
-    return this.#options.root.young
+  get freshOrUndefined(): ProvenView | undefined {
+    return this.#options.root.freshOrUndefined
   }
 
   fresh(): Promise<ProvenView> {
@@ -129,7 +129,7 @@ export class GroupView implements LogView {
   }
 
   lastSeen(namespace: string, key: Uint8Array): (Position & LogId) | undefined {
-    const here = this.history.position(namespace, key)
+    const here = this.trusted.position(namespace, key)
     if (here !== undefined) return { ...here, group: this.group, generation: this.generation }
     // Only one of two logs that were merged had the key, but both may go on from one that had it.
     const seen = this.#options.before.flatMap((log) => log.lastSeen(namespace, key) ?? [])
@@ -145,9 +145,9 @@ export class GroupView implements LogView {
     const checkpoint = await this.#verify(this, note)
     const { size: treeSize, rootHash } = checkpoint
     const offered = { treeSize, rootHash, checkpoint: note }
-    const { head } = this.history
-    if (head !== undefined) this.history.setCheckpoint(await checkExtends(connection, head, offered))
-    else await this.history.setHead({ ...this.current.registry.head, ...offered })
+    const { head } = this.trusted
+    if (head !== undefined) this.trusted.setCheckpoint(await checkExtends(connection, head, offered))
+    else await this.trusted.setHead({ ...this.current.registry.head, ...offered })
     return checkpoint
   }
 

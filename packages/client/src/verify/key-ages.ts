@@ -15,7 +15,7 @@ import {
 import { type Identity } from '../keys/identity.ts'
 import { keyMissing } from '../model/errors.ts'
 import { type Connection } from '../transport/connection.ts'
-import { askSeveral } from '../transport/quorum-read.ts'
+import { quorumRead } from '../transport/quorum-read.ts'
 import { type Replicas } from '../transport/replicas.ts'
 import { type RegistryView } from './registry-view.ts'
 
@@ -62,7 +62,7 @@ export async function keyUses({
 }: Pick<KeyLog, 'view'>): Promise<(keyset: Uint8Array, keyEpoch: number) => KeyUse> {
   const logs = await view.logs.newestOf()
   const ask = (connection: Connection) => connection.status({ keyUses: true })
-  const answers = await Promise.all(logs.map((log) => askSeveral(log, 'quorum', ask)))
+  const answers = await Promise.all(logs.map((log) => quorumRead(log, 'quorum', ask)))
   const usesOf = answers.map((statuses) =>
     statuses.map(({ keyUses: uses = [] }) => new Map(uses.map((use) => [`${use.keyset} ${use.keyEpoch}`, use]))),
   )
@@ -131,7 +131,7 @@ async function timeOf({ view, replicas }: Pick<KeyLog, 'view' | 'replicas'>, num
   })
 }
 
-const lookMs = 60_000
+const pollMs = 60_000
 /** A key that is still due is told again: the application may have tried to replace it while the cluster was not there. */
 const againMs = 3_600_000
 
@@ -141,22 +141,22 @@ const againMs = 3_600_000
  */
 export class DueKeys {
   readonly #log: KeyLog & { readonly identity: Identity | undefined }
-  readonly #tell: (key: KeyAge) => void
+  readonly #notify: (key: KeyAge) => void
   /** When each key was told last, as due and as ended. */
-  readonly #told = new Map<string, number>()
-  #lookedAt = -Infinity
+  readonly #notifiedAt = new Map<string, number>()
+  #checkedAt = -Infinity
 
   constructor(log: KeyLog & { readonly identity: Identity | undefined }, onKeyDue: (key: KeyAge) => void) {
     this.#log = log
     // Called later, so that an error of the application does not end a call of the SDK.
-    this.#tell = (key) => queueMicrotask(() => onKeyDue(key))
+    this.#notify = (key) => queueMicrotask(() => onKeyDue(key))
   }
 
-  look(): void {
+  check(): void {
     const now = this.#log.clock.now()
     // The clock may have been set back meanwhile.
-    if (Math.abs(now - this.#lookedAt) < lookMs) return
-    this.#lookedAt = now
+    if (Math.abs(now - this.#checkedAt) < pollMs) return
+    this.#checkedAt = now
     this.#find().catch((error: unknown) => {
       // No replica answers, which the application's own calls say. The next look finds the same keys.
       if (!(error instanceof CipherlogError)) throw error
@@ -168,10 +168,10 @@ export class DueKeys {
     const now = this.#log.clock.now()
     for (const key of await agesIn(this.#log, registry)) {
       const id = `${toHex(key.keyset)} ${key.keyEpoch} ${key.hasEnded}`
-      const isNew = now - (this.#told.get(id) ?? -Infinity) >= againMs
+      const isNew = now - (this.#notifiedAt.get(id) ?? -Infinity) >= againMs
       if (!key.isDue || !isNew || !mayWrite(registry, this.#log.identity, key.keyset)) continue
-      this.#told.set(id, now)
-      this.#tell(key)
+      this.#notifiedAt.set(id, now)
+      this.#notify(key)
     }
   }
 }

@@ -1,6 +1,6 @@
 import { type SuccessorStart } from '@cipherlog/format'
 import { expect, test } from 'vitest'
-import { GroupLineage, logsBefore, type Lineage, type LogStart } from './lineage.ts'
+import { GroupLineage, predecessorsOf, type Lineage, type LogStart } from './lineage.ts'
 import { generationsOf } from './positions.ts'
 
 const end = (treeSize: number) => ({ treeSize, rootHash: new Uint8Array(32) })
@@ -43,7 +43,7 @@ test('a group that began before a restore goes on from the root log as it was th
   expect(generationsOf(first)).toEqual([0, 1, 2])
   expect([0, 1, 2].map((generation) => first.originOf(generation))).toEqual(['root/0', 'root/1', 'first/2'])
   expect([0, 1, 2].map((generation) => first.endOf(generation)?.start.end.treeSize)).toEqual([20, 12, undefined])
-  expect([0, 1, 2].map((generation) => logsBefore(first, generation))).toEqual([[], [0], [1]])
+  expect([0, 1, 2].map((generation) => predecessorsOf(first, generation))).toEqual([[], [0], [1]])
   const next = new GroupLineage([first], 'next/5', startOf(5, [{ origin: 'first/2', end: end(40) }]))
   expect(generationsOf(next)).toEqual([0, 1, 2, 5])
   expect(next.endOf(2)!.start.end.treeSize).toBe(40)

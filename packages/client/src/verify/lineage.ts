@@ -27,7 +27,7 @@ export interface Lineage {
 }
 
 /** The generations that a log of a lineage goes on from: two after a merge. */
-export function logsBefore(lineage: Lineage, generation: number): readonly number[] {
+export function predecessorsOf(lineage: Lineage, generation: number): readonly number[] {
   return (
     lineage.before?.(generation) ??
     generationsOf(lineage)
@@ -49,7 +49,7 @@ function asOf(log: Lineage, origins: readonly string[]): Lineage {
     groupStarts: log.groupStarts.filter(({ start }) => start.generation <= generation),
     originOf: (each) => log.originOf(each),
     endOf: (each) => (each < generation ? log.endOf(each) : undefined),
-    before: (each) => logsBefore(log, each),
+    before: (each) => predecessorsOf(log, each),
   }
 }
 
@@ -91,7 +91,7 @@ export class GroupLineage implements Lineage {
   before(generation: number): readonly number[] {
     if (generation === this.generation) return this.#before.map((log) => log.generation)
     const log = this.#with(generation)
-    return log === undefined ? [] : logsBefore(log, generation)
+    return log === undefined ? [] : predecessorsOf(log, generation)
   }
 
   /** The log before this one that is, or goes on from, the one of a generation. */

@@ -8,7 +8,7 @@ import { equalBytes } from '@cipherlog/core'
 import { type CosignerSet } from '@cipherlog/format'
 import { originOfGroup, type VerifiedCheckpoint } from '@cipherlog/registry'
 import { type Connection } from '../transport/connection.ts'
-import { type History, type Position } from './trusted-state.ts'
+import { type TrustedState, type Position } from './trusted-state.ts'
 import { type Lineage } from './lineage.ts'
 import { type Logs } from './logs.ts'
 import { type ProvenView } from './registry-view.ts'
@@ -30,11 +30,11 @@ export interface LogView extends LogId {
   /** Replicas whose signed answers count. */
   readonly signers: CosignerSet
   /** The client's memory of this log: origin, newest checkpoint, session numbers, positions. */
-  readonly history: History
+  readonly trusted: TrustedState
   /** The last proven registry. @throws PolicyError `ERR_KEY_UNPROVEN` before the first proof. */
   readonly current: ProvenView
   /** The same, if it is recent enough for sealing. */
-  readonly young: ProvenView | undefined
+  readonly freshOrUndefined: ProvenView | undefined
   /** A registry that is recent enough for sealing. */
   fresh(): Promise<ProvenView>
   /** Proves the registry anew. */

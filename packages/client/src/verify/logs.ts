@@ -27,7 +27,7 @@ import { Directory, hasDirectory } from './directory.ts'
 import { GroupView } from './group-view.ts'
 import { originOf, type LogId, type LogView } from './log-view.ts'
 import { type RegistryView } from './registry-view.ts'
-import { History, type ClientMemory } from './trusted-state.ts'
+import { TrustedState, type ClientMemory } from './trusted-state.ts'
 
 /** A log and the replicas that have it. */
 export interface OpenLog {
@@ -77,23 +77,23 @@ export class Logs {
   }
 
   /** The log that serves a place; undefined if a replica must be asked first. */
-  at(place: () => Uint8Array): OpenLog | undefined {
+  at(routingKey: () => Uint8Array): OpenLog | undefined {
     if (!this.areMany) return this.root
     const directory = this.#directory
-    if (directory === undefined || !this.#isYoung(directory)) return undefined
-    return this.#opened.get(toHex(directory.at(place()).group))
+    if (directory === undefined || !this.#isFresh(directory)) return undefined
+    return this.#opened.get(toHex(directory.at(routingKey()).group))
   }
 
   /** As {@link Logs.at}, after all questions. */
-  async find(place: () => Uint8Array): Promise<OpenLog> {
-    const known = this.at(place)
+  async find(routingKey: () => Uint8Array): Promise<OpenLog> {
+    const known = this.at(routingKey)
     if (known !== undefined) return known
-    return this.#open((await this.#young()).at(place()))
+    return this.#open((await this.#freshDirectory()).at(routingKey()))
   }
 
-  async #young(): Promise<Directory> {
+  async #freshDirectory(): Promise<Directory> {
     const directory = this.#directory
-    return directory !== undefined && this.#isYoung(directory) ? directory : this.renew()
+    return directory !== undefined && this.#isFresh(directory) ? directory : this.renew()
   }
 
   /**
@@ -108,21 +108,21 @@ export class Logs {
   ): Promise<{ readonly log: OpenLog; readonly last?: Uint8Array }> {
     if (!this.areMany) return { log: this.root }
     const next = concatBytes(after, Uint8Array.of(0))
-    let place = routingKeyOf(namespace, compareBytes(next, prefix) < 0 ? prefix : next)
-    let log = await this.find(() => place)
-    let last = this.#lastKeyOf(namespace, place, prefix)
+    let routingKey = routingKeyOf(namespace, compareBytes(next, prefix) < 0 ? prefix : next)
+    let log = await this.find(() => routingKey)
+    let last = this.#lastKeyOf(namespace, routingKey, prefix)
     // `after` may be the last key of a log itself, and the next one begins behind it.
     while (last !== undefined && compareBytes(after, last) >= 0) {
-      place = this.#directory!.at(place).to!
-      log = await this.find(() => place)
-      last = this.#lastKeyOf(namespace, place, prefix)
+      routingKey = this.#directory!.at(routingKey).to!
+      log = await this.find(() => routingKey)
+      last = this.#lastKeyOf(namespace, routingKey, prefix)
     }
     return last === undefined ? { log } : { log, last }
   }
 
   /** The key before those of the next log; undefined if the log that serves a place has the last keys with the prefix. */
-  #lastKeyOf(namespace: string, place: Uint8Array, prefix: Uint8Array): Uint8Array | undefined {
-    const { to } = this.#directory!.at(place)
+  #lastKeyOf(namespace: string, routingKey: Uint8Array, prefix: Uint8Array): Uint8Array | undefined {
+    const { to } = this.#directory!.at(routingKey)
     const first = routingKeyOf(namespace, prefix)
     const isInside = to !== undefined && to.length > first.length && equalBytes(to.subarray(0, first.length), first)
     return isInside ? keyBefore(to.subarray(routingKeyOf(namespace).length)) : undefined
@@ -131,7 +131,7 @@ export class Logs {
   /** The logs that have the newest commands of a namespace, or of all namespaces. */
   async newestOf(namespace?: string): Promise<OpenLog[]> {
     if (!this.areMany) return [this.root]
-    const { entries } = await this.#young()
+    const { entries } = await this.#freshDirectory()
     const begin = routingKeyOf(namespace ?? '')
     const end = namespace === undefined ? undefined : concatBytes(begin.subarray(0, -1), Uint8Array.of(1))
     const serving = entries.filter(
@@ -187,29 +187,29 @@ export class Logs {
   generationOf(origin: string): number | undefined {
     const ofCluster = (text: string) => /^(.+)\/[0-9a-f]{32}\/(0|[1-9][0-9]{0,14})$/.exec(text) ?? []
     const [, cluster, generation] = ofCluster(origin)
-    return cluster === ofCluster(this.root.view.history.origin)[1] ? Number(generation) : undefined
+    return cluster === ofCluster(this.root.view.trusted.origin)[1] ? Number(generation) : undefined
   }
 
   /** Whether the range of a log, ended or not, includes a place. */
-  hasServed(log: LogId, place: Uint8Array): boolean {
+  hasServed(log: LogId, routingKey: Uint8Array): boolean {
     if (equalBytes(log.group, this.root.view.group)) return true
     const entry = this.#directory?.of(log)
-    return entry !== undefined && rangeContains(entry, place)
+    return entry !== undefined && rangeContains(entry, routingKey)
   }
 
   /** Runs `read` on a log, or after its end on one that has its leaves, sessions and idempotency keys. */
-  readingHeirOf<T>(log: LogId, read: (log: OpenLog) => Promise<T>): Promise<T> {
+  readingSuccessorOf<T>(log: LogId, read: (log: OpenLog) => Promise<T>): Promise<T> {
     return this.unlessEnded(async () => {
       const directory = this.#directory
       // The directory has no entry for a generation of the root log that a restore ended.
       const entry = equalBytes(log.group, this.root.view.group) ? directory?.entries[0] : directory?.of(log)
-      return read(await (entry === undefined ? this.of(log) : this.#open(directory!.heirOf(entry))))
+      return read(await (entry === undefined ? this.of(log) : this.#open(directory!.successorOf(entry))))
     })
   }
 
   /** Runs `read` on the log that serves a place. If that log has ended, it runs again on the next one. */
-  reading<T>(place: () => Uint8Array, read: (log: OpenLog) => Promise<T>): Promise<T> {
-    return this.unlessEnded(async () => read(await this.find(place)))
+  reading<T>(routingKey: () => Uint8Array, read: (log: OpenLog) => Promise<T>): Promise<T> {
+    return this.unlessEnded(async () => read(await this.find(routingKey)))
   }
 
   /** Runs `read` until no log that it asks has ended. It must find the logs anew each time. */
@@ -258,23 +258,23 @@ export class Logs {
   }
 
   /** The logs that have the data of this one now: itself, or after its end those that go on from it. */
-  async heirsOf(log: LogId): Promise<readonly LogId[]> {
+  async successorsOf(log: LogId): Promise<readonly LogId[]> {
     const directory = await this.#newest()
     const entry = directory?.of(log)
-    return entry === undefined ? [log] : directory!.heirsOf(entry)
+    return entry === undefined ? [log] : directory!.successorsOf(entry)
   }
 
   /** A log that has the sessions of an ended one, and has not ended itself. */
-  async heirOf(log: LogId): Promise<OpenLog> {
+  async successorOf(log: LogId): Promise<OpenLog> {
     const directory = await this.renew()
     const entry = directory.of(log)
     if (entry === undefined) throw new BehindError(`The root log names no group ${toHex(log.group)}; ask again.`)
-    return this.#open(directory.heirOf(entry))
+    return this.#open(directory.successorOf(entry))
   }
 
-  /** As {@link Logs.heirOf} if the log has ended, and otherwise undefined. */
-  async heirIfEnded(log: LogId): Promise<OpenLog | undefined> {
-    return this.areMany && (await this.hasEnded(log)) ? this.heirOf(log) : undefined
+  /** As {@link Logs.successorOf} if the log has ended, and otherwise undefined. */
+  async successorIfEnded(log: LogId): Promise<OpenLog | undefined> {
+    return this.areMany && (await this.hasEnded(log)) ? this.successorOf(log) : undefined
   }
 
   /** Undefined: the cluster has one log, by its newest checkpoint. Then nobody need wait for a directory. */
@@ -325,10 +325,10 @@ export class Logs {
     const loaded = await Promise.allSettled(this.#known.values())
     const logs = loaded.flatMap((log) => (log.status === 'fulfilled' ? [log.value] : []))
     for (const { replicas } of logs) replicas.close()
-    await Promise.all(logs.map(({ view }) => view.history.flush()))
+    await Promise.all(logs.map(({ view }) => view.trusted.flush()))
   }
 
-  #isYoung({ checkpoint }: Directory): boolean {
+  #isFresh({ checkpoint }: Directory): boolean {
     const { clock, registryMaxAgeMs } = this.#options
     return clock.now() - checkpoint.cosignedAtSeconds * 1000 <= registryMaxAgeMs
   }
@@ -385,7 +385,7 @@ export class Logs {
       openRoot: (note) => ofRoot.read((connection) => root.open(connection, note)),
       newest: () => replicas.read((connection) => acceptNewest(view, connection)),
       entry,
-      history: await History.load(originOf(root, entry), memory),
+      trusted: await TrustedState.load(originOf(root, entry), memory),
       before: before.map((log) => log.view),
     })
     return { view, replicas, before }
@@ -395,7 +395,7 @@ export class Logs {
 /** The members of a group. Those of the groups that succeed it answer for it after its own have left. */
 function addressesOf(directory: Directory, log: GroupEntry): string[] {
   const entry = directory.of(log) ?? log
-  const members = [entry, ...directory.heirsOf(entry)].flatMap((each) => each.members.members)
+  const members = [entry, ...directory.successorsOf(entry)].flatMap((each) => each.members.members)
   return members.flatMap(({ peerId }) => directory.addresses.get(toHex(peerId)) ?? [])
 }
 

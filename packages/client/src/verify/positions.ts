@@ -46,17 +46,17 @@ export function watchStart(
 }
 
 function startAfter(lineage: Lineage, after: string): WatchStart {
-  const { generation, leaf, command } = placeOf(lineage, after)
+  const { generation, leaf, command } = locate(lineage, after)
   const begun = command === undefined ? { leaf: leaf + 1, commandsDone: 0 } : { leaf, commandsDone: command + 1 }
   return { generation, ...begun, knownSize: leaf + 1, fromOldest: false }
 }
 
 /** Where a position stands. Throws as {@link watchStart}. */
-export function placeOf(
+export function locate(
   lineage: Lineage,
   position: string,
 ): { readonly generation: number; readonly leaf: number; readonly command?: number } {
-  const { origin, ...place } = parsePosition(position)
+  const { origin, ...rest } = parsePosition(position)
   const generation = generationOfOrigin(lineage, origin)
   if (generation === undefined) {
     throw new PolicyError('ERR_POLICY_ORIGIN', `${position} is a position of another log than ${lineage.origin}.`)
@@ -68,13 +68,13 @@ export function placeOf(
       { details: { generation, current: lineage.generation } },
     )
   }
-  const cut = cutBefore(lineage, position)
-  if (cut !== undefined) throw restored(position, cut)
-  return { generation, ...place }
+  const point = backupPointBefore(lineage, position)
+  if (point !== undefined) throw restored(position, point)
+  return { generation, ...rest }
 }
 
 /** Where a backup ends in one log. */
-export interface Cut {
+export interface BackupPoint {
   /** The last position that was kept. */
   readonly goOnAfter: string
   readonly restoredSize: number
@@ -83,7 +83,7 @@ export interface Cut {
 }
 
 /** The end of a log of the lineage; undefined if it has not ended. */
-export function cutOf(lineage: Lineage, generation: number): Cut | undefined {
+export function backupPointOf(lineage: Lineage, generation: number): BackupPoint | undefined {
   const start = lineage.endOf(generation)?.start
   if (start === undefined) return undefined
   const restoredSize = start.end.treeSize
@@ -95,20 +95,20 @@ export function cutOf(lineage: Lineage, generation: number): Cut | undefined {
 }
 
 /** The cut that removed a position of the lineage; undefined if the position was kept. */
-export function cutBefore(lineage: Lineage, position: string): Cut | undefined {
+export function backupPointBefore(lineage: Lineage, position: string): BackupPoint | undefined {
   const { origin, leaf } = parsePosition(position)
   const generation = generationOfOrigin(lineage, origin)!
   // A generation that is not in the chain was removed as a whole.
   const kept = generationsOf(lineage).findLast((known) => known <= generation)!
-  const cut = cutOf(lineage, kept)
-  return cut !== undefined && (kept !== generation || leaf >= cut.restoredSize) ? cut : undefined
+  const point = backupPointOf(lineage, kept)
+  return point !== undefined && (kept !== generation || leaf >= point.restoredSize) ? point : undefined
 }
 
-export function restored(position: string, cut: Cut): PolicyError {
+export function restored(position: string, point: BackupPoint): PolicyError {
   return new PolicyError(
     'ERR_POLICY_RESTORED',
-    `The cluster was restored from a backup that ends before ${position}: what stood there is lost, and numbers after it mean other commands now. To go on with all that was written since, read on after ${cut.goOnAfter}.`,
-    { details: { position, ...cut } },
+    `The cluster was restored from a backup that ends before ${position}: what stood there is lost, and numbers after it mean other commands now. To go on with all that was written since, read on after ${point.goOnAfter}.`,
+    { details: { position, ...point } },
   )
 }
 

@@ -8,7 +8,7 @@ import { type CommandOutcome } from '../write/bundler.ts'
 import { type CallOptions } from '../model/deadline.ts'
 import { type LogView } from './log-view.ts'
 import { optionKinds } from '../option-kinds.ts'
-import { readWithinLimits } from '../transport/read-retries.ts'
+import { readWithDeadline } from '../transport/read-retries.ts'
 import { publishingMs, type Replicas } from '../transport/replicas.ts'
 
 /**
@@ -48,7 +48,7 @@ export async function receiptWithin(
   fetch: () => Promise<Receipt>,
 ): Promise<Receipt> {
   checkOptions('receipt', options, optionKinds.call)
-  return readWithinLimits(replicas, options, fetch)
+  return readWithDeadline(replicas, options, fetch)
 }
 
 /**

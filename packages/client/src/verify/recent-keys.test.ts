@@ -16,7 +16,7 @@ class Twin {
     return found && { leaf: found.leaf, command: found.command }
   }
 
-  note(namespace: string, key: Uint8Array, position: Position): void {
+  record(namespace: string, key: Uint8Array, position: Position): void {
     const name = `${namespace} ${key.join()}`
     const known = this.#keys.get(name)
     this.#keys.delete(name)
@@ -43,8 +43,8 @@ test('RecentKeys keeps what a Map in the order of use keeps', () => {
     fc.property(fc.constantFrom(1, 3, 64, 100, 200), fc.array(use, { maxLength: 600, size: 'max' }), (max, uses) => {
       const [keys, twin] = [new RecentKeys(max), new Twin(max)]
       for (const { namespace, key, position } of uses) {
-        keys.note(namespace, key, position)
-        twin.note(namespace, key, position)
+        keys.record(namespace, key, position)
+        twin.record(namespace, key, position)
       }
       expect(keys.size).toBe(twin.all().length)
       expect(Array.from(keys, (entry) => ({ ...entry, key: entry.key.slice() }))).toEqual(twin.all())
@@ -56,11 +56,11 @@ test('RecentKeys keeps what a Map in the order of use keeps', () => {
 
 test('a key is found in its own namespace only, and above 512 bytes refused', () => {
   const keys = new RecentKeys(8)
-  keys.note('a', new Uint8Array(3), { leaf: 1, command: 2 })
+  keys.record('a', new Uint8Array(3), { leaf: 1, command: 2 })
   expect(keys.get('a', new Uint8Array(3))).toEqual({ leaf: 1, command: 2 })
   expect(keys.get('b', new Uint8Array(3))).toBeUndefined()
   expect(keys.get('a', new Uint8Array(4))).toBeUndefined()
-  expect(() => keys.note('a', new Uint8Array(513), { leaf: 1, command: 2 })).toThrow(RangeError)
+  expect(() => keys.record('a', new Uint8Array(513), { leaf: 1, command: 2 })).toThrow(RangeError)
 })
 
 test('isBefore() compares leaf, then command', () => {

@@ -65,18 +65,18 @@ export class RecentKeys implements Iterable<KeyPosition> {
 
   get(namespace: string, key: Uint8Array): Position | undefined {
     const length = this.#want(namespace, key)
-    const slot = this.#table[this.#placeOf(hashOf(length), length)]!
+    const slot = this.#table[this.#bucketOf(hashOf(length), length)]!
     return slot === none ? undefined : { leaf: this.#leaves[slot]!, command: this.#commands[slot]! }
   }
 
   /** The key was used, at this position or at the later one that is known. @throws RangeError above 512 bytes. */
-  note(namespace: string, key: Uint8Array, position: Position): void {
+  record(namespace: string, key: Uint8Array, position: Position): void {
     const length = this.#want(namespace, key)
     const hash = hashOf(length)
-    let slot = this.#table[this.#placeOf(hash, length)]!
+    let slot = this.#table[this.#bucketOf(hash, length)]!
     if (slot === none) {
       slot = this.#freeSlot(length)
-      this.#table[this.#placeOf(hash, length)] = slot
+      this.#table[this.#bucketOf(hash, length)] = slot
       const at = slot * this.#idBytes
       for (let i = 0; i < length; i++) this.#ids[at + i] = wanted[i]!
       this.#lengths[slot] = length
@@ -98,7 +98,7 @@ export class RecentKeys implements Iterable<KeyPosition> {
     this.#newest = slot
   }
 
-  /** Longest unused first. A key holds until the next call of {@link RecentKeys.note}. */
+  /** Longest unused first. A key holds until the next call of {@link RecentKeys.record}. */
   *[Symbol.iterator](): Generator<KeyPosition> {
     for (let slot = this.#oldest; slot !== none; slot = this.#after[slot]!) {
       const at = slot * this.#idBytes
@@ -129,14 +129,14 @@ export class RecentKeys implements Iterable<KeyPosition> {
   }
 
   /** Where the wanted id stands in the table, or would stand. */
-  #placeOf(hash: number, length: number): number {
+  #bucketOf(hash: number, length: number): number {
     const mask = this.#table.length - 1
-    let place = hash & mask
-    for (let slot = this.#table[place]!; slot !== none; slot = this.#table[place]!) {
+    let bucket = hash & mask
+    for (let slot = this.#table[bucket]!; slot !== none; slot = this.#table[bucket]!) {
       if (this.#hashes[slot] === hash && this.#isWanted(slot, length)) break
-      place = (place + 1) & mask
+      bucket = (bucket + 1) & mask
     }
-    return place
+    return bucket
   }
 
   #isWanted(slot: number, length: number): boolean {
@@ -173,11 +173,11 @@ export class RecentKeys implements Iterable<KeyPosition> {
     const mask = this.#table.length - 1
     let gap = this.#hashes[slot]! & mask
     while (this.#table[gap] !== slot) gap = (gap + 1) & mask
-    for (let place = (gap + 1) & mask; this.#table[place] !== none; place = (place + 1) & mask) {
-      const home = this.#hashes[this.#table[place]!]! & mask
-      if (((place - home) & mask) < ((place - gap) & mask)) continue
-      this.#table[gap] = this.#table[place]!
-      gap = place
+    for (let bucket = (gap + 1) & mask; this.#table[bucket] !== none; bucket = (bucket + 1) & mask) {
+      const home = this.#hashes[this.#table[bucket]!]! & mask
+      if (((bucket - home) & mask) < ((bucket - gap) & mask)) continue
+      this.#table[gap] = this.#table[bucket]!
+      gap = bucket
     }
     this.#table[gap] = none
   }
@@ -195,12 +195,12 @@ export class RecentKeys implements Iterable<KeyPosition> {
     this.#commands = grown(this.#commands, new Uint8Array(slots))
     this.#before = grown(this.#before, new Int32Array(slots))
     this.#after = grown(this.#after, new Int32Array(slots))
-    const places = 2 ** Math.ceil(Math.log2(2 * slots))
-    this.#table = new Int32Array(places).fill(none)
+    const buckets = 2 ** Math.ceil(Math.log2(2 * slots))
+    this.#table = new Int32Array(buckets).fill(none)
     for (let slot = 0; slot < this.#size; slot++) {
-      let place = this.#hashes[slot]! & (places - 1)
-      while (this.#table[place] !== none) place = (place + 1) & (places - 1)
-      this.#table[place] = slot
+      let bucket = this.#hashes[slot]! & (buckets - 1)
+      while (this.#table[bucket] !== none) bucket = (bucket + 1) & (buckets - 1)
+      this.#table[bucket] = slot
     }
   }
 }

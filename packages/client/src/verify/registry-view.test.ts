@@ -154,7 +154,7 @@ describe('never back', () => {
     await log.view.refresh()
     expect(testLog.calls.some(({ method }) => method === 'tile')).toBe(true)
     const again = await connect({ memory })
-    expect(again.view.history.head!.treeSize).toBe(testLog.size)
+    expect(again.view.trusted.head!.treeSize).toBe(testLog.size)
   })
 
   test('a log that was rolled back is noticed by a client that remembers, with both checkpoints', async () => {

@@ -38,7 +38,7 @@ import {
 import { explainStale } from './clocks.ts'
 import { type Connection } from '../transport/connection.ts'
 import { checkConsistency, checkExtends } from './consistency.ts'
-import { History, type ClientMemory, type Position, type ProvenHead } from './trusted-state.ts'
+import { TrustedState, type ClientMemory, type Position, type ProvenHead } from './trusted-state.ts'
 import { type Lineage } from './lineage.ts'
 import { type LogId, type LogView } from './log-view.ts'
 import { Logs } from './logs.ts'
@@ -90,7 +90,7 @@ export class RegistryView implements LogView {
   readonly #options: RegistryViewOptions
   /** Proven signed events, the genesis first. */
   #events: readonly Uint8Array[] = []
-  #history: History | undefined
+  #trusted: TrustedState | undefined
   #view: ProvenView | undefined
   #policyChain: { readonly bytes: Uint8Array; readonly policy: PolicyView } | undefined
   #refreshing: Promise<ProvenView> | undefined
@@ -130,15 +130,20 @@ export class RegistryView implements LogView {
   }
 
   /** The client's memory of the same origin. It exists after the first proof. */
-  get history(): History {
-    if (this.#history === undefined) {
+  get trusted(): TrustedState {
+    if (this.#trusted === undefined) {
       throw new PolicyError('ERR_KEY_UNPROVEN', 'The registry is not proven yet; connect first.')
     }
-    return this.#history
+    return this.#trusted
+  }
+
+  /** @deprecated Use {@link RegistryView.trusted}. */
+  get history(): TrustedState {
+    return this.trusted
   }
 
   /** The last proven view, if it is recent enough for sealing. */
-  get young(): ProvenView | undefined {
+  get freshOrUndefined(): ProvenView | undefined {
     const { clock, registryMaxAgeMs } = this.#options
     const view = this.#view
     if (view === undefined || clock.now() - view.checkpoint.cosignedAtSeconds * 1000 > registryMaxAgeMs)
@@ -148,7 +153,7 @@ export class RegistryView implements LogView {
 
   /** A view that is recent enough for sealing. */
   async fresh(): Promise<ProvenView> {
-    return this.young ?? this.refresh()
+    return this.freshOrUndefined ?? this.refresh()
   }
 
   /**
@@ -183,15 +188,15 @@ export class RegistryView implements LogView {
    * @returns undefined if there is nothing to prove.
    */
   catchUp(): Promise<void> | undefined {
-    return this.#options.replicas.followed > this.current.registry.head.number ? this.#catchUp() : undefined
+    return this.#options.replicas.syncedEvent > this.current.registry.head.number ? this.#catchUp() : undefined
   }
 
   async #catchUp(): Promise<void> {
     const { replicas, clock } = this.#options
     const deadline = clock.monotonic() + publishingMs
-    for (let attempt = 0; (await this.refresh()).registry.head.number < replicas.followed; attempt++) {
+    for (let attempt = 0; (await this.refresh()).registry.head.number < replicas.syncedEvent; attempt++) {
       // A group follows published events only. So the replica that named this one lied, and must not stop all writing.
-      if (clock.monotonic() > deadline) return replicas.forgetFollowed()
+      if (clock.monotonic() > deadline) return replicas.forgetSyncedEvent()
       replicas.next(replicas.preferred)
       await sleep(clock, replicas.backoff(attempt))
     }
@@ -227,18 +232,18 @@ export class RegistryView implements LogView {
       )
     }
     const offered = { treeSize: checkpoint.size, rootHash: checkpoint.rootHash, checkpoint: note }
-    this.history.setCheckpoint(await checkExtends(connection, this.history.head!, offered))
+    this.trusted.setCheckpoint(await checkExtends(connection, this.trusted.head!, offered))
     return checkpoint
   }
 
   /** A log before a restore is proven by the checkpoint from which the cluster was restored. */
   open(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
-    const isOlder = parseCheckpoint(parseNote(note).text).origin !== this.history.origin
+    const isOlder = parseCheckpoint(parseNote(note).text).origin !== this.trusted.origin
     return isOlder ? Promise.resolve(this.current.policy.verifyEnd(note)) : this.accept(connection, note)
   }
 
   lastSeen(namespace: string, key: Uint8Array): (Position & LogId) | undefined {
-    const seen = this.history.position(namespace, key)
+    const seen = this.trusted.position(namespace, key)
     return seen && { ...seen, group: group0, generation: this.generation }
   }
 
@@ -300,8 +305,8 @@ export class RegistryView implements LogView {
     const policy = this.#policyOf(published.policyChain)
     this.#checkGeneration(policy)
     const events = await this.#fetchEvents(connection, published.lastLeaf)
-    const { history, older } = await this.#historyOf(policy)
-    const known = history.head
+    const { trusted, older } = await this.#trustedStateOf(policy)
+    const known = trusted.head
     let proven
     try {
       proven = verifyRegistryProof({
@@ -332,10 +337,10 @@ export class RegistryView implements LogView {
     await this.#options.learn?.(registry)
     return async () => {
       // Saved before anything of the new generation is used, so that the client refuses the old one from now on.
-      for (const { history: ended, next } of older) await ended.setNext(next)
-      await history.setHead(head)
+      for (const { trusted: ended, next } of older) await ended.setNext(next)
+      await trusted.setHead(head)
       replicas.pin(tlsKeysOf(registry))
-      this.#history = history
+      this.#trusted = trusted
       this.#events = events.slice(0, registry.head.number + 1)
       this.#view = { registry, policy, checkpoint, note: published.checkpoint, batchRecord, laterEvents }
       this.onProven?.()
@@ -377,31 +382,31 @@ export class RegistryView implements LogView {
   }
 
   /** The memory of the newest generation and of earlier ones. Earlier ones must not hold more than was restored. */
-  async #historyOf(policy: PolicyView): Promise<{ history: History; older: OlderHistory[] }> {
+  async #trustedStateOf(policy: PolicyView): Promise<{ trusted: TrustedState; older: OlderState[] }> {
     const { memory, trustPolicy } = this.#options
-    if (this.#history !== undefined) return { history: this.#history, older: [] }
-    const older: OlderHistory[] = []
+    if (this.#trusted !== undefined) return { trusted: this.#trusted, older: [] }
+    const older: OlderState[] = []
     let session = 0
     for (const opened of policy.groupStarts) {
       const { start } = opened
-      const ended = await History.load(start.oldOrigin, memory)
+      const ended = await TrustedState.load(start.oldOrigin, memory)
       session = Math.max(session, ended.session)
       // An operator who raises the policy's generation has accepted the losses.
       if (start.generation > trustPolicy.generation) checkNothingLost(ended, opened)
       const acknowledged = start.generation <= trustPolicy.generation
-      older.push({ history: ended, next: start.generation, head: acknowledged ? undefined : ended.head })
+      older.push({ trusted: ended, next: start.generation, head: acknowledged ? undefined : ended.head })
     }
-    const history = await History.load(policy.origin, memory)
-    if (history.next !== undefined) {
+    const trusted = await TrustedState.load(policy.origin, memory)
+    if (trusted.next !== undefined) {
       throw new PolicyError(
         'ERR_POLICY_GENERATION',
-        `This client has verified that generation ${history.next} goes on from ${policy.generation}; ask a replica of that one.`,
-        { details: { generation: policy.generation, next: history.next } },
+        `This client has verified that generation ${trusted.next} goes on from ${policy.generation}; ask a replica of that one.`,
+        { details: { generation: policy.generation, next: trusted.next } },
       )
     }
     // The log never forgets a session number, so the client must not either.
-    if (history.session < session) await history.setSession(session)
-    return { history, older }
+    if (trusted.session < session) await trusted.setSession(session)
+    return { trusted, older }
   }
 
   #policyOf(bytes: Uint8Array): PolicyView {
@@ -417,8 +422,8 @@ function offersOlderLog(error: unknown): error is BehindError {
 }
 
 /** The client's memory of a generation that has ended. */
-interface OlderHistory {
-  readonly history: History
+interface OlderState {
+  readonly trusted: TrustedState
   /** The generation that followed. */
   readonly next: number
   /** Undefined if the client remembers nothing, or if the trust policy accepts the losses of the restore. */
@@ -429,7 +434,7 @@ interface OlderHistory {
  * A restore removes everything after its backup. A client that saw more must stop.
  * @throws PolicyError `ERR_POLICY_RESTORED`, VerificationError `ERR_VERIFY_SPLIT_VIEW`, each with the evidence.
  */
-function checkNothingLost({ head, origin }: History, { start, signed }: OpenedGroupStart): void {
+function checkNothingLost({ head, origin }: TrustedState, { start, signed }: OpenedGroupStart): void {
   if (head === undefined) return
   const { end, registryHead, generation } = start
   const details = {

@@ -71,7 +71,7 @@ export async function proveLeaf(
 ): Promise<VerifiedCheckpoint> {
   const { index, proof, checkpoint: note } = parseTlogProof(leaf.tlogProof)
   if (index !== leaf.index) throw badLeaf(`is proven at ${index}, not at ${leaf.index}`)
-  const seenSize = view.history.head!.treeSize
+  const seenSize = view.trusted.head!.treeSize
   const checkpoint = await view.open(connection, note)
   checkNotOlder(view, checkpoint, seenSize)
   verifyRecord(checkpoint, index, leaf.record, proof)
@@ -80,7 +80,7 @@ export async function proveLeaf(
 
 /** @param seenSize - the largest tree that was known when the replica was asked. @throws BehindError */
 export function checkNotOlder(view: LogView, { size, origin }: VerifiedCheckpoint, seenSize: number): void {
-  if (size >= seenSize || origin !== view.history.origin) return
+  if (size >= seenSize || origin !== view.trusted.origin) return
   throw new BehindError(`The replica proves under ${size} leaves, ${seenSize} were seen; ask another one.`)
 }
 

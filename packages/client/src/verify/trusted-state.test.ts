@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { fileMemory } from '../node/file-memory.ts'
-import { History, inMemory, type ClientMemory } from './trusted-state.ts'
+import { TrustedState, inMemory, type ClientMemory } from './trusted-state.ts'
 
 const origin = 'test.example/0011223344556677/00000000000000000000000000000000/0'
 const key = new Uint8Array(33).fill(3)
@@ -41,66 +41,68 @@ const memories: readonly [string, () => { memory: ClientMemory; again: () => Cli
 describe.each(memories)('%s', (_name, create) => {
   test('gives back what was seen, per origin', async () => {
     const { memory, again } = create()
-    const history = await History.load(origin, memory)
-    expect(history.head).toBeUndefined()
-    await history.setHead(head)
-    await history.setSession(7)
-    history.note('orders', key, { leaf: 12, command: 1 })
-    await history.flush()
-    const other = await History.load('another.example/x', memory)
+    const trusted = await TrustedState.load(origin, memory)
+    expect(trusted.head).toBeUndefined()
+    await trusted.setHead(head)
+    await trusted.setSession(7)
+    trusted.record('orders', key, { leaf: 12, command: 1 })
+    await trusted.flush()
+    const other = await TrustedState.load('another.example/x', memory)
     await other.setSession(1)
-    const loaded = await History.load(origin, again())
+    const loaded = await TrustedState.load(origin, again())
     expect(loaded.head).toEqual(head)
     expect(loaded.session).toBe(7)
     expect(loaded.position('orders', key)).toMatchObject({ leaf: 12, command: 1 })
     expect(loaded.position('costs', key)).toBeUndefined()
-    expect((await History.load('another.example/x', again())).session).toBe(1)
+    expect((await TrustedState.load('another.example/x', again())).session).toBe(1)
   })
 
   test('what it holds is never silently forgotten', async () => {
     const { memory } = create()
     await memory.save(origin, new Uint8Array([1, 2, 3]))
-    await expect(History.load(origin, memory)).rejects.toMatchObject({ code: expect.stringMatching(/^ERR_DECODE_/) })
+    await expect(TrustedState.load(origin, memory)).rejects.toMatchObject({
+      code: expect.stringMatching(/^ERR_DECODE_/),
+    })
   })
 })
 
 describe('History', () => {
   test('positions, sizes and session numbers only grow', async () => {
-    const history = await History.load(origin, inMemory())
-    await history.setHead(head)
-    await history.setSession(7)
-    await history.setSession(3)
-    expect(history.session).toBe(7)
-    history.note('orders', key, { leaf: 12, command: 1 })
-    history.note('orders', key, { leaf: 12, command: 0 })
-    expect(history.position('orders', key)).toMatchObject({ leaf: 12, command: 1 })
-    history.setCheckpoint({ treeSize: 16, rootHash: head.rootHash, checkpoint: 'older\n' })
-    expect(history.head!.treeSize).toBe(17)
-    history.setCheckpoint({ treeSize: 18, rootHash: head.rootHash, checkpoint: 'newer\n' })
-    expect(history.head).toMatchObject({ treeSize: 18, number: 4, checkpoint: 'newer\n' })
+    const trusted = await TrustedState.load(origin, inMemory())
+    await trusted.setHead(head)
+    await trusted.setSession(7)
+    await trusted.setSession(3)
+    expect(trusted.session).toBe(7)
+    trusted.record('orders', key, { leaf: 12, command: 1 })
+    trusted.record('orders', key, { leaf: 12, command: 0 })
+    expect(trusted.position('orders', key)).toMatchObject({ leaf: 12, command: 1 })
+    trusted.setCheckpoint({ treeSize: 16, rootHash: head.rootHash, checkpoint: 'older\n' })
+    expect(trusted.head!.treeSize).toBe(17)
+    trusted.setCheckpoint({ treeSize: 18, rootHash: head.rootHash, checkpoint: 'newer\n' })
+    expect(trusted.head).toMatchObject({ treeSize: 18, number: 4, checkpoint: 'newer\n' })
   })
 
   test('keeps 65,536 keys and drops the one that was not used for longest', async () => {
-    const history = await History.load(origin, inMemory())
+    const trusted = await TrustedState.load(origin, inMemory())
     const keyOf = (n: number) => new Uint8Array(new Uint32Array([n]).buffer)
-    for (let n = 0; n < 65_536; n++) history.note('orders', keyOf(n), { leaf: n, command: 0 })
-    history.note('orders', keyOf(0), { leaf: 70_000, command: 0 })
-    history.note('orders', keyOf(65_536), { leaf: 70_001, command: 0 })
-    expect(history.position('orders', keyOf(0))).toBeDefined()
-    expect(history.position('orders', keyOf(1))).toBeUndefined()
-    expect(history.position('orders', keyOf(2))).toBeDefined()
+    for (let n = 0; n < 65_536; n++) trusted.record('orders', keyOf(n), { leaf: n, command: 0 })
+    trusted.record('orders', keyOf(0), { leaf: 70_000, command: 0 })
+    trusted.record('orders', keyOf(65_536), { leaf: 70_001, command: 0 })
+    expect(trusted.position('orders', keyOf(0))).toBeDefined()
+    expect(trusted.position('orders', keyOf(1))).toBeUndefined()
+    expect(trusted.position('orders', keyOf(2))).toBeDefined()
   })
 
   test('a failed save is heard of, and the next one keeps everything', async () => {
     const memory = inMemory()
     let failures = 1
-    const history = await History.load(origin, {
+    const trusted = await TrustedState.load(origin, {
       load: (name) => memory.load(name),
       save: (name, bytes) => (failures-- > 0 ? Promise.reject(new Error('disk full')) : memory.save(name, bytes)),
     })
-    await expect(history.setSession(5)).rejects.toThrow('disk full')
-    await history.setSession(6)
-    expect((await History.load(origin, memory)).session).toBe(6)
+    await expect(trusted.setSession(5)).rejects.toThrow('disk full')
+    await trusted.setSession(6)
+    expect((await TrustedState.load(origin, memory)).session).toBe(6)
   })
 })
 

@@ -45,7 +45,7 @@ const recentKeys: Codec<RecentKeys> = {
   read(reader) {
     const keys = new RecentKeys(keysMax)
     for (const { namespace, key, leaf, command } of keyPositions.read(reader))
-      keys.note(namespace, key, { leaf, command })
+      keys.record(namespace, key, { leaf, command })
     return keys
   },
 }
@@ -70,7 +70,7 @@ const remembered = record(
 )
 
 /** Largest size of an encoded history. */
-export const historyBytesMax = 64 * 1024 * 1024
+export const trustedStateBytesMax = 64 * 1024 * 1024
 
 /** Storage for a client's memory: opaque bytes for each origin. One client at a time. */
 export interface ClientMemory {
@@ -98,7 +98,7 @@ export interface ProvenHead extends Seen {
   readonly checkpoint: string
 }
 
-export class History {
+export class TrustedState {
   readonly origin: string
   readonly #memory: ClientMemory
   #keys = new RecentKeys(keysMax)
@@ -114,17 +114,17 @@ export class History {
   }
 
   /** @throws {@link DecodeError} if the memory holds other bytes. It never starts anew without an error. */
-  static async load(origin: string, memory: ClientMemory): Promise<History> {
-    const history = new History(origin, memory)
+  static async load(origin: string, memory: ClientMemory): Promise<TrustedState> {
+    const trusted = new TrustedState(origin, memory)
     const saved = await memory.load(origin)
-    if (saved === undefined) return history
-    const stored = decode(remembered, saved, historyBytesMax)
+    if (saved === undefined) return trusted
+    const stored = decode(remembered, saved, trustedStateBytesMax)
     const { registryNumber, registryDigest, treeSize, rootHash, checkpoint } = stored
-    if (treeSize > 0) history.#head = { number: registryNumber, digest: registryDigest, treeSize, rootHash, checkpoint }
-    history.#session = stored.session
-    history.#next = stored.next
-    history.#keys = stored.keys
-    return history
+    if (treeSize > 0) trusted.#head = { number: registryNumber, digest: registryDigest, treeSize, rootHash, checkpoint }
+    trusted.#session = stored.session
+    trusted.#next = stored.next
+    trusted.#keys = stored.keys
+    return trusted
   }
 
   get head(): ProvenHead | undefined {
@@ -173,8 +173,8 @@ export class History {
    * Records that the key was written or read at a position. Older positions change nothing. It is saved soon
    * afterwards.
    */
-  note(namespace: string, key: Uint8Array, position: Position): void {
-    this.#keys.note(namespace, key, position)
+  record(namespace: string, key: Uint8Array, position: Position): void {
+    this.#keys.record(namespace, key, position)
     this.#saveSoon()
   }
 

@@ -7,13 +7,18 @@ import { type ConsumeOptions } from './consume.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
-const options = { namespace: 'audit', places: 'places' }
+const options = { namespace: 'audit', offsets: 'offsets' }
 
 let world: TestWorld
 let log: Cipherlog
 beforeEach(async () => {
   world = await testWorld(await testGenesis({ rulesVersion: 3 }))
-  await world.operator.createNamespace({ name: 'places', machine: 'kv', suite: suites.hpkeXwing, keyset: world.keyset })
+  await world.operator.createNamespace({
+    name: 'offsets',
+    machine: 'kv',
+    suite: suites.hpkeXwing,
+    keyset: world.keyset,
+  })
   log = await world.connect()
 })
 
@@ -113,14 +118,14 @@ test('a consumer of all namespaces does not see where consumers are', async () =
   await append('a')
   await log.kv('orders').put('b', 1)
   const seen: string[] = []
-  for await (const { namespace } of log.consume('all', { places: 'places' })) {
+  for await (const { namespace } of log.consume('all', { offsets: 'offsets' })) {
     seen.push(namespace)
     if (seen.length === 2) break
   }
   expect(seen).toEqual(['audit', 'orders'])
 })
 
-const storedAfter = async () => (await log.kv<{ after?: string }>('places').get('billing'))?.value.after
+const storedAfter = async () => (await log.kv<{ after?: string }>('offsets').get('billing'))?.value.after
 
 test('the first start counts although the process crashes before it reads anything', async () => {
   await append('too early')
@@ -144,8 +149,8 @@ test('a start that is refused is not stored', async () => {
 })
 
 test('a waiting consumer stores its place, with the subject that the place had', async () => {
-  await log.kv('places').put('billing', {}, { subject: 'tenant' })
-  const { subjectId } = (await log.kv('places').get('billing'))!
+  await log.kv('offsets').put('billing', {}, { subject: 'tenant' })
+  const { subjectId } = (await log.kv('offsets').get('billing'))!
   await append(1)
   const own = await world.connect()
   const entries = own.consume('billing', options)
@@ -154,7 +159,7 @@ test('a waiting consumer stores its place, with the subject that the place had',
   await entries.next()
   const waiting = entries.next()
   await eventually(async () => expect([position, position.replace(/\.0$/, '')]).toContain(await storedAfter()))
-  expect(await log.kv('places').get('billing')).toMatchObject({ subjectId })
+  expect(await log.kv('offsets').get('billing')).toMatchObject({ subjectId })
   await own.close()
   expect(await waiting).toMatchObject({ done: true })
 })

@@ -5,18 +5,20 @@
  * within a second. So after a crash the entries of about a second come again.
  */
 import { CipherlogError } from '@cipherlog/core'
-import { eachWithinLimits, withinLimits } from '../model/deadline.ts'
-import { ConsumerOffset, type ConsumerPlace, type ConsumerStart } from './consumer-offset.ts'
+import { eachWithDeadline, withDeadline } from '../model/deadline.ts'
+import { ConsumerOffset, type StoredOffset, type ConsumerStart } from './consumer-offset.ts'
 import { type Kv } from '../values/kv.ts'
 import { type LogContext, type WatchEntry } from './log-entry.ts'
 import { millisecondsOf } from './log-time.ts'
-import { despitePassingFaults } from '../transport/read-retries.ts'
+import { retryTransient } from '../transport/read-retries.ts'
 import { follow, type WatchOptions } from './watch.ts'
 
 /** Where to begin the first time, and what to read. Later the stored place counts. */
 export interface ConsumeOptions extends WatchOptions {
   /** The `kv` namespace that keeps the places of consumers, each under its consumer's name. */
-  readonly places: string
+  readonly offsets?: string | undefined
+  /** @deprecated Use {@link ConsumeOptions.offsets}. */
+  readonly places?: string | undefined
 }
 
 /** Time to store the last offset in after the caller's signal has aborted. If it is not stored, the entries come again. */
@@ -38,8 +40,8 @@ export class Consumers {
    * @throws CipherlogError `ERR_CONSUMER_TAKEN` when another process goes on under this name; as {@link follow} and
    *   `Kv.put`.
    */
-  consume(places: Kv<ConsumerPlace>, name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
-    return eachWithinLimits(this.#context.clock, options, (left) => this.#consume(left, places, name, options), {
+  consume(offsets: Kv<StoredOffset>, name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
+    return eachWithDeadline(this.#context.clock, options, (left) => this.#consume(left, offsets, name, options), {
       endsQuietly: true,
       endMsMax,
     })
@@ -50,7 +52,7 @@ export class Consumers {
     const ended = [...this.#running].map((offset) => offset.end())
     this.#closing.abort()
     if (ended.length === 0) return undefined
-    const stored = withinLimits(this.#context.clock, { timeoutMs: closeMsMax }, () => Promise.all(ended))
+    const stored = withDeadline(this.#context.clock, { timeoutMs: closeMsMax }, () => Promise.all(ended))
     return stored.then(
       () => undefined,
       (error: unknown) => {
@@ -62,15 +64,15 @@ export class Consumers {
 
   async *#consume(
     left: AbortSignal,
-    places: Kv<ConsumerPlace>,
+    offsets: Kv<StoredOffset>,
     name: string,
     options: ConsumeOptions,
   ): AsyncGenerator<WatchEntry> {
     const context = this.#context
     const firstStart = () => checkedStart(context, options, left)
     // Like the reading that follows, this waits for the cluster as long as the caller does.
-    const offset = await despitePassingFaults(context.replicas, { timeoutMs: Infinity, signal: left }, () =>
-      ConsumerOffset.take(context.clock, places, name, { signal: left, firstStart }),
+    const offset = await retryTransient(context.replicas, { timeoutMs: Infinity, signal: left }, () =>
+      ConsumerOffset.take(context.clock, offsets, name, { signal: left, firstStart }),
     )
     this.#running.add(offset)
     const { namespace, waitForNamespace, until } = options
@@ -89,7 +91,7 @@ export class Consumers {
           continue
         }
         // A consumer of all namespaces does not follow its own steps.
-        if (namespace === undefined && entry.namespace === places.namespace) continue
+        if (namespace === undefined && entry.namespace === offsets.namespace) continue
         // An offset may have been stored before the time of the first start had come.
         if (entry.logTime < (since ?? 0)) continue
         await offset.confirm()

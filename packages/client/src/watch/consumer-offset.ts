@@ -6,7 +6,7 @@
  */
 import { CipherlogError, errorCode, systemRandom, toHex, type TimedClock } from '@cipherlog/core'
 import { type Read } from '../read/reader.ts'
-import { passesByItself } from '../transport/read-retries.ts'
+import { isTransient } from '../transport/read-retries.ts'
 import { type Kv } from '../values/kv.ts'
 import { subjectAndExpiryAfter } from '../write/update-options.ts'
 
@@ -19,7 +19,7 @@ export interface ConsumerStart {
   readonly since?: number | undefined
 }
 
-export interface ConsumerPlace extends ConsumerStart {
+export interface StoredOffset extends ConsumerStart {
   /** Differs for each process, so that each value does. */
   readonly process: string
 }
@@ -29,7 +29,7 @@ const savedMsMax = 1_000
 
 export class ConsumerOffset {
   readonly #clock: TimedClock
-  readonly #places: Kv<ConsumerPlace>
+  readonly #offsets: Kv<StoredOffset>
   readonly #name: string
   readonly #process = toHex(systemRandom.bytes(8))
   #start: ConsumerStart = {}
@@ -43,9 +43,9 @@ export class ConsumerOffset {
   #taken: CipherlogError | undefined
   #hasEnded = false
 
-  private constructor(clock: TimedClock, places: Kv<ConsumerPlace>, name: string) {
+  private constructor(clock: TimedClock, offsets: Kv<StoredOffset>, name: string) {
     this.#clock = clock
-    this.#places = places
+    this.#offsets = offsets
     this.#name = name
   }
 
@@ -55,13 +55,13 @@ export class ConsumerOffset {
    */
   static async take(
     clock: TimedClock,
-    places: Kv<ConsumerPlace>,
+    offsets: Kv<StoredOffset>,
     name: string,
     { signal, firstStart }: { readonly signal: AbortSignal; readonly firstStart: () => Promise<ConsumerStart> },
   ): Promise<ConsumerOffset> {
-    const offset = new ConsumerOffset(clock, places, name)
+    const offset = new ConsumerOffset(clock, offsets, name)
     for (;;) {
-      const stored = await places.get(name, { signal })
+      const stored = await offsets.get(name, { signal })
       const { after, from, since } = stored?.value ?? {}
       offset.#start = (after ?? from ?? since) === undefined ? await firstStart() : { after, from, since }
       offset.#last = stored
@@ -116,7 +116,7 @@ export class ConsumerOffset {
       this.#cancelTimer = undefined
       // Nobody waits for this save. The one before the next entry meets any lasting error again, and reports it.
       this.#saveIf(() => this.#isUnsaved).catch((error: unknown) => {
-        if (passesByItself(error)) this.#saveSoon(savedMsMax)
+        if (isTransient(error)) this.#saveSoon(savedMsMax)
       })
     })
   }
@@ -137,7 +137,7 @@ export class ConsumerOffset {
     } catch (error) {
       if (errorCode(error) !== 'ERR_REJECTED_CHANGED') throw error
       // An earlier save of this process may have been applied although its answer was lost.
-      const stored = await this.#places.get(this.#name)
+      const stored = await this.#offsets.get(this.#name)
       if (stored?.value.process === this.#process && stored.position !== this.#last?.position) {
         this.#last = stored
         return this.#save()
@@ -149,7 +149,7 @@ export class ConsumerOffset {
 
   async #put(signal?: AbortSignal): Promise<void> {
     const [start, last] = [this.#start, this.#last]
-    const { position } = await this.#places.put(
+    const { position } = await this.#offsets.put(
       this.#name,
       { ...start, process: this.#process },
       { signal, ...subjectAndExpiryAfter(last), ifPosition: last?.position },

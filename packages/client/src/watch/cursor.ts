@@ -10,21 +10,21 @@ import { type LogRange } from './read-log.ts'
 
 const separator = ','
 
-export function joinPlaces(places: readonly { readonly place: string }[]): string {
-  return places.map(({ place }) => place).join(separator)
+export function joinPositions(logs: readonly { readonly position: string }[]): string {
+  return logs.map(({ position }) => position).join(separator)
 }
 
 /** The positions of a place. */
-export const positionsOf = (place: string): readonly string[] => place.split(separator)
+export const positionsOf = (cursor: string): readonly string[] => cursor.split(separator)
 
 /**
  * A position may come from a client that knew more groups.
  * @throws RangeError if a part of the place is no position.
  */
 export async function learnLogs({ view }: LogContext, { after, until }: LogRange): Promise<void> {
-  for (const place of [after, until]) {
-    if (typeof place !== 'string') continue
-    const origins = positionsOf(place).map((position) => parsePosition(position).origin)
+  for (const cursor of [after, until]) {
+    if (typeof cursor !== 'string') continue
+    const origins = positionsOf(cursor).map((position) => parsePosition(position).origin)
     for (const origin of origins) await view.logs.lookUp(origin)
   }
 }

@@ -2,7 +2,7 @@
 import { CipherlogError, errorCode, sleep, VerificationError } from '@cipherlog/core'
 import { logEnded } from '../model/errors.ts'
 import { type Connection, type RangeQuery, type WatchedLeaf, type WatchQuery } from '../transport/connection.ts'
-import { passesByItself } from '../transport/read-retries.ts'
+import { isTransient } from '../transport/read-retries.ts'
 import { faultOf } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { logTimeOf } from '../verify/stored-command.ts'
@@ -47,7 +47,7 @@ export async function* followLog(
   /** Replicas that have not kept this log. */
   const lacking = new Set<string>()
   for (let attempt = 0; !signal.aborted; attempt++) {
-    if (isBehind(partEnd, next)) return undefined
+    if (isPastEnd(partEnd, next)) return undefined
     // Begins with the preferred replica. Other replicas are tried without a change for writers.
     const { addresses, preferred } = replicas
     const address = addresses[(addresses.indexOf(preferred) + attempt) % addresses.length]!
@@ -78,17 +78,17 @@ export async function* followLog(
         if (leaf.record.length === 0) {
           receivedAt = clock.monotonic()
           next = leaf.leaf
-          if (isBehind(partEnd, next)) return undefined
+          if (isPastEnd(partEnd, next)) return undefined
           if (partEnd?.lastLeaf === Infinity && next > 0) {
             // Leaves of other namespaces were left out, and one of them may have passed the time.
             const { record } = await connection.leaf(next - 1)
-            if (isBehind(partEnd, next - 1, logTimeOf(record))) return undefined
+            if (isPastEnd(partEnd, next - 1, logTimeOf(record))) return undefined
           }
           if (tellsEnd) yield { caughtUp: true, position: `${origin}#${next - 1}` }
           tellsEnd = false
           continue
         }
-        if (partEnd !== undefined && isBehind(partEnd, leaf.leaf, logTimeOf(leaf.record))) return undefined
+        if (partEnd !== undefined && isPastEnd(partEnd, leaf.leaf, logTimeOf(leaf.record))) return undefined
         const isLastResort = doubted + 1 >= replicas.addresses.length
         const entries = await entriesOf(context, { ...leaf, generation }, namespace, isLastResort)
         receivedAt = clock.monotonic()
@@ -98,7 +98,7 @@ export async function* followLog(
         const done = leaf.leaf === firstLeaf ? commandsDone : 0
         const wanted = leaf.leaf === partEnd?.lastLeaf ? partEnd.commands : Infinity
         yield* entries.filter(({ command, logTime }) => command >= done && command < wanted && logTime >= since)
-        if (isBehind(partEnd, next)) return undefined
+        if (isPastEnd(partEnd, next)) return undefined
       }
       if (signal.aborted || treeSize !== undefined) continue
       await requireSameGeneration(view)
@@ -112,8 +112,8 @@ export async function* followLog(
       }
       if (signsOfRestore.has(code)) await requireSameGeneration(view)
       // The root log names those that go on from an ended log a moment later. Until then it cannot be said where to read on.
-      const fault = code === 'ERR_POLICY_GENERATION' ? 'final' : passesByItself(error) ? 'passing' : faultOf(error)
-      if (fault === 'final' || (fault === 'doubtful' && ++doubted >= replicas.addresses.length)) throw error
+      const fault = code === 'ERR_POLICY_GENERATION' ? 'final' : isTransient(error) ? 'transient' : faultOf(error)
+      if (fault === 'final' || (fault === 'invalid' && ++doubted >= replicas.addresses.length)) throw error
       if (clock.monotonic() > receivedAt + idleMsMax) throw error
       await sleep(clock, replicas.backoff(attempt, error))
     }
@@ -121,7 +121,7 @@ export async function* followLog(
 }
 
 /** Whether a leaf lies behind the end. @param logTime - milliseconds, if it is known. */
-function isBehind(end: PartEnd | undefined, leaf: number, logTime = -Infinity): boolean {
+function isPastEnd(end: PartEnd | undefined, leaf: number, logTime = -Infinity): boolean {
   return end !== undefined && (leaf > end.lastLeaf || logTime >= end.until)
 }
 

@@ -2,8 +2,8 @@
  * What a reader reads of each log. A log goes on from one log or, after a merge, from two, and several can go on from the
  * same one. Each is read once, and only after those before it, so every key has its commands in order.
  */
-import { logsBefore, type Lineage } from '../verify/lineage.ts'
-import { generationsOf, lineageOf, parsePosition, placeOf } from '../verify/positions.ts'
+import { predecessorsOf, type Lineage } from '../verify/lineage.ts'
+import { generationsOf, lineageOf, parsePosition, locate } from '../verify/positions.ts'
 import { positionsOf } from './cursor.ts'
 import { contextsFor, type LogContext } from './log-entry.ts'
 import { leafAt, millisecondsOf } from './log-time.ts'
@@ -51,7 +51,7 @@ const wholeLog: PartStart = { leaf: 0, commandsDone: 0, knownSize: 0, fromOldest
 /**
  * The logs that have a part of the range, each behind those before it.
  * @param contexts - of the newest logs.
- * @throws TypeError, RangeError on invalid arguments; as {@link placeOf}.
+ * @throws TypeError, RangeError on invalid arguments; as {@link locate}.
  */
 export async function partsOf(whole: LogContext, contexts: readonly LogContext[], range: LogRange): Promise<LogPart[]> {
   const logs = logsOf(contexts)
@@ -89,7 +89,7 @@ function logsOf(contexts: readonly LogContext[]): Log[] {
     const { lineage } = context.view
     for (const generation of generationsOf(lineage)) {
       const origin = lineage.originOf(generation)
-      const before = logsBefore(lineage, generation).map((each) => lineage.originOf(each))
+      const before = predecessorsOf(lineage, generation).map((each) => lineage.originOf(each))
       if (!logs.has(origin)) logs.set(origin, { context, generation, origin, before })
     }
   }
@@ -113,12 +113,12 @@ async function startsOf(
     throw new TypeError('say where to begin with one of from, after and since')
   }
   if (after !== undefined) {
-    const { at, before } = await readPlace(whole, contexts, after)
+    const { at, before } = await parseCursor(whole, contexts, after)
     return async ({ origin }) => {
       if (before.has(origin)) return undefined
-      const place = at.get(origin)
-      if (place === undefined) return { ...wholeLog, fromOldest: false }
-      const { leaf, command } = place
+      const position = at.get(origin)
+      if (position === undefined) return { ...wholeLog, fromOldest: false }
+      const { leaf, command } = position
       const begun = command === undefined ? { leaf: leaf + 1, commandsDone: 0 } : { leaf, commandsDone: command + 1 }
       return { ...begun, knownSize: leaf + 1, fromOldest: false, since: -Infinity }
     }
@@ -148,12 +148,12 @@ async function endsOf(
 ): Promise<EndOf> {
   if (until === undefined) return async () => undefined
   if (typeof until === 'string') {
-    const { at, before } = await readPlace(whole, contexts, until)
+    const { at, before } = await parseCursor(whole, contexts, until)
     return async ({ origin }) => {
-      const place = at.get(origin)
+      const position = at.get(origin)
       if (before.has(origin)) return undefined
-      if (place === undefined) return 'nothing'
-      const { leaf, command } = place
+      if (position === undefined) return 'nothing'
+      const { leaf, command } = position
       return { lastLeaf: leaf, commands: command === undefined ? Infinity : command + 1, until: Infinity }
     }
   }
@@ -178,19 +178,19 @@ function hasEndedBy({ origin }: Log, logs: readonly Log[], ms: number): boolean 
 }
 
 /** How far a reader is. */
-interface ReadPlace {
+interface ParsedCursor {
   /** By origin. */
   readonly at: ReadonlyMap<string, { readonly leaf: number; readonly command?: number }>
   /** Logs that were read to their ends, because the reader is in one that goes on from them. */
   readonly before: ReadonlySet<string>
 }
 
-/** Of a log that the place says nothing about, nothing was read. Throws as {@link placeOf}. */
-async function readPlace(whole: LogContext, contexts: readonly LogContext[], place: string): Promise<ReadPlace> {
+/** Of a log that the place says nothing about, nothing was read. Throws as {@link locate}. */
+async function parseCursor(whole: LogContext, contexts: readonly LogContext[], cursor: string): Promise<ParsedCursor> {
   let lineages: readonly Lineage[] = contexts.map(({ view }) => view.lineage)
   const at = new Map<string, { readonly leaf: number; readonly command?: number }>()
   const before = new Set<string>()
-  const positions = positionsOf(place)
+  const positions = positionsOf(cursor)
   // The reader may have read other groups too. What they go on from was read.
   if (positions.some((text) => lineageOf(lineages, text) === undefined)) {
     lineages = (await contextsFor(whole, undefined)).map(({ view }) => view.lineage)
@@ -200,17 +200,17 @@ async function readPlace(whole: LogContext, contexts: readonly LogContext[], pla
     const { origin, leaf, command } = parsePosition(text)
     // A position of another cluster has its error from here.
     const lineage = lineageOf(lineages, text) ?? contexts[0]!.view.lineage
-    const { generation } = placeOf(lineage, text)
+    const { generation } = locate(lineage, text)
     const known = at.get(origin)
     const isLater =
       known === undefined ||
       leaf > known.leaf ||
       (leaf === known.leaf && (command ?? Infinity) > (known.command ?? Infinity))
     if (isLater) at.set(origin, command === undefined ? { leaf } : { leaf, command })
-    const left = [...logsBefore(lineage, generation)]
+    const left = [...predecessorsOf(lineage, generation)]
     for (let next = left.pop(); next !== undefined; next = left.pop()) {
       const name = lineage.originOf(next)
-      if (!before.has(name)) left.push(...logsBefore(lineage, next))
+      if (!before.has(name)) left.push(...predecessorsOf(lineage, next))
       before.add(name)
     }
   }

@@ -6,7 +6,7 @@
  */
 import { VerificationError } from '@cipherlog/core'
 import { type Connection, type RangeQuery } from '../transport/connection.ts'
-import { joinPlaces, learnLogs } from './cursor.ts'
+import { joinPositions, learnLogs } from './cursor.ts'
 import { presentLeaves } from './follow-log.ts'
 import { contextsFor, entriesOf, type LogContext, type WatchEntry } from './log-entry.ts'
 import { partsOf, type LogPart, type PartEnd } from './log-parts.ts'
@@ -22,7 +22,7 @@ export interface BackwardsOptions {
 
 interface Part extends LogPart {
   /** Origins of the logs that go on from it and are read before it. */
-  readonly behind: ReadonlySet<string>
+  readonly successors: ReadonlySet<string>
 }
 
 /** A part that is being read. */
@@ -52,17 +52,17 @@ export async function readBackwards(
   const found: WatchEntry[] = []
   for (;;) {
     const unread = new Set([...left, ...begun.filter(({ next }) => next !== undefined)].map(({ origin }) => origin))
-    const ready = [...left].filter(({ behind }) => ![...behind].some((origin) => unread.has(origin)))
+    const ready = [...left].filter(({ successors }) => ![...successors].some((origin) => unread.has(origin)))
     if (ready.length > 0) {
       // Their places say that all logs behind them were read.
-      begun = begun.filter(({ origin }) => !ready.some(({ behind }) => behind.has(origin)))
+      begun = begun.filter(({ origin }) => !ready.some(({ successors }) => successors.has(origin)))
       begun.push(...(await Promise.all(ready.map(begin))))
       continue
     }
     const [newest] = begun.filter(({ next }) => next !== undefined).sort((a, b) => b.next!.logTime - a.next!.logTime)
     if (newest?.next === undefined) return { entries: found, cursor: undefined }
-    if (found.length === limit) return { entries: found, cursor: joinPlaces(begun.map(restOf)) }
-    found.push({ ...newest.next, resume: joinPlaces(begun.map(readUpTo)) })
+    if (found.length === limit) return { entries: found, cursor: joinPositions(begun.map(restOf)) }
+    found.push({ ...newest.next, resume: joinPositions(begun.map(readUpTo)) })
     newest.next = (await newest.entries.next()).value
   }
 }
@@ -77,10 +77,10 @@ async function partsBefore(
   const parts = await partsOf(whole, contexts, cursor === undefined ? range : { ...range, until: cursor })
   return new Set(
     parts.map((part) => {
-      const behind = new Set(parts.filter(({ before }) => before.includes(part.origin)).map(({ origin }) => origin))
+      const successors = new Set(parts.filter(({ before }) => before.includes(part.origin)).map(({ origin }) => origin))
       // A cursor stands behind what is left, and a place is the last command itself.
       const end = cursor === undefined || part.end === undefined ? part.end : before(part.end)
-      return { ...part, end, behind }
+      return { ...part, end, successors }
     }),
   )
 }
@@ -91,13 +91,13 @@ const before = (end: PartEnd): PartEnd => ({ ...end, commands: end.commands - 1 
 const nothingOf = ({ origin }: Part): string => `${origin}#0`
 
 /** For a cursor, which stands behind what is left. */
-function restOf(part: Begun): { readonly place: string } {
+function restOf(part: Begun): { readonly position: string } {
   const { next, origin } = part
-  return { place: next === undefined ? nothingOf(part) : `${origin}#${next.leaf}.${next.command + 1}` }
+  return { position: next === undefined ? nothingOf(part) : `${origin}#${next.leaf}.${next.command + 1}` }
 }
 
 /** For somebody who goes on forwards from there. */
-const readUpTo = (part: Begun): { readonly place: string } => ({ place: part.next?.position ?? nothingOf(part) })
+const readUpTo = (part: Begun): { readonly position: string } => ({ position: part.next?.position ?? nothingOf(part) })
 
 /** @param share - how many entries are asked for first; then twice as many each time, up to `max`. */
 async function* newestFirst(

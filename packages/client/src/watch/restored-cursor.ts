@@ -1,8 +1,16 @@
 /** Says where a reader continues when a restore has removed its position in one or more groups. */
-import { logsBefore, type Lineage } from '../verify/lineage.ts'
+import { predecessorsOf, type Lineage } from '../verify/lineage.ts'
 import { type Logs } from '../verify/logs.ts'
-import { joinPlaces } from './cursor.ts'
-import { cutBefore, cutOf, generationsOf, lineageOf, parsePosition, restored, type Cut } from '../verify/positions.ts'
+import { joinPositions } from './cursor.ts'
+import {
+  backupPointBefore,
+  backupPointOf,
+  generationsOf,
+  lineageOf,
+  parsePosition,
+  restored,
+  type BackupPoint,
+} from '../verify/positions.ts'
 
 /**
  * @param lineages - of the serving logs; of all of them if a position is in none of the reader's own.
@@ -11,19 +19,19 @@ import { cutBefore, cutOf, generationsOf, lineageOf, parsePosition, restored, ty
  *   that it did not name would be read from its beginning.
  */
 export function requireKept(logs: Logs, lineages: readonly Lineage[], positions: readonly string[]): void {
-  const cuts = positions.map((position): readonly Cut[] => {
+  const points = positions.map((position): readonly BackupPoint[] => {
     const lineage = lineageOf(lineages, position)
-    if (lineage !== undefined) return [cutBefore(lineage, position) ?? []].flat()
+    if (lineage !== undefined) return [backupPointBefore(lineage, position) ?? []].flat()
     const isOfCluster = logs.generationOf(parsePosition(position).origin) !== undefined
-    return isOfCluster ? cutsOfLostGroups(logs, lineages, positions) : []
+    return isOfCluster ? backupPointsOfLostGroups(logs, lineages, positions) : []
   })
-  const lost = cuts.findIndex(({ length }) => length > 0)
+  const lost = points.findIndex(({ length }) => length > 0)
   if (lost === -1) return
   const kept = positions.flatMap((position, i) =>
-    cuts[i]!.length === 0 ? [position] : cuts[i]!.map(({ goOnAfter }) => goOnAfter),
+    points[i]!.length === 0 ? [position] : points[i]!.map(({ goOnAfter }) => goOnAfter),
   )
-  const goOnAfter = joinPlaces([...new Set(kept)].map((place) => ({ place })))
-  throw restored(positions[lost]!, { ...cuts[lost]![0]!, goOnAfter })
+  const goOnAfter = joinPositions([...new Set(kept)].map((position) => ({ position })))
+  throw restored(positions[lost]!, { ...points[lost]![0]!, goOnAfter })
 }
 
 /**
@@ -31,14 +39,20 @@ export function requireKept(logs: Logs, lineages: readonly Lineage[], positions:
  * of the backup in which the reader has no position, and it has read them to their ends. Of several restores the first one
  * counts: entries may then be repeated, but none is left out.
  */
-function cutsOfLostGroups(logs: Logs, lineages: readonly Lineage[], positions: readonly string[]): Cut[] {
+function backupPointsOfLostGroups(
+  logs: Logs,
+  lineages: readonly Lineage[],
+  positions: readonly string[],
+): BackupPoint[] {
   const restoredAt = logs.root.view.lineage.groupStarts[0]?.start.startedAt
   if (restoredAt === undefined) return []
   return lineages.flatMap((lineage) =>
     generationsOf(lineage).flatMap((generation) => {
       if (lineage.endOf(generation)?.start.startedAt !== restoredAt) return []
       const line = originsUpTo(lineage, generation)
-      return positions.some((position) => line.has(parsePosition(position).origin)) ? [] : [cutOf(lineage, generation)!]
+      return positions.some((position) => line.has(parsePosition(position).origin))
+        ? []
+        : [backupPointOf(lineage, generation)!]
     }),
   )
 }
@@ -47,6 +61,6 @@ function cutsOfLostGroups(logs: Logs, lineages: readonly Lineage[], positions: r
 function originsUpTo(lineage: Lineage, generation: number): Set<string> {
   const generations = new Set([generation])
   // A set's iterator also visits what is added meanwhile.
-  for (const each of generations) for (const before of logsBefore(lineage, each)) generations.add(before)
+  for (const each of generations) for (const before of predecessorsOf(lineage, each)) generations.add(before)
   return new Set([...generations].map((each) => lineage.originOf(each)))
 }

@@ -3,11 +3,11 @@
  * checkpoint covers it: {@link file://./log-entry.ts}.
  */
 import { PolicyError } from '@cipherlog/core'
-import { eachWithinLimits } from '../model/deadline.ts'
-import { despitePassingFaults } from '../transport/read-retries.ts'
+import { eachWithDeadline } from '../model/deadline.ts'
+import { retryTransient } from '../transport/read-retries.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { generationsOf } from '../verify/positions.ts'
-import { joinPlaces, learnLogs } from './cursor.ts'
+import { joinPositions, learnLogs } from './cursor.ts'
 import { followLog, type CaughtUp } from './follow-log.ts'
 import { contextsFor, type LogContext, type WatchEntry } from './log-entry.ts'
 import { partsOf, partsSince, type LogPart, type PartStart } from './log-parts.ts'
@@ -32,7 +32,7 @@ export function watch(
   context: LogContext,
   options: WatchOptions & { readonly caughtUp?: boolean | undefined },
 ): AsyncGenerator<WatchEntry | CaughtUp> {
-  return eachWithinLimits(context.clock, options, (left) => follow(context, options, left), {
+  return eachWithDeadline(context.clock, options, (left) => follow(context, options, left), {
     endsQuietly: true,
   })
 }
@@ -61,7 +61,7 @@ export async function* follow(
   const ended = new AbortController()
   const signal = AbortSignal.any([whole.replicas.closed, ended.signal, stop])
   const persistently = <T>(work: () => Promise<T>): Promise<T | undefined> =>
-    unlessAborted(signal, () => despitePassingFaults(whole.replicas, { timeoutMs: idleMsMax, signal }, work))
+    unlessAborted(signal, () => retryTransient(whole.replicas, { timeoutMs: idleMsMax, signal }, work))
   let tellsEnd = options.caughtUp === true
   /** Logs that are read now, and those that were read before and that no other of these goes on from. */
   let legs: Leg[] = []
@@ -94,7 +94,7 @@ export async function* follow(
     waiting = waiting.filter((part) => !ready.includes(part))
     const begun = ready.map((part): Leg => {
       const entries = followLog(part, { namespace, tellsEnd }, signal, idleMsMax)
-      return { part, entries, place: placeBefore(part), isCaughtUp: false, isDone: false }
+      return { part, entries, position: positionBefore(part), isCaughtUp: false, isDone: false }
     })
     // A place in a log says that those before it were read.
     legs = [...legs.filter(({ part }) => !ready.some(({ before }) => before.includes(part.origin))), ...begun]
@@ -118,22 +118,22 @@ export async function* follow(
       if (done === true) {
         leg.isDone = true
         if (value !== undefined) {
-          const next = await persistently(() => partsBehind(whole, options, leg.part, value, known))
+          const next = await persistently(() => partsAfterEnd(whole, options, leg.part, value, known))
           if (next === undefined) return
           legs = legs.filter((each) => each !== leg)
           add(next)
         }
         beginReady()
       } else if (value.caughtUp === true) {
-        leg.place = value.position
+        leg.position = value.position
         leg.isCaughtUp = true
       } else {
-        leg.place = value.position
-        yield legs.length === 1 ? value : { ...value, resume: joinPlaces(legs) }
+        leg.position = value.position
+        yield legs.length === 1 ? value : { ...value, resume: joinPositions(legs) }
       }
       if (tellsEnd && legs.some(({ isDone }) => !isDone) && legs.every((each) => each.isCaughtUp || each.isDone)) {
         tellsEnd = false
-        yield { caughtUp: true, position: joinPlaces(legs) }
+        yield { caughtUp: true, position: joinPositions(legs) }
       }
       if (done !== true) ask(leg)
     }
@@ -148,7 +148,7 @@ interface Leg {
   readonly part: LogPart
   readonly entries: ReturnType<typeof followLog>
   /** Position of the last entry that was given. */
-  place: string
+  position: string
   isCaughtUp: boolean
   isDone: boolean
 }
@@ -160,7 +160,7 @@ interface Arrived {
 }
 
 /** What is left of a log that has ended while it was read, and the logs that go on from it. */
-async function partsBehind(
+async function partsAfterEnd(
   whole: LogContext,
   range: WatchOptions,
   part: LogPart,
@@ -181,7 +181,7 @@ function hasLog({ lineage }: LogView, generation: number, origin: string): boole
 }
 
 /** The position before the first entry. Leaf 0 holds no command. */
-function placeBefore({ origin, start: { leaf, commandsDone } }: LogPart): string {
+function positionBefore({ origin, start: { leaf, commandsDone } }: LogPart): string {
   return commandsDone > 0 ? `${origin}#${leaf}.${commandsDone - 1}` : `${origin}#${Math.max(leaf - 1, 0)}`
 }
 

@@ -82,9 +82,9 @@ test(`what two programs write after each other, a backup has without a gap (seed
 
 test('a replica that names a key event from the future stops nobody from writing', async () => {
   const { testLog } = world
-  const dial: Dial = (endpoint, checkPeerKey, onFollowed) => {
-    onFollowed?.(2 ** 40)
-    return testLog.dial(endpoint, checkPeerKey, onFollowed)
+  const dial: Dial = (endpoint, checkPeerKey, onSynced) => {
+    onSynced?.(2 ** 40)
+    return testLog.dial(endpoint, checkPeerKey, onSynced)
   }
   handles.push(await world.connect({ dial }))
   await handles[2]!.kv('orders').put('second', 1)

@@ -258,7 +258,7 @@ describe('sessions', () => {
   test('an opening names the newest checkpoint that was verified', async () => {
     const { testLog } = world
     log = await world.connect()
-    const { treeSize, rootHash } = log.view.history.head!
+    const { treeSize, rootHash } = log.view.trusted.head!
     await log.log('audit').append(1)
     expect(openingOf(testLog.proposals(2).at(-1)!).seen).toEqual({ treeSize, rootHash })
   })

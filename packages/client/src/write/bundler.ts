@@ -8,7 +8,7 @@
  */
 import { CipherlogError, errorCode, ProposalOutcomeUnknownError, sleep } from '@cipherlog/core'
 import { commandsPerBundleMax, entryKinds, splitBodies, type Verdict } from '@cipherlog/format'
-import { type CallLimits } from '../model/deadline.ts'
+import { type Deadline } from '../model/deadline.ts'
 import { logEnded } from '../model/errors.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { deliver, outcomeUnknown, type Delivered } from './delivery.ts'
@@ -65,7 +65,7 @@ interface Unit {
   readonly bodyBytes: number
   /** They are sealed, and have a bundle of their own, which is applied as a whole or not at all. */
   readonly isAtomic: boolean
-  readonly limits: CallLimits | undefined
+  readonly limits: Deadline | undefined
   readonly resolve: (outcomes: CommandOutcome[]) => void
   readonly reject: (error: unknown) => void
   /** Of the span that lasts until the caller has its answer, if that is recorded. */
@@ -74,28 +74,28 @@ interface Unit {
   isLeft: boolean
 }
 
-export interface HandInOptions {
+export interface EnqueueOptions {
   /** They are applied together or not at all. */
   readonly isAtomic?: boolean | undefined
   /** Of the caller. */
-  readonly limits?: CallLimits | undefined
+  readonly limits?: Deadline | undefined
 }
 
 /** Commands that stay together, and who waits for them. */
-export interface HandedIn {
+export interface QueuedCommands {
   readonly commands: readonly Command[]
   readonly resolve: (outcomes: CommandOutcome[]) => void
   readonly reject: (error: unknown) => void
-  readonly options?: HandInOptions | undefined
+  readonly options?: EnqueueOptions | undefined
 }
 
-export interface BundlesOptions extends SessionOptions {
+export interface BundlerOptions extends SessionOptions {
   /** Takes commands that an ended log has not applied. */
-  readonly moveOn?: ((handedIn: readonly HandedIn[]) => void) | undefined
+  readonly moveOn?: ((queued: readonly QueuedCommands[]) => void) | undefined
 }
 
-export class Bundles {
-  readonly #options: BundlesOptions
+export class Bundler {
+  readonly #options: BundlerOptions
   #queue: Unit[] = []
   #session: ClientSession | undefined
   /** Bundles that were sent under the session's next sequence. A refusal does not prove that one was not appended. */
@@ -105,7 +105,7 @@ export class Bundles {
   #endedAt: number | undefined
   #closed = false
 
-  constructor(options: BundlesOptions) {
+  constructor(options: BundlerOptions) {
     this.#options = options
   }
 
@@ -113,11 +113,11 @@ export class Bundles {
    * Hands in commands that go into one bundle, in this order. `resolve` gets one outcome each, whatever the verdict.
    * `reject` gets a RangeError if they cannot fit a bundle, and what {@link deliver} and {@link ClientSession.open} throw.
    */
-  handIn(
+  enqueue(
     commands: readonly Command[],
     resolve: Unit['resolve'],
     reject: Unit['reject'],
-    { isAtomic = false, limits }: HandInOptions = {},
+    { isAtomic = false, limits }: EnqueueOptions = {},
   ): void {
     if (this.#closed) {
       reject(closed())
@@ -146,7 +146,7 @@ export class Bundles {
   }
 
   /** The unit ends with its caller's limits: without a trace if it was not sent, else with the bytes that were. */
-  #limited(unit: Unit, limits: CallLimits): Unit {
+  #limited(unit: Unit, limits: Deadline): Unit {
     const { signal } = limits
     const leave = (): void => {
       const reason = signal.reason as CipherlogError
@@ -165,7 +165,7 @@ export class Bundles {
       limited.reject(new BundleOutcomeUnknownError(reason, attempt.bundle, firstCommand))
     }
     const over = (): void => {
-      limits.endingByThemselves.delete(limited)
+      limits.selfCancelling.delete(limited)
       signal.removeEventListener('abort', leave)
     }
     const limited: Unit = {
@@ -179,7 +179,7 @@ export class Bundles {
         unit.reject(error)
       },
     }
-    limits.endingByThemselves.add(limited)
+    limits.selfCancelling.add(limited)
     signal.addEventListener('abort', leave)
     return limited
   }
@@ -346,15 +346,15 @@ export class Bundles {
         attempt.count,
         this.#options,
         {
-          sessionOver: async (refusal) => {
+          recover: async (refusal) => {
             const earlier = this.#attempts.filter((other) => other !== attempt).map(({ bundle }) => bundle.signed)
-            const settled = await resolveRefusal([signed, ...earlier], refusal, this.#options)
-            if (settled.outcome === 'unused') throw refusal.error
-            if (settled.outcome === 'unknown') throw outcomeUnknown(refusal.error)
-            answered = this.#attempts.find(({ bundle }) => bundle.signed === settled.signed)!
+            const resolved = await resolveRefusal([signed, ...earlier], refusal, this.#options)
+            if (resolved.outcome === 'unused') throw refusal.error
+            if (resolved.outcome === 'unknown') throw outcomeUnknown(refusal.error)
+            answered = this.#attempts.find(({ bundle }) => bundle.signed === resolved.signed)!
             // The replica that denied this bundle would deny the next one too.
             this.#session = undefined
-            return settled.delivered
+            return resolved.delivered
           },
         },
       )

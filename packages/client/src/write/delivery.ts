@@ -58,11 +58,11 @@ export interface BundleDelivery {
   /** Another process or handle has sent the bytes before and got no answer. */
   readonly sentBefore?: boolean
   /** Asks the other replicas whether the bytes were applied. @throws the refusal, once it is known to be true. */
-  readonly sessionOver: (refusal: SessionRefusal) => Promise<Delivered>
+  readonly recover: (refusal: SessionRefusal) => Promise<Delivered>
 }
 
 /** Refusals that say that the session takes these bytes no more. */
-const sessionOver: ReadonlySet<string> = new Set([
+const endsSession: ReadonlySet<string> = new Set([
   ...['ERR_SESSION_EXPIRED', 'ERR_SESSION_UNKNOWN', 'ERR_SEQUENCE_CONFLICT', 'ERR_SEQUENCE_PAST'],
   // The client has changed its key since it signed the bytes.
   'ERR_SIGNATURE',
@@ -116,8 +116,8 @@ export async function deliver(
         // The group has ended a moment ago, or one replica lies.
         if (bundle !== undefined) maybeAppended = true
       } else if (!retried.has(error.code) && !(error instanceof NotLeaderError)) {
-        if (bundle !== undefined && (sessionOver.has(error.code) || error.code === logEnded)) {
-          return bundle.sessionOver({ error, address, maybeAppended, deadline })
+        if (bundle !== undefined && (endsSession.has(error.code) || error.code === logEnded)) {
+          return bundle.recover({ error, address, maybeAppended, deadline })
         }
         // A session in a log that has ended is of no use, whether it was opened or not.
         if (error.code === logEnded && proposal.kind === entryKinds.sessionOpening) throw error
@@ -125,7 +125,7 @@ export async function deliver(
         if (maybeAppended && error.code !== 'ERR_SEQUENCE_CONFLICT') throw outcomeUnknown(error)
         throw error
       }
-      noLeader.note(address, error)
+      noLeader.record(address, error)
       const pause = replicas.backoff(attempt, error)
       if (clock.monotonic() + pause > deadline) {
         if (maybeAppended) throw doubt ?? outcomeUnknown(error)
@@ -176,7 +176,7 @@ function checkAnswer(bytes: Uint8Array, digest: Uint8Array, verdictCount: number
  * Verifies an answer of a replica that signs for this log, for any bytes.
  * @throws VerificationError `ERR_VERIFY_APPLIED`
  */
-export function openApplied(bytes: Uint8Array, { signers, history }: Pick<LogView, 'signers' | 'history'>): Applied {
+export function openApplied(bytes: Uint8Array, { signers, trusted }: Pick<LogView, 'signers' | 'trusted'>): Applied {
   let answer: Applied
   let answerBytes: Uint8Array
   let signature: Uint8Array
@@ -193,7 +193,7 @@ export function openApplied(bytes: Uint8Array, { signers, history }: Pick<LogVie
   )
   if (signer === undefined) throw wrongAnswer(bytes, 'is not signed by a replica of the cosigner set')
   lastToAnswer.set(signers, signer)
-  if (answer.origin !== history.origin) throw wrongAnswer(bytes, 'is about another log')
+  if (answer.origin !== trusted.origin) throw wrongAnswer(bytes, 'is about another log')
   return answer
 }
 

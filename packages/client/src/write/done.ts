@@ -9,7 +9,7 @@ import { hasSigned } from '@cipherlog/registry'
 import { type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { type Connection } from '../transport/connection.ts'
-import { despitePassingFaults } from '../transport/read-retries.ts'
+import { retryTransient } from '../transport/read-retries.ts'
 import { BehindError, type Replicas } from '../transport/replicas.ts'
 import { originOf, type LogView } from '../verify/log-view.ts'
 import { receiptWithin, type Receipt } from '../verify/receipt.ts'
@@ -69,10 +69,10 @@ export function doneOf(
   outcome: CommandOutcome,
 ): Done {
   const { leaf, command, duplicate } = outcome
-  const { history } = outcome.log
-  if (key !== undefined) history.note(namespace, key, { leaf, command })
+  const { trusted } = outcome.log
+  if (key !== undefined) trusted.record(namespace, key, { leaf, command })
   return {
-    position: `${history.origin}#${leaf}.${command}`,
+    position: `${trusted.origin}#${leaf}.${command}`,
     leaf,
     command,
     verdict: 'applied',
@@ -105,14 +105,16 @@ export async function earlier(
   head: CommandOf,
   { log, verdict, leaf, command }: CommandOutcome,
 ): Promise<FirstCommand> {
-  const position = `${log.history.origin}#${leaf}.${command}`
+  const position = `${log.trusted.origin}#${leaf}.${command}`
   const idempotencyKey = head.args && decode(commandArguments, head.args).idempotencyKey
   if (verdict !== verdicts.repeated || idempotencyKey === undefined) throw new RejectedError(verdict, position)
   const { key, content } = idempotencyKey
   const same = { key, contents: head.contents ?? [content] }
   // The log may have ended since it rejected the command.
-  const first = await despitePassingFaults(context.replicas, { timeoutMs: context.proposeMsMax }, () =>
-    context.view.logs.readingHeirOf(log, (there) => firstUnder({ ...context, ...there }, client, head.namespace, same)),
+  const first = await retryTransient(context.replicas, { timeoutMs: context.proposeMsMax }, () =>
+    context.view.logs.readingSuccessorOf(log, (there) =>
+      firstUnder({ ...context, ...there }, client, head.namespace, same),
+    ),
   )
   if (!first.same) throw new RejectedError(verdict, position, first.done.position)
   return first
@@ -156,15 +158,15 @@ export function firstUnder(
     if (options?.since !== undefined && (await connection.status()).registryNumber < options.since) {
       throw new BehindError(`The replica does not follow key event ${options.since} yet.`)
     }
-    const place = await connection.findCommand?.({ client, namespace, idempotencyKey: key })
-    if (place === undefined) {
+    const position = await connection.findCommand?.({ client, namespace, idempotencyKey: key })
+    if (position === undefined) {
       if (options?.once) return undefined
       throw new BehindError(
         `The replica does not know the command in ${namespace} that the idempotency key belongs to.`,
       )
     }
-    const { generation, leaf, command } = place
-    const bundle = await ownBundleAt(connection, view, client, place)
+    const { generation, leaf, command } = position
+    const bundle = await ownBundleAt(connection, view, client, position)
     const head = bundle?.heads[command]
     const own =
       head?.namespace === namespace && head.args !== undefined
@@ -209,7 +211,7 @@ interface OwnBundle {
   readonly heads: readonly CommandHead[]
 }
 
-interface BundlePlace {
+interface BundlePosition {
   readonly generation: number
   readonly leaf: number
 }
@@ -228,14 +230,14 @@ async function ownBundleAt(
   connection: Connection,
   view: LogView,
   client: Uint8Array,
-  place: BundlePlace,
+  position: BundlePosition,
 ): Promise<OwnBundle | undefined> {
   const ofHandle = kept.get(view) ?? new Map<string, Promise<OwnBundle | undefined>>()
   kept.set(view, ofHandle)
-  const name = `${toHex(client)} ${place.generation} ${place.leaf}`
+  const name = `${toHex(client)} ${position.generation} ${position.leaf}`
   let found = ofHandle.get(name)
   if (found === undefined) {
-    found = fetchBundle(connection, view, client, place)
+    found = fetchBundle(connection, view, client, position)
     ofHandle.set(name, found)
     if (ofHandle.size > keptMax) ofHandle.delete(ofHandle.keys().next().value!)
   }
@@ -252,7 +254,7 @@ async function fetchBundle(
   connection: Connection,
   view: LogView,
   client: Uint8Array,
-  { generation, leaf }: BundlePlace,
+  { generation, leaf }: BundlePosition,
 ): Promise<OwnBundle | undefined> {
   const { registry } = view.current
   const { signed } = await connection.leaf(leaf, ...(generation === view.generation ? [] : [generation]))

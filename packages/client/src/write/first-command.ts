@@ -8,15 +8,15 @@ import { CipherlogError, decode } from '@cipherlog/core'
 import { commandArguments, verdicts } from '@cipherlog/format'
 import { idempotencyKeyMs, routingKeyOf } from '@cipherlog/registry'
 import { logEnded, RejectedError } from '../model/errors.ts'
-import { despitePassingFaults } from '../transport/read-retries.ts'
+import { retryTransient } from '../transport/read-retries.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { firstUnder, type DoneContext, type FirstCommand } from './done.ts'
 import { type KeyedArguments } from './idempotency-key.ts'
-import { type CommandPlace } from './seal-context.ts'
+import { type WriteTarget } from './seal-context.ts'
 
 export interface KeyedWrite {
   readonly client: Uint8Array
-  readonly place: CommandPlace
+  readonly target: WriteTarget
   readonly keyed: KeyedArguments
   /** False: nobody is asked if the namespace is in one log. */
   readonly askFirst: boolean
@@ -29,14 +29,14 @@ export interface KeyedWrite {
  */
 export function knownCommand(context: DoneContext, write: KeyedWrite): Promise<FirstCommand | undefined> {
   const { view, replicas, proposeMsMax } = context
-  return despitePassingFaults(replicas, { timeoutMs: proposeMsMax, signal: write.place.limits?.signal }, () =>
+  return retryTransient(replicas, { timeoutMs: proposeMsMax, signal: write.target.limits?.signal }, () =>
     view.logs.unlessEnded(() => askLogs(context, write)),
   )
 }
 
 async function askLogs(context: DoneContext, write: KeyedWrite): Promise<FirstCommand | undefined> {
   const { logs, current } = context.view
-  const { namespace, key } = write.place
+  const { namespace, key } = write.target
   const own = await logs.find(() => routingKeyOf(namespace, key))
   // Commands without a stored key all go to one group.
   const others = key === undefined ? [] : (await logs.newestOf(namespace)).filter((log) => log !== own)
@@ -63,12 +63,12 @@ function unlessLogDecides(error: unknown): undefined {
 async function firstIn(
   log: OpenLog,
   context: DoneContext,
-  { client, place, keyed }: KeyedWrite,
+  { client, target, keyed }: KeyedWrite,
   since?: number,
 ): Promise<FirstCommand | undefined> {
   const { key } = decode(commandArguments, keyed.args).idempotencyKey!
   const wanted = { key, contents: keyed.contents }
-  const first = await firstUnder({ ...context, ...log }, client, place.namespace, wanted, { once: true, since })
+  const first = await firstUnder({ ...context, ...log }, client, target.namespace, wanted, { once: true, since })
   if (first === undefined) return undefined
   const { leafRecord, lostInRestore } = await first.done.receipt()
   // A replica may name a command whose key no longer holds. Accepting it would drop the new command. Log time stands still

@@ -760,7 +760,7 @@ describe('two groups', () => {
 
     test('by a consumer that stops and starts', async () => {
       const { operator, keyset } = world
-      await operator.createNamespace({ name: 'places', machine: 'kv', suite: suites.hpkeXwing, keyset })
+      await operator.createNamespace({ name: 'offsets', machine: 'kv', suite: suites.hpkeXwing, keyset })
       await put('old')
       await world.operator.enableGroups()
       await put('new')
@@ -768,7 +768,7 @@ describe('two groups', () => {
       await testLog.groups[0]!.record()
       const seen: Seen[] = []
       const consume = async (count: number): Promise<void> => {
-        for await (const { name, value } of log.consume('billing', { namespace: 'orders', places: 'places' })) {
+        for await (const { name, value } of log.consume('billing', { namespace: 'orders', offsets: 'offsets' })) {
           seen.push([name, value])
           if (--count === 0) break
         }

@@ -20,7 +20,7 @@ export interface HeadParts {
 }
 
 /** An encoding with empty parts, and where they stand; −1 for a part that it does not have. */
-interface Pattern {
+interface Template {
   readonly bytes: Uint8Array
   readonly key: number
   readonly args: number
@@ -28,18 +28,18 @@ interface Pattern {
   readonly digest: number
 }
 
-export class HeadPattern {
+export class HeadTemplate {
   readonly #like: HeadStart
-  readonly #head: Pattern
-  readonly #context: Pattern
+  readonly #head: Template
+  readonly #context: Template
 
   /** @param like - one of the heads. */
   constructor(cluster: Uint8Array, client: Uint8Array, like: HeadStart) {
     this.#like = like
-    const head = patternOf(commandHead, like)
+    const head = templateOf(commandHead, like)
     // The ciphertext's length comes last.
     this.#head = { ...head, bytes: head.bytes.subarray(0, -1) }
-    this.#context = patternOf(commandContext, { cluster, client, ...like })
+    this.#context = templateOf(commandContext, { cluster, client, ...like })
   }
 
   /** Whether it is the pattern of heads under this envelope with parts of these lengths. */
@@ -75,10 +75,10 @@ export class HeadPattern {
    * @returns where the head ends.
    */
   writeHead(to: Uint8Array, at: number, parts: HeadParts, digest: Uint8Array, bytes: number): number {
-    const pattern = this.#head
-    fill(pattern, to, at, parts)
-    to.set(digest, at + pattern.digest)
-    let end = at + pattern.bytes.length
+    const template = this.#head
+    fill(template, to, at, parts)
+    to.set(digest, at + template.digest)
+    let end = at + template.bytes.length
     if (bytes < 0x100) {
       to[end++] = 0x18
     } else if (bytes < 0x1_0000) {
@@ -94,14 +94,14 @@ export class HeadPattern {
   }
 }
 
-function fill(pattern: Pattern, to: Uint8Array, at: number, { key, args, commandId }: HeadParts): void {
-  to.set(pattern.bytes, at)
-  to.set(commandId, at + pattern.commandId)
-  if (key !== undefined) to.set(key, at + pattern.key)
-  if (args !== undefined) to.set(args, at + pattern.args)
+function fill(template: Template, to: Uint8Array, at: number, { key, args, commandId }: HeadParts): void {
+  to.set(template.bytes, at)
+  to.set(commandId, at + template.commandId)
+  if (key !== undefined) to.set(key, at + template.key)
+  if (args !== undefined) to.set(args, at + template.args)
 }
 
-function patternOf<T extends HeadStart>(codec: Codec<T>, like: T): Pattern {
+function templateOf<T extends HeadStart>(codec: Codec<T>, like: T): Template {
   const partsOf = (byte: number) => ({
     key: like.key && new Uint8Array(like.key.length).fill(byte),
     args: like.args && new Uint8Array(like.args.length).fill(byte),
@@ -110,15 +110,15 @@ function patternOf<T extends HeadStart>(codec: Codec<T>, like: T): Pattern {
   })
   const [empty, full] = [partsOf(0), partsOf(1)]
   const bytes = encode(codec, { ...like, ...empty })
-  const placeOf = (part: keyof typeof empty): number => {
+  const offsetOf = (part: keyof typeof empty): number => {
     const other = encode(codec, { ...like, ...empty, [part]: full[part] })
     return bytes.findIndex((byte, at) => byte !== other[at])
   }
   return {
     bytes,
-    key: placeOf('key'),
-    args: placeOf('args'),
-    commandId: placeOf('commandId'),
-    digest: placeOf('ciphertext'),
+    key: offsetOf('key'),
+    args: offsetOf('args'),
+    commandId: offsetOf('commandId'),
+    digest: offsetOf('ciphertext'),
   }
 }

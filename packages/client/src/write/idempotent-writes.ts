@@ -4,7 +4,7 @@ import { NamedQueue } from '../model/named-queue.ts'
 import { type Done } from './done.ts'
 import { knownCommand } from './first-command.ts'
 import { argumentsWith } from './idempotency-key.ts'
-import { type CommandPlace } from './seal-context.ts'
+import { type WriteTarget } from './seal-context.ts'
 import { type Writer } from './writer.ts'
 
 /**
@@ -14,7 +14,7 @@ import { type Writer } from './writer.ts'
 const newKeysAskedMax = 768
 
 /** Writes the command. `place` has the content hashes that an earlier, equal command may carry. */
-type WriteKeyed = (args: Uint8Array, place: CommandPlace) => Promise<Done>
+type WriteKeyed = (args: Uint8Array, target: WriteTarget) => Promise<Done>
 
 type WriterParts = Pick<Writer, 'view' | 'names' | 'cluster' | 'client' | 'contentSecrets' | 'contexts' | 'done'>
 
@@ -31,27 +31,27 @@ export class IdempotentWrites {
   }
 
   /** Two writes under one key may go to two groups, and both would be applied. So the second one waits for the first. */
-  exclusively<T>({ namespace }: CommandPlace, idempotencyKey: string | undefined, write: () => Promise<T>): Promise<T> {
+  exclusively<T>({ namespace }: WriteTarget, idempotencyKey: string | undefined, write: () => Promise<T>): Promise<T> {
     if (idempotencyKey === undefined || !this.#writer.view.logs.areMany) return write()
     return this.#byKey.run(`${namespace} ${idempotencyKey}`, write)
   }
 
   /** Writes a command that is expensive to seal, such as an amount with its proof. The log is always asked first. */
   write(
-    place: CommandPlace,
+    target: WriteTarget,
     idempotencyKey: string,
     content: Uint8Array,
     write: WriteKeyed,
     others: CommandArguments | undefined,
   ): Promise<Done> {
-    return this.exclusively(place, idempotencyKey, () =>
-      this.#writeOnce(place, idempotencyKey, content, write, { others }),
+    return this.exclusively(target, idempotencyKey, () =>
+      this.#writeOnce(target, idempotencyKey, content, write, { others }),
     )
   }
 
   /** Writes a value or a record. During an import the log is not asked first. */
   writeContent(
-    place: CommandPlace,
+    target: WriteTarget,
     idempotencyKey: string,
     content: Uint8Array,
     write: WriteKeyed,
@@ -62,8 +62,8 @@ export class IdempotentWrites {
       if (done.duplicate) this.#newKeys = 0
       return done
     }
-    return this.exclusively(place, idempotencyKey, () =>
-      this.#writeOnce(place, idempotencyKey, content, counted, { askFirst: this.#newKeys < newKeysAskedMax, others }),
+    return this.exclusively(target, idempotencyKey, () =>
+      this.#writeOnce(target, idempotencyKey, content, counted, { askFirst: this.#newKeys < newKeysAskedMax, others }),
     )
   }
 
@@ -72,7 +72,7 @@ export class IdempotentWrites {
    * two processes write at once, or if `askFirst` is false, the log decides.
    */
   async #writeOnce(
-    place: CommandPlace,
+    target: WriteTarget,
     idempotencyKey: string,
     content: Uint8Array,
     write: WriteKeyed,
@@ -80,11 +80,11 @@ export class IdempotentWrites {
   ): Promise<Done> {
     const writer = this.#writer
     const asked = (async () => {
-      await writer.contexts.of(place)
-      const keyed = await argumentsWith(idempotencyKey, { ...place, content }, writer, others)
+      await writer.contexts.of(target)
+      const keyed = await argumentsWith(idempotencyKey, { ...target, content }, writer, others)
       return {
         keyed,
-        known: (await knownCommand(writer.done, { client: writer.client, place, keyed, askFirst }))?.done,
+        known: (await knownCommand(writer.done, { client: writer.client, target, keyed, askFirst }))?.done,
       }
     })()
     // Commands with keys keep their order, however long each answer takes.
@@ -97,7 +97,7 @@ export class IdempotentWrites {
     return (
       known ??
       write(args, {
-        ...place,
+        ...target,
         get contents() {
           return [...contents]
         },

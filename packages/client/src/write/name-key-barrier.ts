@@ -18,7 +18,7 @@ export function underNameKey<T>(writer: { readonly view: LogView }, write: () =>
 }
 
 /** Writes that began under the same name key. */
-interface Turn {
+interface Phase {
   /** Name keys that the client knew of by then. */
   readonly nameKeys: number
   /** Writes without an answer. */
@@ -33,9 +33,9 @@ interface Turn {
  * Keeps the order of a client's writes. One under an earlier name key may have to be written again. So writes under the next key
  * begin once all earlier ones have their answers.
  */
-export class NameKeyTurns {
+export class NameKeyBarrier {
   readonly #view: LogView
-  #present: Turn = { nameKeys: 0, open: 0, before: undefined }
+  #current: Phase = { nameKeys: 0, open: 0, before: undefined }
 
   constructor(view: LogView) {
     this.#view = view
@@ -43,25 +43,25 @@ export class NameKeyTurns {
 
   /** As {@link underNameKey}. */
   take<T>(write: () => Promise<T>): Promise<T> {
-    const turn = this.#turnOf(this.#view.current.registry.nameKeys.length)
+    const phase = this.#phaseOf(this.#view.current.registry.nameKeys.length)
     const begin = (): Promise<T> => underNameKey({ view: this.#view }, write)
-    const written = turn.before === undefined ? begin() : turn.before.then(begin)
-    turn.open++
+    const written = phase.before === undefined ? begin() : phase.before.then(begin)
+    phase.open++
     const end = (): void => {
-      if (--turn.open === 0) turn.over?.()
+      if (--phase.open === 0) phase.over?.()
     }
     written.then(end, end)
     return written
   }
 
-  #turnOf(nameKeys: number): Turn {
-    const last = this.#present
+  #phaseOf(nameKeys: number): Phase {
+    const last = this.#current
     if (last.nameKeys === nameKeys) return last
-    const turn: Turn = { nameKeys, open: 0, before: undefined }
+    const phase: Phase = { nameKeys, open: 0, before: undefined }
     if (last.open > 0) {
-      turn.before = new Promise((resolve) => (last.over = resolve))
-      void turn.before.then(() => (turn.before = undefined))
+      phase.before = new Promise((resolve) => (last.over = resolve))
+      void phase.before.then(() => (phase.before = undefined))
     }
-    return (this.#present = turn)
+    return (this.#current = phase)
   }
 }

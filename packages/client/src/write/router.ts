@@ -9,86 +9,86 @@ import { decode, DecodeError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { keyEnvelope, type CommandHead } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
-import { Bundles, type CommandOutcome, type HandedIn, type HandInOptions } from './bundler.ts'
-import { type CallLimits } from '../model/deadline.ts'
+import { Bundler, type CommandOutcome, type QueuedCommands, type EnqueueOptions } from './bundler.ts'
+import { type Deadline } from '../model/deadline.ts'
 import { type OpenLog } from '../verify/logs.ts'
-import { despitePassingFaults } from '../transport/read-retries.ts'
+import { retryTransient } from '../transport/read-retries.ts'
 import { type Command } from './seal-bundle.ts'
 import { type SealedCommand, type SessionOptions } from './session.ts'
 
 /** Largest number of envelopes that are kept for further logs. A client has one for each keyset and version. */
 const envelopesMax = 64
 
-export class RoutedBundles {
+export class Router {
   readonly #options: SessionOptions
-  readonly #ofLog = new Map<OpenLog, Bundles>()
+  readonly #ofLog = new Map<OpenLog, Bundler>()
   /** Their log is not known yet. Later ones wait behind them. */
-  readonly #waiting: { readonly handedIn: HandedIn; readonly isOpen: Promise<unknown> }[] = []
+  readonly #waiting: { readonly queued: QueuedCommands; readonly isOpen: Promise<unknown> }[] = []
   /** Commands that put an envelope on a log, by hex of its id. Each log needs the envelopes that its commands name. */
   readonly #envelopes = new Map<string, SealedCommand>()
   /** Envelopes of {@link #envelopes} that a log was given. */
-  readonly #given = new WeakMap<Bundles, Set<string>>()
+  readonly #given = new WeakMap<Bundler, Set<string>>()
 
   constructor(options: SessionOptions) {
     this.#options = options
-    this.#bundlesOf(options.view.logs.root)
+    this.#bundlerOf(options.view.logs.root)
   }
 
-  /** As {@link RoutedBundles.handIn}. @returns one outcome each, whatever the verdict. */
-  add(commands: readonly Command[], options?: HandInOptions): Promise<CommandOutcome[]> {
-    return new Promise((resolve, reject) => this.handIn(commands, resolve, reject, options))
+  /** As {@link Router.enqueue}. @returns one outcome each, whatever the verdict. */
+  add(commands: readonly Command[], options?: EnqueueOptions): Promise<CommandOutcome[]> {
+    return new Promise((resolve, reject) => this.enqueue(commands, resolve, reject, options))
   }
 
-  /** As {@link RoutedBundles.add}, for a bundle that is applied as a whole or not at all. */
-  addAtomic(commands: readonly SealedCommand[], limits?: CallLimits): Promise<CommandOutcome[]> {
-    return new Promise((resolve, reject) => this.handIn(commands, resolve, reject, { isAtomic: true, limits }))
+  /** As {@link Router.add}, for a bundle that is applied as a whole or not at all. */
+  addAtomic(commands: readonly SealedCommand[], limits?: Deadline): Promise<CommandOutcome[]> {
+    return new Promise((resolve, reject) => this.enqueue(commands, resolve, reject, { isAtomic: true, limits }))
   }
 
   /** Hands a command to one log, whatever that serves. */
-  addTo(log: OpenLog, command: SealedCommand, limits?: CallLimits): Promise<CommandOutcome[]> {
-    return new Promise((resolve, reject) => this.#bundlesOf(log).handIn([command], resolve, reject, { limits }))
+  addTo(log: OpenLog, command: SealedCommand, limits?: Deadline): Promise<CommandOutcome[]> {
+    return new Promise((resolve, reject) => this.#bundlerOf(log).enqueue([command], resolve, reject, { limits }))
   }
 
-  /** As {@link Bundles.handIn}. @param options.log - default: the one that serves the last command. */
-  handIn(
+  /** As {@link Bundler.enqueue}. @param options.log - default: the one that serves the last command. */
+  enqueue(
     commands: readonly Command[],
-    resolve: HandedIn['resolve'],
-    reject: HandedIn['reject'],
-    options?: HandInOptions & { readonly log?: OpenLog | undefined },
+    resolve: QueuedCommands['resolve'],
+    reject: QueuedCommands['reject'],
+    options?: EnqueueOptions & { readonly log?: OpenLog | undefined },
   ): void {
     const { logs } = this.#options.view
-    const log = options?.log ?? (this.#waiting.length === 0 ? logs.at(() => placeFor(commands)) : undefined)
+    const log = options?.log ?? (this.#waiting.length === 0 ? logs.at(() => routingKeyFor(commands)) : undefined)
     if (log !== undefined) this.#give(log, { commands, resolve, reject, options })
     else this.#wait([{ commands, resolve, reject, options }])
   }
 
   /** Commands that were not sent reject with `ERR_CLOSED`. */
   close(): void {
-    for (const bundles of this.#ofLog.values()) bundles.close()
+    for (const bundler of this.#ofLog.values()) bundler.close()
   }
 
-  #wait(handedIn: readonly HandedIn[]): void {
+  #wait(queued: readonly QueuedCommands[]): void {
     const isWaiting = this.#waiting.length > 0
     const { view, replicas, deadlineMs } = this.#options
-    for (const each of handedIn) {
+    for (const each of queued) {
       // Logs are opened side by side, so each command's time runs from now. A caller that waits for one gets the error.
       const limits = { timeoutMs: deadlineMs, signal: each.options?.limits?.signal }
-      const isOpen = despitePassingFaults(replicas, limits, () => view.logs.find(() => placeFor(each.commands)))
+      const isOpen = retryTransient(replicas, limits, () => view.logs.find(() => routingKeyFor(each.commands)))
       isOpen.catch(ignore)
-      this.#waiting.push({ handedIn: each, isOpen })
+      this.#waiting.push({ queued: each, isOpen })
     }
-    if (!isWaiting && handedIn.length > 0) void this.#findLogs()
+    if (!isWaiting && queued.length > 0) void this.#findLogs()
   }
 
   /** Never rejects: the callers have the errors. */
   async #findLogs(): Promise<void> {
     for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
-      const { handedIn, isOpen } = next
-      const { commands, reject } = handedIn
+      const { queued, isOpen } = next
+      const { commands, reject } = queued
       try {
         await isOpen
         // The directory may have changed while earlier commands waited.
-        this.#give(await this.#options.view.logs.find(() => placeFor(commands)), handedIn)
+        this.#give(await this.#options.view.logs.find(() => routingKeyFor(commands)), queued)
       } catch (error) {
         reject(error)
       }
@@ -96,42 +96,42 @@ export class RoutedBundles {
     }
   }
 
-  #give(log: OpenLog, { commands, resolve, reject, options }: HandedIn): void {
-    const bundles = this.#bundlesOf(log)
-    if (this.#options.view.logs.areMany) this.#giveEnvelopes(bundles, commands)
-    bundles.handIn(commands, resolve, reject, options)
+  #give(log: OpenLog, { commands, resolve, reject, options }: QueuedCommands): void {
+    const bundler = this.#bundlerOf(log)
+    if (this.#options.view.logs.areMany) this.#giveEnvelopes(bundler, commands)
+    bundler.enqueue(commands, resolve, reject, options)
   }
 
-  #bundlesOf(log: OpenLog): Bundles {
-    let bundles = this.#ofLog.get(log)
-    if (bundles === undefined) {
+  #bundlerOf(log: OpenLog): Bundler {
+    let bundler = this.#ofLog.get(log)
+    if (bundler === undefined) {
       const { view, replicas } = log
       const { identity, clock, random, deadlineMs } = this.#options
-      const moveOn = (handedIn: readonly HandedIn[]): void => this.#wait(handedIn)
-      bundles = new Bundles({ view, replicas, identity, clock, random, deadlineMs, moveOn })
-      this.#ofLog.set(log, bundles)
+      const moveOn = (queued: readonly QueuedCommands[]): void => this.#wait(queued)
+      bundler = new Bundler({ view, replicas, identity, clock, random, deadlineMs, moveOn })
+      this.#ofLog.set(log, bundler)
     }
-    return bundles
+    return bundler
   }
 
   /** Puts envelopes on a log before commands that name them. If it has one already, it rejects that, which is no harm. */
-  #giveEnvelopes(bundles: Bundles, commands: readonly Command[]): void {
-    const given = this.#given.get(bundles) ?? new Set<string>()
-    this.#given.set(bundles, given)
+  #giveEnvelopes(bundler: Bundler, commands: readonly Command[]): void {
+    const given = this.#given.get(bundler) ?? new Set<string>()
+    this.#given.set(bundler, given)
     for (const command of commands) {
-      const own = 'pattern' in command ? undefined : envelopeOf(command.head)
+      const own = 'template' in command ? undefined : envelopeOf(command.head)
       if (own !== undefined) {
         given.add(own)
         this.#envelopes.set(own, command as SealedCommand)
         if (this.#envelopes.size > envelopesMax) this.#envelopes.delete(this.#envelopes.keys().next().value!)
         continue
       }
-      const named = 'pattern' in command ? command.pattern.envelope : command.head.envelope
+      const named = 'template' in command ? command.template.envelope : command.head.envelope
       const name = named && toHex(named)
       const envelope = name === undefined || given.has(name) ? undefined : this.#envelopes.get(name)
       if (envelope === undefined) continue
       given.add(name!)
-      bundles.handIn([envelope], ignore, ignore)
+      bundler.enqueue([envelope], ignore, ignore)
     }
   }
 }
@@ -140,10 +140,10 @@ export class RoutedBundles {
 const ignore = (): void => undefined
 
 /** Where commands that stay together belong: an envelope goes with the command that names it. */
-function placeFor(commands: readonly Command[]): Uint8Array {
+function routingKeyFor(commands: readonly Command[]): Uint8Array {
   const command = commands.at(-1)!
-  return 'pattern' in command
-    ? routingKeyOf(command.pattern.namespace, command.key)
+  return 'template' in command
+    ? routingKeyOf(command.template.namespace, command.key)
     : routingKeyOf(command.head.namespace, command.head.key)
 }
 

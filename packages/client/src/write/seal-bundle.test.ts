@@ -2,7 +2,7 @@ import { concatBytes, encode, type Random } from '@cipherlog/core'
 import { commandHead, joinBodies } from '@cipherlog/format'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { HeadPattern } from './head-template.ts'
+import { HeadTemplate } from './head-template.ts'
 import { sealTogether, sizeOf, type Command } from './seal-bundle.ts'
 import { sealContent, withBodies } from '../keys/seal-command.ts'
 import { type SealedCommand } from './session.ts'
@@ -53,7 +53,7 @@ test('sealTogether() gives the heads and bodies of commands that are sealed one 
           continue
         }
         const { head, contentKey, content } = one
-        const pattern = new HeadPattern(cluster, client, { ...head, commandId: filled(16, 9) })
+        const template = new HeadTemplate(cluster, client, { ...head, commandId: filled(16, 9) })
         for (let copy = 0; copy <= one.copies; copy++) {
           // Other parts of the same lengths.
           const own = {
@@ -61,9 +61,9 @@ test('sealTogether() gives the heads and bodies of commands that are sealed one 
             key: head.key?.map((byte) => byte ^ copy),
             args: head.args?.map((byte) => byte ^ copy),
           }
-          expect(pattern.fits(own)).toBe(true)
+          expect(template.fits(own)).toBe(true)
           const at = open++
-          together.push({ pattern, key: own.key, args: own.args, contentKey, content })
+          together.push({ template, key: own.key, args: own.args, contentKey, content })
           twins.push(() => {
             const entropy = { bytes: () => salts.subarray(32 * at, 32 * at + 32) }
             const commandId = ids.subarray(16 * at, 16 * at + 16)
@@ -87,11 +87,11 @@ test('sealTogether() gives the heads and bodies of commands that are sealed one 
 
 test('a pattern is for heads under one envelope, with parts of the same lengths', () => {
   const like = { namespace: 'orders', op: 'put', keyset: filled(16, 1), keyEpoch: 1, suite: 1, envelope: filled(32, 3) }
-  const pattern = new HeadPattern(cluster, client, { ...like, commandId: filled(16, 0), key: filled(33, 0) })
+  const template = new HeadTemplate(cluster, client, { ...like, commandId: filled(16, 0), key: filled(33, 0) })
   const { envelope } = like
-  expect(pattern.fits({ envelope, key: filled(33, 8) })).toBe(true)
-  expect(pattern.fits({ envelope, key: filled(32, 8) })).toBe(false)
-  expect(pattern.fits({ envelope })).toBe(false)
-  expect(pattern.fits({ envelope, key: filled(33, 8), args: filled(1, 1) })).toBe(false)
-  expect(pattern.fits({ envelope: filled(32, 4), key: filled(33, 8) })).toBe(false)
+  expect(template.fits({ envelope, key: filled(33, 8) })).toBe(true)
+  expect(template.fits({ envelope, key: filled(32, 8) })).toBe(false)
+  expect(template.fits({ envelope })).toBe(false)
+  expect(template.fits({ envelope, key: filled(33, 8), args: filled(1, 1) })).toBe(false)
+  expect(template.fits({ envelope: filled(32, 4), key: filled(33, 8) })).toBe(false)
 })

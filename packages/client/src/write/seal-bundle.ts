@@ -7,7 +7,7 @@
 import { encode, type Random } from '@cipherlog/core'
 import { contentAt, sealedBytes, sealValues } from '@cipherlog/crypto/seal'
 import { commandHead, type CommandHead } from '@cipherlog/format'
-import { type HeadParts, type HeadPattern } from './head-template.ts'
+import { type HeadParts, type HeadTemplate } from './head-template.ts'
 import { type SealedCommand } from './session.ts'
 
 const idBytes = 16
@@ -16,7 +16,7 @@ const digestBytes = 32
 
 /** A command of suite 1 whose content is sealed when its bundle leaves. */
 export interface OpenCommand {
-  readonly pattern: HeadPattern
+  readonly template: HeadTemplate
   readonly key: Uint8Array | undefined
   readonly args: Uint8Array | undefined
   readonly contentKey: Uint8Array
@@ -27,8 +27,8 @@ export type Command = OpenCommand | SealedCommand
 
 /** What a command takes of its bundle at most: bytes of the encoded head, and of the bodies. */
 export function sizeOf(command: Command): { readonly headBytes: number; readonly bodyBytes: number } {
-  if ('pattern' in command) {
-    return { headBytes: command.pattern.headBytesMax, bodyBytes: sealedBytes(command.content.length) }
+  if ('template' in command) {
+    return { headBytes: command.template.headBytesMax, bodyBytes: sealedBytes(command.content.length) }
   }
   const { head } = command
   const { ciphertext, proof, wraps } = head
@@ -53,8 +53,8 @@ export function sealTogether(
     const size = sizeOf(command)
     headBytes += size.headBytes
     bodyBytes += size.bodyBytes
-    if (!('pattern' in command)) continue
-    contextBytes += command.pattern.contextBytes
+    if (!('template' in command)) continue
+    contextBytes += command.template.contextBytes
     count++
   }
   const body = new Uint8Array(bodyBytes)
@@ -65,7 +65,7 @@ export function sealTogether(
   const ids = random.bytes(idBytes * count)
   let [at, contextEnd] = [0, 0]
   for (const command of commands) {
-    if (!('pattern' in command)) {
+    if (!('template' in command)) {
       const { ciphertext, proof, wraps } = command.bodies
       for (const part of [ciphertext, proof, wraps]) {
         if (part === undefined) continue
@@ -74,12 +74,12 @@ export function sealTogether(
       }
       continue
     }
-    const { pattern, content, contentKey, key, args } = command
+    const { template, content, contentKey, key, args } = command
     const i = parts.length
     const own = { key, args, commandId: ids.subarray(idBytes * i, idBytes * (i + 1)) }
     parts.push(own)
-    pattern.writeContext(contexts, contextEnd, own)
-    contextEnd += pattern.contextBytes
+    template.writeContext(contexts, contextEnd, own)
+    contextEnd += template.contextBytes
     contentKeys.set(contentKey, keyBytes * i)
     places[3 * i] = contextEnd
     places[3 * i + 1] = at
@@ -92,10 +92,10 @@ export function sealTogether(
   const heads = new Uint8Array(headBytes)
   let [end, sealed] = [0, 0]
   for (const command of commands) {
-    if ('pattern' in command) {
+    if ('template' in command) {
       const digest = digests.subarray(digestBytes * sealed, digestBytes * (sealed + 1))
       const bytes = sealedBytes(command.content.length)
-      end = command.pattern.writeHead(heads, end, parts[sealed]!, digest, bytes)
+      end = command.template.writeHead(heads, end, parts[sealed]!, digest, bytes)
       sealed++
     } else {
       const head = encode(commandHead, command.head)

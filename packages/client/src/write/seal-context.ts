@@ -1,6 +1,6 @@
 /**
  * Checks a write against the proven registry before anything is sealed: its namespace, the client's key and grant, and the active
- * key version. The result is a {@link Sealing}, from which the command is built.
+ * key version. The result is a {@link SealContext}, from which the command is built.
  */
 import { CipherlogError, toHex, type Random } from '@cipherlog/core'
 import { type NamespaceDefinition } from '@cipherlog/format'
@@ -9,17 +9,17 @@ import { checkMayWrite, requireIdentity, type Identity } from '../keys/identity.
 import { type Names } from '../keys/names.ts'
 import { sealContent, startHead } from '../keys/seal-command.ts'
 import { checkFits } from '../model/content.ts'
-import { type CallLimits } from '../model/deadline.ts'
-import { despitePassingFaults } from '../transport/read-retries.ts'
+import { type Deadline } from '../model/deadline.ts'
+import { retryTransient } from '../transport/read-retries.ts'
 import { type Replicas } from '../transport/replicas.ts'
-import { groupsFollowing } from '../verify/following.ts'
+import { groupsSynced } from '../verify/following.ts'
 import { activeVersion, checkGrant, findNamespace, type ActiveVersion, type MachineName } from '../verify/namespaces.ts'
 import { type ProvenView, type RegistryView } from '../verify/registry-view.ts'
-import { HeadPattern } from './head-template.ts'
+import { HeadTemplate } from './head-template.ts'
 import { type Command } from './seal-bundle.ts'
 import { type SealedCommand } from './session.ts'
 
-export interface CommandPlace {
+export interface WriteTarget {
   readonly namespace: string
   readonly machine: MachineName
   readonly op: string
@@ -35,19 +35,19 @@ export interface CommandPlace {
   /** Of a sealed content: its subject, hidden. */
   readonly subject?: Uint8Array | undefined
   /** Of the call that writes it. */
-  readonly limits?: CallLimits | undefined
+  readonly limits?: Deadline | undefined
 }
 
 /** A content to seal. */
 export interface Write {
-  readonly place: CommandPlace
+  readonly target: WriteTarget
   readonly content: Uint8Array
   /** Encoded command arguments. */
   readonly args: Uint8Array | undefined
 }
 
 /** Everything that is needed to seal one command. */
-export interface Sealing {
+export interface SealContext {
   readonly identity: Identity
   readonly proven: ProvenView
   readonly namespace: NamespaceDefinition
@@ -55,7 +55,7 @@ export interface Sealing {
   /** The content key of the last content. Its envelope is on the log, or was handed in. */
   contentKey?: ContentKey
   /** Patterns of the heads made so far. */
-  readonly patterns: HeadPattern[]
+  readonly templates: HeadTemplate[]
 }
 
 export interface SealContextsOptions {
@@ -69,7 +69,7 @@ export interface SealContextsOptions {
 export class SealContexts {
   readonly #options: SealContextsOptions
   /** The contexts of each proven view, which are valid as long as the view is. A new lookup takes 2 µs for each command. */
-  readonly #ofView = new WeakMap<ProvenView, Map<string, Sealing>>()
+  readonly #ofView = new WeakMap<ProvenView, Map<string, SealContext>>()
   /** Pairs of a name key version and a namespace whose groups have all synced that version. */
   readonly #syncedNameKeys = new Set<string>()
 
@@ -78,33 +78,33 @@ export class SealContexts {
   }
 
   /** The context of an earlier write to the same target, if its view is still fresh. */
-  cached(place: CommandPlace): Sealing | undefined {
-    const view = this.#options.view.young
-    return view && this.#ofView.get(view)?.get(cacheKeyOf(place))
+  cached(target: WriteTarget): SealContext | undefined {
+    const view = this.#options.view.freshOrUndefined
+    return view && this.#ofView.get(view)?.get(cacheKeyOf(target))
   }
 
   /** The contexts of several writes, all from one view, so that they have the same key version. */
-  async ofAll(writes: readonly Write[]): Promise<Sealing[]> {
+  async ofAll(writes: readonly Write[]): Promise<SealContext[]> {
     for (;;) {
-      const sealings: Sealing[] = []
-      for (const { place } of writes) sealings.push(await this.of(place))
-      if (sealings.every(({ proven }) => proven === sealings[0]!.proven)) return sealings
+      const contexts: SealContext[] = []
+      for (const { target } of writes) contexts.push(await this.of(target))
+      if (contexts.every(({ proven }) => proven === contexts[0]!.proven)) return contexts
     }
   }
 
   /** Checks everything that can be checked before sealing. */
-  async of(place: CommandPlace): Promise<Sealing> {
-    return this.cached(place) ?? this.beforeSending(place.limits, () => this.#create(place))
+  async of(target: WriteTarget): Promise<SealContext> {
+    return this.cached(target) ?? this.beforeSending(target.limits, () => this.#create(target))
   }
 
   /** Runs a read that a write needs first. Like the write itself, it waits through passing faults for `proposeMsMax`. */
-  beforeSending<T>(limits: CallLimits | undefined, read: () => Promise<T>): Promise<T> {
+  beforeSending<T>(limits: Deadline | undefined, read: () => Promise<T>): Promise<T> {
     const { replicas, proposeMsMax } = this.#options
-    return despitePassingFaults(replicas, { timeoutMs: proposeMsMax, signal: limits?.signal }, read)
+    return retryTransient(replicas, { timeoutMs: proposeMsMax, signal: limits?.signal }, read)
   }
 
-  async #create(place: CommandPlace): Promise<Sealing> {
-    const { namespace: name, machine, op } = place
+  async #create(target: WriteTarget): Promise<SealContext> {
+    const { namespace: name, machine, op } = target
     const { view } = this.#options
     const identity = requireIdentity(this.#options.identity)
     const namespace = await findNamespace(view, name, machine)
@@ -112,10 +112,10 @@ export class SealContexts {
     await checkGrant(view, identity.client, name, op)
     await this.#untilNameKeyIsSynced(name)
     const proven = view.current
-    const sealing = { identity, proven, namespace, active: activeVersion(proven, namespace.keyset), patterns: [] }
-    const ofView = this.#ofView.get(proven) ?? new Map<string, Sealing>()
-    this.#ofView.set(proven, ofView.set(cacheKeyOf(place), sealing))
-    return sealing
+    const sealContext = { identity, proven, namespace, active: activeVersion(proven, namespace.keyset), templates: [] }
+    const ofView = this.#ofView.get(proven) ?? new Map<string, SealContext>()
+    this.#ofView.set(proven, ofView.set(cacheKeyOf(target), sealContext))
+    return sealContext
   }
 
   /**
@@ -129,7 +129,7 @@ export class SealContexts {
     if (newest === undefined || !view.logs.areMany || !names.areSeveral(namespace)) return
     const name = `${newest.version} ${namespace}`
     if (this.#syncedNameKeys.has(name)) return
-    for await (const { group, follows } of groupsFollowing(
+    for await (const { group, follows } of groupsSynced(
       { view, clock: replicas.clock },
       { number: newest.eventNumber },
       { namespace },
@@ -146,15 +146,15 @@ export class SealContexts {
 
 /** A command whose content is sealed now. @throws RangeError if the content fits no bundle. */
 export function sealedCommand(
-  { place, content, args }: Write,
-  sealing: Sealing,
+  { target, content, args }: Write,
+  sealContext: SealContext,
   contentKey: ContentKey,
   random: Random,
 ): SealedCommand {
-  const { identity, namespace, active, proven } = sealing
+  const { identity, namespace, active, proven } = sealContext
   const { cluster, genesis } = proven.registry
   checkFits(content, genesis.limits.bodiesBytesMax)
-  const { op, key } = place
+  const { op, key } = target
   const { envelope } = contentKey
   const head = startHead({ namespace, op, keyEpoch: active.keyEpoch, random, key, envelope, args })
   return sealContent({ cluster, client: identity.client, head, contentKey: contentKey.key, content, random })
@@ -162,26 +162,26 @@ export function sealedCommand(
 
 /** A command whose content is sealed when its bundle is sent. @throws RangeError if the content fits no bundle. */
 export function openCommand(
-  { op, key }: CommandPlace,
+  { op, key }: WriteTarget,
   content: Uint8Array,
-  { identity, namespace, active, proven, patterns }: Sealing,
+  { identity, namespace, active, proven, templates }: SealContext,
   { key: contentKey, envelope }: ContentKey,
   args: Uint8Array | undefined,
 ): Command {
   const { cluster, genesis } = proven.registry
   checkFits(content, genesis.limits.bodiesBytesMax)
-  let pattern = patterns.find((known) => known.fits({ envelope, key, args }))
-  if (pattern === undefined) {
+  let template = templates.find((known) => known.fits({ envelope, key, args }))
+  if (template === undefined) {
     const commandId = new Uint8Array(16)
     const { name, keyset, suite } = namespace
     const like = { namespace: name, op, keyset, keyEpoch: active.keyEpoch, suite, commandId, key, envelope, args }
-    patterns.push((pattern = new HeadPattern(cluster, identity.client, like)))
+    templates.push((template = new HeadTemplate(cluster, identity.client, like)))
   }
-  return { pattern, key, args, contentKey, content }
+  return { template, key, args, contentKey, content }
 }
 
 /** Names of machines, operations and namespaces have no spaces. */
-function cacheKeyOf({ namespace, machine, op, subject }: CommandPlace): string {
+function cacheKeyOf({ namespace, machine, op, subject }: WriteTarget): string {
   const name = `${machine} ${op} ${namespace}`
   return subject === undefined ? name : `${name} ${toHex(subject)}`
 }

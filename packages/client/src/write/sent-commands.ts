@@ -5,7 +5,7 @@
 import { CipherlogError, decode, encode, errorCode, ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'
 import { entryKinds, sentCommand, sentCommandBytesMax, type CommandBundle } from '@cipherlog/format'
 import { checkOptions } from '../model/arguments.ts'
-import { withinLimits, type CallOptions } from '../model/deadline.ts'
+import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing } from '../model/errors.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { type LogView } from '../verify/log-view.ts'
@@ -79,7 +79,7 @@ export class SentCommands {
       },
       lookUp: async (options = {}) => {
         checkOptions('lookUp', options, optionKinds.call)
-        return withinLimits(clock, options, () => lookUp(bytes))
+        return withDeadline(clock, options, () => lookUp(bytes))
       },
     })
   }
@@ -92,7 +92,7 @@ export class SentCommands {
   /** A call that ends early says nothing about the command, which was sent before. */
   async #sending(bytes: Uint8Array, options: CallOptions, send: () => Promise<Done>): Promise<Done> {
     try {
-      return await withinLimits(this.#options.replicas.clock, options, send)
+      return await withDeadline(this.#options.replicas.clock, options, send)
     } catch (error) {
       const isEarly = ['ERR_TIMEOUT', 'ERR_ABORTED'].includes(errorCode(error) ?? '')
       throw isEarly ? Object.assign(this.#errorOf(bytes), { cause: error }) : error
@@ -109,7 +109,7 @@ export class SentCommands {
         session,
         {
           sentBefore: true,
-          sessionOver: async (refusal) => {
+          recover: async (refusal) => {
             const outcome = await resolveRefusal([signed], refusal, session)
             if (outcome.outcome === 'unknown') throw outcomeUnknown(refusal.error)
             if (outcome.outcome === 'unused') throw neverApplied(refusal.error)
@@ -126,7 +126,7 @@ export class SentCommands {
   /** Throws as {@link CommandOutcomeUnknownError.lookUp}. */
   async lookUp(bytes: Uint8Array, options: CallOptions = {}): Promise<Done | undefined> {
     const { signed, command, bundle } = open(bytes)
-    return withinLimits(this.#options.replicas.clock, options, async () => {
+    return withDeadline(this.#options.replicas.clock, options, async () => {
       const session = await this.#sessionOf(bundle)
       const delivered = await lookUpSent(signed, session)
       return delivered && this.#done(session.view, delivered, signed, bundle, command)

@@ -81,7 +81,7 @@ export type SequenceOutcome =
  * One replica's answer. `open`: the sequence can still be used. `forgotten`: it cannot, and the replica no longer knows
  * the last answer in the session.
  */
-type Word = Exclude<SequenceOutcome, { outcome: 'unknown' }> | { readonly outcome: 'open' | 'forgotten' } | undefined
+type Claim = Exclude<SequenceOutcome, { outcome: 'unknown' }> | { readonly outcome: 'open' | 'forgotten' } | undefined
 
 /** Asks the replicas what became of refused bundles, until the outcome is certain or the deadline has passed. */
 export function resolveRefusal(
@@ -109,7 +109,7 @@ async function resolveInLog(
   if (alone && !maybeAppended) return { outcome: 'unused' }
   // Fewer than half of n replicas may lie, and the one that refused may be among them. Then this many answers of others
   // include an honest one.
-  const wordsNeeded = Math.max(1, Math.floor((members.length - 1) / 2))
+  const claimsNeeded = Math.max(1, Math.floor((members.length - 1) / 2))
   const notFrom = alone || replicas.closed.aborted ? undefined : replicaAt(refusedBy, replicas)
   for (let attempt = 0; !replicas.closed.aborted; attempt++) {
     if (refusal.error.code === 'ERR_SIGNATURE') {
@@ -120,8 +120,13 @@ async function resolveInLog(
     }
     const asked = alone ? [refusedBy] : replicas.addresses.filter((address) => address !== refusedBy)
     // Bytes that were sent long ago may have been applied before the session ended.
-    const { settled, open } = await askAll(question, asked, { wordsNeeded, maybeOld: maybeAppended, notFrom }, options)
-    if (settled !== undefined) return settled
+    const { resolved, open } = await askAll(
+      question,
+      asked,
+      { claimsNeeded, maybeOld: maybeAppended, notFrom },
+      options,
+    )
+    if (resolved !== undefined) return resolved
     const pause = replicas.backoff(attempt)
     if (clock.monotonic() + pause > deadline) break
     // A replica may call the session open because it lags. The leader then refuses this bundle too.
@@ -142,12 +147,12 @@ async function resolveInSuccessor(
 ): Promise<SequenceOutcome> {
   const question = { ...questionOf(sent), ended: view }
   for (let attempt = 0; !replicas.closed.aborted; attempt++) {
-    const heir = await heirOf(view)
-    if (heir !== undefined) {
-      const wordsNeeded = Math.floor(heir.view.signers.members.length / 2) + 1
-      const rules = { wordsNeeded, maybeOld: refusal.maybeAppended }
-      const { settled } = await askAll(question, heir.replicas.addresses, rules, { ...heir, clock })
-      if (settled !== undefined) return settled
+    const successor = await successorOf(view)
+    if (successor !== undefined) {
+      const claimsNeeded = Math.floor(successor.view.signers.members.length / 2) + 1
+      const rules = { claimsNeeded, maybeOld: refusal.maybeAppended }
+      const { resolved } = await askAll(question, successor.replicas.addresses, rules, { ...successor, clock })
+      if (resolved !== undefined) return resolved
     }
     const pause = replicas.backoff(attempt)
     if (clock.monotonic() + pause > refusal.deadline) break
@@ -157,9 +162,9 @@ async function resolveInSuccessor(
 }
 
 /** Undefined: no replica could say, or the successor does not answer yet. */
-async function heirOf(view: LogView): Promise<OpenLog | undefined> {
+async function successorOf(view: LogView): Promise<OpenLog | undefined> {
   try {
-    return await view.logs.heirOf(view)
+    return await view.logs.successorOf(view)
   } catch (error) {
     if (error instanceof CipherlogError) return undefined
     throw error
@@ -169,21 +174,21 @@ async function heirOf(view: LogView): Promise<OpenLog | undefined> {
 /** The replicas' answer for these bytes, without any change to the log; undefined if none of them knows it. */
 export async function lookUpSent(signed: Uint8Array, options: AskOptions): Promise<Delivered | undefined> {
   const { view, clock } = options
-  const heir = await view.logs.heirIfEnded(view)
-  const asked = heir === undefined ? options : { ...heir, clock }
-  const { settled, answered, error } = await askAll(
-    { ...questionOf([signed]), ended: heir && view },
+  const successor = await view.logs.successorIfEnded(view)
+  const asked = successor === undefined ? options : { ...successor, clock }
+  const { resolved, answered, error } = await askAll(
+    { ...questionOf([signed]), ended: successor && view },
     asked.replicas.addresses,
-    { wordsNeeded: Infinity, maybeOld: true },
+    { claimsNeeded: Infinity, maybeOld: true },
     asked,
   )
-  if (settled?.outcome === 'applied') return settled.delivered
+  if (resolved?.outcome === 'applied') return resolved.delivered
   if (!answered) throw error ?? new CipherlogError('ERR_UNAVAILABLE', 'No replica answered; try again.')
   return undefined
 }
 
 interface Round {
-  readonly settled: SequenceOutcome | undefined
+  readonly resolved: SequenceOutcome | undefined
   /** A replica says that the sequence can still be used. */
   readonly open: boolean
   readonly answered: boolean
@@ -192,7 +197,7 @@ interface Round {
 
 interface RoundRules {
   /** Number of replicas that must say `unused`. A replica counts once, even if it answers at several addresses. */
-  readonly wordsNeeded: number
+  readonly claimsNeeded: number
   readonly maybeOld: boolean
   /** The replica whose refusal is checked. */
   readonly notFrom?: string | undefined
@@ -202,29 +207,29 @@ interface RoundRules {
 function askAll(
   question: SequenceQuestion,
   addresses: readonly string[],
-  { wordsNeeded, maybeOld, notFrom }: RoundRules,
+  { claimsNeeded, maybeOld, notFrom }: RoundRules,
   { replicas, view, clock }: AskOptions,
 ): Promise<Round> {
   return new Promise((resolve, reject) => {
     let [open, left, answered] = [false, addresses.length, false]
     const unused = new Set<string>()
     let error: CipherlogError | undefined
-    const end = (settled?: SequenceOutcome): void => {
+    const end = (resolved?: SequenceOutcome): void => {
       cancel()
-      resolve({ settled, open, answered, error })
+      resolve({ resolved, open, answered, error })
     }
     const cancel = clock.after(roundMsMax, end)
     if (left === 0) end()
     for (const address of addresses) {
-      wordOf(question, address, { replicas, view })
-        .then((word) => {
-          if (word !== undefined) answered = true
-          if (word?.outcome === 'applied') end(word)
-          const isUnused = word?.outcome === 'unused' || (word?.outcome === 'forgotten' && !maybeOld)
+      claimOf(question, address, { replicas, view })
+        .then((claim) => {
+          if (claim !== undefined) answered = true
+          if (claim?.outcome === 'applied') end(claim)
+          const isUnused = claim?.outcome === 'unused' || (claim?.outcome === 'forgotten' && !maybeOld)
           const replica = replicaAt(address, replicas)
           if (isUnused && replica !== notFrom) unused.add(replica)
-          if (unused.size >= wordsNeeded) end({ outcome: 'unused' })
-          if (word?.outcome === 'open') open = true
+          if (unused.size >= claimsNeeded) end({ outcome: 'unused' })
+          if (claim?.outcome === 'open') open = true
         })
         .catch((thrown: unknown) => {
           // The replica cannot be reached, or its answer is not valid. Others are asked too.
@@ -245,15 +250,15 @@ function replicaAt(address: string, replicas: Replicas): string {
 }
 
 /** Undefined: this replica has not reached the session yet, or its version does not say enough. */
-async function wordOf(
+async function claimOf(
   { client, session, firstSequence, sent, ended }: SequenceQuestion,
   address: string,
   { replicas, view }: Pick<AskOptions, 'replicas' | 'view'>,
-): Promise<Word> {
+): Promise<Claim> {
   const { highWaterMark, open, lastAnswer } = await replicas.connection(address).session(client, session, ended?.group)
   let last: Applied | undefined
   if (lastAnswer !== undefined) {
-    last = openApplied(lastAnswer, { signers: view.signers, history: (ended ?? view).history })
+    last = openApplied(lastAnswer, { signers: view.signers, trusted: (ended ?? view).trusted })
     const signed = sent.find((bytes) => equalBytes(sha256(bytes), last!.digest))
     if (signed !== undefined) {
       return { outcome: 'applied', signed, delivered: { ...last, signedAnswer: lastAnswer, duplicate: true } }

@@ -31,7 +31,7 @@ const openingMsMax = 600_000
 /** Other processes and handles of the same client take numbers too, many at once if they start together. */
 const attemptsMax = 10
 /** A group follows a key event within about a second. */
-const followMs = 250
+const syncMs = 250
 /**
  * A replica may name any high-water mark. A greater jump than this is a lie that would use the numbers up. An honest
  * mark rises by at most 256 with each opening.
@@ -87,8 +87,8 @@ export class ClientSession {
       // number, and the higher its number, the later it is sent.
       const lot = attempt === 1 ? 0 : random.bytes(1)[0]!
       if (lot > 0) await sleep(clock, (lot * attempt) / 4)
-      const number = numberAfter(highWaterMark, view.history.session) + lot
-      await view.history.setSession(number)
+      const number = numberAfter(highWaterMark, view.trusted.session) + lot
+      await view.trusted.setSession(number)
       const signed = signOpening(number, options)
       try {
         const { verdicts: answer, leaf } = await deliver(
@@ -100,14 +100,14 @@ export class ClientSession {
         if (verdict === verdicts.applied) return new ClientSession(number, options)
         // The log keeps the newest checkpoints only. It may know a newer one.
         const again = verdict === verdicts.seen && attempt === 1
-        if (!again) throw new RejectedError(verdict, `${view.history.origin}#${leaf}`)
+        if (!again) throw new RejectedError(verdict, `${view.trusted.origin}#${leaf}`)
         await view.refresh()
       } catch (error) {
         const code = errorCode(error)
         if ((code !== 'ERR_SESSION_EXPIRED' && code !== 'ERR_SIGNATURE') || attempt >= attemptsMax) throw error
         if (code === 'ERR_SIGNATURE') {
           // The client has changed its key a moment ago, and a group may hear of it later.
-          await sleep(clock, followMs)
+          await sleep(clock, syncMs)
           await findPresentKey(identity, view)
         }
       }
@@ -176,7 +176,7 @@ function numberAfter(claimed: number, remembered: number): number {
 
 function signOpening(number: number, { view, identity, clock, random }: SessionOptions): Uint8Array {
   const { registry, batchRecord } = view.current
-  const { treeSize, rootHash } = view.history.head!
+  const { treeSize, rootHash } = view.trusted.head!
   // The bytes differ by chance. If two handles signed the same bytes in one millisecond, both would take the session
   // for their own.
   const [high = 0, low = 0] = random.bytes(2)

@@ -14,7 +14,7 @@ import { requireIdentity, type Identity } from '../keys/identity.ts'
 import { type Keyring } from '../keys/keyring.ts'
 import { Names } from '../keys/names.ts'
 import { encodeContent, type Value } from '../model/content.ts'
-import { withinLimits, type CallLimits, type CallOptions } from '../model/deadline.ts'
+import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { NamedQueue } from '../model/named-queue.ts'
 import { type Replicas } from '../transport/replicas.ts'
 import { type OpenLog } from '../verify/logs.ts'
@@ -24,15 +24,15 @@ import { type RegistryView } from '../verify/registry-view.ts'
 import { BundleOutcomeUnknownError, type CommandOutcome } from './bundler.ts'
 import { doneOf, settled, type Done, type DoneContext } from './done.ts'
 import { IdempotentWrites } from './idempotent-writes.ts'
-import { NameKeyTurns } from './name-key-barrier.ts'
-import { type RoutedBundles } from './router.ts'
+import { NameKeyBarrier } from './name-key-barrier.ts'
+import { type Router } from './router.ts'
 import { type Command } from './seal-bundle.ts'
 import {
   openCommand,
   SealContexts,
   sealedCommand,
-  type CommandPlace,
-  type Sealing,
+  type WriteTarget,
+  type SealContext,
   type Write,
 } from './seal-context.ts'
 import { type SentCommands } from './sent-commands.ts'
@@ -47,7 +47,7 @@ interface Prepared {
 
 /** A command that the log has answered. */
 interface Answered {
-  readonly sealing: Sealing
+  readonly context: SealContext
   readonly prepared: Prepared
   readonly outcome: CommandOutcome
 }
@@ -57,7 +57,7 @@ export interface WriterOptions {
   readonly view: RegistryView
   readonly replicas: Replicas
   readonly envelopes: Envelopes
-  readonly bundles: RoutedBundles | undefined
+  readonly router: Router | undefined
   readonly trustPolicy: TrustPolicy
   readonly random: Random
   /** Its name keys hide names and idempotency keys. */
@@ -78,7 +78,7 @@ export interface Keyed {
 /** Attempts of a write under a subject. One `eraseSubject` sends several commands, and each can take a new envelope. */
 const subjectAttemptsMax = 8
 
-const attemptsMaxOf = ({ subject }: CommandPlace): number => (subject === undefined ? 2 : subjectAttemptsMax)
+const attemptsMaxOf = ({ subject }: WriteTarget): number => (subject === undefined ? 2 : subjectAttemptsMax)
 
 export class Writer {
   readonly #options: WriterOptions
@@ -86,18 +86,18 @@ export class Writer {
   readonly done: DoneContext
   readonly contexts: SealContexts
   readonly idempotent = new IdempotentWrites(this)
-  readonly turns: NameKeyTurns
+  readonly nameKeyBarrier: NameKeyBarrier
   /** Queues updates of the same name, which must not overlap. */
   readonly queue = new NamedQueue()
   /** Settles once all earlier contents are handed in; undefined if they are. A later content must not overtake them. */
-  #handingIn: Promise<void> | undefined
+  #enqueueing: Promise<void> | undefined
 
   constructor(options: WriterOptions) {
     this.#options = options
     const { view, replicas, trustPolicy, keyring, identity, proposeMsMax } = options
     this.names = new Names({ cluster: trustPolicy.cluster, keyring, view, writer: identity?.client })
     this.contexts = new SealContexts({ identity, view, replicas, names: this.names, proposeMsMax })
-    this.turns = new NameKeyTurns(view)
+    this.nameKeyBarrier = new NameKeyBarrier(view)
     this.done = {
       view,
       replicas,
@@ -150,8 +150,8 @@ export class Writer {
    * Writes to `place` within the limits of a call. What was not sent when they are reached never will be.
    * @throws CipherlogError `ERR_TIMEOUT`, `ERR_ABORTED` if nothing was sent; CommandOutcomeUnknownError otherwise.
    */
-  within<T>(options: CallOptions, place: CommandPlace, write: (place: CommandPlace) => Promise<T>): Promise<T> {
-    return withinLimits(this.clock, options, (limits) => write(limits === undefined ? place : { ...place, limits }))
+  within<T>(options: CallOptions, target: WriteTarget, write: (target: WriteTarget) => Promise<T>): Promise<T> {
+    return withDeadline(this.clock, options, (limits) => write(limits === undefined ? target : { ...target, limits }))
   }
 
   /**
@@ -159,58 +159,58 @@ export class Writer {
    * @param others - the command's arguments besides the idempotency key.
    */
   writeContent(
-    place: CommandPlace,
+    target: WriteTarget,
     content: Uint8Array,
     idempotencyKey?: string,
     others?: CommandArguments,
   ): Promise<Done> {
     if (idempotencyKey === undefined) {
-      return this.#writeContent(place, content, others && encode(commandArguments, others))
+      return this.#writeContent(target, content, others && encode(commandArguments, others))
     }
-    const write = (args: Uint8Array, keyed: CommandPlace) => this.#writeContent(keyed, content, args)
-    return this.idempotent.writeContent(place, idempotencyKey, content, write, others)
+    const write = (args: Uint8Array, keyed: WriteTarget) => this.#writeContent(keyed, content, args)
+    return this.idempotent.writeContent(target, idempotencyKey, content, write, others)
   }
 
   /**
    * Hands the command in at once if everything for sealing is known: a promise for each step takes as long as sealing.
    */
-  #writeContent(place: CommandPlace, content: Uint8Array, args?: Uint8Array): Promise<Done> {
-    const prepare = (sealing: Sealing): Promise<Prepared> => this.#prepareContent(place, content, sealing, args)
-    const sealing = this.#handingIn === undefined ? this.contexts.cached(place) : undefined
-    const contentKey = sealing?.contentKey
-    if (sealing === undefined || contentKey === undefined || !this.#fits(contentKey, place)) {
-      return this.#inTurn((before, handedIn) =>
-        this.#write(place, (found) => before.then(() => prepare(found)), { handedIn }),
+  #writeContent(target: WriteTarget, content: Uint8Array, args?: Uint8Array): Promise<Done> {
+    const prepare = (context: SealContext): Promise<Prepared> => this.#prepareContent(target, content, context, args)
+    const context = this.#enqueueing === undefined ? this.contexts.cached(target) : undefined
+    const contentKey = context?.contentKey
+    if (context === undefined || contentKey === undefined || !this.#fits(contentKey, target)) {
+      return this.#inOrder((before, enqueued) =>
+        this.#write(target, (found) => before.then(() => prepare(found)), { enqueued }),
       )
     }
     return new Promise((resolve, reject) => {
-      const prepared = { command: openCommand(place, content, sealing, contentKey, args), contentKey }
-      this.#options.bundles!.handIn(
+      const prepared = { command: openCommand(target, content, context, contentKey, args), contentKey }
+      this.#options.router!.enqueue(
         [prepared.command],
         (outcomes) => {
           const outcome = outcomes[0]!
-          if (outcome.verdict === verdicts.applied) resolve(doneOf(this.done, place, outcome))
-          else resolve(this.#write(place, prepare, { answered: { sealing, prepared, outcome } }))
+          if (outcome.verdict === verdicts.applied) resolve(doneOf(this.done, target, outcome))
+          else resolve(this.#write(target, prepare, { answered: { context, prepared, outcome } }))
         },
         (error) => reject(this.#errorOf(error, 0)),
-        { limits: place.limits },
+        { limits: target.limits },
       )
     })
   }
 
   /** Whether the content key of an earlier write can seal this one. */
-  #fits({ isForgotten, log }: ContentKey, { namespace, key }: CommandPlace): boolean {
+  #fits({ isForgotten, log }: ContentKey, { namespace, key }: WriteTarget): boolean {
     return isForgotten !== true && (log === undefined || log === this.view.logs.at(() => routingKeyOf(namespace, key)))
   }
 
   /** @param write - waits for `before` to hand in, and calls `handedIn` then. */
-  #inTurn<T>(write: (before: Promise<void>, handedIn: () => void) => T): T {
+  #inOrder<T>(write: (before: Promise<void>, enqueued: () => void) => T): T {
     const { promise, resolve } = Promise.withResolvers<void>()
-    const before = this.#handingIn ?? Promise.resolve()
-    this.#handingIn = promise
+    const before = this.#enqueueing ?? Promise.resolve()
+    this.#enqueueing = promise
     return write(before, () => {
       resolve()
-      if (this.#handingIn === promise) this.#handingIn = undefined
+      if (this.#enqueueing === promise) this.#enqueueing = undefined
     })
   }
 
@@ -219,26 +219,26 @@ export class Writer {
    * @param seal - receives the arguments that the head must have.
    */
   write(
-    place: CommandPlace,
-    seal: (sealing: Sealing, args: Uint8Array | undefined) => Promise<SealedCommand>,
+    target: WriteTarget,
+    seal: (context: SealContext, args: Uint8Array | undefined) => Promise<SealedCommand>,
     { idempotencyKey, content, others }: Keyed,
   ): Promise<Done> {
-    const write = (args: Uint8Array | undefined, at = place) =>
-      this.#write(at, async (sealing) => ({ command: await seal(sealing, args) }))
+    const write = (args: Uint8Array | undefined, at = target) =>
+      this.#write(at, async (context) => ({ command: await seal(context, args) }))
     if (idempotencyKey === undefined) return write(others && encode(commandArguments, others))
-    return this.idempotent.write(place, idempotencyKey, content(), write, others)
+    return this.idempotent.write(target, idempotencyKey, content(), write, others)
   }
 
   /** Sends a sealed command without a stored key to one given log. @throws RejectedError */
-  async writeTo(log: OpenLog, command: SealedCommand, limits: CallLimits | undefined): Promise<Done> {
-    const [outcome] = await this.#options.bundles!.addTo(log, command, limits)
+  async writeTo(log: OpenLog, command: SealedCommand, limits: Deadline | undefined): Promise<Done> {
+    const [outcome] = await this.#options.router!.addTo(log, command, limits)
     return settled(this.done, this.client, command.head, outcome!)
   }
 
   /** The content key for a write. */
   #contentKeyFor(
-    { identity, namespace, active }: Sealing,
-    { subject, key, limits }: CommandPlace,
+    { identity, namespace, active }: SealContext,
+    { subject, key, limits }: WriteTarget,
   ): Promise<ContentKey> {
     const { envelopes, view } = this.#options
     if (subject === undefined) return envelopes.forSealing(identity.client, namespace, active)
@@ -248,22 +248,22 @@ export class Writer {
   }
 
   /** Seals without proposing. If the envelope is not on the log, its command comes first. */
-  async sealOnly(place: CommandPlace, content: Uint8Array): Promise<SealedCommand[]> {
-    const sealing = await this.contexts.of(place)
-    const contentKey = await this.#contentKeyFor(sealing, place)
-    const command = sealedCommand({ place, content, args: undefined }, sealing, contentKey, this.random)
+  async sealOnly(target: WriteTarget, content: Uint8Array): Promise<SealedCommand[]> {
+    const context = await this.contexts.of(target)
+    const contentKey = await this.#contentKeyFor(context, target)
+    const command = sealedCommand({ target, content, args: undefined }, context, contentKey, this.random)
     const envelopeCommand = contentKey.takeCommand()
     return envelopeCommand === undefined ? [command] : [envelopeCommand, command]
   }
 
   async #prepareContent(
-    place: CommandPlace,
+    target: WriteTarget,
     content: Uint8Array,
-    sealing: Sealing,
+    context: SealContext,
     args: Uint8Array | undefined,
   ): Promise<Prepared> {
-    const contentKey = await this.#contentKeyFor(sealing, place)
-    const command = openCommand(place, content, sealing, contentKey, args)
+    const contentKey = await this.#contentKeyFor(context, target)
+    const command = openCommand(target, content, context, contentKey, args)
     // No await from here until the commands are handed in, so that the envelope's own command comes before any other
     // that names it.
     return { command, contentKey, envelopeCommand: contentKey.takeCommand() }
@@ -274,18 +274,18 @@ export class Writer {
    *   handed in, or will never be.
    */
   async #write(
-    place: CommandPlace,
-    prepare: (sealing: Sealing) => Promise<Prepared>,
-    first: { readonly answered?: Answered; readonly handedIn?: () => void } = {},
+    target: WriteTarget,
+    prepare: (context: SealContext) => Promise<Prepared>,
+    first: { readonly answered?: Answered; readonly enqueued?: () => void } = {},
   ): Promise<Done> {
     for (let attempt = 1; ; attempt++) {
       const answered = attempt === 1 ? first.answered : undefined
-      const { sealing, prepared, outcome } = answered ?? (await this.#send(place, prepare, first.handedIn))
-      if (outcome.verdict === verdicts.applied) return doneOf(this.done, place, outcome)
-      const wasOvertaken = await this.#wasOvertaken(outcome, sealing.active, prepared.contentKey)
-      if (wasOvertaken && attempt < attemptsMaxOf(place)) continue
-      const { args } = 'pattern' in prepared.command ? prepared.command : prepared.command.head
-      return settled(this.done, sealing.identity.client, { ...place, args }, outcome)
+      const { context, prepared, outcome } = answered ?? (await this.#send(target, prepare, first.enqueued))
+      if (outcome.verdict === verdicts.applied) return doneOf(this.done, target, outcome)
+      const wasOvertaken = await this.#wasOvertaken(outcome, context.active, prepared.contentKey)
+      if (wasOvertaken && attempt < attemptsMaxOf(target)) continue
+      const { args } = 'template' in prepared.command ? prepared.command : prepared.command.head
+      return settled(this.done, context.identity.client, { ...target, args }, outcome)
     }
   }
 
@@ -308,22 +308,22 @@ export class Writer {
    * @returns one outcome each, whatever the verdict.
    */
   writeTogether(writes: readonly Write[]): Promise<CommandOutcome[]> {
-    return this.#inTurn(async (before, handedIn) => {
+    return this.#inOrder(async (before, enqueued) => {
       for (let attempt = 1; ; attempt++) {
         let answer: Promise<CommandOutcome[]>
         let active: ActiveVersion
         let contentKeys: ContentKey[]
         try {
-          const sealings = await this.contexts.ofAll(writes)
-          active = sealings[0]!.active
+          const contexts = await this.contexts.ofAll(writes)
+          active = contexts[0]!.active
           await before
-          contentKeys = await Promise.all(writes.map(({ place }, i) => this.#contentKeyFor(sealings[i]!, place)))
+          contentKeys = await Promise.all(writes.map(({ target }, i) => this.#contentKeyFor(contexts[i]!, target)))
           // No await from here on, as in `#prepareContent`.
-          for (const contentKey of contentKeys) this.#handInEnvelope(active, contentKey)
-          const commands = writes.map((write, i) => sealedCommand(write, sealings[i]!, contentKeys[i]!, this.random))
-          answer = this.#options.bundles!.addAtomic(commands, writes[0]!.place.limits)
+          for (const contentKey of contentKeys) this.#enqueueEnvelope(active, contentKey)
+          const commands = writes.map((write, i) => sealedCommand(write, contexts[i]!, contentKeys[i]!, this.random))
+          answer = this.#options.router!.addAtomic(commands, writes[0]!.target.limits)
         } finally {
-          handedIn()
+          enqueued()
         }
         let outcomes: CommandOutcome[]
         try {
@@ -331,11 +331,11 @@ export class Writer {
         } catch (error) {
           throw this.#errorOf(error, 0)
         }
-        if (writes.every(({ place }) => attempt >= attemptsMaxOf(place))) return outcomes
-        const passing: readonly number[] = [verdicts.envelope, verdicts.epoch]
+        if (writes.every(({ target }) => attempt >= attemptsMaxOf(target))) return outcomes
+        const retried: readonly number[] = [verdicts.envelope, verdicts.epoch]
         let wasOvertaken = false
         for (const [i, outcome] of outcomes.entries()) {
-          if (!passing.includes(outcome.verdict)) continue
+          if (!retried.includes(outcome.verdict)) continue
           wasOvertaken = (await this.#wasOvertaken(outcome, active, contentKeys[i])) || wasOvertaken
         }
         if (!wasOvertaken) return outcomes
@@ -344,12 +344,12 @@ export class Writer {
   }
 
   /** Puts the envelope of a new content key on the log by itself, so that it stays whatever becomes of other commands. */
-  #handInEnvelope({ keyset, keyEpoch }: ActiveVersion, contentKey: ContentKey): void {
-    const { envelopes, bundles } = this.#options
+  #enqueueEnvelope({ keyset, keyEpoch }: ActiveVersion, contentKey: ContentKey): void {
+    const { envelopes, router } = this.#options
     const command = contentKey.takeCommand()
     if (command === undefined) return
     const forget = (): void => void envelopes.forget(keyset, keyEpoch, contentKey)
-    bundles!.handIn(
+    router!.enqueue(
       [command],
       ([outcome]) => {
         if (outcome!.verdict === verdicts.applied) envelopes.applied(keyset, keyEpoch, contentKey)
@@ -361,30 +361,30 @@ export class Writer {
   }
 
   async #send(
-    place: CommandPlace,
-    prepare: (sealing: Sealing) => Promise<Prepared>,
-    handedIn?: () => void,
+    target: WriteTarget,
+    prepare: (context: SealContext) => Promise<Prepared>,
+    enqueued?: () => void,
   ): Promise<Answered> {
     let answered: Promise<Answered>
     try {
-      const sealing = this.contexts.cached(place) ?? (await this.contexts.of(place))
-      const prepared = await prepare(sealing)
-      answered = this.#handIn(sealing, prepared, place.limits)
+      const context = this.contexts.cached(target) ?? (await this.contexts.of(target))
+      const prepared = await prepare(context)
+      answered = this.#enqueue(context, prepared, target.limits)
     } finally {
-      handedIn?.()
+      enqueued?.()
     }
     return answered
   }
 
   /** The commands are handed in when it returns. */
-  async #handIn(sealing: Sealing, prepared: Prepared, limits?: CallLimits): Promise<Answered> {
+  async #enqueue(context: SealContext, prepared: Prepared, limits?: Deadline): Promise<Answered> {
     const { envelopes } = this.#options
     const { command, envelopeCommand, contentKey } = prepared
-    const { keyset, keyEpoch } = sealing.active
+    const { keyset, keyEpoch } = context.active
     const answer = this.#add(envelopeCommand === undefined ? [command] : [envelopeCommand, command], limits)
-    if (contentKey !== undefined) sealing.contentKey = contentKey
+    if (contentKey !== undefined) context.contentKey = contentKey
     if (contentKey === undefined || envelopeCommand === undefined) {
-      return { sealing, prepared, outcome: (await answer)[0]! }
+      return { context, prepared, outcome: (await answer)[0]! }
     }
     // An envelope that may not be on the log is not named again. Only the answer to its own command shows whether it is
     // there.
@@ -393,16 +393,16 @@ export class Writer {
       const [ofEnvelope, outcome] = await answer
       isKnown = ofEnvelope!.verdict === verdicts.applied
       if (isKnown) envelopes.applied(keyset, keyEpoch, contentKey)
-      return { sealing, prepared, outcome: outcome! }
+      return { context, prepared, outcome: outcome! }
     } finally {
       if (!isKnown) await envelopes.forget(keyset, keyEpoch, contentKey)
     }
   }
 
   /** The command is the last one. Commands that it needs come before it. */
-  async #add(commands: readonly Command[], limits?: CallLimits): Promise<CommandOutcome[]> {
+  async #add(commands: readonly Command[], limits?: Deadline): Promise<CommandOutcome[]> {
     try {
-      return await this.#options.bundles!.add(commands, { limits })
+      return await this.#options.router!.add(commands, { limits })
     } catch (error) {
       throw this.#errorOf(error, commands.length - 1)
     }

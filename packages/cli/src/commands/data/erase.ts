@@ -75,7 +75,7 @@ export function addErase(program: Command, io: Io): void {
           const wasStored = await kv?.get(name!).then((read) => read !== undefined, withoutReading)
           const done =
             listed !== undefined
-              ? await log.lowLevel.eraseHidden(listed)
+              ? await log.lowLevel.eraseBlinded(listed)
               : subject !== undefined
                 ? await log.eraseSubject(subject)
                 : [await kv!.erase(name!)]
