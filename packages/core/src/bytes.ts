@@ -12,7 +12,7 @@ const utf8Decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 /** The empty byte string. */
 export const emptyBytes: Uint8Array = new Uint8Array(0)
 
-/** A plain `Uint8Array` over the same memory (no copy): what is handed to libraries that dislike `Buffer`. */
+/** A plain `Uint8Array` over the same memory (no copy): for libraries that treat `Buffer` differently. */
 export function plainBytes(bytes: Uint8Array): Uint8Array {
   return bytes.constructor === Uint8Array ? bytes : new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }
@@ -34,7 +34,7 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length
 }
 
-/** One fresh array holding all parts in turn. */
+/** One fresh array holding all parts in order. */
 export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
   let length = 0
   for (const part of parts) length += part.length
@@ -153,7 +153,7 @@ export function bigintToBytes(value: bigint, length: number): Uint8Array {
   return out
 }
 
-/** The non-negative bigint of big-endian bytes (0n of none). */
+/** The non-negative bigint of big-endian bytes (0n if there are none). */
 export function bytesToBigint(bytes: Uint8Array): bigint {
   return bytes.length === 0 ? 0n : BigInt('0x' + toHex(bytes))
 }

@@ -115,7 +115,10 @@ export class CborWriter {
     this.head(majorType.simple, value ? 21 : 20)
   }
 
-  /** Opens a map whose number of fields (at most 23) is known only after writing them; give the result to {@link CborWriter.endMap}. */
+  /**
+   * Opens a map whose number of fields (at most 23) is known only after writing them; give the result to
+   * {@link CborWriter.endMap}.
+   */
   beginMap(): number {
     this.head(majorType.map, 0)
     return this.#length - 1
@@ -134,21 +137,21 @@ export class CborWriter {
     this.#length += value.length
   }
 
-  /** A fresh copy of what was written; the writer is empty afterwards. */
+  /** A fresh copy of the output; the writer is empty afterwards. */
   finish(): Uint8Array {
     const out = this.#buffer.slice(0, this.#length)
     this.#length = 0
     return out
   }
 
-  /** What was written, not copied: it holds until the writer is used again. The writer is empty afterwards. */
+  /** The output without a copy: it is valid until the writer is used again. The writer is empty afterwards. */
   finishView(): Uint8Array {
     const out = this.#buffer.subarray(0, this.#length)
     this.#length = 0
     return out
   }
 
-  /** Forgets what was written (after an error in the middle). */
+  /** Discards the output, after an error in the middle of a value. */
   reset(): void {
     this.#length = 0
   }
@@ -235,7 +238,7 @@ export class CborReader {
     }
   }
 
-  /** Goes past `encoded`, the encoding of one whole item, if that is what comes next. */
+  /** Skips `encoded`, the encoding of one whole item, if that is what comes next. */
   take(encoded: Uint8Array): boolean {
     const { input, at } = this
     if (at + encoded.length > input.length) return false
@@ -259,7 +262,7 @@ export class CborReader {
     return length
   }
 
-  /** Goes past one whole item without tags and floats. @throws DecodeError if the bytes end before it does. */
+  /** Skips one whole item without tags and floats. @throws DecodeError if the bytes end before it does. */
   skip(): void {
     for (let items = 1; items > 0; items--) {
       const major = (this.input[this.at] ?? 0) >> 5

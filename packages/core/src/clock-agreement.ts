@@ -1,9 +1,9 @@
 /**
- * Which of several clocks is wrong: the one that is far from the middle of all of them, if more than half are near it.
+ * Finds the wrong clocks among several: those far from the median, if more than half of all clocks are near it.
  * Two clocks that differ tell only that one of them is wrong.
  */
 
-/** A clock as somebody measured it. */
+/** One measurement of a clock. */
 export interface ClockReading {
   readonly id: string
   /** Milliseconds by which it is ahead of the clock that measured it; negative: behind. */
@@ -12,14 +12,14 @@ export interface ClockReading {
 
 export type ClockJudgement =
   | { readonly kind: 'agree' }
-  /** Offsets are from the middle of the clocks that agree. */
+  /** Offsets are relative to the median of the clocks that agree. */
   | { readonly kind: 'wrong'; readonly clocks: readonly ClockReading[] }
-  /** None stands in the middle of more than half: the readings as they came. */
+  /** No majority of the clocks agrees. The readings are returned unchanged. */
   | { readonly kind: 'undecided'; readonly clocks: readonly ClockReading[] }
 
 /**
- * Judges clocks by each other.
- * @param toleranceMs - from the middle, either way.
+ * Compares clocks with each other.
+ * @param toleranceMs - the allowed distance from the median, in either direction.
  */
 export function judgeClocks(readings: readonly ClockReading[], toleranceMs: number): ClockJudgement {
   if (readings.length === 0) return { kind: 'agree' }
@@ -42,7 +42,10 @@ const units = [
   ['minutes', 60_000],
 ] as const
 
-/** A length of time for people: `75 seconds`, `61 minutes`, `5 hours`. At least two of a unit, so that no digit is lost that matters. */
+/**
+ * A length of time for people: `75 seconds`, `61 minutes`, `5 hours`. At least two of a unit, so that no digit is lost
+ * that matters.
+ */
 export function formatDuration(ms: number): string {
   const length = Math.abs(ms)
   for (const [name, unitMs] of units) {
@@ -52,7 +55,10 @@ export function formatDuration(ms: number): string {
   return `${seconds} second${seconds === 1 ? '' : 's'}`
 }
 
-/** `61 minutes ahead of …`, `75 seconds behind …`. @param than - whose clock is right, such as `the others'`. */
+/**
+ * `61 minutes ahead of …`, `75 seconds behind …`.
+ * @param than - the owner of the reference clock, such as `the others'`.
+ */
 export function formatOffset(ms: number, than: string): string {
   return `${formatDuration(ms)} ${ms < 0 ? 'behind' : 'ahead of'} ${than}`
 }

@@ -8,7 +8,7 @@
 import { CborReader, CborWriter, majorType } from './cbor.ts'
 import { DecodeError } from './errors.ts'
 
-/** What a codec accepts, as data: for CDDL pages, generators and twins. */
+/** A description of the values that a codec accepts: for CDDL pages, generators and twins. */
 export type Shape =
   | { readonly kind: 'uint'; readonly min: number; readonly max: number }
   | { readonly kind: 'bytes'; readonly min: number; readonly max: number }
@@ -32,10 +32,10 @@ export interface FieldShape {
 }
 
 export interface Codec<T> {
-  /** Set for formats that stand on their own in the CDDL; undefined for inline types. */
+  /** Set for formats that have their own rule in the CDDL; undefined for inline types. */
   readonly name: string | undefined
   readonly shape: Shape
-  /** What {@link refine} demands beyond the shape: says what is wrong with a value, or undefined. */
+  /** The extra check of {@link refine}. Returns the fault of a value, or undefined. */
   check?(value: T): string | undefined
   write(writer: CborWriter, value: T): void
   read(reader: CborReader): T
@@ -47,14 +47,17 @@ export type TypeOf<C> = C extends Codec<infer T> ? T : never
 const shared = new CborWriter(4096)
 let sharedInUse = false
 
-/** The one valid encoding of `value`, fresh bytes. @throws TypeError or RangeError if the value breaks the format's limits. */
+/**
+ * The one valid encoding of `value`, fresh bytes.
+ * @throws TypeError or RangeError if the value breaks the format's limits.
+ */
 export function encode<T>(codec: Codec<T>, value: NoInfer<T>): Uint8Array {
   return withWriter(codec, value, finish)
 }
 
 /**
- * What `use` makes of the encoding of `value`. It sees the bytes where they were written, without a copy, and they
- * hold only until it returns: for what is hashed and forgotten. Throws as {@link encode}.
+ * Calls `use` with the encoding of `value` and returns its result. The bytes are not copied, and are valid only until
+ * `use` returns. This suits an encoding that is only hashed. Throws as {@link encode}.
  */
 export function withEncoding<T, R>(codec: Codec<T>, value: NoInfer<T>, use: (bytes: Uint8Array) => R): R {
   return withWriter(codec, value, (writer) => use(writer.finishView()))
@@ -128,12 +131,12 @@ export function bytes(min: number, max: number = min): Codec<Uint8Array> {
   }
 }
 
-/** UTF-16 code units: names are shorter, and longer texts hardly ever come twice in turn. */
+/** The longest cached text, in UTF-16 code units. Names are shorter, and longer texts hardly ever repeat. */
 const rememberedTextMax = 64
 
 /** A text string of at most `max` UTF-8 bytes, matching `pattern` (anchored) if given. */
 export function text(max: number, pattern?: RegExp): Codec<string> {
-  // Commands of one bundle say the same again and again: what was read last is known without another look.
+  // The commands of one bundle repeat the same texts, so the last decoded text is cached.
   let last: { readonly encoded: Uint8Array; readonly value: string } | undefined
   return {
     name: undefined,
@@ -225,7 +228,7 @@ export function array<T>(item: Codec<T>, max: number, min = 0): Codec<T[]> {
   }
 }
 
-/** An array of fixed length with a codec for each place. */
+/** An array of fixed length with a codec for each element. */
 export function tuple<const C extends readonly Codec<any>[]>(
   ...items: C
 ): Codec<{ -readonly [K in keyof C]: TypeOf<C[K]> }> {
@@ -306,7 +309,7 @@ export function record<R extends Fields, O extends Fields = Record<never, never>
     },
     read(reader) {
       const count = reader.head(majorType.map)
-      // Every turn of the loop uses up a known field or fails, so the count needs no bound of its own.
+      // Every iteration uses up a known field or fails, so the count needs no bound of its own.
       const out: Record<string, unknown> = {}
       let next = 0
       // Reported last: a required key that turns up later is out of order, not missing.

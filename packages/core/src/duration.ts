@@ -3,7 +3,7 @@
 /** Milliseconds of each unit. */
 export const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 
-/** Milliseconds; undefined if the text is no duration. */
+/** Milliseconds; undefined if the text is not a duration. */
 export function durationMs(text: string): number | undefined {
   const match = /^(\d{1,12})(ms|s|m|h|d)$/.exec(text)
   return match === null ? undefined : Number(match[1]) * unitMs[match[2]!]!

@@ -1,4 +1,4 @@
-/** Time, randomness and logging as parameters: the simulator and the tests hand in their own. */
+/** Time, randomness and logging as parameters: the simulator and the tests pass their own. */
 
 /** Wall and monotonic time in milliseconds. */
 export interface Clock {
@@ -8,9 +8,9 @@ export interface Clock {
   monotonic(): number
 }
 
-/** A clock that also wakes. Code without I/O has no other timers, so a simulator decides when they fire. */
+/** A clock with timers. Code without I/O has no other timers, so a simulator decides when they fire. */
 export interface TimedClock extends Clock {
-  /** Calls `run` once after `ms`; 0: at the end of this turn of the event loop. @returns what cancels it. */
+  /** Calls `run` once after `ms`; 0: at the end of this tick of the event loop. @returns a function that cancels it. */
   after(ms: number, run: () => void): () => void
 }
 
@@ -63,7 +63,7 @@ export function sleep(clock: Pick<TimedClock, 'after'>, ms: number): Promise<voi
   return new Promise((resolve) => clock.after(ms, resolve))
 }
 
-/** Calls `run` every `ms`, first after that time. @returns what ends it. */
+/** Calls `run` every `ms`, first after that time. @returns a function that stops it. */
 export function every(clock: Pick<TimedClock, 'after'>, ms: number, run: () => void): () => void {
   let cancel = clock.after(ms, again)
   function again(): void {
@@ -79,7 +79,7 @@ export const systemRandom: Random = {
 
 /**
  * Draws from `random` in pieces of 4 KB, since a draw of 16 bytes from the system costs as much (5 µs). No byte is
- * given out twice. For ids and salts, never for keys: a virtual machine that is cloned goes on with the same piece.
+ * given out twice. For ids and salts, never for keys: a virtual machine that is cloned continues with the same piece.
  */
 export function inPieces(random: Random): Random {
   let piece = random.bytes(0)
@@ -99,5 +99,5 @@ export function inPieces(random: Random): Random {
 
 const pieceBytes = 4096
 
-/** A logger that says nothing. */
+/** A logger that discards everything. */
 export const silentLogger: Logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }

@@ -29,12 +29,15 @@ export class DecodeError extends CipherlogError {
   override readonly name = 'DecodeError'
 }
 
-/** Signed, hashed or proven data that does not verify (`ERR_VERIFY_*`). It is invalid, whoever sent it. */
+/** Signed, hashed or proven data that does not verify (`ERR_VERIFY_*`). It is invalid regardless of its sender. */
 export class VerificationError extends CipherlogError {
   override readonly name = 'VerificationError'
 }
 
-/** Valid, but not what this party agreed to accept: other origin, too few cosigners, too old (`ERR_POLICY_*`, `ERR_KEY_UNPROVEN`). */
+/**
+ * Valid, but not what this party agreed to accept: other origin, too few cosigners, too old (`ERR_POLICY_*`,
+ * `ERR_KEY_UNPROVEN`).
+ */
 export class PolicyError extends CipherlogError {
   override readonly name = 'PolicyError'
 }
@@ -44,7 +47,7 @@ export class RefusedError extends CipherlogError {
   override readonly name = 'RefusedError'
 }
 
-/** This replica does not lead; `details.leaderId` names who may (hex), if known. */
+/** This replica does not lead; `details.leaderId` is the probable leader (hex), if known. */
 export class NotLeaderError extends CipherlogError {
   override readonly name = 'NotLeaderError'
   constructor(leaderId: string | undefined) {
@@ -64,7 +67,7 @@ export class ProposalOutcomeUnknownError extends CipherlogError {
   }
 }
 
-/** A statement the code relies on turned out false. The node must stop: a stopped node is repairable, a forked log is not. */
+/** An invariant does not hold. The node must stop: a stopped node is repairable, a forked log is not. */
 export class InvariantViolation extends CipherlogError {
   override readonly name = 'InvariantViolation'
   constructor(message: string, details: Readonly<Record<string, unknown>> = {}) {

@@ -1,6 +1,7 @@
 /**
  * The text of a file that a person saved. Editors, Excel and PowerShell write UTF-8 with or without a byte order mark,
- * and UTF-16 with one. Everything else is refused with the place: a guessed code page would change names silently.
+ * and UTF-16 with one. Everything else is refused with line and column: a guessed code page would change names
+ * silently.
  */
 import { plainBytes } from './bytes.ts'
 import { CipherlogError } from './errors.ts'
@@ -9,7 +10,7 @@ export interface FileText {
   /** Without the byte order mark. */
   readonly text: string
   readonly encoding: 'utf-8' | 'utf-16le' | 'utf-16be'
-  /** Whether a byte order mark stood before the text. */
+  /** Whether a byte order mark preceded the text. */
   readonly marked: boolean
 }
 
@@ -43,16 +44,16 @@ export function decodeFileText(bytes: Uint8Array): FileText {
   }
 }
 
-/** Where the text that follows `before` starts; both count from 1, columns in characters. */
+/** The line and column at which the text after `before` starts; both count from 1, columns in characters. */
 export function lineAndColumnOf(before: string): { readonly line: number; readonly column: number } {
   const lines = before.split(/\r\n|\r|\n/)
   return { line: lines.length, column: Array.from(lines.at(-1)!).length + 1 }
 }
 
 /**
- * What is wrong in a TOML file.
- * @param error - of smol-toml, whose message goes on with the faulty line: that may hold other people's text.
- * @returns `is not valid TOML here: …`, for the place that the error names.
+ * Describes a syntax error in a TOML file.
+ * @param error - an error of smol-toml. Its message also quotes the faulty line, which may hold other people's text.
+ * @returns `is not valid TOML here: …`, for the position that the error names.
  */
 export function tomlProblem(
   { message, line }: { readonly message: string; readonly line: number },

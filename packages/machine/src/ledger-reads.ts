@@ -19,8 +19,9 @@ export class LedgerReads {
   }
 
   /**
-   * The {@link storedValue} of a key in a kv namespace; with `removed` if it is gone and an older one may stand elsewhere.
-   * @param now - the reader's time. Nobody may have written since a value expired, so log time can be older.
+   * The {@link storedValue} of a key in a kv namespace; with `removed` if it is gone and an older value may be stored
+   * under another key.
+   * @param now - the reader's time. Log time can be older, because it advances only with writes.
    */
   value(namespace: string, key: Uint8Array, now = 0): Uint8Array | undefined {
     this.#checkServes(namespace, key)
@@ -31,7 +32,7 @@ export class LedgerReads {
   /**
    * Stored keys of a kv namespace with their {@link storedValue}, in order of key, as of the call.
    * @param range.prefix - only keys that start with it.
-   * @param range.after - begins behind this key, which need not exist.
+   * @param range.after - starts after this key, which need not exist.
    * @param now - as for {@link LedgerReads.value}.
    */
   async *values(
@@ -54,7 +55,7 @@ export class LedgerReads {
     return readableEnvelope(this.#context.state, id)
   }
 
-  /** The key envelopes in order of id. @param after - begins behind this id, which need not exist. */
+  /** The key envelopes in order of id. @param after - starts after this id, which need not exist. */
   envelopes(after: Uint8Array): AsyncGenerator<ListedEnvelope> {
     return listEnvelopes(this.#context, after)
   }
@@ -65,8 +66,8 @@ export class LedgerReads {
   }
 
   /**
-   * Stored keys of cells in order, each with the sealed names that clients have given it. Nobody has checked those.
-   * @param after - begins behind this key.
+   * Stored keys of cells in order, each with the sealed names that clients have given it. The names are not verified.
+   * @param after - starts after this key.
    */
   cellNames(namespace: string, after: Uint8Array, max: number): { key: Uint8Array; names: Uint8Array[] }[] {
     const { cells, state, log } = this.#context
@@ -74,7 +75,7 @@ export class LedgerReads {
     return cells.keys(namespace, after, max).map((key) => ({ key, names: givenNames(state, namespace, key) }))
   }
 
-  /** A log answers for the places that it serves. @throws RefusedError `ERR_GROUP_ENDED`, `ERR_GROUP_RANGE`. */
+  /** A log answers only for the keys that it serves. @throws RefusedError `ERR_GROUP_ENDED`, `ERR_GROUP_RANGE`. */
   #checkServes(namespace: string, key: Uint8Array): void {
     const { log } = this.#context
     checkServes(log)
@@ -83,7 +84,7 @@ export class LedgerReads {
 
   /**
    * Highest session number of a client, and its open sessions with their last sequence.
-   * @param group - default: this log. Of an ended log before it, the sessions are as they were at its end.
+   * @param group - default: this log. For a predecessor, the sessions are as they were at its end.
    */
   sessions(client: Uint8Array, group = this.#context.group): ReturnType<typeof openSessions> {
     const { state, log } = this.#context
@@ -103,7 +104,7 @@ export class LedgerReads {
     return stored ?? (group === this.#context.group ? endedSessions.lastAnswer(client, number) : undefined)
   }
 
-  /** The first applied command under an idempotency key that still holds. */
+  /** The first applied command under an idempotency key that has not expired. */
   firstUse(client: Uint8Array, namespace: string, key: Uint8Array): StoredKeyUse | undefined {
     checkServes(this.#context.log)
     return this.#context.idempotencyKeys.firstUse(client, namespace, key, this.#logTime())

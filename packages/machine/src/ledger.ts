@@ -17,18 +17,17 @@ import {
   leafRecordBytesMax,
   storedGenesis,
   storedGroupStart,
-  storedKeyEvent,
   storedLedger,
   unsignedLeaf,
   type BatchRecord,
   type SnapshotManifest,
 } from '@cipherlog/format'
 import { type StoredCut } from '@cipherlog/format/group-state'
-import { type TransitionEnd } from '@cipherlog/format/policy-chain'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { batchLeavesMax, Registry, rulesVersionMax, unknownRules, type KeyRange } from '@cipherlog/registry'
 import { Cells, type CellEvaluator } from './cells/cells.ts'
 import { becomeSuccessor } from './logs/successors.ts'
+import { recordTransition } from './plan/key-event.ts'
 import { checkCircuits } from './state/circuits.ts'
 import { resetBackupPoint, readBackupPoint, writeBackupPoint } from './logs/backup-point.ts'
 import { EnvelopeOwners } from './state/envelopes.ts'
@@ -93,10 +92,13 @@ export interface BegunLedger {
   readonly closed: ClosedBatch
 }
 
-/** These are not refusals, because another replica may be able to apply the entry. */
+/**
+ * A node stops before an entry with one of these errors. They are not refusals, because another replica may be able to
+ * apply the entry.
+ */
 const stopsBefore: ReadonlySet<string> = new Set(['ERR_RULES_UNKNOWN', 'ERR_MACHINE_UNKNOWN', 'ERR_QUARANTINE_APPLIED'])
 
-/** Entries that no quarantine sets aside. */
+/** Entries that cannot be quarantined, because later entries build on them. */
 const groupEntryKinds: ReadonlySet<number> = new Set([
   ...[entryKinds.handOver, entryKinds.checkpoints, entryKinds.order, entryKinds.members, entryKinds.registry],
 ])
@@ -106,7 +108,7 @@ export class Ledger {
   readonly group: Uint8Array
   readonly generation: number
   readonly origin: string
-  /** The root log or a group. It knows the orders, the members and the age of the root log's attestation. */
+  /** The root log or a group. It knows the open order and the age of the root log's attestation. */
   readonly role: LogRole
   readonly reads: LedgerReads
   readonly #context: PlanContext
@@ -116,8 +118,10 @@ export class Ledger {
   /** Log index of the last batch record. */
   #closedIndex: number
   #logTime: number
-  /** The newest `backup` event that the log follows, and where that cuts it. Undefined if there was none. */
-  #cut: StoredCut | undefined
+  /**
+   * The newest `backup` event that this log has applied, and the tree size at that point. Undefined if there was none.
+   */
+  #backupPoint: StoredCut | undefined
   /** Counts changes. A plan is valid for one state only. */
   #version = 0
   #closing = false
@@ -156,7 +160,7 @@ export class Ledger {
     this.#appliedIndex = appliedIndex
     this.#closedIndex = appliedIndex
     this.#logTime = logTime
-    this.#cut = readBackupPoint(state)
+    this.#backupPoint = readBackupPoint(state)
   }
 
   /**
@@ -180,14 +184,14 @@ export class Ledger {
     options: LedgerOptions,
     kind: number,
     signed: Uint8Array,
-    place: EntryStamp,
+    stamp: EntryStamp,
   ): Promise<BegunLedger> {
-    const { logIndex: appliedIndex, logTime } = place
+    const { logIndex: appliedIndex, logTime } = stamp
     resetBackupPoint(parts.state, parts.registry.lastBackup)
     const ledger = new Ledger(parts, options, { tree: new LeafTree(), appliedIndex, logTime })
-    const record = { kind, group: ledger.group, ...place, digest: sha256(signed) }
+    const record = { kind, group: ledger.group, ...stamp, digest: sha256(signed) }
     const leaf = ledger.#append(kind, leafWithoutBody(signed, record))
-    const closed = await ledger.close(place)
+    const closed = await ledger.close(stamp)
     invariant(closed?.size === 2, 'The first batch did not close at size 2.')
     return { ledger, leaf, closed }
   }
@@ -239,7 +243,7 @@ export class Ledger {
     options: LedgerOptions,
   ): Promise<BegunLedger> {
     const old = await Ledger.open(state, options)
-    invariant(old !== undefined, 'There is no state to go on from.')
+    invariant(old !== undefined, 'There is no state to continue from.')
     const { registry } = old
     const end = { treeSize: old.treeSize, rootHash: old.#tree.root() }
     const opened = registry.checkGroupStart(signedGroupStart, { end, logTime: old.logTime })
@@ -252,16 +256,16 @@ export class Ledger {
     const log = await RootLog.open(registry, state)
     await eraseListed(state, opened.start.erasures, log, registry)
     const parts = { registry, state, cells: old.#context.cells, seen: new SeenTable(), log }
-    const place = { logIndex: 0, logTime: opened.start.startedAt }
-    return Ledger.#begin(parts, options, leafKinds.groupStart, opened.signed, place)
+    const stamp = { logIndex: 0, logTime: opened.start.startedAt }
+    return Ledger.#begin(parts, options, leafKinds.groupStart, opened.signed, stamp)
   }
 
   /**
-   * Begins a log that goes on from an ended one. Leaf 0 is its start, which is closed at once (size 2). All replicas make
+   * Begins the successor of an ended log. Leaf 0 is its start, which is closed at once (size 2). All replicas make
    * the same leaves. The log begins at index 1, so that a replica without the state gets that first.
-   * @param state - a copy of the ended log's state, at its end or, of the root log, at any later batch record.
+   * @param state - a copy of the ended log's state, at its end. For the root log, any later batch record will do.
    * @param successor - one of the ended ledger's {@link successors}.
-   * @param right - of a merge. `state` is a copy of the left group's.
+   * @param right - the right group of a merge. `state` is then a copy of the left group's state.
    */
   static async startSuccessor(
     state: State,
@@ -274,7 +278,7 @@ export class Ledger {
     const registry = await openRegistry(state)
     invariant(equalBytes(registry.head.digest, registryHead.digest), 'The state is not one that the log began with.')
     const log = GroupLog.open(registry, state)
-    invariant(log !== undefined, 'The state is of no group.')
+    invariant(log !== undefined, 'The state does not belong to a group.')
     const { kept } = log
     await eraseListed(state, successor.erasures, log, registry)
     const cells = await Cells.open(state, options.evaluator, { kept, cellCount })
@@ -283,15 +287,15 @@ export class Ledger {
     return Ledger.#begin(parts, options, leafKinds.groupStart, signed, { logIndex: 1, logTime: startedAt })
   }
 
-  /** Who signs this log's checkpoints: the cosigner sets of the root log, or the members of a group. */
+  /** The signers of this log's checkpoints: the cosigner sets of the root log, or the members of a group. */
   get signers(): LogSigners {
     return this.role.signers
   }
-  /** The places whose data the log serves. Undefined once it has handed them over: it refuses commands and reads. */
+  /** The key range whose data the log serves. Undefined once it has handed them over: it refuses commands and reads. */
   get range(): KeyRange | undefined {
     return this.role.range
   }
-  /** The logs that go on from this one. None while it serves, and until the batch record of its end. */
+  /** The logs that succeed this one. Empty while it serves, and until the batch record of its end. */
   get successors(): readonly Successor[] {
     return this.role.successors
   }
@@ -304,9 +308,9 @@ export class Ledger {
     return this.role.directory
   }
 
-  /** Where the newest backup cuts this log. Undefined if there was none since the log began. */
+  /** The point up to which the newest backup covers this log. Undefined if there was none since the log began. */
   get backupPoint(): StoredCut | undefined {
-    return this.#cut?.size === 0 ? undefined : this.#cut
+    return this.#backupPoint?.size === 0 ? undefined : this.#backupPoint
   }
 
   get treeSize(): number {
@@ -325,23 +329,23 @@ export class Ledger {
   /** Whether the batch is full, or its last leaf ends it. {@link close} must then come next. */
   get batchDue(): boolean {
     const { log, erasures } = this.#context
-    return this.openLeaves >= batchLeavesMax || log.closesBatch || erasures.endsBatch || this.#isCut
+    return this.openLeaves >= batchLeavesMax || log.closesBatch || erasures.endsBatch || this.#isBackupPoint
   }
 
   /** Whether the last leaf brought a `backup` event. */
-  get #isCut(): boolean {
-    return this.registry.lastBackup > (this.#cut?.event ?? 0)
+  get #isBackupPoint(): boolean {
+    return this.registry.lastBackup > (this.#backupPoint?.event ?? 0)
   }
 
-  #setCut(cut: StoredCut): void {
-    this.#cut = cut
-    writeBackupPoint(this.#context.state, cut)
+  #setBackupPoint(backupPoint: StoredCut): void {
+    this.#backupPoint = backupPoint
+    writeBackupPoint(this.#context.state, backupPoint)
   }
 
   /**
-   * Records a quarantine that stands further on in the log. The caller must do this for every quarantine before it
+   * Records a quarantine that comes later in the log. The caller must do this for every quarantine before it
    * applies the entry that the quarantine names.
-   * @returns the entry that it sets aside. Undefined if the quarantine is known already or will have no effect, because
+   * @returns the quarantined entry. Undefined if the quarantine is known already or will have no effect, because
    *   its signatures are wrong or it names no earlier entry.
    * @throws CipherlogError `ERR_QUARANTINE_APPLIED` if this ledger has applied that entry as usual.
    */
@@ -362,16 +366,18 @@ export class Ledger {
     }
   }
 
-  /** Whether a later entry will be rejected because it is set aside. */
+  /** Whether a later entry will be rejected because it is quarantined. */
   isQuarantined(entry: NamedEntry): boolean {
     return this.#context.quarantines.names(entry)
   }
 
   /**
-   * For an auditor without the quarantine: accepts that an entry is set aside because a cosigned leaf record says so.
+   * For an auditor without the quarantine: accepts that an entry is quarantined because a cosigned leaf record says so.
    */
   quarantineOnTrust(entry: NamedEntry): void {
-    invariant(entry.index > this.#appliedIndex, 'An entry was set aside after it was applied.', { index: entry.index })
+    invariant(entry.index > this.#appliedIndex, 'An entry was quarantined after it was applied.', {
+      index: entry.index,
+    })
     this.#context.quarantines.lookAhead(entry)
   }
 
@@ -381,17 +387,17 @@ export class Ledger {
   }
 
   /**
-   * Decides about a proposal in the present state. Checks everything but the proofs, and changes nothing. Without a
-   * place (at admission), the last log time is used for the entry's own.
+   * Decides about a proposal in the present state. Checks everything but the proofs, and changes nothing. At admission
+   * there is no stamp yet, and the last log time is used instead.
    * @param opened - from an earlier plan of the very same proposal, so that nothing is decoded twice.
    * @throws CipherlogError `ERR_RULES_UNKNOWN`, `ERR_MACHINE_UNKNOWN` if this software cannot apply the entry, and
-   *   `ERR_QUARANTINE_APPLIED`: the node must stop before the entry. Without a place these are refusals.
+   *   `ERR_QUARANTINE_APPLIED`: the node must stop before the entry. At admission these are refusals.
    */
-  plan(proposal: Proposal, place?: EntryStamp, opened?: OpenedBundle): Plan {
-    const logTime = place?.logTime ?? this.#logTime
+  plan(proposal: Proposal, stamp?: EntryStamp, opened?: OpenedBundle): Plan {
+    const logTime = stamp?.logTime ?? this.#logTime
     invariant(logTime >= this.#logTime, 'Log time went back.', { logTime, logTimeBefore: this.#logTime })
     try {
-      const planned = planEntry(this.#context, proposal, logTime, place, opened, this.#closedIndex)
+      const planned = planEntry(this.#context, proposal, logTime, stamp, opened, this.#closedIndex)
       if (planned.outcome === 'duplicate') return planned
       const { proofs, admission, run, opened: found } = planned
       const effect = { plannedAt: this.#version, kind: proposal.kind, logTime, run }
@@ -399,7 +405,7 @@ export class Ledger {
     } catch (error) {
       // Errors in the stored state are never of these classes: see `decodeStored`.
       if (error instanceof RefusedError || error instanceof DecodeError) return { outcome: 'refused', error }
-      if (place === undefined && error instanceof CipherlogError && stopsBefore.has(error.code)) {
+      if (stamp === undefined && error instanceof CipherlogError && stopsBefore.has(error.code)) {
         return { outcome: 'refused', error: new RefusedError(error.code, error.message, { details: error.details }) }
       }
       throw error
@@ -407,31 +413,31 @@ export class Ledger {
   }
 
   /**
-   * Carries out an accepted plan and returns its leaf. The plan must be for this place, and nothing may have been
+   * Carries out an accepted plan and returns its leaf. The plan must be for this stamp, and nothing may have been
    * applied since.
    * @param proofsGood - one answer for each of `plan.proofs`. Answers after the first false are not read.
    */
-  apply(kind: number, plan: Plan & { outcome: 'accepted' }, proofsGood: readonly boolean[], place: EntryStamp): Leaf {
+  apply(kind: number, plan: Plan & { outcome: 'accepted' }, proofsGood: readonly boolean[], stamp: EntryStamp): Leaf {
     const { effect } = plan
     invariant(effect.plannedAt === this.#version, 'A plan was applied to another state than it was made for.')
     invariant(effect.kind === kind, 'A plan was applied as another kind of entry.', { kind })
-    invariant(effect.logTime === place.logTime, 'A plan was applied at another log time than it was made for.')
-    this.#beginEntry(place)
-    const leaf = this.#append(kind, effect.run(proofsGood, place, this.#tree.size))
-    if (groupEntryKinds.has(kind)) this.#context.quarantines.keep(place.logIndex, leaf.leafIndex)
+    invariant(effect.logTime === stamp.logTime, 'A plan was applied at another log time than it was made for.')
+    this.#beginEntry(stamp)
+    const leaf = this.#append(kind, effect.run(proofsGood, stamp, this.#tree.size))
+    if (groupEntryKinds.has(kind)) this.#context.quarantines.keep(stamp.logIndex, leaf.leafIndex)
     return leaf
   }
 
   /** Records an entry without effect (no-op, refused, duplicate). */
-  skip(place: EntryStamp): void {
-    this.#beginEntry(place)
+  skip(stamp: EntryStamp): void {
+    this.#beginEntry(stamp)
   }
 
   /** Every entry has its own log index. Only a batch record shares the index of the entry that closed the batch. */
-  #beginEntry(place: EntryStamp): void {
+  #beginEntry(stamp: EntryStamp): void {
     invariant(!this.batchDue, 'A full batch was not closed.')
-    invariant(place.logIndex > this.#appliedIndex, 'An entry was applied twice.', { ...place })
-    this.#advance(place)
+    invariant(stamp.logIndex > this.#appliedIndex, 'An entry was applied twice.', { ...stamp })
+    this.#advance(stamp)
   }
 
   /**
@@ -439,8 +445,8 @@ export class Ledger {
    * for the sums of all cells. Nothing may be applied meanwhile; reads and {@link plan} may continue.
    * @param onTrust - the cosigned batch record, for an auditor who has taken verdicts on trust and so has no sums.
    */
-  async close(place: EntryStamp, onTrust?: Pick<BatchRecord, 'stateRoot'>): Promise<ClosedBatch | undefined> {
-    this.#advance(place)
+  async close(stamp: EntryStamp, onTrust?: Pick<BatchRecord, 'stateRoot'>): Promise<ClosedBatch | undefined> {
+    this.#advance(stamp)
     const { batch } = this.#tree
     if (batch.length === 0) return undefined
     // Stays set if a sum fails, because the node must then stop.
@@ -457,8 +463,8 @@ export class Ledger {
     const record = encode(batchRecord, {
       kind: leafKinds.batchRecord,
       group: this.group,
-      logIndex: place.logIndex,
-      logTime: place.logTime,
+      logIndex: stamp.logIndex,
+      logTime: stamp.logTime,
       firstLeaf,
       leafCount: batch.length,
       batchRoot: this.#rootOfBatch(batch),
@@ -474,42 +480,28 @@ export class Ledger {
       digest: new Uint8Array(0),
       verdicts: [],
     })
-    this.#closedIndex = place.logIndex
+    this.#closedIndex = stamp.logIndex
     const ends = this.#tree.ends()
     const { size, rootHash } = ends
-    seen.add(state, size, rootHash, place.logTime)
+    seen.add(state, size, rootHash, stamp.logTime)
     const transition = this.registry.transitionPending
-    if (transition) this.#noteTransition(size, { batchRecord: record, path })
-    const isCut = this.#isCut
-    if (isCut) this.#setCut({ event: this.registry.lastBackup, size, groups: log.directory?.entries.length })
-    log.batchEnded({ size, rootHash, logTime: place.logTime, cellCount: cells.cellCount })
+    if (transition) recordTransition(this.#context, size, { batchRecord: record, path })
+    const isBackupPoint = this.#isBackupPoint
+    if (isBackupPoint)
+      this.#setBackupPoint({ event: this.registry.lastBackup, size, groups: log.directory?.entries.length })
+    log.batchEnded({ size, rootHash, logTime: stamp.logTime, cellCount: cells.cellCount })
     if (log.kept === undefined) cells.clear()
     const ended = this.#tree.endBatch(this.#snapshotLimits)
     this.#save()
-    return { leaf, ...ends, ...ended, transition: transition || isCut }
+    return { leaf, ...ends, ...ended, transition: transition || isBackupPoint }
   }
 
-  /** The old and the new cosigner set must sign the size at the first batch record after a set's event. */
-  #noteTransition(transitionSize: number, transitionEnd: TransitionEnd): void {
-    const end = this.registry.closesBatch ? transitionEnd : undefined
-    this.registry.noteTransition(transitionSize, end)
-    const key = stateKeys.keyEvent(this.registry.cosignerSets.at(-1)!.eventNumber)
-    this.#context.state.put(
-      key,
-      encode(storedKeyEvent, {
-        ...decodeStored(storedKeyEvent, this.#context.state.get(key)!),
-        transitionSize,
-        ...(end && { end }),
-      }),
-    )
-  }
-
-  #advance(place: EntryStamp): void {
+  #advance(stamp: EntryStamp): void {
     invariant(!this.#closing, 'An entry was applied while a batch was being closed.')
-    invariant(place.logIndex >= this.#appliedIndex, 'An entry was applied out of order.', { ...place })
-    invariant(place.logTime >= this.#logTime, 'Log time went back.', { ...place, logTimeBefore: this.#logTime })
-    this.#appliedIndex = place.logIndex
-    this.#logTime = place.logTime
+    invariant(stamp.logIndex >= this.#appliedIndex, 'An entry was applied out of order.', { ...stamp })
+    invariant(stamp.logTime >= this.#logTime, 'Log time went back.', { ...stamp, logTimeBefore: this.#logTime })
+    this.#appliedIndex = stamp.logIndex
+    this.#logTime = stamp.logTime
     this.#version++
   }
 
@@ -585,8 +577,8 @@ export class Ledger {
 
   /**
    * The manifest's fields and the state for a snapshot at the batch record that was just closed. The pairs show the
-   * present state, even if more is applied while they are read. Call it in the same step in which `close` returned, after
-   * {@link newestBatch}, or after entries without a leaf.
+   * present state, even if more is applied while they are read. Call it in the same step in which `close` returned,
+   * after {@link newestBatch}, or after entries without a leaf.
    */
   snapshot(closed: ClosedBatch): LedgerSnapshot {
     invariant(
@@ -609,8 +601,8 @@ export class Ledger {
   }
 
   /**
-   * A place with about as many values and cells before it as behind it, for an order to split the group. Undefined if
-   * there is none. This reads all keys.
+   * A routing key with about as many values and cells before it as after it, at which the group can be split. Undefined
+   * if there is none. This reads all keys.
    */
   splitPoint(): Promise<SplitPoint | undefined> {
     const { state, log, registry } = this.#context
@@ -618,24 +610,25 @@ export class Ledger {
   }
 
   /**
-   * Keys in the state store that belong to other groups: what this log has handed over, or had from the log before it
-   * outside its range. The caller deletes them, as slowly as it likes, once all {@link successors} are durable.
+   * Keys in the state store that belong to other groups: data that this log has handed over, or has inherited from its
+   * predecessor outside its own range. The caller deletes them, at its own pace, once all {@link successors} are
+   * durable.
    */
   outOfRangeKeys(): AsyncGenerator<Uint8Array> {
     return outOfRangeKeys(this.#context.state, this.#context.log)
   }
 
-  /** Deletes what the log time has made void, such as values that have expired. It yields the key of each record. */
+  /** Deletes expired values and idempotency keys. It yields the key of each record. */
   deleteExpired(): AsyncGenerator<Uint8Array> {
     return deleteExpired(this.#context.state, () => this.#logTime)
   }
 
-  /** What was erased, in this log and those before it. */
+  /** The erasures of this log and its predecessors. */
   get erasures(): Erasures {
     return this.#context.erasures
   }
 
-  /** What was written under the keys in use. Empty in a log that serves no data. */
+  /** The usage of each active key version. Empty in a log that serves no data. */
   get usedVersions(): readonly UsedVersion[] {
     return this.range === undefined ? [] : this.#context.versionUses.list()
   }

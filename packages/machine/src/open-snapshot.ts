@@ -1,10 +1,10 @@
 /**
  * Opens a ledger on the state of a snapshot. A majority has confirmed the manifest's digest. But the replica that made
  * the snapshot may have been faulty, or this replica may have been misled. So everything that can be checked is checked
- * before the state is put in force.
+ * before the state is activated.
  *
- * Checked are every record by itself, open sessions against their clients, all signatures of key events and their head
- * against the batch record, every cell against the state root, and the tree against the manifest's root.
+ * The checks cover every record by itself, open sessions against their clients, all signatures of key events and their
+ * head against the batch record, every cell against the state root, and the tree against the manifest's root.
  *
  * No root covers kv values, names of cells, envelopes, answers of sessions, quotas, idempotency keys and older rows of
  * `seen`. For these the majority is trusted.
@@ -60,7 +60,7 @@ async function checkRecords(state: State): Promise<void> {
   for await (const [key, value] of state.iterate(new Uint8Array(0))) {
     const problem = recordProblem(key, value)
     if (problem !== undefined) throw refused(`has a bad record ${toHex(key.subarray(0, 64))}: ${problem}`)
-    // Of the root log (h, s), and of groups by their id (H, S).
+    // Session records of the root log (h, s), and of groups, whose keys include the group id (H, S).
     const letter = String.fromCharCode(key[0]!)
     const owner = toHex(key.subarray(1, letter === 'H' || letter === 'S' ? 33 : 17))
     if (letter === 'h' || letter === 'H') open.set(owner, new Set(decode(storedClientSessions, value).open))

@@ -356,7 +356,8 @@ describe('a snapshot that somebody made wrong', () => {
     const source = readFileSync(join(import.meta.dirname, 'state/state-keys.ts'), 'utf8')
     const letters = [...source.matchAll(/utf8\('(.)'\)/g)].map(([, found]) => found!)
     expect(letters.length).toBeGreaterThan(10)
-    for (const found of letters) {
+    // D marks data that the root log has handed over. It is local to a replica, and snapshots leave it out.
+    for (const found of letters.filter((letter) => letter !== 'D')) {
       expect([found, recordProblem(utf8(found), new Uint8Array(0))]).not.toEqual([found, 'is of an unknown kind'])
     }
     expect(recordProblem(utf8('w'), new Uint8Array(0))).toBe('is of an unknown kind')

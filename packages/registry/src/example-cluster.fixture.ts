@@ -330,7 +330,7 @@ export class ExampleCluster {
     ])
   }
 
-  /** The policy chain; transition notes must stand in `notes`. */
+  /** The policy chain; transition notes must be in `notes`. */
   policyChain(): Uint8Array {
     return this.registry.policyChain((size) => this.notes.get(size))
   }

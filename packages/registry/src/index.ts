@@ -1,5 +1,6 @@
 /**
- * The registry says who may sign, seal, read and cosign. It also verifies checkpoints, receipts and registry proofs.
+ * The registry records who may sign, seal, read and cosign. This package also verifies checkpoints, receipts and
+ * registry proofs.
  */
 export {
   Registry,

@@ -1,6 +1,6 @@
 /**
- * Registry proofs (docs/reference/protocol.md "Registry proof"): before a client seals, it makes sure that it knows the newest
- * registry, without trusting the server that sends it.
+ * Registry proofs (docs/reference/protocol.md "Registry proof"): before a client seals, it makes sure that it knows the
+ * newest registry, without trusting the server that sends it.
  *
  * An inclusion proof shows that an event exists, but not that none follows. So the client folds the chain up to the
  * `registryHead` of the batch record that is the last leaf of a fresh checkpoint. Later events can only stop the
@@ -70,7 +70,7 @@ export type StaleCause =
   | 'replica-clock'
   /** No quorum has signed for a while, or this machine's clock is ahead. */
   | 'no-quorum'
-  /** As many outside witnesses as the trust policy demands have signed nothing recent. */
+  /** Fewer outside witnesses than the trust policy demands have signed recently. */
   | 'no-witnesses'
 
 /** A client stores this after each proof, one for each origin and so for each generation. */
@@ -184,7 +184,7 @@ function checkFresh(
   { now, registryMaxAgeMs }: RegistryProof,
 ): void {
   if (witnessedAtSeconds !== undefined) {
-    // Replicas do not sign again what is no longer their newest checkpoint, so this one is old if witnesses are away.
+    // Replicas re-sign only their newest checkpoint, so this one grows old while the witnesses are unreachable.
     const ageMs = now - Math.min(witnessedAtSeconds, cosignedAtSeconds) * 1000
     if (ageMs > registryMaxAgeMs) throw notWitnessed(ageMs, registryMaxAgeMs)
   }
@@ -249,7 +249,7 @@ function openLastLeaf({ size, rootHash }: VerifiedCheckpoint, proof: RegistryPro
       throw unproven('batch-record', 'The last leaf closes another batch than the checkpoint')
     }
     if (!knowsRules(record.rulesVersion)) {
-      throw unproven('rules', `Rules ${record.rulesVersion} are in force, install software that knows them`)
+      throw unproven('rules', `Rules ${record.rulesVersion} are in effect, install software that knows them`)
     }
     return record
   })
@@ -298,12 +298,15 @@ function foldTo(number: number, view: PolicyView, { events }: RegistryProof): Re
   })
 }
 
-/** Sets up to the head have their leaf in the checkpoint's tree. Later sets have not. */
+/** Checks that the leaves of the sets up to the head are in the checkpoint's tree, and those of later sets are not. */
 function checkLeaves(head: number, { cosignerSets, generation }: PolicyView, size: number): void {
   for (const { eventNumber, eventLeaf, ...set } of cosignerSets) {
     // All leaves of older generations are in their trees.
     if (eventNumber <= head !== (set.generation < generation || eventLeaf < size)) {
-      throw unproven('policy-chain', `The policy chain misplaces event ${eventNumber}, it cannot stand at ${eventLeaf}`)
+      throw unproven(
+        'policy-chain',
+        `The policy chain misplaces event ${eventNumber}, which cannot be at leaf ${eventLeaf}`,
+      )
     }
   }
 }

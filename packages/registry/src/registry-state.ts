@@ -42,9 +42,9 @@ export interface ClientEntry {
   readonly id: Uint8Array
   /** Ed25519, 32 bytes. */
   readonly publicKey: Uint8Array
-  /** Keys that it had before, the newest first. What they have signed stays valid. */
+  /** Keys that it had before, the newest first. Their signatures stay valid. */
   readonly earlierKeys?: readonly Uint8Array[]
-  /** Log time at which it last changed its key; undefined also if the event was folded without its place. */
+  /** Log time at which it last changed its key; undefined also if the event was folded without its stamp. */
   readonly keyChangedAt?: number | undefined
   readonly grants: readonly Grant[]
   readonly label?: string | undefined
@@ -52,7 +52,7 @@ export interface ClientEntry {
   readonly reader?: KeysetMember | undefined
   /** X-Wing key of a client that is no reader. */
   readonly kemKey?: Uint8Array | undefined
-  /** The revocation holds for every leaf after its event's. */
+  /** The revocation applies to every leaf after the leaf of its event. */
   readonly revoked?: Ending
 }
 
@@ -77,9 +77,9 @@ export interface RegistryState {
   readonly groups: GroupSettings | undefined
   /** Number of the newest `backup` event; 0 if there was none. */
   readonly lastBackup: number
-  /** Those that an event has named, in order of version. */
+  /** The name keys that events have named, in order of version. */
   readonly nameKeys: readonly NameKeyEntry[]
-  /** The name key in force when a namespace was created, unless that was before the first such event. */
+  /** The name key that was current when a namespace was created, unless that was before the first such event. */
   readonly firstNameKeys: ReadonlyMap<string, number>
   /** Every Ed25519 key ever registered. */
   readonly keyUses: ReadonlyMap<string, string>
@@ -128,7 +128,7 @@ export function stateOfGenesis(cluster: Uint8Array, genesis: Genesis): MutableRe
   return state
 }
 
-/** A copy that can change by itself. Entries are never changed in place, so both share them. */
+/** An independent copy. Entries are never changed in place, so both share them. */
 export function copyOfState(state: MutableRegistryState): MutableRegistryState {
   return {
     ...state,
@@ -163,7 +163,7 @@ export function sealingKeyIds({ memberKeys, publicKey }: KeyVersion): string[] {
 }
 
 /** Carries out an operation that has passed every check. @throws TypeError if a cosigner set comes without its leaf. */
-export function applyOperation(state: MutableRegistryState, operation: KeyOperation, place: EventStamp): void {
+export function applyOperation(state: MutableRegistryState, operation: KeyOperation, stamp: EventStamp): void {
   switch (operation.type) {
     case 'addClient': {
       const { client: id, publicKey, grants, label, reader, kemKey } = operation
@@ -179,44 +179,44 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
     }
     case 'changeClientKey': {
       const entry = state.clients.get(toHex(operation.client))!
-      state.clients.set(toHex(entry.id), withKey(entry, operation.publicKey, place))
+      state.clients.set(toHex(entry.id), withKey(entry, operation.publicKey, stamp))
       return claimKeys(state, [useOfClient(entry.id, operation.publicKey)])
     }
     case 'revokeClient': {
       const entry = state.clients.get(toHex(operation.client))!
-      state.clients.set(toHex(entry.id), { ...entry, revoked: ending(place, operation.reason) })
+      state.clients.set(toHex(entry.id), { ...entry, revoked: ending(stamp, operation.reason) })
       return
     }
     case 'createKeyset': {
       const { keyset: id, members, readyMin, label, version } = operation
       const keyset = { id, suite: operation.suite as Suite, members, readyMin, label }
-      state.keysets.set(toHex(id), createdKeyset(keyset, version, place))
+      state.keysets.set(toHex(id), createdKeyset(keyset, version, stamp))
       claimReaders(state, members)
       for (const key of sealingKeyIds(version)) state.sealingKeys.add(key)
       return
     }
     case 'addKeyVersion': {
-      changeKeyset(state, operation.keyset, (keyset) => withVersion(keyset, operation.version, place))
+      changeKeyset(state, operation.keyset, (keyset) => withVersion(keyset, operation.version, stamp))
       for (const key of sealingKeyIds(operation.version)) state.sealingKeys.add(key)
       return claimReaders(state, operation.version.members ?? [])
     }
     case 'addReader': {
       const { keyset, reader } = operation
-      changeKeyset(state, keyset, (entry) => withReader(entry, reader, place))
+      changeKeyset(state, keyset, (entry) => withReader(entry, reader, stamp))
       return claimReaders(state, [reader])
     }
     case 'activateKeyVersion': {
       const { keyEpoch, graceMs } = operation
-      return changeKeyset(state, operation.keyset, (keyset) => withActivated(keyset, keyEpoch, graceMs, place))
+      return changeKeyset(state, operation.keyset, (keyset) => withActivated(keyset, keyEpoch, graceMs, stamp))
     }
     case 'compromiseKeyVersion': {
       const { keyEpoch, reason } = operation
-      const change = (keyset: KeysetEntry) => withCompromised(keyset, keyEpoch, ending(place, reason))
+      const change = (keyset: KeysetEntry) => withCompromised(keyset, keyEpoch, ending(stamp, reason))
       return changeKeyset(state, operation.keyset, change)
     }
     case 'setKeyRules': {
       const { type: _, keyset: id, ...rules } = operation
-      return changeKeyset(state, id, (keyset) => withRules(keyset, rules, place))
+      return changeKeyset(state, id, (keyset) => withRules(keyset, rules, stamp))
     }
     case 'endKeyVersion': {
       const { keyEpoch, to } = operation
@@ -231,7 +231,7 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
     }
     case 'replaceNameKey': {
       const { type: _, ...nameKey } = operation
-      state.nameKeys.push({ ...nameKey, eventNumber: place.number })
+      state.nameKeys.push({ ...nameKey, eventNumber: stamp.number })
       return
     }
     case 'setRetention': {
@@ -240,25 +240,25 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
       return
     }
     case 'cosignerSet': {
-      if (place.leafIndex === undefined) throw new TypeError('a cosigner set takes effect at a leaf; say which')
+      if (stamp.leafIndex === undefined) throw new TypeError('a cosigner set takes effect at a leaf; say which')
       const { generation } = state.cosignerSets.at(-1)!
-      const { number: eventNumber, leafIndex: eventLeaf } = place
+      const { number: eventNumber, leafIndex: eventLeaf } = stamp
       state.cosignerSets.push({ set: operation.set, generation, first: false, eventNumber, eventLeaf })
       return claimKeys(state, usesOfCosignerSet(operation.set))
     }
     case 'setOperators': {
-      if (place.leafIndex === undefined) throw new TypeError('operators change at a leaf; say which')
+      if (stamp.leafIndex === undefined) throw new TypeError('operators change at a leaf; say which')
       claimKeys(state, addedKeys(operation, state.operators))
-      state.operators = operatorsAfter(state.operators, { number: place.number, operation })
-      // The cosigners sign the change as they sign one of their own, so that a verifier believes it.
+      state.operators = operatorsAfter(state.operators, { number: stamp.number, operation })
+      // The cosigners sign this change like a change of cosigners, so that a verifier can trust it.
       const { set, generation } = state.cosignerSets.at(-1)!
-      const change = { eventNumber: place.number, eventLeaf: place.leafIndex, operatorsChange: true as const }
+      const change = { eventNumber: stamp.number, eventLeaf: stamp.leafIndex, operatorsChange: true as const }
       state.cosignerSets.push({ set, generation, first: false, ...change })
       return
     }
     case 'announceOperators':
     case 'refuseOperators': {
-      state.operators = operatorsAfter(state.operators, { number: place.number, operation }, place.logTime)
+      state.operators = operatorsAfter(state.operators, { number: stamp.number, operation }, stamp.logTime)
       return
     }
     case 'setRules': {
@@ -280,12 +280,12 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
       state.groups = settings
       return
     }
-    // The directory of the root log, and the group that begins, have their effect.
+    // These take effect in the root log's directory and in the new group, not in the registry.
     case 'listErasures':
     case 'restoreGroup':
       return
     case 'backup': {
-      state.lastBackup = place.number
+      state.lastBackup = stamp.number
       return
     }
   }

@@ -2,9 +2,9 @@
  * The registry: the chain of key events, checked and folded (docs/reference/protocol.md "Key events").
  *
  * `check` finds every fault of an event before any state changes, so `apply` cannot fail. A replica and an auditor know
- * the place of each event in the log (`check`, `apply`). A client that folds a proven chain does not (`checkUnplaced`,
- * `applyUnplaced`). The replicas have checked expiry and `seen` for it. Grace periods depend on log time, so the client
- * takes them as over.
+ * the stamp of each event, which is its leaf and log time (`check`, `apply`). A client that folds a proven chain does
+ * not (`checkUnplaced`, `applyUnplaced`). The replicas have checked expiry and `seen` for it. Grace periods depend on
+ * log time, so the client takes them as over.
  *
  * Invariant: head.number is the number of folded events, and head.digest is the SHA-256 of the last one's bytes.
  */
@@ -83,14 +83,14 @@ export interface DuplicateKeyEvent {
   readonly number: number
 }
 
-/** Where an event stands. */
+/** The leaf index and log time of an event. */
 export interface LeafStamp {
   readonly leafIndex: number
   /** Milliseconds. */
   readonly logTime: number
 }
 
-/** An applied event with its place; number 0 is the genesis. */
+/** An applied event with its stamp; number 0 is the genesis. */
 export interface StampedKeyEvent extends LeafStamp {
   /** Generation of its leaf. */
   readonly generation: number
@@ -134,7 +134,7 @@ export class Registry {
     return new Registry(openGenesis(signedGenesis))
   }
 
-  /** A copy that goes on by itself, so that several events can be checked before the first is applied. */
+  /** An independent copy, so that several events can be checked before the first is applied. */
   copy(): Registry {
     const { genesis, cluster, signedGenesis: signed } = this
     const copy = new Registry({ genesis, cluster, signed })
@@ -145,11 +145,11 @@ export class Registry {
     return copy
   }
 
-  /** Takes over what a {@link copy} has applied since. The copy is not used again. */
+  /** Adopts the events that a {@link copy} has applied. The copy is not used again. */
   takeOver(copy: Registry): void {
     const { number, digest } = this.head
     const known = copy.eventDigest(number)
-    invariant(known !== undefined && equalBytes(known, digest), 'a registry takes over a copy that went on')
+    invariant(known !== undefined && equalBytes(known, digest), 'a registry takes over only a copy that extends it')
     this.#state = copy.#state
     this.#events = copy.#events
   }
@@ -183,7 +183,7 @@ export class Registry {
     return this.#state.operators.quorum
   }
 
-  /** The operators with what belongs to them: their number, and the recovery set with what it has announced. */
+  /** The operators, the version of their set, and the recovery set with its announcement. */
   get operatorSet(): OperatorSet {
     return this.#state.operators
   }
@@ -250,7 +250,7 @@ export class Registry {
     const last = this.#events.at(-1)!
     invariant(
       last.leafIndex === undefined || last.generation < this.generation || at.leafIndex > last.leafIndex,
-      'key events stand in order of their leaves',
+      'key events are in order of their leaves',
     )
     invariant(last.logTime === undefined || at.logTime >= last.logTime, 'log time never goes back')
     const { signed, digest } = checked
@@ -260,16 +260,16 @@ export class Registry {
   /**
    * Applies an event that {@link checkUnplaced} has passed at this very head.
    * @param leafIndex - leaf of a cosigner set's event, from the policy chain. Other events need none.
-   * @param logTime - from which time on the event holds in another log.
+   * @param logTime - in a group, the log time at which the event takes effect.
    */
   applyUnplaced(checked: CheckedKeyEvent, leafIndex?: number, logTime?: number): void {
     const { signed, digest } = checked
-    const place = { ...(leafIndex === undefined ? {} : { leafIndex }), ...(logTime === undefined ? {} : { logTime }) }
-    this.#apply(checked, { signed, digest, generation: this.generation, ...place })
+    const stamp = { ...(leafIndex === undefined ? {} : { leafIndex }), ...(logTime === undefined ? {} : { logTime }) }
+    this.#apply(checked, { signed, digest, generation: this.generation, ...stamp })
   }
 
   /**
-   * Applies an event that nobody has signed yet, to a {@link copy}, so that later events can be built on it.
+   * Applies an unsigned event, to a {@link copy}, so that later events can be built on it.
    * @throws {@link RefusedError} `ERR_REGISTRY_*` if the operation is not allowed.
    */
   preview(eventBytes: Uint8Array): void {
@@ -280,7 +280,7 @@ export class Registry {
     this.#apply({ event }, { signed: eventBytes, digest, generation: this.generation, leafIndex })
   }
 
-  /** An applied event with its place. Undefined if there is no such event, or if it was folded without its place. */
+  /** An applied event with its stamp. Undefined if there is no such event, or if it was folded without its stamp. */
   event(number: number): StampedKeyEvent | undefined {
     const event = this.#events[number]
     if (event?.leafIndex === undefined || event.logTime === undefined) return undefined
@@ -288,7 +288,7 @@ export class Registry {
     return { signed, digest, generation, leafIndex, logTime }
   }
 
-  /** SHA-256 of an applied event without signatures; of event 0 `cluster`. */
+  /** SHA-256 of an applied event without signatures; for event 0 it is `cluster`. */
   eventDigest(number: number): Uint8Array | undefined {
     return this.#events[number]?.digest
   }
@@ -321,7 +321,9 @@ export class Registry {
     return this.#state.nameKeys
   }
 
-  /** Versions of the name key that may hide names of a namespace. Undefined while no key was ever replaced. */
+  /**
+   * Versions of the name key that may have blinded the names of a namespace. Undefined while no key was ever replaced.
+   */
   nameKeysOf(namespace: string): NameKeyVersions | undefined {
     return nameKeyVersions(this.#state, namespace)
   }
@@ -375,7 +377,7 @@ export class Registry {
     return this.#state.lastBackup
   }
 
-  /** Rules in force after the newest event. */
+  /** The current rules after the newest event. */
   get rulesVersion(): number {
     return this.#state.rulesVersion
   }
@@ -394,7 +396,9 @@ export class Registry {
     return this.#state.circuits.find((circuit) => circuit.id === id)
   }
 
-  /** Proof of possession of the answer key of a replica or node that is or was listed. A later event may carry it too. */
+  /**
+   * Proof of possession of the answer key of a replica or node that is or was listed. A later event may carry it too.
+   */
   answerPossession(answerKey: Uint8Array): Uint8Array | undefined {
     const node = this.nodes().find(({ member }) => equalBytes(member.answerKey, answerKey))
     if (node?.possession !== undefined) return node.possession
@@ -422,7 +426,8 @@ export class Registry {
 
   /**
    * Records the transition size of a cosigner set: the tree size of the first batch record after its event.
-   * @param end - of a change of operators, where the policy chain is published.
+   * @param end - for a change of operators, the proof that the log has it. Only a log that publishes the policy chain
+   *   passes it.
    */
   noteTransition(size: number, end?: TransitionEnd): void {
     const newest = this.#state.cosignerSets.at(-1)!
@@ -518,7 +523,7 @@ export class Registry {
     return entry === undefined || entry.first ? undefined : this.#events[entry.eventNumber]!.signed
   }
 
-  /** Checks form, place in the chain and signatures, the cheapest first. */
+  /** Checks form, position in the chain and signatures, the cheapest first. */
   #open(signed: Uint8Array): CheckedKeyEvent | DuplicateKeyEvent {
     const opened = decodeKeyEvent(signed)
     const { event, digest } = opened

@@ -1,5 +1,5 @@
 /**
- * Names of cells for those who list them (rules 3). A contribution may carry the sealed name of its cell. No verdict and
+ * Names of cells, for listings (rules 3). A contribution may carry the sealed name of its cell. No verdict and
  * no root depends on names: replicas cannot open them, and readers check them against the stored key.
  */
 import { encode, equalBytes } from '@cipherlog/core'
@@ -7,7 +7,9 @@ import { sealedCellName, storedCellNames, type CommandHead, type SealedCellName 
 import { stateKeys } from '../state/state-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
 
-/** Names of one cell: so many clients must give it a wrong one to keep the right one out. */
+/**
+ * The most names that one cell keeps. This many clients would have to give it a wrong name to keep the right one out.
+ */
 const namesMax = 4
 
 /** Keeps the first name that each client gives a cell. */
@@ -16,23 +18,23 @@ export function keepCellName(
   { namespace, key }: Pick<CommandHead, 'namespace' | 'key'>,
   given: { readonly client: Uint8Array; readonly sealed: SealedCellName },
 ): void {
-  const place = stateKeys.cellNames(namespace, key!)
-  const names = namesAt(state, place)
+  const stateKey = stateKeys.cellNames(namespace, key!)
+  const names = namesAt(state, stateKey)
   if (names.length === namesMax || names.some(({ client }) => equalBytes(client, given.client))) return
-  state.put(place, encode(storedCellNames, [...names, given]))
+  state.put(stateKey, encode(storedCellNames, [...names, given]))
 }
 
-/** Replaces the names under an older key version by that of a reader who has moved the sum to another one. */
+/** Replaces the names sealed under an older key version with the name from the reader who has rekeyed the sum. */
 export function renameCell(
   state: Pick<State, 'get' | 'put'>,
   { namespace, key }: { readonly namespace: string; readonly key: Uint8Array },
   { from, ...given }: { readonly client: Uint8Array; readonly sealed: SealedCellName; readonly from: number },
 ): void {
-  const place = stateKeys.cellNames(namespace, key)
-  const others = namesAt(state, place).filter(
+  const stateKey = stateKeys.cellNames(namespace, key)
+  const others = namesAt(state, stateKey).filter(
     ({ client, sealed }) => sealed.keyEpoch !== from && !equalBytes(client, given.client),
   )
-  state.put(place, encode(storedCellNames, [...others.slice(0, namesMax - 1), given]))
+  state.put(stateKey, encode(storedCellNames, [...others.slice(0, namesMax - 1), given]))
 }
 
 /** The encoded names of a cell, the oldest first. */
@@ -40,7 +42,7 @@ export function givenNames(state: Pick<State, 'get'>, namespace: string, key: Ui
   return namesAt(state, stateKeys.cellNames(namespace, key)).map(({ sealed }) => encode(sealedCellName, sealed))
 }
 
-function namesAt(state: Pick<State, 'get'>, place: Uint8Array) {
-  const stored = state.get(place)
+function namesAt(state: Pick<State, 'get'>, stateKey: Uint8Array) {
+  const stored = state.get(stateKey)
   return stored === undefined ? [] : decodeStored(storedCellNames, stored)
 }

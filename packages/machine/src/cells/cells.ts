@@ -43,8 +43,8 @@ export interface CellEvaluator {
    */
   add(suite: Suite, sum: Uint8Array | undefined, contributions: readonly Uint8Array[]): Promise<Uint8Array>
   /**
-   * The sums under the key to which a key-switching key leads, each in a buffer of its own. The key has passed the gate.
-   * Only logs without vectors can do without it.
+   * The sums under the key to which a key-switching key leads, each in a buffer of its own. The key has passed the
+   * gate. Only logs without vectors can do without it.
    */
   switchKey?(suite: Suite, keySwitch: Uint8Array, sums: readonly Uint8Array[]): Promise<Uint8Array[]>
 }
@@ -59,7 +59,7 @@ interface PendingSum {
   readonly contributions: Contribution[]
 }
 
-/** Place of a contribution, and its weight in the declared bound. */
+/** The position of a contribution, and the limit of its cell. */
 interface ContributionContext {
   readonly namespace: { readonly name: string }
   readonly leaf: number
@@ -70,9 +70,11 @@ interface ContributionContext {
 /** A sum that moves to another key version. */
 export interface MovedSlice {
   readonly key: Uint8Array
-  /** The sum under the new key. Undefined if the slice has another sum than the command names: it then stays as it is. */
+  /**
+   * The sum under the new key. Undefined if the slice has another sum than the command names: it then stays as it is.
+   */
   readonly moved: (sum: Uint8Array) => Contribution | undefined
-  /** Contributions that a slice can have. Default: any number. */
+  /** The most contributions that a slice can have. Default: no limit. */
   readonly countMax?: number | undefined
 }
 
@@ -127,7 +129,8 @@ export class Cells {
 
   /**
    * The cells of a state.
-   * @param of.kept - places whose cells belong to the log; undefined: none. Numbers of others are those of tombstones.
+   * @param of.kept - the key range whose cells belong to the log; undefined if there is none. All other cells become
+   *   tombstones.
    * @param of.cellCount - number of cells, tombstones included.
    */
   static async open(
@@ -158,7 +161,7 @@ export class Cells {
     this.#tree.set(cell.number, digest)
   }
 
-  /** Numbers up to `end` that have no cell here belong to those of other groups. */
+  /** Adds tombstones up to `end`, for the numbers of cells that belong to other groups. */
   #addTombstones(end: number): void {
     for (let number = this.#cells.length; number < end; number++) {
       const digest = labelledHash(labels.cell, encode(tombstoneInput, [number]))
@@ -184,20 +187,20 @@ export class Cells {
    * @param more.offset - another ciphertext that is added to the sum with it.
    */
   contribute(
-    place: ContributionContext,
+    context: ContributionContext,
     head: CommandHead,
     ciphertext: Uint8Array,
     { bound, offset }: { readonly bound: number; readonly offset?: Uint8Array | undefined },
   ): boolean {
     const key = head.key!
-    const name = Cells.#name(place.namespace.name, key)
+    const name = Cells.#name(context.namespace.name, key)
     const known = this.#numbers.get(name)
     const cell: StoredCell =
       known === undefined
-        ? { number: this.#cells.length, namespace: place.namespace.name, key: key.slice(), slices: [] }
+        ? { number: this.#cells.length, namespace: context.namespace.name, key: key.slice(), slices: [] }
         : this.#cells[known]!
     const at = cell.slices.findIndex((slice) => slice.keyEpoch === head.keyEpoch)
-    if (at === -1 && cell.slices.length >= place.slicesPerCellMax) return false
+    if (at === -1 && cell.slices.length >= context.slicesPerCellMax) return false
 
     const suite = head.suite as Suite
     const before = at === -1 ? undefined : cell.slices[at]!
@@ -207,7 +210,7 @@ export class Cells {
       sum: before?.sum ?? emptySum(suite),
       chain: labelledHash(
         labels.cellChain,
-        encode(chainInput, [before?.chain ?? zeroChain, place.leaf, place.command, 1, head.ciphertext!.sha256]),
+        encode(chainInput, [before?.chain ?? zeroChain, context.leaf, context.command, 1, head.ciphertext!.sha256]),
       ),
       bound: (before?.bound ?? 0) + bound,
     }
@@ -218,15 +221,16 @@ export class Cells {
   }
 
   /**
-   * Joins a slice to that of a later key version. Its contributions stay counted and chained. {@link rollback} undoes it.
+   * Joins a slice to that of a later key version. Its contributions stay counted and chained. {@link rollback} undoes
+   * it.
    * @returns whether it was moved. A slice stays if it is gone, or if contributions have come since its sum was read.
    */
   rekey(
-    place: Pick<ContributionContext, 'leaf' | 'command'> & { readonly namespace: string; readonly suite: Suite },
+    context: Pick<ContributionContext, 'leaf' | 'command'> & { readonly namespace: string; readonly suite: Suite },
     { from, to }: { readonly from: number; readonly to: number },
     { key, moved, countMax = Infinity }: MovedSlice,
   ): boolean {
-    const number = this.#numbers.get(Cells.#name(place.namespace, key))
+    const number = this.#numbers.get(Cells.#name(context.namespace, key))
     const cell = number === undefined ? undefined : this.#cells[number]!
     const old = cell?.slices.find((slice) => slice.keyEpoch === from)
     // The sum of a slice with new contributions is computed at the end of the batch. Its reader cannot have seen it.
@@ -235,15 +239,15 @@ export class Cells {
     if (old.count + (before?.count ?? 0) > countMax) return false
     const sum = moved(old.sum)
     if (sum === undefined) return false
-    const chained = [before?.chain ?? zeroChain, place.leaf, place.command, from, old.count, old.chain] as const
+    const chained = [before?.chain ?? zeroChain, context.leaf, context.command, from, old.count, old.chain] as const
     const joined = {
       keyEpoch: to,
       count: (before?.count ?? 0) + old.count,
-      sum: before?.sum ?? emptySum(place.suite),
+      sum: before?.sum ?? emptySum(context.suite),
       chain: labelledHash(labels.cellChain, encode(rekeyChainInput, [...chained])),
       bound: (before?.bound ?? 0) + old.bound,
     }
-    this.#change(cell, [from, to], joined, [sum], place.suite)
+    this.#change(cell, [from, to], joined, [sum], context.suite)
     return true
   }
 
@@ -254,14 +258,14 @@ export class Cells {
     const sums: Uint8Array[] = []
     let switched: Promise<Uint8Array[]> | undefined
     return (sum) => {
-      const place = sums.push(sum) - 1
-      return async () => (await (switched ??= evaluator.switchKey!(suite, keySwitch, sums)))[place]!
+      const index = sums.push(sum) - 1
+      return async () => (await (switched ??= evaluator.switchKey!(suite, keySwitch, sums)))[index]!
     }
   }
 
   /**
    * Replaces slices of a cell by one to whose sum `contributions` will be added.
-   * @param epochs - of the slices that go.
+   * @param epochs - the epochs of the slices that are replaced.
    */
   #change(
     cell: StoredCell,
@@ -344,8 +348,8 @@ export class Cells {
   }
 
   /**
-   * Stored keys of a namespace's cells, in order, those without a batch record too.
-   * @param after - begins behind this key.
+   * Stored keys of a namespace's cells, in order, including cells that no batch record covers yet.
+   * @param after - starts after this key.
    */
   keys(namespace: string, after: Uint8Array, max: number): Uint8Array[] {
     const sorted = this.#sortedKeys(namespace)
@@ -358,7 +362,7 @@ export class Cells {
     return sorted.slice(from, from + max)
   }
 
-  /** New cells get their places here, so that contributions need not wait for it. */
+  /** New cells are sorted in here, so that contributions need not wait for the sorting. */
   #sortedKeys(namespace: string): readonly Uint8Array[] {
     invariant(this.#journal.length === 0, 'Cells were listed in the middle of a bundle.')
     const changed = new Set<Uint8Array[]>()

@@ -26,7 +26,7 @@ test('a backup ends the batch of the root log, and that of each group by which i
 
   await group.apply(registryProposal(wordOf(root), [event]))
   const { size } = group.closed.at(-1)!
-  expect(group.ledger).toMatchObject({ openLeaves: 0, treeSize: size, cut: { event: number + 1, size } })
+  expect(group.ledger).toMatchObject({ openLeaves: 0, treeSize: size, backupPoint: { event: number + 1, size } })
   expect(group.closed.at(-1)!.transition).toBe(true)
   // Both go on as before, and a replica from a later snapshot knows the cut.
   for (const driver of [root, group]) {

@@ -1,8 +1,7 @@
 /**
- * Where a log is cut by the newest backup of a cluster with many logs. The root log is cut at the key event `backup`, and
- * each group at the leaf by which it follows that event. Both end their batch, and the cut is its record.
- *
- * So nothing that the root log said later is in the copy of any group.
+ * The backup point: where the newest backup of a cluster with many logs ends each log. For the root log this is the key
+ * event `backup`, and for a group the leaf that syncs that event. Both end their batch, and the batch record is the
+ * backup point. So no group's copy contains anything that the root log attested later.
  */
 import { encode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
@@ -11,9 +10,9 @@ import { groupKeys } from '../state/state-keys.ts'
 import { Directory } from './directory.ts'
 import { decodeStored, type State } from '../state/state.ts'
 
-/** Undefined if no backup was made since the cluster has many logs. */
+/** Undefined if no backup was made since the cluster changed to many logs. */
 export function readBackupPoint(state: Pick<State, 'get'>): StoredCut | undefined {
-  const bytes = state.get(groupKeys.cut)
+  const bytes = state.get(groupKeys.backupPoint)
   return bytes === undefined ? undefined : decodeStored(storedCut, bytes)
 }
 
@@ -27,44 +26,47 @@ export function hasDirectory(state: Pick<State, 'get'>): boolean {
   return state.get(groupKeys.entry(0)) !== undefined
 }
 
-/** @param event - the newest key event `backup` when a log begins; 0: there was none. It does not cut this log. */
+/**
+ * @param event - the newest key event `backup` when a log begins, or 0 if there was none. It sets no backup point in
+ *   this log.
+ */
 export function resetBackupPoint(state: Pick<State, 'put' | 'delete'>, event: number): void {
-  // The state may have the cut of the log before.
-  state.delete(groupKeys.cut)
+  // The state may still have the predecessor's backup point.
+  state.delete(groupKeys.backupPoint)
   if (event > 0) writeBackupPoint(state, { event, size: 0 })
 }
 
-export function writeBackupPoint(state: Pick<State, 'put'>, cut: StoredCut): void {
-  state.put(groupKeys.cut, encode(storedCut, cut))
+export function writeBackupPoint(state: Pick<State, 'put'>, backupPoint: StoredCut): void {
+  state.put(groupKeys.backupPoint, encode(storedCut, backupPoint))
 }
 
-/** A group that the root log named at its cut. */
+/** A group that the root log listed at its backup point. */
 export interface GroupAtBackupPoint {
   readonly group: Uint8Array
-  /** Leaves of a group that had ended by then. Undefined: it served data, and has a cut of its own. */
+  /** The final tree size, if the group had ended by then. Otherwise it served data and has its own backup point. */
   readonly endedSize: number | undefined
 }
 
-/** @param state - of a root log. @returns all groups that the cluster ever had. */
+/** @param state - the state of a root log. @returns all groups that the cluster ever had. */
 export async function groupsIn(state: Pick<State, 'iterate'>): Promise<readonly GroupEntry[]> {
   return (await Directory.open(state))?.entries.slice(1) ?? []
 }
 
-/** @param state - of the root log, at its cut or later. */
+/** @param state - the state of the root log, at its backup point or later. */
 export async function groupsAtBackupPoint(
   state: Pick<State, 'get' | 'iterate'>,
 ): Promise<readonly GroupAtBackupPoint[]> {
   const entries = (await groupsIn(state)).slice(0, Math.max(0, (readBackupPoint(state)?.groups ?? 0) - 1))
   return entries.map(({ group, recorded, successors }) => {
-    // The successors of a group that ended after the cut have come since.
+    // If a group ended after the backup point, its successors are not among these entries.
     const hadEnded = successors?.every((next) => entries.some((entry) => equalBytes(entry.group, next)))
     return { group, endedSize: hadEnded === true ? recorded!.treeSize : undefined }
   })
 }
 
 /**
- * Checks that no group is about to end. Its successors could otherwise begin before the cut, and their data would be in no
- * copy. A group that gets an order after the cut follows the cut first.
+ * Checks that no group is about to end. Its successors could otherwise begin before the backup point, and their data
+ * would be in no copy. A group that gets an order later syncs the backup event first.
  * @throws RefusedError `ERR_GROUP_ORDER`.
  */
 export function checkMayBackUp(directory: Directory | undefined): void {

@@ -1,8 +1,9 @@
 /**
  * The directory of a cluster with many logs, as the root log's ledger keeps it (state root algorithm 3).
  *
- * Invariants: entry `i` has number `i`. Entries are added and replaced, never removed. {@link Directory.entries}, root and
- * proofs are those of the newest batch record: a change of the open batch is seen by {@link Directory.present} alone.
+ * Invariants: entry `i` has number `i`. Entries are added and replaced, never removed. {@link Directory.entries}, root
+ * and proofs are those of the newest batch record: a change of the open batch is seen by {@link Directory.present}
+ * alone.
  */
 import { encode, equalBytes, invariant } from '@cipherlog/core'
 import { directoryRootAlgorithm, groupEntry, type EntryProof, type GroupEntry } from '@cipherlog/format'
@@ -45,12 +46,12 @@ export class Directory {
     return entry && { entry, entryCount: this.#tree.size, path: this.#tree.path(number) }
   }
 
-  /** The entry of the group that serves a place, or that served it last and whose successors nobody has recorded. */
-  groupAt(place: Uint8Array): GroupEntry | undefined {
-    return this.#entries.find((entry) => entry.successors === undefined && rangeContains(entry, place))
+  /** The entry of the group that serves a routing key, or that served it last if no successor is recorded yet. */
+  groupAt(routingKey: Uint8Array): GroupEntry | undefined {
+    return this.#entries.find((entry) => entry.successors === undefined && rangeContains(entry, routingKey))
   }
 
-  /** All entries with those of the open batch, by number. */
+  /** All entries, including those of the open batch, by number. */
   get #present(): GroupEntry[] {
     const entries = [...this.#entries]
     for (const entry of this.#changed.values()) entries[entry.number] = entry
@@ -67,14 +68,14 @@ export class Directory {
     return this.#present.filter(({ order }) => order?.number === number)
   }
 
-  /** Number of entries with those of the open batch: the number of the next one. */
+  /** The number of entries, including those of the open batch. The next entry gets this number. */
   get presentSize(): number {
     return this.#present.length
   }
 
   /** A generation that no group has or will get by an open order. */
   get nextGeneration(): number {
-    // A split takes two.
+    // A split uses two generations.
     return Math.max(...this.#present.flatMap(({ generation, order }) => [generation, (order?.generation ?? 0) + 1])) + 1
   }
 
@@ -84,7 +85,10 @@ export class Directory {
     this.#changed.set(entry.number, entry)
   }
 
-  /** Ends the batch: writes what it has changed. In one step with the batch record, which has the new root. */
+  /**
+   * Ends the batch: writes the changed entries. Runs in one synchronous step with the batch record, which has the new
+   * root.
+   */
   record(state: Pick<State, 'put'>): void {
     for (const [number, entry] of [...this.#changed].sort(([a], [b]) => a - b)) {
       const bytes = encode(groupEntry, entry)

@@ -1,6 +1,6 @@
 /**
- * Takes a state from one generation to the next (docs/internals/architecture.md "Generations"): removes what belongs to the old
- * one, and folds the registry from the key events of all generations.
+ * Takes a state from one generation to the next (docs/internals/architecture.md "Generations"): removes what belongs to
+ * the old one, and folds the registry from the key events of all generations.
  */
 import { decode, invariant, VerificationError, encode } from '@cipherlog/core'
 import {
@@ -70,7 +70,7 @@ async function replayKeyEvents(state: State, registry: Registry): Promise<void> 
 
 /**
  * Removes the data of the old generation: sessions, but not the highest session number of each client; the table of
- * seen checkpoints; entries that were set aside; and addresses of replicas.
+ * seen checkpoints; quarantined entries; and addresses of replicas.
  */
 export async function endGeneration(
   state: State,

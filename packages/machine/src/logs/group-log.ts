@@ -1,8 +1,9 @@
 /**
- * A group: it serves a range of places, and has the data that the logs before it had there. It follows the key events of
- * the root log by `registry` leaves.
+ * A group serves a key range, and inherits its predecessors' data in that range. It syncs the key events of the root
+ * log through `registry` leaves.
  *
- * Invariant: range, group and generation never change. What the root log says holds from the leaf on that brings it.
+ * Invariant: range, group and generation never change. An attestation of the root log takes effect at the leaf that
+ * contains it.
  */
 import { encode, equalBytes, invariant, RefusedError } from '@cipherlog/core'
 import {
@@ -50,7 +51,7 @@ export class GroupLog implements LogRole {
   #stored: StoredGroup
   /** Undefined while the log serves. */
   #successors: readonly Successor[] | undefined
-  /** The group has accepted to end, and the batch record of that is still to come. */
+  /** The group has accepted an order to end, and its last batch record is still to come. */
   #ending = false
 
   constructor(registry: Registry, state: State, stored: StoredGroup) {
@@ -74,7 +75,7 @@ export class GroupLog implements LogRole {
   }
 
   get range(): KeyRange | undefined {
-    // Operators may have begun the group anew without this replica (lost-group.ts).
+    // Operators may have restored the group without this replica (lost-group.ts).
     const isReplaced = this.#stored.entry?.successors !== undefined
     return this.#ending || this.hasEnded || isReplaced ? undefined : this.kept
   }
@@ -112,17 +113,21 @@ export class GroupLog implements LogRole {
     )
   }
 
-  /** Checks that a word of the root log is newer than the last one. @throws RefusedError `ERR_GROUP_WORD`. */
+  /** Checks that an attestation of the root log is newer than the last one. @throws RefusedError `ERR_GROUP_WORD`. */
   checkNewer({ treeSize, heardAt }: SyncedRegistry): void {
     const { rootSize, heardAt: before } = this.#stored
     if (treeSize > rootSize || (treeSize === rootSize && heardAt > before)) return
-    throw new RefusedError('ERR_GROUP_WORD', `The group has a newer word of the root log, of size ${rootSize}.`, {
-      details: { treeSize, rootSize },
-    })
+    throw new RefusedError(
+      'ERR_GROUP_WORD',
+      `The group already has a newer attestation of the root log, at size ${rootSize}.`,
+      {
+        details: { treeSize, rootSize },
+      },
+    )
   }
 
-  /** Puts a checked word of the root log in force. */
-  follow({ registry, events, entries, treeSize, heardAt }: SyncedRegistry, logTime: number, leafIndex: number): void {
+  /** Applies a verified attestation of the root log. */
+  sync({ registry, events, entries, treeSize, heardAt }: SyncedRegistry, logTime: number, leafIndex: number): void {
     for (const { event, signed, transition } of events) {
       const stored = encode(storedFollowedEvent, { signed, logTime, transition })
       this.#state.put(groupKeys.followedEvent(event.number), stored)
@@ -152,7 +157,7 @@ export class GroupLog implements LogRole {
 
   /**
    * Whether the open order merges this group with its right neighbour, and that has not ended yet, as far as this group
-   * knows. Until then it goes on serving.
+   * knows. Until then it continues to serve.
    */
   get waitsForNeighbour(): boolean {
     const { openOrder } = this
@@ -213,7 +218,7 @@ export class GroupLog implements LogRole {
     const starts = successorsOf(cluster, { ...this.#start, order }, right).map((parts): SuccessorStart => ({
       ...{ version: 2, cluster, ...parts, order: order!.number },
       predecessors: ends,
-      // The word that has shown the end of the right group is newer than any that the right group knew.
+      // The attestation that showed the end of the right group is newer than any that the right group knew.
       ...{ registryHead, startedAt: Math.max(logTime, right?.endedAt ?? 0) },
     }))
     const { set: members } = this.signers.sets.at(-1)!
@@ -222,7 +227,10 @@ export class GroupLog implements LogRole {
   }
 }
 
-/** The members of a group. Only the last exchange is known: older sizes count as signed by those before it. */
+/**
+ * The members of a group. Only the last exchange is known: older sizes count as signed by the members before that
+ * exchange.
+ */
 class Members implements LogSigners {
   readonly transitionPending = false
   readonly #generation: number
@@ -243,7 +251,7 @@ class Members implements LogSigners {
     ]
   }
 
-  /** The old and the new members sign until the directory has the new ones. Clients believe one or the other. */
+  /** The old and the new members sign until the directory has the new ones. A client trusts one set or the other. */
   setsFor(size: number): readonly CosignerSet[] {
     const { members, exchange } = this.#stored()
     if (exchange === undefined || (exchange.until !== undefined && size > exchange.until)) return [members]

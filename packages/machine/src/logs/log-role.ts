@@ -1,6 +1,6 @@
 /**
- * What a ledger is in its cluster: the root log, or a group that serves a range of places. The two differ in who signs,
- * in which proposals they take, and in their state root.
+ * The role of a ledger in its cluster: the root log, or a group that serves a key range. The two differ in their
+ * signers, in which proposals they take, and in their state root.
  */
 import { type Cells } from '../cells/cells.ts'
 import { type ClosedBatch } from '../state/entry.ts'
@@ -15,9 +15,9 @@ import {
 import { type StoredGroup } from '@cipherlog/format/group-state'
 import { type CosignerSetEntry, type KeyRange } from '@cipherlog/registry'
 
-/** Who signs the checkpoints of a log. */
+/** The signers of a log's checkpoints. */
 export interface LogSigners {
-  /** In order: the last one governs the sizes that come. */
+  /** In order: the last one governs future tree sizes. */
   readonly sets: readonly CosignerSetEntry[]
   /** Every one of these sets must sign a checkpoint of this size. */
   setsFor(size: number): readonly CosignerSet[]
@@ -25,18 +25,18 @@ export interface LogSigners {
   readonly transitionPending: boolean
 }
 
-/** A log that goes on from this one. Every replica that has this log's state can begin it, and all begin it alike. */
+/** A log that succeeds this one. Every replica that has this log's state can begin it, with the same result. */
 export interface Successor {
   readonly group: Uint8Array
   /** The encoded `successor-start`. */
   readonly start: Uint8Array
   /** The first members. */
   readonly members: CosignerSet
-  /** Where they are, as far as this log knew. */
+  /** Their addresses, as far as this log knew them. */
   readonly addresses: readonly NamedAddress[]
-  /** Cells that this log had. They keep their numbers, but in a merge. */
+  /** The number of cells that this log had. They keep their numbers, except in a merge. */
   readonly cellCount: number
-  /** After a restore: what operators do not bring back. */
+  /** After a restore: the data that was erased after the backup and must stay erased. */
   readonly erasures?: ListedErasures | undefined
 }
 
@@ -52,11 +52,11 @@ export interface LogRole {
   readonly generation: number
   readonly origin: string
   readonly signers: LogSigners
-  /** Places whose data the log serves; undefined once it has handed them over. */
+  /** The key range that the log serves; undefined once it has handed its data over. */
   readonly range: KeyRange | undefined
-  /** Places whose data are part of the state: also those of an ended group, and none of a root log with a directory. */
+  /** The key range whose data is part of the state. An ended group keeps it; a root log with a directory has none. */
   readonly kept: KeyRange | undefined
-  /** Of the root log, in a cluster with many logs. */
+  /** The directory of groups. Only the root log of a cluster with many logs has one. */
   readonly directory: Directory | undefined
   /** Empty while the log serves, and in the right group of a merge: the left one names their successor. */
   readonly successors: readonly Successor[]
@@ -68,7 +68,9 @@ export interface LogRole {
   readonly endsWithItsData: boolean
   /** The number of the root log's last order, or 0 if there was none. Undefined in a group. */
   readonly lastOrder: number | undefined
-  /** When the root log's cosigners signed the group's newest attestation, in milliseconds. Undefined in the root log. */
+  /**
+   * When the root log's cosigners signed the group's newest attestation, in milliseconds. Undefined in the root log.
+   */
   readonly attestedAt: number | undefined
   /** The order that the group has not answered yet. */
   readonly openOrder: GroupEntry['order']
@@ -77,8 +79,8 @@ export interface LogRole {
   /** Whether the group may not answer its order yet, because its right neighbour must end first. */
   readonly waitsForNeighbour: boolean
   /**
-   * Whether the old and the new members of a group both sign its checkpoints. Their joint configuration must stay active
-   * until this is false.
+   * Whether the old and the new members of a group both sign its checkpoints. Their joint configuration must stay
+   * active until this is false.
    */
   readonly isMoving: boolean
   /** @throws RefusedError `ERR_GROUP_RANGE` if the key belongs to another group. */

@@ -1,6 +1,6 @@
 /**
- * A group that has lost its majority for ever begins anew, by the key event `restoreGroup`. Operators sign it, because what
- * the group wrote after its new beginning is lost.
+ * The key event `restoreGroup` replaces a group that has permanently lost its majority. Operators must sign it, because
+ * everything that the group wrote after the restored point is lost.
  */
 import { decode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
 import {
@@ -18,8 +18,8 @@ import { type Successor } from './log-role.ts'
 type RestoreGroup = Extract<KeyOperation, { type: 'restoreGroup' }>
 
 /**
- * @returns what the event makes of the directory: the lost group, groups that had an order together with it, and the group
- *   that goes on.
+ * @returns the directory entries that the event changes: the lost group, groups that shared an order with it, and its
+ *   successor.
  * @throws RefusedError `ERR_GROUP_ORDER`; DecodeError.
  */
 export function afterRestore(
@@ -31,7 +31,7 @@ export function afterRestore(
   const start = decode(successorStart, startBytes)
   const lost = directory && lostGroup(directory, registry, start)
   if (directory === undefined || lost === undefined) {
-    throw refused('The new beginning is not that of a group that serves data, with its range')
+    throw refused('The restore does not name a group that serves data, or names another range')
   }
   const { group, generation, height, from, to, predecessors, registryHead } = start
   if (generation < directory.nextGeneration || directory.present(group) !== undefined) {
@@ -43,7 +43,7 @@ export function afterRestore(
   }
   const members = membersOf(peers, registry)
   if (members.members.length < peers.length || new Set(peers.map(toHex)).size < peers.length) {
-    throw refused('A member is no node of the cluster, or comes twice')
+    throw refused('A member is not a node of the cluster, or is listed twice')
   }
   const together = lost.order === undefined ? [] : directory.withOrder(lost.order.number)
   return [
@@ -57,9 +57,9 @@ export function afterRestore(
 }
 
 /**
- * The group that begins by an event.
+ * The successor that a `restoreGroup` event starts.
  * @param registry - knows its members.
- * @param listed - what earlier events have listed for it (`listErasures`).
+ * @param listed - the erasures that earlier events have listed for it (`listErasures`).
  */
 export function successorBy(
   { start, members: peers, erasures }: RestoreGroup,
@@ -93,7 +93,7 @@ function membersOf(peers: readonly Uint8Array[], registry: Registry): CosignerSe
   return { members, quorum: majorityOf(members.length) }
 }
 
-/** The group that a start goes on from, if it serves data and the start fits. */
+/** The predecessor that a start names, if it serves data and the start fits. */
 function lostGroup(
   directory: Directory,
   registry: Registry,

@@ -1,9 +1,8 @@
 /**
- * Gives the successor of two neighbours the data of the right one: its state is a copy of the left one's.
+ * Builds the state of a merged group: adds the data of the right group to a copy of the left group's state.
  *
- * Both may have data outside their ranges, which their replicas delete at different times. So values, names of cells and cells
- * are taken by range alone. Records of ended logs that both groups go on from
- * are equal in both.
+ * Both may have data outside their ranges, which their replicas delete at different times. So values, names of cells
+ * and cells are taken by range alone. Records of common predecessors are equal in both.
  */
 import { concatBytes, emptyBytes, encode, readU64, utf8, writeU64 } from '@cipherlog/core'
 import { storedCell, storedEnvelope, storedErasure, type StoredCell, type StoredErasure } from '@cipherlog/format'
@@ -41,7 +40,7 @@ const letters = {
 }
 
 /**
- * @param state - of the left group, at its end. It becomes that of both.
+ * @param state - the left group's state at its end. It becomes the merged state.
  * @returns the number of cells.
  */
 export async function mergeStates(
@@ -67,7 +66,7 @@ export async function mergeStates(
   for (const prefix of [envelopes, letters.subjects, ...ofEndedLogs]) {
     for await (const [key, value] of right.state.iterate(prefix)) {
       const own = state.get(key)
-      // What one of the groups has erased stays erased.
+      // An envelope that either group has erased stays erased.
       const isErased = prefix === envelopes && decodeStored(storedEnvelope, value).erased !== undefined
       if (own === undefined || isErased) state.put(key, value)
     }
@@ -97,8 +96,7 @@ async function cellsOf({ state, range }: JoinedLog): Promise<StoredCell[]> {
 }
 
 /**
- * Numbers of cells outside the ranges are given to others. If they stayed, a group that is split and merged again and again
- * would have twice as many each time.
+ * Renumbers the cells without tombstones. Otherwise the number of tombstones would double with each split and merge.
  */
 const cellValues = (cells: readonly StoredCell[]): Uint8Array[] =>
   cells.map((cell, number) => encode(storedCell, { ...cell, number }))

@@ -1,6 +1,6 @@
 /**
- * The groups of a restored cluster. The restored root log shows each group that served data as ended, and names one that
- * goes on from it: with the same range, and with the new replicas of the root log as its members.
+ * The groups of a restored cluster. The restored root log shows each group that served data as ended, and names its
+ * successor: a group with the same range, and with the new replicas of the root log as its members.
  *
  * Such a group begins with the old group's data, and with the key events of the restored root log.
  */
@@ -25,8 +25,8 @@ import { decodeStored, type State } from '../state/state.ts'
 import { readSuccessors, writeSuccessors } from './successors.ts'
 
 /**
- * Numbers for the orders of one generation of the root log. A restore removes orders, whose groups may still be known
- * somewhere. So no later order has the number of a removed one.
+ * Each generation of the root log has this many order numbers. A restore drops orders whose groups may still be known
+ * somewhere, so a later order must never reuse their numbers.
  */
 const ordersOfGeneration = 2 ** 32
 
@@ -53,7 +53,7 @@ export function checkRestoredGroups(
 
 /**
  * Changes the directory of a root log that begins a new generation. Its first batch record has the new one.
- * @param state - of the root log before.
+ * @param state - the state of the old root log.
  * @param log - the registry of the new generation.
  */
 export function restoreGroups(
@@ -65,7 +65,7 @@ export function restoreGroups(
   const { entries, nextGeneration } = directory
   const firstOrder = generation * ordersOfGeneration
   const put = (entry: GroupEntry): void => state.put(groupKeys.entry(entry.number), encode(groupEntry, entry))
-  // Readers of the first group also read the log before it, up to where it handed its data over.
+  // Readers of the first group also read its predecessor, up to where it handed its data over.
   const before = (readSuccessors(state) ?? []).flatMap(({ start }) => decodeStored(successorStart, start).predecessors)
   const handedOver = before.find(({ origin }) => origin === originOfGroup(log, entries[0]!))?.end
   if (handedOver !== undefined) put({ ...entries[0]!, recorded: handedOver })
@@ -88,11 +88,11 @@ export function restoreGroups(
 }
 
 /**
- * Replaces the key events in the state of an old group by those of the restored root log. The group that goes on from it
- * can then begin as any other successor.
+ * Replaces the key events in the state of an old group by those of the restored root log. Its successor can then begin
+ * like any other.
  * @param root - the state of the restored root log, at any batch record.
  * @param successor - as the restored root log names it.
- * @returns the same with the number of cells that the old group had, which the root log does not know.
+ * @returns the successor, with the number of cells that the old group had, which the root log does not know.
  */
 export async function takeRootRegistry(
   state: State,
@@ -110,13 +110,13 @@ export async function takeRootRegistry(
   // A key event that begins a single group has no order, and names its own erasures.
   const erasures =
     order < ordersOfGeneration ? successor.erasures : erasuresAt(root, Math.floor(order / ordersOfGeneration))
-  // Sizes of the restored root log count anew.
+  // Tree sizes of the restored root log start again from 0.
   state.put(groupKeys.group, encode(storedGroup, { ...stored, heardAt, rootSize: 0 }))
   const { cellCount } = decodeStored(storedLedger, state.get(stateKeys.ledger)!)
   return { ...successor, cellCount, erasures }
 }
 
-/** What the group start of a generation lists. */
+/** The erasures that the group start of a generation lists. */
 function erasuresAt(root: Pick<State, 'get'>, generation: number): ListedErasures | undefined {
   const start = root.get(stateKeys.groupStart(generation))
   return start && openGroupStart(decodeStored(storedGroupStart, start).signed).start.erasures

@@ -1,8 +1,8 @@
 /**
  * The root log: group 0, which has the key events. It serves all data while it is the only log. The key event `groups`
- * ends that: the data go on in a group of their own, and the root log keeps the directory of groups.
+ * ends that: the data moves to the first group, and the root log keeps the directory of groups.
  *
- * Invariant: the directory exists from the batch record on that follows the event, and so do the successors.
+ * Invariant: the directory and the successors exist from the first batch record after that event.
  */
 import { emptyBytes, encode, invariant } from '@cipherlog/core'
 import { group0, stateRootAlgorithm, type BatchRecord, type CosignerSet, type GroupEntry } from '@cipherlog/format'

@@ -1,7 +1,7 @@
 /**
- * The pairs of a state that belong to its log. In a cluster with many logs, a state also holds data of other groups for a
- * while: what the root log has handed over, and what the log before a group had outside its range. Replicas delete these at
- * different times, so nothing may depend on them.
+ * The pairs of a state that belong to its log. In a cluster with many logs, a state also holds data of other groups for
+ * a while: data that the root log has handed over, and data that a group's predecessor had outside the group's range.
+ * Replicas delete these at different times, so nothing may depend on them.
  */
 import { compareBytes, concatBytes, emptyBytes, utf8 } from '@cipherlog/core'
 import { storedCell, type SnapshotPair } from '@cipherlog/format'
@@ -15,12 +15,12 @@ import { decodeStored, type State } from '../state/state.ts'
 type ReadableState = Pick<State, 'get' | 'iterate'>
 type Pairs = Iterable<SnapshotPair> | AsyncIterable<SnapshotPair>
 
-/** Kinds of records whose keys are places: values, names of cells, erasures. */
+/** Kinds of records that are stored under their routing key: values, names of cells, erasures. */
 const routedLetters = ['k', 'n', 'z']
 /** Kinds of records that the root log keeps once it has handed its data over. */
 const rootLetters = 'BEGLOadgrtu'
 
-/** What a snapshot holds, in order of key, as of the call. @param logTime - of the batch record. */
+/** The pairs of a snapshot, in order of key, as of the call. @param logTime - the time of the batch record. */
 export function snapshotPairs(
   state: ReadableState,
   log: Pick<LogRole, 'kept'>,
@@ -43,8 +43,8 @@ function ownPairs(state: ReadableState, { kept }: Pick<LogRole, 'kept'>): AsyncG
 }
 
 /**
- * Keys of the data of other groups. A replica deletes them at its leisure, once every log that began with them is durable.
- * The root log's first one says that the data are complete.
+ * Keys of the data of other groups. A replica deletes them at its own pace, once every log that began with them is
+ * durable. In the root log, the first key is the marker which says that the data is complete.
  */
 export async function* outOfRangeKeys(
   state: ReadableState,
@@ -74,18 +74,18 @@ function rangesBeside({ from, to }: KeyRange): KeyRange[] {
   return to === undefined ? before : [...before, { from: to }]
 }
 
-/** The places of the values and cells in a range, in no order, each with the size of its pair. */
+/** The routing keys of the values and cells in a range, in no order, each with the size of its pair. */
 export async function* routingKeysIn(
   state: ReadableState,
   range: KeyRange,
-): AsyncGenerator<{ readonly place: Uint8Array; readonly bytes: number }> {
+): AsyncGenerator<{ readonly routingKey: Uint8Array; readonly bytes: number }> {
   const values = pairsInRange(state, utf8('k'), emptyBytes, range)
   for await (const pair of concatenated([cellsIn(state.iterate(utf8('c')), range), values])) {
-    yield { place: routingKeyOfPair(...pair), bytes: pair[0].length + pair[1].length }
+    yield { routingKey: routingKeyOfPair(...pair), bytes: pair[0].length + pair[1].length }
   }
 }
 
-/** The place of a cell (c), or of a record whose key is its place. */
+/** The routing key of a cell (c), or of a record that is stored under its routing key. */
 function routingKeyOfPair(pairKey: Uint8Array, value: Uint8Array): Uint8Array {
   if (pairKey[0] !== 0x63) return pairKey.subarray(1)
   const { namespace, key } = decodeStored(storedCell, value)
@@ -93,9 +93,9 @@ function routingKeyOfPair(pairKey: Uint8Array, value: Uint8Array): Uint8Array {
 }
 
 /**
- * Pairs of a kind whose keys are places: those of a range, as of the call.
- * @param prefix - the letter of the kind, and perhaps the first bytes of the place.
- * @param after - begins behind this key.
+ * The pairs in a key range, as of the call, for a kind of record that is stored under its routing key.
+ * @param prefix - the letter of the kind, and perhaps the first bytes of the routing key.
+ * @param after - starts after this key.
  */
 export function pairsInRange(state: ReadableState, prefix: Uint8Array, after: Uint8Array, range: KeyRange): Pairs {
   if (isWhole(range)) return state.iterate(prefix, after)

@@ -38,7 +38,7 @@ import {
 interface RecordKind {
   /** Bytes of a key; undefined if keys differ in length. */
   readonly keyBytes: number | undefined
-  /** Says what is wrong with a record; undefined if it is valid. @throws DecodeError. */
+  /** Describes the fault of a record; undefined if it is valid. @throws DecodeError. */
   problem(key: Uint8Array, value: Uint8Array): string | undefined
 }
 
@@ -49,7 +49,8 @@ function kind<T>(
 ): RecordKind {
   return {
     keyBytes,
-    problem: (key, value) => (fits(decode(codec, value), key) ? undefined : 'stands under the key of another'),
+    problem: (key, value) =>
+      fits(decode(codec, value), key) ? undefined : 'is stored under the key of another record',
   }
 }
 

@@ -1,8 +1,8 @@
 /**
- * Logs that go on from an ended one, as they stand in its state.
+ * The successors of an ended log: how its state stores them, and how that state becomes a successor's state.
  *
- * Makes the state of an ended log that of its successor. What the two have in common stays where it is, so that the time
- * this takes does not depend on the number of values: data of other groups are left out whenever the state is read.
+ * Records that both logs share stay in place, so the change takes the same time for any number of values. Data of other
+ * groups is left out whenever the state is read.
  */
 import {
   CipherlogError,
@@ -59,16 +59,16 @@ function opened({ start, members, addresses, cellCount }: StoredSuccessor): Succ
   }
 }
 
-/** A log that goes on from another, with what it begins with. */
+/** A successor with its start and its number of cells. */
 export interface BegunSuccessor {
   readonly start: SuccessorStart
   readonly cellCount: number
 }
 
 /**
- * @param state - of the ended log, at its end or, of the root log, at any later batch record.
- * @param right - of a merge. `state` is that of the left group.
- * @throws CipherlogError `ERR_GROUP_STATE` if the root log's replica has the data no more, or never had them.
+ * @param state - the state of the ended log at its end. For the root log, any later batch record will do.
+ * @param right - the right group of a merge. `state` is then the left group's.
+ * @throws CipherlogError `ERR_GROUP_STATE` if the root log's replica no longer has the data, or never had it.
  */
 export async function becomeSuccessor(
   state: State,
@@ -86,7 +86,7 @@ export async function becomeSuccessor(
   const endedAt = start.startedAt
   const keyUses = [state, ...(right === undefined ? [] : [right.state])].flatMap((each) => {
     const ended = each.get(groupKeys.group)
-    // The first group goes on from the root log, whose generation is the one before.
+    // The first group succeeds the root log, whose generation is the one before.
     const generation = ended === undefined ? start.generation - 1 : startIn(ended).generation
     return [...keyUseLogs(each), { generation, endedAt }]
   })
@@ -95,13 +95,13 @@ export async function becomeSuccessor(
     before === undefined
       ? { heardAt: start.startedAt, rootSize: start.predecessors[0]!.end.treeSize }
       : decodeStored(storedGroup, before)
-  // The left half of a split goes on counting, so that all groups together have counted each command once.
+  // The left half of a split keeps the counts, so that all groups together have counted each command once.
   const isRightHalf = before !== undefined && right === undefined && !equalBytes(start.from, rangeOf(before).from)
   if (isRightHalf) await clear(state, statePrefixes.versionUses)
   const { seen, quarantines, memberAddresses, quotas } = statePrefixes
   for (const prefix of [seen, quarantines, memberAddresses, quotas, groupPrefixes.entries]) await clear(state, prefix)
   for (const key of [groupKeys.successors, groupKeys.lastOrder, groupKeys.handedOver]) state.delete(key)
-  // The root log may have gone on. Its later key events come as they come to every group.
+  // The root log may be further ahead. The successor syncs the later key events like any group.
   for (const [key] of await pairs(state, statePrefixes.keyEvents)) {
     if (readU64(key, 1) > start.registryHead.number) state.delete(key)
   }
@@ -134,8 +134,8 @@ function rangeOf(group: Uint8Array): KeyRange {
 }
 
 /**
- * Ranges of keys under which the right group of a merge has its values, names of cells, erasures and idempotency keys, in
- * order. Their number has no bound, so a merge need not copy them before the successor begins ({@link RightGroup}).
+ * Ranges of keys under which the right group of a merge has its values, names of cells, erasures and idempotency keys,
+ * in order. Their number has no bound, so a merge need not copy them before the successor begins ({@link RightGroup}).
  * @param left - the state of the left group.
  */
 export function valueKeys(
@@ -143,7 +143,7 @@ export function valueKeys(
   left: Pick<State, 'get'>,
 ): { readonly from: Uint8Array; readonly to: Uint8Array }[] {
   const group = right.get(groupKeys.group)
-  invariant(group !== undefined, 'The state is of no group.')
+  invariant(group !== undefined, 'The state does not belong to a group.')
   const { from, to } = rangeOf(group)
   return [
     ...keyUsesMissing(left, right).map((generation) => ({

@@ -27,7 +27,7 @@ export const kvMachine: StateMachine = {
     // A deletion carries a sealed value too. The name in it proves to readers which name was deleted.
     hasExactly(head, ['key', 'envelope', 'ciphertext']) &&
     head.ciphertext!.bytes >= sealedValueBytesMin &&
-    // A writer that does not know yet that names are clear here would hide its value among them.
+    // A writer that does not know yet that names are clear here would add a blinded name among them.
     (ordered !== true || isText(head.key!)),
   costOf: () => 0.02,
   apply(context, head) {
@@ -80,8 +80,8 @@ function holds({ position, otherKey, unwrittenUntil }: Condition, key: Uint8Arra
 }
 
 /**
- * The record under a key. Replicas delete data of other groups, and what has lapsed, at different times. So these never count, or
- * replicas would decide differently.
+ * The record under a key. Replicas delete data of other groups, and expired values, at different times. So these never
+ * count, or replicas would decide differently.
  */
 function storedAt({ state, namespace, kept, logTime }: CommandContext, key: Uint8Array): StoredValue | undefined {
   if (kept !== undefined && !rangeContains(kept, routingKeyOf(namespace.name, key))) return undefined

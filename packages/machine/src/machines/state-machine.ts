@@ -19,11 +19,12 @@ export interface CommandContext {
   readonly namespace: NamespaceDefinition
   readonly state: Transaction
   readonly cells: Cells
-  /** Place of the command: the leaf of its bundle, and its number in the bundle. */
+  /** Position of the command: the leaf of its bundle, and its number in the bundle. */
   readonly leaf: number
   readonly command: number
   /**
-   * Generation of the leaf. It is stored with data that outlives a generation, because the next one counts leaves anew.
+   * Generation of the leaf. It is stored with data that outlives a generation, because the next one counts leaves from
+   * 0 again.
    */
   readonly generation: number
   readonly slicesPerCellMax: number
@@ -32,9 +33,9 @@ export interface CommandContext {
   readonly args?: CommandArguments | undefined
   /** For the machine `kv`, under rules that know erasures. */
   readonly envelopes?: Pick<EnvelopeOwners, 'hasSubject' | 'hasErased'> | undefined
-  /** For the machine `kv`: an earlier name key may hide an older value of the same name. */
+  /** For the machine `kv`: an older value of the same name may be stored under an earlier name key. */
   readonly hasEarlierNames?: boolean
-  /** For the machine `kv`: places whose data belong to the log. The state may have others for a while. */
+  /** For the machine `kv`: the key range of the log. The state may hold other keys for a while. */
   readonly kept?: KeyRange | undefined
 }
 

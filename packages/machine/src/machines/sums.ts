@@ -2,8 +2,9 @@
  * `counter` and `tally`: sums of ElGamal ciphertexts. A proof shows that each contribution encrypts a bounded amount.
  * Both machines have the same rule. A counter has one number in a cell, and a tally has a cell for each choice.
  *
- * `add` takes amounts from 0. `adjust`, which only counters have, takes amounts that may be negative: its ciphertext holds the amount plus half of
- * the circuit's range, so the same proof serves, and the machine subtracts that half. Servers do not see the sign.
+ * `add` takes amounts from 0. `adjust`, which only counters have, takes amounts that may be negative: its ciphertext
+ * holds the amount plus half of the circuit's range, so the same proof serves, and the machine subtracts that half.
+ * Servers do not see the sign.
  */
 import { findCircuit, proofBytes } from '@cipherlog/proof'
 import { elgamalCiphertextBytes, encryptedConstant } from '@cipherlog/crypto/evaluate/elgamal'
@@ -41,7 +42,7 @@ export const tallyMachine: StateMachine = sumMachine('tally', ['add'])
 
 const offsets = new Map<string, Uint8Array>()
 
-/** What is added to the sum with the ciphertext of an adjustment. */
+/** The constant that is added to the sum with the ciphertext of an adjustment. */
 function offsetOf(circuit: string): Uint8Array {
   let offset = offsets.get(circuit)
   if (offset === undefined) {

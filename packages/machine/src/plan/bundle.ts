@@ -3,9 +3,9 @@
  * command is checked as far as possible without the others. The remaining checks follow in order when the bundle is
  * applied.
  *
- * Order of a command's checks: notAfter, revoked, grant, command (form), epoch, nameKey, limit (quota), gate, proof, repeated
- * (idempotency key), envelope, machine. The checks up to the gate do not depend on earlier commands of the bundle, so
- * all needed proofs are known before any is checked.
+ * Order of a command's checks: notAfter, revoked, grant, command (form), epoch, nameKey, limit (quota), gate, proof,
+ * repeated (idempotency key), envelope, machine. The checks up to the gate do not depend on earlier commands of the
+ * bundle, so all needed proofs are known before any is checked.
  */
 import {
   decode,
@@ -112,8 +112,8 @@ export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanM
       proofs: [],
       admission: { owner: toHex(bundle.client), costMs: 0, proofsOfRejected: [], inadmissible: undefined },
       opened,
-      run: (_proofs, place, leaf) =>
-        recordDecided(context, { proposal, bundle, digest, quarantined }, verdictsOnTrust, place, leaf),
+      run: (_proofs, stamp, leaf) =>
+        recordDecided(context, { proposal, bundle, digest, quarantined }, verdictsOnTrust, stamp, leaf),
     }
   }
 
@@ -142,15 +142,15 @@ export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanM
       inadmissible: rejected.inadmissible,
     },
     opened,
-    run: (proofsGood, place, leaf) =>
-      applyBundle(context, { proposal, bundle, digest, commands, quota, quarantined }, proofs, proofsGood, place, leaf),
+    run: (proofsGood, stamp, leaf) =>
+      applyBundle(context, { proposal, bundle, digest, commands, quota, quarantined }, proofs, proofsGood, stamp, leaf),
   }
 }
 
 /**
- * Verdicts that may change before the bundle is applied: a grant or key version may be under way, or a minute of a
- * quota may end. All other verdicts are final, because revocations are final, log time never decreases, and namespaces
- * never change.
+ * Verdicts that may change before the bundle is applied: a key event with a grant or key version may be in flight, or a
+ * minute of a quota may end. All other verdicts are final, because revocations are final, log time never decreases, and
+ * namespaces never change.
  */
 const passing: ReadonlySet<Verdict> = new Set([verdicts.grant, verdicts.epoch, verdicts.limit])
 
@@ -206,7 +206,7 @@ function checkDestination(context: PlanContext, { bundle, bytes }: OpenedBundle)
   if (!equalBytes(bundle.group, context.group) || bundle.generation !== context.generation) {
     throw new RefusedError(
       'ERR_OTHER_GROUP',
-      'The bundle is for another group or generation; make it anew for this one.',
+      'The bundle is for another group or generation; seal it again for this one.',
     )
   }
   checkRange(context.log, bundle)
@@ -277,7 +277,7 @@ function planCommand(
   return { head, bodies, route, verdict: verdicts.applied, gateError: undefined, proof: proofs.length - 1 }
 }
 
-/** Vectors have no proofs, and two readers attest that they were moved. */
+/** A rekey of vectors has no proof. Two readers attest it instead. */
 function needsProof(registry: Registry, head: CommandHead): boolean {
   return head.circuit !== undefined || (isRekey(registry, head) && head.suite === suites.elgamalBjj)
 }
@@ -371,11 +371,11 @@ function applyBundle(
   planned: PlannedBundle,
   proofs: readonly NeededProof[],
   proofsGood: readonly boolean[],
-  place: EntryStamp,
+  stamp: EntryStamp,
   leaf: number,
 ): LeafContent {
   const { bundle, commands, quota } = planned
-  const { logTime } = place
+  const { logTime } = stamp
   invariant(proofsGood.length === proofs.length, 'A bundle was applied without the results of its proofs.')
   const firstBadProof = proofsGood.indexOf(false)
 
@@ -418,9 +418,9 @@ function applyBundle(
   }
   context.erasures.applied(subjects)
 
-  // An entry that was set aside has no other effect.
+  // A quarantined entry has no other effect.
   if (!planned.quarantined) quota.save(context.state)
-  const content = recordDecided(context, planned, decided, place, leaf)
+  const content = recordDecided(context, planned, decided, stamp, leaf)
   return commands.some(({ bodies }) => bodies.wraps !== undefined)
     ? { ...content, trailBody: joinTrailBodies(commands.map((command) => command.bodies)) }
     : content
@@ -431,10 +431,10 @@ function recordDecided(
   context: PlanContext,
   { proposal, bundle, digest, quarantined }: BundleEntry,
   decided: readonly number[],
-  place: EntryStamp,
+  stamp: EntryStamp,
   leaf: number,
 ): LeafContent {
-  if (quarantined) context.quarantines.recordQuarantined({ index: place.logIndex, digest }, leaf)
+  if (quarantined) context.quarantines.recordQuarantined({ index: stamp.logIndex, digest }, leaf)
   context.versionUses.add(bundle.heads, decided)
   context.erasures.decided(bundle.heads, decided)
   const answer = { leaf, digest, verdicts: decided }
@@ -443,8 +443,8 @@ function recordDecided(
     record: encode(leafRecord, {
       kind: leafKinds.commandBundle,
       group: context.group,
-      logIndex: place.logIndex,
-      logTime: place.logTime,
+      logIndex: stamp.logIndex,
+      logTime: stamp.logTime,
       digest,
       client: bundle.client,
       session: bundle.session,
@@ -461,8 +461,8 @@ function recordDecided(
 }
 
 /**
- * Key epochs under which a cell takes contributions. Where readers come and go, each one who leaves costs an epoch. So
- * sums of amounts, whose slices are small, then have as many as a stored cell has room for.
+ * The most key epochs under which a cell takes contributions. If readers can change, each reader who leaves costs an
+ * epoch. Sums of amounts have small slices, so they then get as many as a stored cell can hold.
  */
 function slicesPerCellMax({ readersChange, genesis }: Registry, suite: number): number {
   return readersChange && suite === suites.elgamalBjj ? storedSlicesMax : genesis.limits.slicesPerCellMax
@@ -504,7 +504,7 @@ function applyCommand(
   if (isErasure(head, route.namespace, rulesVersion)) {
     const leavesRecord = hasEarlierNames(context.registry, route.namespace)
     return applyErasure(state, head, {
-      place: positionOf(context, of.leaf, of.command),
+      position: positionOf(context, of.leaf, of.command),
       args: of.args,
       subjects,
       leavesRecord,

@@ -42,7 +42,7 @@ export interface PlanContext {
 /** How an entry is planned. */
 export interface PlanMode {
   readonly logTime: number
-  /** Operators have set the entry aside, so it has no effect. */
+  /** Operators have quarantined the entry, so it has no effect. */
   readonly quarantined: boolean
   /** The plan is for a leader that may append the entry. */
   readonly admission: boolean
@@ -72,13 +72,19 @@ export const operatorsWork: Admission = {
   inadmissible: undefined,
 }
 
-/** Only bundles have bodies. Bytes beside any other entry are signed by nobody. */
+/** Only bundles have bodies. No signature would cover the body of any other entry. */
 export function checkNoBody({ body }: Proposal): void {
   if (body.length === 0) return
-  throw new DecodeError('ERR_DECODE_BODY', `${body.length} bytes came beside what takes no body; leave them out.`)
+  throw new DecodeError(
+    'ERR_DECODE_BODY',
+    `${body.length} bytes of body were sent with an entry that takes no body; leave them out.`,
+  )
 }
 
-/** The range of a log that serves data. Only such a log takes sessions and commands. @throws RefusedError `ERR_GROUP_ENDED`. */
+/**
+ * The range of a log that serves data. Only such a log takes sessions and commands.
+ * @throws RefusedError `ERR_GROUP_ENDED`.
+ */
 export function checkServes({ range }: Pick<LogRole, 'range'>): KeyRange {
   if (range !== undefined) return range
   throw new RefusedError(

@@ -5,11 +5,13 @@
 import { encode, RefusedError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds, storedKeyEvent, verdicts, type KeyOperation } from '@cipherlog/format'
+import { type TransitionEnd } from '@cipherlog/format/policy-chain'
 import { checkCircuits } from '../state/circuits.ts'
 import { checkMayBackUp } from '../logs/backup-point.ts'
 import { type Proposal } from '../state/entry.ts'
 import { afterRestore } from '../logs/lost-group.ts'
 import { type Machines } from '../machines/built-in.ts'
+import { decodeStored } from '../state/state.ts'
 import {
   checkNoBody,
   leafWithoutBody,
@@ -28,7 +30,7 @@ export function planKeyEvent(
   const { registry, state, seen, machines, quarantines, log, group, generation } = context
   checkNoBody(proposal)
   if (log.kind !== 'root') {
-    throw new RefusedError('ERR_OTHER_GROUP', 'Key events stand in the root log; send the event there.')
+    throw new RefusedError('ERR_OTHER_GROUP', 'Key events belong in the root log; send the event there.')
   }
   const { signed } = proposal
   const checked = registry.check(signed, { logTime, isEarly, knowsSeen: (checkpoint) => seen.knows(checkpoint) })
@@ -37,7 +39,7 @@ export function planKeyEvent(
     if (known.generation < generation) {
       throw new RefusedError(
         'ERR_OTHER_GROUP',
-        `The key event stands at leaf ${known.leafIndex} of generation ${known.generation}, which ended; it is in force.`,
+        `The key event is already at leaf ${known.leafIndex} of generation ${known.generation}, which has ended; the event is still in effect.`,
         { details: { leaf: known.leafIndex, generation: known.generation } },
       )
     }
@@ -53,15 +55,15 @@ export function planKeyEvent(
     proofs: [],
     admission:
       operation.type === 'setRules' ? { ...operatorsWork, rulesVersion: operation.rulesVersion } : operatorsWork,
-    run: (_proofs, place, leafIndex) => {
-      const record = { kind: leafKinds.keyEvent, group, ...place, digest }
+    run: (_proofs, stamp, leafIndex) => {
+      const record = { kind: leafKinds.keyEvent, group, ...stamp, digest }
       // The chain does not change, so operators can sign another event with the same number.
       if (quarantined) {
-        quarantines.recordQuarantined({ index: place.logIndex, digest }, leafIndex)
+        quarantines.recordQuarantined({ index: stamp.logIndex, digest }, leafIndex)
         return leafWithoutBody(signed, { ...record, verdicts: [verdicts.quarantined] })
       }
       for (const entry of changed) log.directory!.put(entry)
-      const applied = { leafIndex, logTime: place.logTime }
+      const applied = { leafIndex, logTime: stamp.logTime }
       registry.apply(checked, applied)
       const stored = { signed, ...applied, ...(generation === 0 ? {} : { generation }) }
       state.put(stateKeys.keyEvent(number), encode(storedKeyEvent, stored))
@@ -71,10 +73,23 @@ export function planKeyEvent(
 }
 
 /**
- * Checks that this software has what an operation names.
+ * Checks that this software knows the circuits and state machines that an operation names.
  * @throws CipherlogError `ERR_RULES_UNKNOWN`, `ERR_MACHINE_UNKNOWN`.
  */
 export function checkKnown(operation: KeyOperation, machines: Machines): void {
   if (operation.type === 'setRules') checkCircuits(operation.circuits ?? [])
   if (operation.type === 'createNamespace') machines.require(operation)
+}
+
+/** Records the size at the first batch record after a cosigner set's event. The old and the new set must both sign it. */
+export function recordTransition(
+  { registry, state }: PlanContext,
+  transitionSize: number,
+  transitionEnd: TransitionEnd,
+): void {
+  const end = registry.closesBatch ? transitionEnd : undefined
+  registry.noteTransition(transitionSize, end)
+  const key = stateKeys.keyEvent(registry.cosignerSets.at(-1)!.eventNumber)
+  const stored = decodeStored(storedKeyEvent, state.get(key)!)
+  state.put(key, encode(storedKeyEvent, { ...stored, transitionSize, ...(end && { end }) }))
 }

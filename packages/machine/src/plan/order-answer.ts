@@ -1,9 +1,9 @@
 /**
- * Plans the answer of a group to the order that is open for it: a `handOver` leaf to a split or merge, a `members` leaf to
- * a move. If the group hands over, the answer is its last leaf but one: its batch record follows at once, and then nothing.
+ * Plans the answer of a group to the order that is open for it: a `handOver` leaf to a split or merge, a `members` leaf
+ * to a move. If the group hands over, only the batch record follows the answer, and the log ends there.
  *
- * In a merge the right group answers first, and only it may say no. The left one hands over once the directory shows the
- * end of the right one. Otherwise one of them could have ended for a successor that never begins.
+ * In a merge the right group answers first, and only it may decline. The left one hands over once the directory shows
+ * the end of the right one. Otherwise one of them could have ended for a successor that never begins.
  */
 import { decode, emptyBytes, encode, RefusedError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
@@ -18,8 +18,8 @@ export function handOverProposal(answer: OrderAnswer): Proposal {
 }
 
 /**
- * The proposal of a `members` entry. A leader accepts a move once the joint configuration of the old and the new members
- * is in force.
+ * The proposal of a `members` entry. A leader accepts a move once the joint configuration of the old and the new
+ * members is active.
  */
 export function membersProposal(answer: OrderAnswer): Proposal {
   return answerProposal(leafKinds.members, answer)
@@ -38,7 +38,7 @@ export function planAnswer({ log, group }: PlanContext, proposal: Proposal): Pla
   if (openOrder === undefined || answer.order !== openOrder.number || kind !== answerKind(openOrder)) {
     throw new RefusedError(
       'ERR_GROUP_ORDER',
-      `Order ${answer.order} is not open for this group, or its answer is of another kind; follow the root log, and answer the order that is.`,
+      `Order ${answer.order} is not open for this group, or its answer is of another kind; sync with the root log, and answer the open order.`,
       { details: { order: answer.order, open: openOrder?.number } },
     )
   }
@@ -57,9 +57,9 @@ export function planAnswer({ log, group }: PlanContext, proposal: Proposal): Pla
     outcome: 'accepted',
     proofs: [],
     admission: operatorsWork,
-    run: (_proofs, place, leafIndex) => {
+    run: (_proofs, stamp, leafIndex) => {
       log.answer(answer, leafIndex)
-      return leafWithoutBody(signed, { kind, group, ...place, digest: sha256(signed) })
+      return leafWithoutBody(signed, { kind, group, ...stamp, digest: sha256(signed) })
     },
   }
 }

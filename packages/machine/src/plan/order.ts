@@ -1,6 +1,6 @@
 /**
- * Plans what the root log's leader proposes about groups: `order` asks one for a change, and `checkpoints` records how far
- * groups have come. Nobody signs these entries: every replica checks their content.
+ * Plans the entries that the root log's leader proposes about groups: `order` asks a group for a change, and
+ * `checkpoints` records the progress of groups. These entries are unsigned: every replica checks their content.
  */
 import { decode, encode, equalBytes, PolicyError, RefusedError, toHex, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
@@ -59,7 +59,7 @@ export function planCheckpoints(context: PlanContext, proposal: Proposal): Plann
   const begun: GroupsAfter['begun'][number][] = []
   const present = (group: Uint8Array): GroupEntry | undefined => changed.get(toHex(group)) ?? directory.present(group)
   if (new Set(checkpoints.map(({ group }) => toHex(group))).size < checkpoints.length) {
-    throw badCheckpoint('A group comes twice')
+    throw badCheckpoint('A group is listed twice')
   }
   for (const checkpoint of checkpoints) {
     const entry = present(checkpoint.group)
@@ -76,7 +76,10 @@ export function planCheckpoints(context: PlanContext, proposal: Proposal): Plann
   })
 }
 
-/** What changes in the directory by a checkpoint. @param neighbour - of a merge: the other group that has the order. */
+/**
+ * The directory changes that a checkpoint causes.
+ * @param neighbour - in a merge, the other group that has the order.
+ */
 function recorded(
   { registry }: PlanContext,
   entry: GroupEntry,
@@ -94,7 +97,7 @@ function recorded(
     return afterAnswer(registry.cluster, grown, { accepted: answer.accepted, answeredAt: answeredAt! }, neighbour)
   } catch (cause) {
     if (!(cause instanceof VerificationError || cause instanceof PolicyError)) throw cause
-    throw badCheckpoint(`A checkpoint of group ${toHex(entry.group)} does not hold: ${cause.message}`, cause)
+    throw badCheckpoint(`A checkpoint of group ${toHex(entry.group)} is not valid: ${cause.message}`, cause)
   }
 }
 
@@ -104,9 +107,9 @@ function changing({ group }: PlanContext, { kind, signed }: Proposal, change: ()
     outcome: 'accepted',
     proofs: [],
     admission: operatorsWork,
-    run: (_proofs, place) => {
+    run: (_proofs, stamp) => {
       change()
-      return leafWithoutBody(signed, { kind, group, ...place, digest: sha256(signed) })
+      return leafWithoutBody(signed, { kind, group, ...stamp, digest: sha256(signed) })
     },
   }
 }

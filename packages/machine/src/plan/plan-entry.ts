@@ -14,24 +14,24 @@ import { planQuarantine } from './quarantine.ts'
 import { planRegistry } from './root-sync.ts'
 
 /**
- * @param place - undefined at admission, when the entry is not in the log yet.
+ * @param stamp - undefined at admission, when the entry is not in the log yet.
  * @param closedIndex - log index of the last batch record.
  */
 export function planEntry(
   context: PlanContext,
   proposal: Proposal,
   logTime: number,
-  place: EntryStamp | undefined,
+  stamp: EntryStamp | undefined,
   opened: OpenedBundle | undefined,
   closedIndex: number,
 ): Planned {
   const { quarantines, log } = context
   if (log.endsWithItsData) checkServes(log)
   const quarantined =
-    place !== undefined &&
-    quarantines.namesIndex(place.logIndex) &&
-    quarantines.names({ index: place.logIndex, digest: sha256(proposal.signed) })
-  const mode = { logTime, quarantined, admission: place === undefined, opened }
+    stamp !== undefined &&
+    quarantines.namesIndex(stamp.logIndex) &&
+    quarantines.names({ index: stamp.logIndex, digest: sha256(proposal.signed) })
+  const mode = { logTime, quarantined, admission: stamp === undefined, opened }
   switch (proposal.kind) {
     case entryKinds.keyEvent:
       return planKeyEvent(context, proposal, mode)
@@ -40,7 +40,7 @@ export function planEntry(
     case entryKinds.commandBundle:
       return planBundle(context, proposal, mode)
     case entryKinds.quarantine:
-      return planQuarantine(context, proposal, { place, closedIndex })
+      return planQuarantine(context, proposal, { stamp, closedIndex })
     case entryKinds.registry:
       return planRegistry(context, proposal, mode)
     case entryKinds.handOver:

@@ -1,4 +1,4 @@
-/** Plans a quarantine, with which operators set aside an earlier entry of the log. */
+/** Plans a quarantine, with which operators make replicas skip an earlier entry of the log. */
 import { RefusedError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds } from '@cipherlog/format'
@@ -11,17 +11,17 @@ import { type NamedEntry } from '../state/quarantines.ts'
 export function planQuarantine(
   context: PlanContext,
   proposal: Proposal,
-  { place, closedIndex }: { readonly place: EntryStamp | undefined; readonly closedIndex: number },
+  { stamp, closedIndex }: { readonly stamp: EntryStamp | undefined; readonly closedIndex: number },
 ): Planned {
   const { quarantines, group } = context
   checkNoBody(proposal)
   const { signed } = proposal
   const entry = entryNamedBy(signed, context)
-  if (place !== undefined && entry.index >= place.logIndex) {
-    throw new RefusedError('ERR_QUARANTINE_ENTRY', `Entry ${entry.index} does not stand before its quarantine.`)
+  if (stamp !== undefined && entry.index >= stamp.logIndex) {
+    throw new RefusedError('ERR_QUARANTINE_ENTRY', `Entry ${entry.index} does not come before its quarantine.`)
   }
-  // A restart applies the entries after the last batch record again, so they can still be set aside.
-  const answer = quarantines.reached(entry, place !== undefined || entry.index <= closedIndex)
+  // A restart applies the entries after the last batch record again, so they can still be quarantined.
+  const answer = quarantines.reached(entry, stamp !== undefined || entry.index <= closedIndex)
   if (answer !== undefined) return { outcome: 'duplicate', answer }
   return {
     outcome: 'accepted',

@@ -1,9 +1,10 @@
 /**
- * The operation `rekey` of namespaces with sums (docs/reference/protocol.md "Rekey"): sums move to the key version of the command's
- * head, and no server can open them. For amounts a proof shows that they stay the same. For vectors two readers say so.
+ * The operation `rekey` of namespaces with sums (docs/reference/protocol.md "Rekey"): sums move to the key version of
+ * the command's head, and no server can open them. For amounts a proof shows that they stay the same. For vectors two
+ * readers attest it.
  *
- * A sum is moved as its reader saw it. If contributions have come since, the slice stays, and the reader moves it later.
- * So a command can move some of its sums and leave others.
+ * A sum is moved as its reader saw it. If contributions have come since, the slice stays, and the reader moves it
+ * later. So a command can move some of its sums and leave others.
  */
 import { concatBytes, decode, DecodeError, encode, equalBytes, VerificationError } from '@cipherlog/core'
 import { inspectKeySwitch, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
@@ -49,7 +50,9 @@ export function isRekey(registry: Pick<Registry, 'rulesVersion' | 'namespace'>, 
   return namespace !== undefined && namespace.application === undefined && namespace.suite !== suites.hpkeXwing
 }
 
-/** Whether the head has the right parts. Its key is that of the first sum, so that the command reaches the right log. */
+/**
+ * Whether the head has the right parts. Its key is that of the first sum, so that the command reaches the right log.
+ */
 export function acceptsRekey(head: CommandHead): boolean {
   if (!hasExactly(head, ['key', 'ciphertext', 'proof'])) return false
   return head.suite !== suites.elgamalBjj || head.proof!.bytes === rekeyProofBytes
@@ -60,7 +63,7 @@ export function rekeyCostMs({ suite, ciphertext }: CommandHead): number {
 }
 
 /**
- * Checks the form of the moved sums and, of vectors, who attests them.
+ * Checks the form of the moved sums and, for vectors, the readers' attestations.
  * @throws DecodeError; VerificationError `ERR_GATE_*`, `ERR_REKEY_ATTESTED`
  */
 export function checkRekey(registry: Registry, head: CommandHead, { ciphertext, proof }: CommandBodies): void {
@@ -91,8 +94,8 @@ function checkAttested(
   const entry = registry.keyset(keyset)
   const readers = entry?.current.keyEpoch === keyEpoch ? entry.readers : undefined
   const [maker, second] = decode(attestations, moved.proof)
-  const hasSigned = ([place, signature]: typeof maker & {}, claim: Uint8Array): boolean => {
-    const reader = readers?.get(place)
+  const hasSigned = ([index, signature]: typeof maker & {}, claim: Uint8Array): boolean => {
+    const reader = readers?.get(index)
     return reader !== undefined && verifyLabelled(reader.signingKey, labels.statement, claim, signature)
   }
   const ofMaker = encode(keySwitchClaim, [cluster, keyset, moved.from, keyEpoch, sha256(moved.keySwitch)])
@@ -131,7 +134,7 @@ export function applyRekey(
     state,
     maxCount,
   }: { readonly cells: Cells; readonly state: Transaction; readonly maxCount?: number | undefined },
-  place: { readonly client: Uint8Array; readonly leaf: number; readonly command: number },
+  position: { readonly client: Uint8Array; readonly leaf: number; readonly command: number },
   { namespace, keyEpoch: to, suite }: CommandHead,
   { ciphertext }: CommandBodies,
 ): Verdict {
@@ -139,10 +142,12 @@ export function applyRekey(
   const { from, sums } = isAmount ? movedAmounts(ciphertext!) : movedByKeySwitch(cells, suite as Suite, ciphertext!)
   let verdict: Verdict = verdicts.changed
   for (const { key, moved, name } of sums) {
-    if (!cells.rekey({ ...place, namespace, suite: suite as Suite }, { from, to }, { key, moved, countMax: maxCount }))
+    if (
+      !cells.rekey({ ...position, namespace, suite: suite as Suite }, { from, to }, { key, moved, countMax: maxCount })
+    )
       continue
     verdict = verdicts.applied
-    if (name !== undefined) renameCell(state, { namespace, key }, { client: place.client, sealed: name, from })
+    if (name !== undefined) renameCell(state, { namespace, key }, { client: position.client, sealed: name, from })
   }
   return verdict
 }

@@ -1,7 +1,7 @@
 /**
- * Rewraps of key envelopes (docs/reference/protocol.md "Rewrapping"). A rewrap is a record of its own beside its envelope. It takes the
- * place of the envelope's wraps once another reader has confirmed that it holds the right key. If the readers of a version are
- * one person, that one confirms it.
+ * Rewraps of key envelopes (docs/reference/protocol.md "Rewrapping"). A rewrap is a record of its own beside its
+ * envelope. It replaces the envelope's wraps once another reader has confirmed that it holds the right key. If a
+ * version has only one reader, that reader confirms it.
  *
  * Invariant: wraps that readers can open are dropped only for others that a reader has opened.
  */
@@ -29,7 +29,7 @@ import { type State, type Transaction } from '../state/state.ts'
 
 type Readable = Pick<State, 'get'>
 
-/** The rewrap or confirmation in the command of an envelope; undefined: it holds something else. */
+/** The rewrap or confirmation in the command of an envelope; undefined if it holds something else. */
 export function rewrapIn({ args }: Pick<CommandHead, 'args'>): Rewrap | undefined {
   try {
     return args && decode(rewrapCodec, args)
@@ -71,7 +71,7 @@ export function applyRewrap(
   // Versions in their grace period are accepted for other commands.
   if (registry.activeEpoch(head.keyset) !== head.keyEpoch) return verdicts.epoch
   const found = storedEnvelopeOf(state, asked.envelope)
-  // A rewrap has no further ones: the next one is of the envelope again.
+  // A rewrap is never rewrapped itself: the next rewrap names the envelope again.
   if (found === undefined || found.madeBy !== undefined || found.erased !== undefined) return verdicts.envelope
   if (!equalBytes(found.envelope.keyset, head.keyset)) return verdicts.envelope
   return asked.confirmed === undefined
@@ -79,7 +79,7 @@ export function applyRewrap(
     : confirm(state, registry.keyset(head.keyset)!, asked, found)
 }
 
-/** Adds a rewrap. One that nobody has confirmed yet makes room. */
+/** Adds a rewrap. It replaces an unconfirmed one. */
 function add(
   state: Transaction,
   { envelope, reader }: Rewrap,
@@ -120,12 +120,12 @@ export function readableEnvelope(state: Readable, id: Uint8Array): StoredEnvelop
   return found?.rewrapped === undefined ? found : { ...found, wraps: storedEnvelopeOf(state, found.rewrapped)!.wraps }
 }
 
-/** An envelope for readers who look for those that are to be rewrapped. */
+/** An envelope in the listing from which readers choose the envelopes to rewrap. */
 export interface ListedEnvelope {
   readonly id: Uint8Array
   readonly envelope: StoredEnvelope['envelope']
   readonly wraps: Uint8Array
-  /** A rewrap that is to be confirmed. */
+  /** A rewrap that waits for confirmation. */
   readonly offered: { readonly id: Uint8Array; readonly madeBy: Uint8Array; readonly wraps: Uint8Array } | undefined
 }
 
@@ -138,7 +138,7 @@ export async function* listEnvelopes(
   const { envelopes: prefix } = statePrefixes
   for await (const [key] of state.iterate(prefix, concatBytes(prefix, after))) {
     const id = key.slice(prefix.length)
-    // The newest record, so that it fits those that it names.
+    // Read again, so that the record matches the rewraps that it names.
     const found = readableEnvelope(state, id)
     if (found === undefined || found.madeBy !== undefined || found.erased !== undefined) continue
     const rewrap = found.offered && storedEnvelopeOf(state, found.offered)

@@ -1,8 +1,8 @@
 /**
- * Plans a `registry` entry, by which a group follows the root log. The group's leader proposes it, and nobody signs it:
- * each replica checks the signatures of the root log's cosigners and of the operators.
+ * Plans a `registry` entry, by which a group syncs with the root log. The group's leader proposes it, and it is
+ * unsigned: each replica checks the signatures of the root log's cosigners and of the operators.
  *
- * Operators cannot set such an entry aside, because the key events of later ones build on it.
+ * Operators cannot quarantine such an entry, because the key events of later ones build on it.
  */
 import { decode, emptyBytes, encode, equalBytes, PolicyError, RefusedError, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
@@ -25,28 +25,31 @@ export function registryProposal(leaf: RegistryLeaf, events: readonly Uint8Array
 export function planRegistry(context: PlanContext, { signed, body }: Proposal, { logTime }: PlanMode): Planned {
   const { log, registry, machines, group } = context
   if (log.kind !== 'group') {
-    throw new RefusedError('ERR_OTHER_GROUP', 'The root log follows no other log; send the entry to a group.')
+    throw new RefusedError('ERR_OTHER_GROUP', 'The root log does not sync with another log; send the entry to a group.')
   }
   const leaf = decode(registryLeaf, decode(unsignedLeaf, signed)[0])
   const events = body.length === 0 ? [] : decode(followedEvents, body)
-  const followed = checked(() => syncRegistry(registry, leaf, events, logTime))
-  log.checkNewer(followed)
-  const own = followed.entries.find((entry) => equalBytes(entry.group, group))
-  if (!followed.entries.every((entry) => entry === own || isNeighbour(own, entry))) {
-    throw new RefusedError('ERR_GROUP_WORD', 'The word of the root log has the entry of another group; send its own.')
+  const synced = checked(() => syncRegistry(registry, leaf, events, logTime))
+  log.checkNewer(synced)
+  const own = synced.entries.find((entry) => equalBytes(entry.group, group))
+  if (!synced.entries.every((entry) => entry === own || isNeighbour(own, entry))) {
+    throw new RefusedError(
+      'ERR_GROUP_WORD',
+      'The root log attestation has the entry of another group; send the entry of this group.',
+    )
   }
-  const lastBackup = followed.events.findLast(({ event }) => event.operation.type === 'backup')
-  if (lastBackup !== undefined && lastBackup !== followed.events.at(-1)) {
-    throw new RefusedError('ERR_GROUP_WORD', 'Key events follow a backup in the word of the root log; send them later.')
+  const lastBackup = synced.events.findLast(({ event }) => event.operation.type === 'backup')
+  if (lastBackup !== undefined && lastBackup !== synced.events.at(-1)) {
+    throw new RefusedError('ERR_GROUP_WORD', 'Key events follow a backup in the root log attestation; send them later.')
   }
-  for (const { event } of followed.events) checkKnown(event.operation, machines)
+  for (const { event } of synced.events) checkKnown(event.operation, machines)
   return {
     outcome: 'accepted',
     proofs: [],
     admission: operatorsWork,
-    run: (_proofs, place, leafIndex) => {
-      log.follow(followed, place.logTime, leafIndex)
-      return leafWithoutBody(signed, { kind: leafKinds.registry, group, ...place, digest: sha256(signed) })
+    run: (_proofs, stamp, leafIndex) => {
+      log.sync(synced, stamp.logTime, leafIndex)
+      return leafWithoutBody(signed, { kind: leafKinds.registry, group, ...stamp, digest: sha256(signed) })
     },
   }
 }
@@ -57,13 +60,13 @@ function isNeighbour(own: GroupEntry | undefined, { group }: GroupEntry): boolea
   return change?.type === 'merge' && equalBytes(change.with, group)
 }
 
-/** A word that does not hold is refused. This software may lack something: that error stops the node as it is. */
-function checked(follow: () => SyncedRegistry): SyncedRegistry {
+/** Turns an invalid attestation into a refusal. Other errors, such as unknown rules, pass through and stop the node. */
+function checked(sync: () => SyncedRegistry): SyncedRegistry {
   try {
-    return follow()
+    return sync()
   } catch (cause) {
     if (!(cause instanceof VerificationError || cause instanceof PolicyError)) throw cause
-    throw new RefusedError('ERR_GROUP_WORD', `The word of the root log does not hold: ${cause.message}`, {
+    throw new RefusedError('ERR_GROUP_WORD', `The root log attestation is not valid: ${cause.message}`, {
       cause,
       details: { cause: cause.code },
     })

@@ -2,8 +2,8 @@
  * Finds grant, namespace, machine and key version for a command in the registry. Nearly all commands need the same, so
  * the last result is kept.
  *
- * Names are hidden under the name key in force (docs/reference/protocol.md "Name keys"). What an earlier key hides can be read and erased,
- * and never changes again.
+ * Names are blinded with the current name key (docs/reference/protocol.md "Name keys"). A value under an earlier name
+ * key can be read and erased, but never changes again.
  */
 import { equalBytes } from '@cipherlog/core'
 import { type CommandHead, type Grant, type NamespaceDefinition } from '@cipherlog/format'
@@ -21,8 +21,8 @@ export interface Route {
   /** Undefined if there is no such namespace, or if this software lacks its machine. */
   readonly machine: StateMachine | undefined
   /**
-   * Whether the client holds such a grant in every namespace of the keyset. The erasure of a subject concerns all of them.
-   * False for other operations.
+   * Whether the client holds such a grant in every namespace of the keyset. The erasure of a subject concerns all of
+   * them. False for other operations.
    */
   readonly coversKeyset: boolean
   /** Whether commands under the head's key version may be applied. */
@@ -71,7 +71,10 @@ function haveSameRoute(a: CommandHead, b: CommandHead): boolean {
   return a.namespace === b.namespace && a.op === b.op && a.keyEpoch === b.keyEpoch && equalBytes(a.keyset, b.keyset)
 }
 
-/** Whether an older value of a name may stand under an earlier key. Then the newest one leaves a record when it goes. */
+/**
+ * Whether an older value of a name may be stored under an earlier name key. The newest value then leaves a record when
+ * it is removed.
+ */
 export function hasEarlierNames(
   registry: Pick<Registry, 'nameKeysOf'>,
   namespace: Pick<NamespaceDefinition, 'name' | 'ordered'> | undefined,
@@ -81,13 +84,13 @@ export function hasEarlierNames(
   return versions !== undefined && versions.first < versions.current
 }
 
-/** Whether a command for a state machine names something under a key that is not in force. */
+/** Whether a command for a state machine blinds its name with another name key than the current one. */
 export function hasOtherNameKey(
   registry: Pick<Registry, 'nameKeysOf'>,
   { key, op }: CommandHead,
   { namespace, machine }: Route,
 ): boolean {
-  // Erasures and moved sums are no operations of a machine.
+  // Erasures and moved sums are not operations of a machine.
   if (namespace === undefined || namespace.ordered === true || namespace.application !== undefined) return false
   if (key === undefined || machine?.operations.includes(op) !== true) return false
   const [versions, version] = [registry.nameKeysOf(namespace.name), nameKeyVersionOf(key)]

@@ -53,8 +53,8 @@ export function planOpening(context: PlanContext, proposal: Proposal, { logTime,
     outcome: 'accepted',
     proofs: [],
     admission: { owner: toHex(opening.client), costMs: entryCostMs, proofsOfRejected: [], inadmissible: undefined },
-    run: (_proofs, place, leaf) => {
-      if (quarantined) quarantines.recordQuarantined({ index: place.logIndex, digest }, leaf)
+    run: (_proofs, stamp, leaf) => {
+      if (quarantined) quarantines.recordQuarantined({ index: stamp.logIndex, digest }, leaf)
       const { number } = opening
       const evicted = recordOpening(
         state,
@@ -66,7 +66,7 @@ export function planOpening(context: PlanContext, proposal: Proposal, { logTime,
       )
       if (evicted !== undefined) endedSessions.add(opening.client, evicted)
       return leafWithoutBody(proposal.signed, {
-        ...{ kind: leafKinds.sessionOpening, group, ...place, digest },
+        ...{ kind: leafKinds.sessionOpening, group, ...stamp, digest },
         ...{ client: opening.client, session: number, firstSequence: 0, sequenceCount: 1, verdicts: [verdict] },
       })
     },

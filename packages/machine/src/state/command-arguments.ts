@@ -1,9 +1,9 @@
 /**
- * Arguments of commands for built-in state machines (docs/reference/formats/command-arguments.md). The machine sees `args`
- * unchanged if the rules do not know arguments, if it is an application's own machine, or if `args` hold none. Built-in
- * machines refuse such `args`.
+ * Arguments of commands for built-in state machines (docs/reference/formats/command-arguments.md). The machine sees
+ * `args` unchanged if the rules do not know arguments, if it is an application's own machine, or if `args` hold none.
+ * Built-in machines refuse such `args`.
  *
- * The optional parts of a command's head. Every operation has exactly the parts that it needs. An unused part would be
+ * Every operation has exactly those optional parts of a head that it needs. An unused part would be
  * signed and kept for ever, and an unchecked circuit would look like a proof.
  */
 import { decode, DecodeError } from '@cipherlog/core'

@@ -23,7 +23,7 @@ export interface Proposal {
   readonly verdictsOnTrust?: readonly number[]
 }
 
-/** Place of an entry in the log. */
+/** The log index and log time of an entry. */
 export interface EntryStamp {
   readonly logIndex: number
   readonly logTime: number
@@ -46,7 +46,7 @@ export type Plan =
       readonly proofs: readonly NeededProof[]
       readonly admission: Admission
       readonly effect: Effect
-      /** Of a bundle: its decoded content, for the next call of {@link Ledger.plan} with the same proposal. */
+      /** The decoded bundle, for the next call of {@link Ledger.plan} with the same proposal. */
       readonly opened?: OpenedBundle | undefined
     }
 
@@ -57,8 +57,8 @@ export interface Admission {
   /** Expected time to apply the proposal, in milliseconds. */
   readonly costMs: number
   /**
-   * Proofs of commands that would be rejected now but may be accepted when they are applied: a key event is under way,
-   * or a new minute of a quota begins. Found only without a place. The leader checks these proofs too, because it never
+   * Proofs of commands that would be rejected now but may be accepted when they are applied: a key event is in flight,
+   * or a new minute of a quota begins. Found only at admission. The leader checks these proofs too, because it never
    * appends a proof that it has not checked.
    */
   readonly proofsOfRejected: readonly NeededProof[]
@@ -78,10 +78,10 @@ export interface Effect {
   readonly kind: number
   readonly logTime: number
   /** `proofsGood[i]` answers `proofs[i]`. Answers after the first false are not read. */
-  readonly run: (proofsGood: readonly boolean[], place: EntryStamp, leafIndex: number) => LeafContent
+  readonly run: (proofsGood: readonly boolean[], stamp: EntryStamp, leafIndex: number) => LeafContent
 }
 
-/** A leaf before it has a place in the tree. */
+/** A leaf before it is appended to the tree. */
 export interface LeafContent {
   readonly record: Uint8Array
   readonly signed: Uint8Array

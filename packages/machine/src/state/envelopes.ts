@@ -47,7 +47,7 @@ export function acceptsEnvelope(cluster: Uint8Array, client: Uint8Array, head: C
   }
 }
 
-/** The value of a record that lets a subject find an envelope. Its key says everything. */
+/** The value of a record that lets a subject find an envelope. All the information is in its key. */
 const indexed = Uint8Array.of(1)
 
 /** Whether a record lets a subject find an envelope: kind, keyset, length and bytes of the subject, id. */
@@ -83,8 +83,8 @@ const knownMax = 4096
 
 /**
  * Decides which commands may name which envelope. Nearly every command names one, mostly the same again, so the owners
- * of committed envelopes are kept in memory. Invariant: the fixed part of a committed envelope never changes, and only a log
- * that has ended removes it.
+ * of committed envelopes are kept in memory. Invariant: the fixed part of a committed envelope never changes, and only
+ * a log that has ended removes it.
  */
 export class EnvelopeOwners {
   readonly #state: Pick<State, 'get'>
@@ -113,7 +113,10 @@ export class EnvelopeOwners {
     return this.#ownerOf(transaction, id)?.subject !== undefined
   }
 
-  /** Where the subject of a committed envelope was erased; undefined if it was not, or if the root log has handed it over. */
+  /**
+   * The position at which the subject of a committed envelope was erased; undefined if it was not, or if the root log
+   * has handed it over.
+   */
   erasedAt(id: Uint8Array): StoredErasure | undefined {
     const owner = this.#ownerOf(this.#state, id)
     return owner?.subject === undefined ? undefined : storedEnvelopeOf(this.#state, id)?.erased
@@ -148,7 +151,7 @@ export function checkWraps(bytes: Uint8Array): void {
 
 /**
  * Every envelope of a state with its id and wraps. A backup keeps them beside the trail.
- * @param from - only those that stand at this leaf or behind it.
+ * @param from - only envelopes at this leaf or later.
  */
 export async function* storedEnvelopes(
   state: Pick<State, 'iterate'>,
@@ -156,7 +159,7 @@ export async function* storedEnvelopes(
 ): AsyncGenerator<{ readonly id: Uint8Array; readonly wraps: Uint8Array }> {
   for await (const [key, value] of state.iterate(statePrefixes.envelopes)) {
     const { wraps, leaf } = decodeStored(storedEnvelope, value)
-    // Those of an erased subject are gone, and a rewrap has a record of its own.
+    // The wraps of an erased subject are gone, and a rewrap has a record of its own.
     if (wraps.length > 0 && leaf >= from) yield { id: key.slice(statePrefixes.envelopes.length), wraps }
   }
 }
@@ -179,8 +182,8 @@ export async function fillWraps(state: State, wrapsOf: (id: Uint8Array) => Promi
 }
 
 /**
- * Deletes rewraps that no envelope names. In two states that become one, an envelope may have been rewrapped or erased in one of
- * them only.
+ * Deletes rewraps that no envelope names. After a merge, an envelope may have been rewrapped or erased in only one of
+ * the two states.
  */
 export async function dropStrayRewraps(state: State): Promise<void> {
   const { envelopes: prefix } = statePrefixes

@@ -1,12 +1,12 @@
 /**
  * Erasures (rules 3). The operation `erase` names a key of a kv namespace, or a subject of a keyset. The bodies of all
- * commands on that key before it count as erased, and so do those of all commands under an envelope of the subject. Their
- * heads stay, so every signature and root holds. Replicas then overwrite the bodies, as slowly as they like.
+ * commands on that key before it count as erased, and so do those of all commands under an envelope of the subject.
+ * Their heads stay, so every signature and root stays valid. Replicas then overwrite the bodies at their own pace.
  *
- * Invariant: what is erased follows from the state alone. It never becomes unerased.
+ * Invariant: the state alone determines which bodies are erased, and an erasure is never undone.
  *
- * Erasures with which a log begins. A restore would bring back what was erased after the backup. So operators list that, and the
- * log that goes on from the backup erases it with its first leaf. Everything in the state is older than these erasures.
+ * A restore would bring back data that was erased after the backup. So operators list those erasures, and the restored
+ * log applies them with its first leaf. Everything in the state is older than these erasures.
  */
 import { decode, emptyBytes, encode, equalBytes, toHex, utf8 } from '@cipherlog/core'
 import {
@@ -66,7 +66,7 @@ export function acceptsErasure(head: CommandHead, namespace: NamespaceDefinition
   return namespace.machine === 'kv' && hasExactly({ ...head, args: args && undefined }, ['key'])
 }
 
-/** A bundle with its place and its verdicts. */
+/** A bundle with its leaf index and its verdicts. */
 export interface BundleOfLeaf {
   readonly leaf: number
   readonly bundle: CommandBundle
@@ -81,18 +81,18 @@ export function applyErasure(
   state: Transaction,
   { namespace, key, keyset }: CommandHead,
   of: {
-    readonly place: StoredErasure
+    readonly position: StoredErasure
     readonly args: CommandArguments | undefined
     readonly subjects: Subject[]
-    /** An earlier name key may hide an older value of the name. */
+    /** An older value of the name may be stored under an earlier name key. */
     readonly leavesRecord?: boolean
   },
 ): Verdict {
-  const record = encode(storedErasure, of.place)
+  const record = encode(storedErasure, of.position)
   if (key === undefined) of.subjects.push({ keyset, subject: of.args!.subject! })
   else {
     const value = stateKeys.value(namespace, key)
-    if (of.leavesRecord === true) state.put(value, encode(storedValue, { ...of.place, removed: true }))
+    if (of.leavesRecord === true) state.put(value, encode(storedValue, { ...of.position, removed: true }))
     else state.delete(value)
     state.put(stateKeys.erasure(namespace, key), record)
   }
@@ -107,12 +107,12 @@ export function isOfAny(subjects: readonly Subject[], owner: KeyEnvelope | undef
   return subjects.some(({ keyset, subject }) => equalBytes(keyset, owner.keyset) && equalBytes(subject, erased))
 }
 
-/** A place in a log, as records of the state name it. */
+/** A position in a log, in the form that the state stores. */
 export function positionOf({ generation }: { readonly generation: number }, leaf: number, command = 0): StoredErasure {
   return generation === 0 ? { leaf, command } : { generation, leaf, command }
 }
 
-/** Whether `a` stands behind `b`. */
+/** Whether `a` comes after `b`. */
 export function isAfter(a: StoredErasure, b: StoredErasure): boolean {
   return ((a.generation ?? 0) - (b.generation ?? 0) || a.leaf - b.leaf || a.command - b.command) > 0
 }
@@ -141,13 +141,13 @@ export class Erasures {
     this.#envelopes = envelopes
   }
 
-  /** Place of the newest erasure; undefined if the log has none. */
+  /** Position of the newest erasure; undefined if the log has none. */
   get newest(): StoredErasure | undefined {
     const bytes = this.#state.get(stateKeys.newestErasure)
     return bytes && decodeStored(storedErasure, bytes)
   }
 
-  /** Notes the subjects that an applied bundle erases. */
+  /** Records the subjects that an applied bundle erases. */
   applied(subjects: readonly Subject[]): void {
     this.#subjects.push(...subjects)
   }
@@ -176,8 +176,8 @@ export class Erasures {
   }
 
   /**
-   * Removes the wraps of erased subjects when a batch ends. Under rules 3 their envelopes can be named until then, as if the
-   * commands came before the erasure.
+   * Removes the wraps of erased subjects when a batch ends. Under rules 3 their envelopes can be named until then, as
+   * if the commands came before the erasure.
    * @param at - the next leaf.
    */
   async settle(at: StoredErasure): Promise<void> {
@@ -196,7 +196,7 @@ export class Erasures {
     for await (const [key] of this.#state.iterate(prefix)) yield key.slice(prefix.length)
   }
 
-  /** Ids of the envelopes whose subject an applied erasure names. Those that came later are among them. */
+  /** Ids of the envelopes whose subject an applied erasure names. This includes envelopes that were written later. */
   async *envelopesErasedBy({ args, keyset }: CommandHead): AsyncGenerator<Uint8Array> {
     const { subject } = args === undefined ? {} : decode(commandArguments, args)
     if (subject !== undefined) yield* this.#envelopesOf({ keyset, subject })
@@ -214,19 +214,19 @@ export class Erasures {
   }
 
   /**
-   * Finds what was erased as of the newest batch record, among the last leaves before it. An erasure of a key comes behind
-   * its commands, so it is one of these leaves too. The state may have gone on since.
+   * Finds the commands that were erased as of the newest batch record, among the last leaves before it. The erasure of
+   * a key comes after the commands on that key, so it is in these leaves too. The state may be further ahead.
    * @param last - bundles of all these leaves with their verdicts, in any order.
-   * @param treeSize - of that batch record.
+   * @param treeSize - the tree size at that batch record.
    */
   among(last: readonly BundleOfLeaf[], treeSize: number): (leaf: number) => readonly number[] {
     const erasures = new Map<string, StoredErasure>()
     for (const { leaf, bundle, decided } of last) {
       for (const [command, { op, namespace, key }] of bundle.heads.entries()) {
         if (op !== eraseOperation || key === undefined || decided[command] !== verdicts.applied) continue
-        const [name, place] = [mapKey(stateKeys.erasure(namespace, key)), { leaf, command }]
+        const [name, position] = [mapKey(stateKeys.erasure(namespace, key)), { leaf, command }]
         const before = erasures.get(name)
-        if (before === undefined || isAfter(place, before)) erasures.set(name, place)
+        if (before === undefined || isAfter(position, before)) erasures.set(name, position)
       }
     }
     const isErasedBefore = (id: Uint8Array, generation: number): boolean => {
@@ -261,7 +261,7 @@ const letters = { erasures: utf8('z'), subjects: utf8('y') }
 /** A log that begins. */
 interface BeginningLog {
   readonly generation: number
-  /** Places that it serves. The root log of a cluster with many logs has none. */
+  /** The key range that it serves. The root log of a cluster with many logs has none. */
   readonly range: KeyRange | undefined
 }
 
@@ -274,8 +274,8 @@ export async function eraseListed(
 ): Promise<void> {
   const { range } = log
   if (listed === undefined || range === undefined) return
-  const place = positionOf(log, 0)
-  const record = encode(storedErasure, place)
+  const position = positionOf(log, 0)
+  const record = encode(storedErasure, position)
   // An application's own machine may have records under the same keys, and keeps them.
   const sealed = registry.namespaces().filter((each) => each.suite === suites.hpkeXwing && !each.application)
   const names = new Set(sealed.flatMap(({ name, machine }) => (machine === 'kv' ? [name] : [])))
@@ -288,7 +288,7 @@ export async function eraseListed(
     isAny = true
   }
   for (const id of await envelopesOf(state, listed.subjects, keysets)) {
-    eraseEnvelope(state, id, place)
+    eraseEnvelope(state, id, position)
     isAny = true
   }
   if (isAny) state.put(stateKeys.newestErasure, record)

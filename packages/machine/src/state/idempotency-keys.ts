@@ -1,9 +1,9 @@
 /**
- * Idempotency keys (docs/internals/architecture.md "Idempotency keys"): the state keeps the first command under each key. A key
- * belongs to one client in one namespace, and holds for {@link idempotencyKeyMs} of log time. The time alone decides that;
- * keys that hold no longer are lapsed records (lapsed-records.ts).
+ * Idempotency keys (docs/internals/architecture.md "Idempotency keys"): the state keeps the first command under each
+ * key. A key belongs to one client in one namespace, and expires after {@link idempotencyKeyMs} of log time. The time
+ * alone decides that; retention.ts deletes expired keys later.
  *
- * The keys of each log lie by themselves. So a log that goes on from others has theirs as they are, and a merge copies none.
+ * Each log stores its keys under its own prefix. So a successor inherits them unchanged, and a merge copies none.
  */
 import { encode } from '@cipherlog/core'
 import {
@@ -31,7 +31,7 @@ interface BundlePosition {
   readonly generation: number
 }
 
-/** Whether a key may be used anew. */
+/** Whether a key has expired and may be used again. */
 export const isFree = (usedAt: number, logTime: number): boolean => logTime - usedAt >= idempotencyKeyMs
 
 /** The ended logs whose keys a log knows, in order of generation. */
@@ -40,7 +40,7 @@ export function keyUseLogs(state: Pick<State, 'get'>): readonly StoredKeyUseLog[
   return bytes === undefined ? [] : decodeStored(storedKeyUseLogs, bytes)
 }
 
-/** Lets a log know the keys of ended ones. It forgets logs whose keys hold no longer. */
+/** Lets a log know the keys of ended ones. It drops logs whose keys have all expired. */
 export function inheritKeyUses(state: State, ended: readonly StoredKeyUseLog[], logTime: number): void {
   const logs = new Map(ended.map((log) => [log.generation, log]))
   const kept = [...logs.values()].filter(({ endedAt }) => !isFree(endedAt, logTime))
@@ -49,7 +49,7 @@ export function inheritKeyUses(state: State, ended: readonly StoredKeyUseLog[], 
   else state.put(stateKeys.keyUseLogs, encode(storedKeyUseLogs, kept))
 }
 
-/** The logs whose keys the state of a group has: its own, and those before it. */
+/** The logs whose keys the state of a group has: the group itself and its predecessors. */
 function generationsOf(state: Pick<State, 'get'>): number[] {
   const { start } = decodeStored(storedGroup, state.get(groupKeys.group)!)
   return [...keyUseLogs(state).map(({ generation }) => generation), decodeStored(successorStart, start).generation]
@@ -65,28 +65,28 @@ export function keyUsesMissing(left: Pick<State, 'get'>, right: Pick<State, 'get
 
 export class IdempotencyKeys {
   readonly #state: State
-  /** Of all logs whose keys may hold, the present one first. */
+  /** The generations of all logs that may have unexpired keys, this log first. */
   readonly #generations: readonly number[]
 
-  /** @param generation - of the log. */
+  /** @param generation - the generation of this log. */
   constructor(state: State, generation: number) {
     this.#state = state
     this.#generations = [generation, ...keyUseLogs(state).map((log) => log.generation)]
   }
 
-  /** The first command under a key that holds at `logTime`; undefined if there is none. */
+  /** The first command under a key that has not expired at `logTime`; undefined if there is none. */
   firstUse(client: Uint8Array, namespace: string, key: Uint8Array, logTime: number): StoredKeyUse | undefined {
     let newest: StoredKeyUse | undefined
     for (const generation of this.#generations) {
       const bytes = this.#state.get(stateKeys.keyUse(generation, client, namespace, key))
       const use = bytes && decodeStored(storedKeyUse, bytes)
-      // Two groups that were merged may both have one. The later one holds longer.
+      // Two groups that were merged may both have one. The later one expires later.
       if (use !== undefined && use.logTime > (newest?.logTime ?? -1)) newest = use
     }
     return newest === undefined || isFree(newest.logTime, logTime) ? undefined : newest
   }
 
-  /** The keys for the commands of one bundle, which ask in turn. */
+  /** The view of the keys for one bundle, whose commands are checked in order. */
   ofBundle(client: Uint8Array, logTime: number): KeysOfBundle {
     return new KeysOfBundle(this, client, logTime)
   }
@@ -133,8 +133,8 @@ export class KeysOfBundle {
   }
 
   /** Records the keys once the bundle counts. A failed atomic bundle records none. */
-  record(place: BundlePosition): void {
+  record(position: BundlePosition): void {
     if (this.#uses === undefined) return
-    this.#keys.record(this.#client, [...this.#uses.values()], { ...place, logTime: this.#logTime })
+    this.#keys.record(this.#client, [...this.#uses.values()], { ...position, logTime: this.#logTime })
   }
 }

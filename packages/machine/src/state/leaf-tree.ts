@@ -1,6 +1,6 @@
 /**
- * The tree of a log as it grows (RFC 6962 §2.1): the leaves of the open batch, the tiles that they complete, and when a
- * snapshot is due. A log can only be shortened where a snapshot takes its place, so snapshots come by the number of
+ * The growing tree of a log (RFC 6962 §2.1): the leaves of the open batch, the tiles that they complete, and when a
+ * snapshot is due. A log can only be compacted up to a snapshot, so snapshots are due by the number of
  * leaves and by their bytes.
  *
  * Invariant: equal leaves and batches give equal trees, and snapshots at the same sizes, on every replica.
@@ -12,10 +12,10 @@ import { leafHash } from '@cipherlog/merkle/verify'
 import { snapshotsByBytesSince } from '@cipherlog/registry'
 import { type ClosedBatch, type Leaf, type LeafContent } from './entry.ts'
 
-/** Times `snapshotEveryLeaves`, the bytes of leaves after which a snapshot is due however few they are. */
+/** A snapshot is due after `snapshotEveryLeaves` times this many bytes of leaves, however few leaves that is. */
 const snapshotBytesPerLeaf = 10_240
 
-/** What decides when a snapshot is due. */
+/** The settings that decide when a snapshot is due. */
 interface SnapshotLimits {
   readonly snapshotEveryLeaves: number
   readonly rulesVersion: number
@@ -32,7 +32,7 @@ export class LeafTree {
   #completedTiles: { leafHashes: Uint8Array[]; hash: Uint8Array }[] = []
   /** Leaf hashes of the open batch. */
   #batch: Uint8Array[] = []
-  /** Of leaves, since the last batch record at which a snapshot was due; 0: at the newest one. */
+  /** Bytes of leaves since the last batch record at which a snapshot was due; 0 if one was due at the newest record. */
   #bytesSinceSnapshot: number
 
   /** @throws InvariantViolation if the leaf hashes do not fold to what the compact range says of them. */
@@ -63,7 +63,9 @@ export class LeafTree {
     return this.#range.root()
   }
 
-  /** The inclusion proof of the next leaf, while it is the last one: the perfect subtrees before it, the nearest first. */
+  /**
+   * The inclusion proof of the next leaf, while it is the last one: the perfect subtrees before it, the nearest first.
+   */
   nextPath(): Uint8Array[] {
     return this.#range.peaks.reverse()
   }
@@ -91,7 +93,7 @@ export class LeafTree {
     const countsBytes = limits.rulesVersion >= snapshotsByBytesSince
     const firstLeaf = this.size - this.#batch.length
     const isFull = countsBytes && this.#bytesSinceSnapshot >= limits.snapshotEveryLeaves * snapshotBytesPerLeaf
-    // A snapshot carries the leaves of the last tile as well: it waits until these are of one batch.
+    // A snapshot carries the leaves of the last tile as well: it waits until these all belong to one batch.
     const isSmall = firstLeaf > 0 && trailFromOf(this.size) >= firstLeaf
     const snapshotDue = (isFull && isSmall) || this.#endsAboveMultiple(firstLeaf, limits)
     if (snapshotDue || !countsBytes) this.#bytesSinceSnapshot = 0
@@ -123,7 +125,10 @@ export class LeafTree {
     }
   }
 
-  /** Whether the newest batch is the first to end above a multiple of the limit. Genesis is nobody's log entry. */
+  /**
+   * Whether the newest batch is the first to end above a multiple of the limit. The first batch never counts: it has no
+   * log entry.
+   */
   #endsAboveMultiple(firstLeaf: number, { snapshotEveryLeaves: every }: SnapshotLimits): boolean {
     return firstLeaf > 0 && Math.floor(firstLeaf / every) < Math.floor(this.size / every)
   }

@@ -10,7 +10,7 @@ export function isGone(value: StoredValue, time: number, envelopes: Erased | und
   return value.removed === true || hasExpired(value, time) || envelopes?.hasErased(value) === true
 }
 
-/** The record of a value. Of one that is gone, it is returned as `removed` if older ones must not count in its place. */
+/** The record of a value. A value that is gone is returned as `removed` if an older value must not reappear. */
 export function newestValue(bytes: Uint8Array, time: number, envelopes: Erased): Uint8Array | undefined {
   const value = decodeStored(storedValue, bytes)
   if (!isGone(value, time, envelopes)) return bytes

@@ -1,6 +1,6 @@
 /**
- * Entries that operators have set aside (docs/internals/architecture.md "Quarantine"). A quarantine stands on the log behind the
- * entry that it names, so the log must be searched for quarantines before that entry is applied.
+ * Entries that operators have quarantined (docs/internals/architecture.md "Quarantine"). A quarantine comes later in
+ * the log than the entry that it names, so the log must be searched for quarantines before that entry is applied.
  *
  * Invariant: the outcome of an entry depends on whether the log has a quarantine for it, and never on when this ledger
  * learned of it. If the entry was already applied as usual, the ledger stops.
@@ -26,7 +26,7 @@ export class Quarantines {
     this.#state = state
   }
 
-  /** Records a quarantine that stands further on. The entry that it names is not applied yet. */
+  /** Records a quarantine that comes later in the log. The entry that it names is not applied yet. */
   lookAhead({ index, digest }: NamedEntry): void {
     const digests = this.#ahead.get(index) ?? []
     this.#ahead.set(index, [...digests, digest.slice()])
@@ -42,12 +42,12 @@ export class Quarantines {
     return this.#ahead.get(index)?.some((named) => equalBytes(named, digest)) === true
   }
 
-  /** Records that the entry was set aside with this leaf. */
+  /** Records that the entry was skipped as quarantined, at this leaf. */
   recordQuarantined({ index, digest }: NamedEntry, leaf: number): void {
     this.#state.put(stateKeys.quarantine(index, digest), encode(storedQuarantine, { leaf }))
   }
 
-  /** Records that an entry was applied which no quarantine can set aside, because later entries build on it. */
+  /** Records that an entry was applied which cannot be quarantined, because later entries build on it. */
   keep(index: number, leaf: number): void {
     this.#state.put(stateKeys.keptEntry(index), encode(storedQuarantine, { leaf, kept: index }))
   }
@@ -60,14 +60,15 @@ export class Quarantines {
   /**
    * Handles a quarantine that is reached now. Returns undefined if it gets a leaf, else the stored answer.
    * @param applied - whether the log is past the entry that it names.
-   * @throws RefusedError `ERR_QUARANTINE_ENTRY` if no entry was set aside, because it does not exist or had no effect.
+   * @throws RefusedError `ERR_QUARANTINE_ENTRY` if no entry was quarantined, because it does not exist or had no
+   *   effect.
    * @throws CipherlogError `ERR_QUARANTINE_APPLIED` if this ledger may have applied the entry as usual.
    */
   reached(entry: NamedEntry, applied: boolean): StoredAnswer | undefined {
     if (this.#isKept(entry.index)) {
       throw new RefusedError(
         'ERR_QUARANTINE_ENTRY',
-        `Log entry ${entry.index} is about groups and cannot be set aside; install a version that can apply it.`,
+        `Log entry ${entry.index} is about groups and cannot be quarantined; install a version that can apply it.`,
       )
     }
     const bytes = this.#state.get(stateKeys.quarantine(entry.index, entry.digest))
@@ -79,12 +80,12 @@ export class Quarantines {
     if (this.names(entry)) {
       throw new RefusedError(
         'ERR_QUARANTINE_ENTRY',
-        `Log index ${entry.index} holds no entry of that digest that could be set aside; compare the node's status.`,
+        `Log index ${entry.index} holds no entry of that digest that could be quarantined; compare the node's status.`,
       )
     }
     throw new CipherlogError(
       'ERR_QUARANTINE_APPLIED',
-      `Operators have set entry ${entry.index} aside, which this replica had applied already. Restart it: it applies again from its last stored state. If it stops here again, that state lies behind the entry: move state and trail away, so that the replica builds them anew from its log or a snapshot before the entry.`,
+      `Operators have quarantined entry ${entry.index}, which this replica had applied already. Restart it: it applies again from its last stored state. If it stops here again, that state already includes the entry: move state and trail away, so that the replica rebuilds them from its log or a snapshot before the entry.`,
       { details: { index: entry.index } },
     )
   }

@@ -1,12 +1,13 @@
 /**
- * What falls out of namespaces that do not keep everything (rules 3). A value falls out once it was replaced or deleted, or has
- * expired, and the namespace's time has passed since it was written, and a record of the machine `log` after that time.
- * Replicas then drop the body, each when it gets to it. No verdict depends on that, so the state says nothing about it.
+ * Retention in namespaces that do not keep everything (rules 3). The body of a value is outdated once the retention
+ * period has passed since it was written, and the value was replaced, was deleted or has expired. A record of the
+ * machine `log` is outdated after that period alone. Each replica drops such bodies at its own pace. No verdict depends
+ * on that, so the state does not record it.
  *
- * Invariant: the newest value of a name never falls out.
+ * Invariant: the newest value of a name is never outdated.
  *
- * Records that the log time alone has made void (rules 3): values that have expired, and idempotency keys that hold no
- * longer. They count as absent. Snapshots leave them out, and each replica deletes them when it likes.
+ * Values and idempotency keys also expire by log time alone (rules 3). Their records then count as absent. Snapshots
+ * leave them out, and each replica deletes them at its own pace.
  */
 import {
   storedKeyUse,
@@ -24,7 +25,7 @@ import { hasExpired, isGone } from './newest-value.ts'
 import { stateKeys } from './state-keys.ts'
 import { decodeStored, type State } from './state.ts'
 
-interface Place {
+interface CommandPosition {
   readonly generation: number
   readonly leaf: number
   readonly command: number
@@ -35,7 +36,7 @@ interface RetentionContext {
   readonly registry: Pick<Registry, 'namespace' | 'namespaces'>
   readonly erasures: Pick<Erasures, 'canErase'>
   readonly log: Pick<LogRole, 'kept'>
-  /** Of this log. */
+  /** The generation of this log. */
   readonly generation: number
   readonly logTime: number
 }
@@ -47,7 +48,7 @@ export class Retention {
     this.#context = context
   }
 
-  /** Shortest time of a namespace; undefined: everything is kept. */
+  /** The shortest retention period of any namespace; undefined if everything is kept. */
   get keepMsMin(): number | undefined {
     const times = this.#context.registry.namespaces().flatMap(({ retention }) => retention?.keepMs ?? [])
     return times.length === 0 ? undefined : Math.min(...times)
@@ -61,7 +62,7 @@ export class Retention {
   }
 
   /**
-   * Commands of this log, or of one before it, whose bodies fall out now.
+   * Commands of this log, or of a predecessor, whose bodies are outdated now.
    * @param ageMs - log time since the bundle was applied.
    */
   outdated(leaf: number, { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>, ageMs: number): number[] {
@@ -73,33 +74,36 @@ export class Retention {
     })
   }
 
-  /** Whether the newest value of a command's key stands in this state. That of an earlier log may be in another group's. */
+  /**
+   * Whether the newest value of a command's key is in this state. For a command of a predecessor, another group may
+   * have it.
+   */
   #knows({ namespace, key }: CommandHead, generation: number): boolean {
     const { kept } = this.#context.log
     if (key === undefined || generation === this.#context.generation) return true
     return kept !== undefined && rangeContains(kept, routingKeyOf(namespace, key))
   }
 
-  /** Time after which the body of a command can fall out; undefined: it stays for ever. */
+  /** The retention period of a command's body; undefined if it is kept for ever. */
   keepMs(head: CommandHead): number | undefined {
     return this.#definition(head)?.retention?.keepMs
   }
 
-  /** Whether a replica may lack the body of a command, because it has fallen out at some time. */
+  /** Whether a replica may lack the body of a command, because it was outdated at some time. */
   mayLack(leaf: number, { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>, command: number): boolean {
     const head = heads[command]!
     if (this.#definition(head)?.retention === undefined) return false
     return generation !== this.#context.generation || this.#isReplaced(head, { generation, leaf, command })
   }
 
-  /** Undefined if the bodies of such a command never fall out. */
+  /** Undefined if the bodies of such a command are always kept. */
   #definition(head: CommandHead): NamespaceDefinition | undefined {
     const { registry, erasures } = this.#context
     return erasures.canErase(head) ? registry.namespace(head.namespace) : undefined
   }
 
   /** Also true for a command that was rejected. */
-  #isReplaced({ namespace, key }: CommandHead, at: Place): boolean {
+  #isReplaced({ namespace, key }: CommandHead, at: CommandPosition): boolean {
     const bytes = key && this.#context.state.get(stateKeys.value(namespace, key))
     if (bytes === undefined) return true
     const value = decodeStored(storedValue, bytes)
@@ -115,7 +119,9 @@ type Pairs = AsyncIterable<readonly [Uint8Array, Uint8Array]> | Iterable<readonl
 /** First bytes of the keys of values and of idempotency keys. */
 const [values, keyUses] = [0x6b, 0x69]
 
-/** Whether a replica may have deleted the record of a value. Where an older value of the name would come back, it stays. */
+/**
+ * Whether a replica may have deleted the record of a value. Where an older value of the name would come back, it stays.
+ */
 export function mayBeDeleted(value: StoredValue, logTime: number): boolean {
   return value.removed === undefined && hasExpired(value, logTime)
 }
@@ -134,13 +140,13 @@ export async function* withoutExpired(
 }
 
 /**
- * Deletes lapsed records. It yields the key of each, so that the caller can rest.
- * @param logTime - the present one.
+ * Deletes expired records. It yields the key of each, so that the caller can pause.
+ * @param logTime - returns the current log time.
  */
 export async function* deleteExpired(state: State, logTime: () => number): AsyncGenerator<Uint8Array> {
   for (const letter of [keyUses, values]) {
     for await (const [key] of state.iterate(Uint8Array.of(letter))) {
-      // The log goes on meanwhile, and may have written the key again.
+      // The log advances meanwhile, and may have written the key again.
       const value = state.get(key)
       if (value === undefined || !isExpiredRecord([key, value], logTime())) continue
       state.delete(key)

@@ -1,6 +1,6 @@
 /**
- * Client sessions: each command is applied once, and old bytes never become a new session (docs/internals/architecture.md
- * "Sessions").
+ * Client sessions: each command is applied once, and old bytes never become a new session
+ * (docs/internals/architecture.md "Sessions").
  *
  * Invariants: `highWaterMark` never decreases, and no open session has a greater number. A session's `digest` is that
  * of its last bundle, or of its opening (sequence 0).
@@ -18,7 +18,7 @@ interface WriteState extends ReadState {
   delete(key: Uint8Array): void
 }
 
-/** Whose session it is, and in which log. */
+/** The client and the log of a session. */
 export interface SessionOwner {
   readonly client: Uint8Array
   readonly group: Uint8Array
@@ -84,8 +84,8 @@ export function checkOpening(
 }
 
 /**
- * Checks a bundle's place in its session. Returns undefined if it is the next one, and the stored answer if it was the
- * last one.
+ * Checks a bundle's sequence number in its session. Returns undefined if it is the next one, and the stored answer if
+ * it was the last one.
  * @throws RefusedError `ERR_SESSION_UNKNOWN`, `ERR_SESSION_EXPIRED`, `ERR_SEQUENCE_CONFLICT`, `ERR_SEQUENCE_PAST`,
  *   `ERR_SEQUENCE_GAP`
  */

@@ -72,19 +72,19 @@ export const stateKeys = {
   cellNames: (namespace: string, key: Uint8Array) => concatBytes(cellNamesPrefix, utf8(namespace), separator, key),
   seen: (treeSize: number) => concatBytes(statePrefixes.seen, u64(treeSize)),
   quarantine: (index: number, digest: Uint8Array) => concatBytes(statePrefixes.quarantines, u64(index), digest),
-  /** An entry that cannot be set aside. A later one takes the place of an old one, so that there are never many. */
+  /** An entry that cannot be quarantined. Later entries overwrite old ones, which bounds their number. */
   keptEntry: (index: number) => concatBytes(statePrefixes.quarantines, u64(index % keptEntriesMax)),
   /** Address of a replica, from membership entries. */
   memberAddress: (peerId: Uint8Array) => concatBytes(statePrefixes.memberAddresses, peerId),
   quota: (client: Uint8Array) => concatBytes(statePrefixes.quotas, client),
-  /** What was written under a key version. */
+  /** The usage of a key version. */
   versionUse: (keyset: Uint8Array, keyEpoch: number) => concatBytes(statePrefixes.versionUses, keyset, u64(keyEpoch)),
   /** The first command under an idempotency key, in the log of a generation. */
   keyUse: (generation: number, client: Uint8Array, namespace: string, key: Uint8Array) =>
     concatBytes(keyUsePrefix, u64(generation), client, utf8(namespace), separator, key),
   /** The idempotency keys of one log. */
   keyUsesOf: (generation: number) => concatBytes(keyUsePrefix, u64(generation)),
-  /** The logs before this one whose idempotency keys may hold. */
+  /** The predecessors that may have unexpired idempotency keys. */
   keyUseLogs: utf8('I'),
 } as const
 
@@ -101,13 +101,16 @@ export const groupKeys = {
   entry: (number: number) => concatBytes(groupPrefixes.entries, u64(number)),
   /** In the root log: number of the last order. */
   lastOrder: utf8('O'),
-  /** In the root log: the data that it has handed over are here. Snapshots leave out both the data and this. */
+  /**
+   * In the root log: marks that the data which it has handed over is still here. Snapshots leave out both the data and
+   * this marker.
+   */
   handedOver: utf8('D'),
-  /** In every log: where the newest backup cuts it. */
-  cut: utf8('B'),
-  /** In an ended log: those that go on from it. */
+  /** In every log: its backup point. */
+  backupPoint: utf8('B'),
+  /** In an ended log: its successors. */
   successors: utf8('E'),
-  /** In a group: what it is. */
+  /** In a group: its start, members and orders. */
   group: utf8('M'),
   /** In a group: a key event that came from the root log. */
   followedEvent: (number: number) => concatBytes(groupPrefixes.followedEvents, u64(number)),

@@ -10,7 +10,7 @@ export interface State {
   delete(key: Uint8Array): void
   /**
    * Pairs whose key starts with `prefix`, in order of key. No verdict is decided with them.
-   * @param after - begins behind this key, which need not exist.
+   * @param after - starts after this key, which need not exist.
    */
   iterate(
     prefix: Uint8Array,

@@ -1,9 +1,10 @@
 /**
- * What was written under each key version, so that versions are due to be replaced, and end, by use as well as by time.
- * Applied commands with a ciphertext count, and its bytes. In a cluster with many logs each group counts what it takes.
+ * The usage of each key version, so that a version becomes due for rotation, and ends, by use as well as by time. The
+ * usage is the number of applied commands with a ciphertext, and the bytes of those ciphertexts. In a cluster with many
+ * logs each group counts its own commands.
  *
- * Invariant: the state has the numbers as of the last batch record. Those of the open batch are in memory, and a restart
- * finds them by applying its entries again.
+ * Invariant: the state has the numbers as of the last batch record. Those of the open batch are in memory, and a
+ * restart finds them by applying its entries again.
  */
 import { encode, equalBytes, toHex } from '@cipherlog/core'
 import { verdicts, type CommandHead } from '@cipherlog/format'
@@ -12,12 +13,12 @@ import { endOfUse, keyLifeSince, type KeysetEntry, type Registry, type VersionUs
 import { stateKeys, statePrefixes } from './state-keys.ts'
 import { decodeStored, type State } from './state.ts'
 
-/** A version, and what was written under it. */
+/** A key version and its usage. */
 export interface UsedVersion extends VersionUse {
   /** 16 bytes. */
   readonly keyset: Uint8Array
   readonly keyEpoch: number
-  /** It takes no more commands, because as much was written under it as the rules of its keyset allow. */
+  /** It takes no more commands, because its usage has reached the limit in the rules of its keyset. */
   readonly hasEnded: boolean
 }
 
@@ -26,7 +27,10 @@ const unused: StoredVersionUse = { entries: 0, bytes: 0 }
 export class VersionUses {
   readonly #state: State
   readonly #registry: Registry
-  /** All versions under which something was written, by keyset and epoch. The state may be closed when somebody asks. */
+  /**
+   * All versions under which something was written, by keyset and epoch. Kept in memory, because the state store may be
+   * closed when a caller asks.
+   */
   readonly #uses = new Map<string, StoredVersionUse>()
   /** Keys in the state of versions under which the open batch has commands. */
   readonly #changed = new Map<string, Uint8Array>()
@@ -72,14 +76,16 @@ export class VersionUses {
     return this.#uses.get(idOf(keyset, keyEpoch)) ?? unused
   }
 
-  /** Whether the rules of a keyset have ended a version because of its use. A bundle may exceed them by its commands. */
+  /**
+   * Whether the rules of a keyset have ended a version because of its use. A bundle may exceed them by its commands.
+   */
   hasEnded(keyset: Uint8Array, keyEpoch: number): boolean {
     const entry = this.#registry.keyset(keyset)
     if (entry?.rules === undefined) return false
     return isUsedUp(entry, this.#of(keyset, keyEpoch))
   }
 
-  /** The use of each keyset's version in use. */
+  /** The usage of each keyset's active version. */
   list(): UsedVersion[] {
     return this.#registry.keysets().flatMap((entry) => {
       const keyEpoch = this.#registry.activeEpoch(entry.id)
@@ -98,7 +104,10 @@ export class VersionUses {
 
 const idOf = (keyset: Uint8Array, keyEpoch: number): string => `${toHex(keyset)}.${keyEpoch}`
 
-/** What had been written when the rules of a key event came. Nothing was written since, if no command has seen them. */
+/**
+ * The usage at the time when a key event set the rules. If no command was counted under them yet, it is the present
+ * usage.
+ */
 const writtenBefore = ({ before, ...use }: StoredVersionUse, setBy: number): VersionUse =>
   before?.setBy === setBy ? before : use
 
@@ -110,7 +119,7 @@ function isUsedUp(entry: KeysetEntry, use: StoredVersionUse): boolean {
 
 type ReadableState = Pick<State, 'get' | 'iterate'>
 
-/** Adds up what two groups have counted that become one. @param state - of the left one; it becomes that of both. */
+/** Adds up the usage of two groups that merge. @param state - the left group's, which becomes the merged state. */
 export async function mergeVersionUses(state: State, right: ReadableState): Promise<void> {
   for await (const [key, value] of right.iterate(statePrefixes.versionUses)) {
     const own = state.get(key)

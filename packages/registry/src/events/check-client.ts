@@ -1,10 +1,11 @@
 /**
- * Rules of clients: added once with keys of their own, granted, revoked for ever.
+ * Rules of clients: a client is added once, with keys of its own. It gets grants, and its revocation is permanent.
  *
- * A client replaces its signing key (docs/reference/protocol.md "Keys of clients"). Its id, grants, sessions and reader keys stay.
+ * A client can replace its signing key (docs/reference/protocol.md "Keys of clients"). Its id, grants, sessions and
+ * reader keys stay.
  *
  * The present key signs for the new one. Where one operator may sign key events alone, the client sends the event by
- * itself. Elsewhere operators sign it too, because each event ends the requests that they are signing.
+ * itself. Elsewhere operators sign it too, because each event invalidates the requests that they are signing.
  */
 import { encode, toHex } from '@cipherlog/core'
 import { labels, type Label } from '@cipherlog/crypto/hash'
@@ -85,7 +86,7 @@ export function checkLiveClient(state: RegistryState, id: Uint8Array): ClientEnt
   const entry = state.clients.get(toHex(id))
   if (entry === undefined) refuse('ERR_REGISTRY_UNKNOWN', `There is no client ${toHex(id)}; add it first.`)
   if (entry.revoked !== undefined) {
-    refuse('ERR_REGISTRY_REVOKED', `The client ${toHex(id)} is revoked for ever; add a new client.`)
+    refuse('ERR_REGISTRY_REVOKED', `The client ${toHex(id)} is permanently revoked; add a new client.`)
   }
   return entry
 }
@@ -93,8 +94,8 @@ export function checkLiveClient(state: RegistryState, id: Uint8Array): ClientEnt
 type ChangeClientKey = Extract<KeyOperation, { type: 'changeClientKey' }>
 
 /**
- * A client changes its key by itself only once in this log time, in milliseconds. Each event stays on the log for ever, and
- * makes an operator who signs at the same moment sign again.
+ * The least log time between two key changes that a client signs alone, in milliseconds. Each event stays on the log
+ * for ever, and makes an operator who signs at the same moment sign again.
  */
 export const keyChangeMsMin = 3_600_000
 

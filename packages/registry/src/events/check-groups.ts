@@ -19,11 +19,11 @@ export interface NodeEntry {
   readonly zone: string
   /** Proof of possession of the answer key. Undefined if it was never listed. */
   readonly possession: Uint8Array | undefined
-  /** It becomes a member of no further group, and leaves those that it is in. */
+  /** A retired node joins no further group, and leaves its present groups. */
   readonly retired: boolean
 }
 
-/** What the newest `groups` event has set. */
+/** The settings of the newest `groups` event. */
 export type GroupSettings = Omit<Operation<'groups'>, 'type'>
 
 /** Replicas of the root log may be listed too, which gives them a zone. */
@@ -41,7 +41,7 @@ export function checkNodes(state: RegistryState, { listed = [], retired = [] }: 
   for (const { member, possession } of listed) {
     const id = toHex(member.peerId)
     if (state.nodes.get(id)?.retired === true) {
-      refuse('ERR_REGISTRY_ID_USED', `The node ${id} has retired for ever; give its successor new keys.`)
+      refuse('ERR_REGISTRY_ID_USED', `The node ${id} is permanently retired; give its successor new keys.`)
     }
     if (!provesPossession(member.answerKey, roles.answer, state.cluster, possession)) {
       refuse(
@@ -70,7 +70,7 @@ export function checkGroups(state: RegistryState, { membersMin, zonesMin }: Oper
   )
 }
 
-/** With one log, a backup needs no common moment. */
+/** With one log, a backup needs no common backup point. */
 export function checkBackup({ groups }: RegistryState): void {
   if (groups !== undefined) return
   refuse('ERR_REGISTRY_RULES', 'The cluster has one log, which is backed up without a key event.')
@@ -81,7 +81,7 @@ export function checkRestoreGroup({ groups }: RegistryState): void {
   if (groups === undefined) refuse('ERR_REGISTRY_RULES', 'The cluster has one log; restore it from a backup.')
 }
 
-/** In how many zones these members are. Nodes without a zone count as one, because they may fail together. */
+/** The number of zones that these members are in. Nodes without a zone count as one, because they may fail together. */
 export function zonesOf(members: CosignerSet['members'], nodes: readonly NodeEntry[]): number {
   const zones = new Map(nodes.map(({ member, zone }) => [toHex(member.peerId), zone]))
   return new Set(members.map(({ peerId }) => zones.get(toHex(peerId)) ?? '')).size

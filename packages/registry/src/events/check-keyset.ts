@@ -1,6 +1,7 @@
 /**
- * Rules of keysets and their versions (docs/reference/protocol.md "Keysets"): members have keys of their own, epochs count one by
- * one, and keys are new. A reader of the current version endorses the next one, and enough readers check it before use.
+ * Rules of keysets and their versions (docs/reference/protocol.md "Keysets"): members have keys of their own, epochs
+ * count one by one, and keys are new. A reader of the current version endorses the next one, and enough readers check
+ * it before use.
  *
  * Only the length of X-Wing and BFV keys is checked here. The members check the rest before they sign `ready`.
  */
@@ -62,7 +63,7 @@ export function checkAddReader(state: RegistryState, operation: Operation<'addRe
   const { keyEpoch, members } = keyset.current
   checkReaders(state, [reader])
   if ([...keyset.readers.values()].some(({ signingKey }) => equalBytes(signingKey, reader.signingKey))) {
-    refuse('ERR_REGISTRY_KEY_USED', `The reader has version ${keyEpoch} already; nothing is to be done.`)
+    refuse('ERR_REGISTRY_KEY_USED', `The reader has version ${keyEpoch} already; nothing needs to be done.`)
   }
   const isListed = members.some(({ signingKey }) => equalBytes(signingKey, reader.signingKey))
   if (members.length === membersMax && !isListed) {
@@ -123,11 +124,11 @@ export function checkActivate(state: RegistryState, operation: Operation<'activa
 export function checkCompromise(state: RegistryState, operation: Operation<'compromiseKeyVersion'>): void {
   const { compromised } = versionOf(keysetOf(state, operation.keyset), operation.keyEpoch)
   if (compromised !== undefined) {
-    refuse('ERR_REGISTRY_KEY_STATE', `Version ${operation.keyEpoch} is compromised already; nothing is to be done.`)
+    refuse('ERR_REGISTRY_KEY_STATE', `Version ${operation.keyEpoch} is compromised already; nothing needs to be done.`)
   }
 }
 
-/** Checks a version that names its members anew. */
+/** Checks a version that has its own list of members. */
 function checkNewMembers(state: RegistryState, keyset: KeysetShape, keyEpoch: number, version: KeyVersion): void {
   requireReadersChange(state.rulesVersion)
   checkReaders(state, keyset.members)
@@ -181,7 +182,7 @@ function checkSharedKey(
     if (possession?.length !== elgamalPopBytes || !verifyElgamalPop(statement, possession)) {
       refuse(
         'ERR_REGISTRY_POSSESSION',
-        'The ElGamal key is not valid or comes without proof of possession for this keyset and epoch; prove it anew.',
+        'The ElGamal key is not valid or comes without proof of possession for this keyset and epoch; make a new proof.',
       )
     }
   } else if (possession !== undefined) {
@@ -193,7 +194,7 @@ function checkSharedKey(
   checkMembers(shares, members.length)
 }
 
-/** Writers compute with the key, so it must be a good one. Only its readers can tell whether it is theirs. */
+/** Writers compute with the key, so it must be valid. Only its readers can tell whether it is theirs. */
 function checkNameKey({ rulesVersion }: RegistryState, suite: Suite, nameKey: Uint8Array): void {
   if (rulesVersion < cellNamesSince || suite === suites.hpkeXwing || suite === suites.elgamalBjj) {
     refuse('ERR_REGISTRY_KEY_VERSION', 'Only a BFV key takes a key for names, from rules 3 on; leave it out.')

@@ -1,8 +1,8 @@
 /**
  * Rules of namespaces: machine, suite, keyset, circuit and bounds fit together, for ever.
  *
- * One BFV keyset per trust domain (docs/reference/protocol.md "BFV trusts its writers"): a writer of one namespace could learn
- * the secret key, so namespaces that share a keyset must have the same writers.
+ * A BFV keyset must stay within one trust domain (docs/reference/protocol.md "BFV trusts its writers"): a writer of one
+ * namespace could learn the secret key, so namespaces that share a keyset must have the same writers.
  *
  * The check: every grant covers all namespaces of a BFV keyset or none. That is stricter than needed, because grants
  * for reading count too, but it depends on nothing but the registry. It cannot tell whether the writers trust each
@@ -39,8 +39,8 @@ const bfvParameters: ReadonlyMap<number, { readonly slots: number; readonly t: n
 ])
 
 /**
- * How often the declared bound fits into t. A contribution that was made to leak the key then passes the check of a
- * slot by chance once in 512 tries (docs/reference/protocol.md "BFV trusts its writers").
+ * The factor by which t must exceed the declared bound. A contribution that was made to leak the key then passes the
+ * check of a slot by chance once in 512 tries (docs/reference/protocol.md "BFV trusts its writers").
  */
 export const vectorMargin = 1024
 
@@ -111,7 +111,8 @@ function checkRetention(rulesVersion: number, { retention, machine, application 
     )
   }
   const isSealed = (machine === 'kv' || machine === 'log') && application === undefined
-  if (!isSealed) refuse('ERR_REGISTRY_NAMESPACE', 'Only namespaces of the machines kv and log can forget.')
+  if (!isSealed)
+    refuse('ERR_REGISTRY_NAMESPACE', 'Only namespaces of the machines kv and log can have a retention period.')
   if (machine === 'log' && retention.keepMs === 0) {
     refuse(
       'ERR_REGISTRY_NAMESPACE',

@@ -1,6 +1,6 @@
 /**
- * Group starts (docs/reference/protocol.md "Restore"): k operators let a log continue as the next generation from the end of a
- * backup. This file makes and opens group starts and checks them against the log that they continue.
+ * Group starts (docs/reference/protocol.md "Restore"): k operators let a log continue as the next generation from the
+ * end of a backup. This file makes and opens group starts and checks them against the log that they continue.
  *
  * A group start cannot show that the old log ended there. A client's stored state or a receipt shows a later end, and
  * an audit with the old trail checks everything up to the end.
@@ -70,9 +70,11 @@ export function buildGroupStart(parts: {
   readonly possessions: GroupStart['possessions']
   /** Log time, milliseconds: at least the old log's last. */
   readonly startedAt: number
-  /** In a cluster with many logs: the groups that served data, by number, and where the backup ends them. */
+  /**
+   * In a cluster with many logs: the groups that served data, by number, and their tree size and root in the backup.
+   */
   readonly groups?: readonly NonNullable<GroupStart['groups']>[number][]
-  /** What was erased after the backup, and is not to come back. */
+  /** The data that was erased after the backup and must stay erased. */
   readonly erasures?: ListedErasures
 }): Uint8Array {
   const { log, end, registryHead, cosigners, possessions, startedAt, groups = [], erasures } = parts
@@ -94,7 +96,7 @@ export function buildGroupStart(parts: {
   })
 }
 
-/** One operator's signature over a group start, with its place. */
+/** One operator's signature over a group start, with the operator's index. */
 export function groupStartSignature(startBytes: Uint8Array, signer: OperatorSigner): OperatorSignature {
   return signAsOperator(labels.groupStart, startBytes, signer)
 }
@@ -149,7 +151,7 @@ export function checkGroupStart(opened: OpenedGroupStart, log: ContinuedLog): vo
 export function badStart(what: string, cause?: CipherlogError): VerificationError {
   return new VerificationError(
     'ERR_VERIFY_GROUP_START',
-    `The group start does not hold: ${what}; have the operators sign one for this backup.`,
+    `The group start is not valid: ${what}; have the operators sign one for this backup.`,
     { cause, details: cause === undefined ? {} : { cause: cause.code } },
   )
 }

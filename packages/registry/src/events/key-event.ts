@@ -1,5 +1,5 @@
 /**
- * Single key events: make, sign and open them, and check their place in the chain and their signatures
+ * Single key events: make, sign and open them, and check their position in the chain and their signatures
  * (docs/reference/protocol.md "Key events"). {@link file://./check-operation.ts} checks their operations.
  *
  * Invariant: `previous` ties every event to all before it, so k signatures over one event cover the whole chain.
@@ -96,7 +96,7 @@ export function signKeyEvent(
   )
 }
 
-/** One operator's signature over an event, with its place. @param role - default: operator. */
+/** One operator's signature over an event, with the operator's index. @param role - default: operator. */
 export function operatorSignature(
   eventBytes: Uint8Array,
   signer: OperatorSigner,
@@ -160,7 +160,7 @@ export function checkOperatorSet(event: KeyEvent, operatorSetVersion: number): v
   if (event.operatorSetVersion !== operatorSetVersion) {
     refuse(
       'ERR_REGISTRY_OPERATOR_SET',
-      `The key event is signed for operator set ${event.operatorSetVersion}, in force is ${operatorSetVersion}; have the present operators sign.`,
+      `The key event is signed for operator set ${event.operatorSetVersion}, but the current set is ${operatorSetVersion}; have the present operators sign.`,
     )
   }
 }

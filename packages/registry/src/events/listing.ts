@@ -10,8 +10,8 @@ import { refuse } from '../model/refusal.ts'
 
 /**
  * Opens a listing, which is attacker-controlled.
- * @param log - the operators that this replica knows. It hears nobody who was listed by later ones, until the log or the
- *   configuration names that replica.
+ * @param log - the operators that this replica knows. It accepts no replica that later operators have listed, until the
+ *   log or the configuration names that replica.
  * @throws {@link RefusedError} `ERR_REGISTRY_UNDECODABLE`, `ERR_REGISTRY_CLUSTER`, `ERR_REGISTRY_OPERATOR_SET`,
  *   `ERR_REGISTRY_SIGNATURES`.
  */

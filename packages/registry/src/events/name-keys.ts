@@ -1,22 +1,23 @@
 /**
- * Name keys (docs/reference/protocol.md "Name keys"). All writers and readers share one, and a new one hides names from those who have
- * left.
+ * Name keys (docs/reference/protocol.md "Name keys"). All writers and readers share one, and a new one keeps later
+ * names secret from clients who have left.
  *
- * Invariant: versions follow each other without gaps. The log does not know the first key: it is the one before the first event.
+ * Invariant: versions follow each other without gaps. The log does not know the first key: it is the one before the
+ * first event.
  */
 import { type ReplaceNameKey } from '@cipherlog/format/name-key'
 import { refuse } from '../model/refusal.ts'
 import { nameKeysSince } from '../model/rules.ts'
 
-/** A name key that an event has made the one in force. */
+/** A name key that an event has made current. */
 export interface NameKeyEntry extends ReplaceNameKey {
   /** Number of the event. */
   readonly eventNumber: number
 }
 
-/** The versions under which names of a namespace may be hidden. */
+/** The versions under which names of a namespace may be blinded. */
 export interface NameKeyVersions {
-  /** In force when the namespace was created. */
+  /** The version that was current when the namespace was created. */
   readonly first: number
   readonly current: number
 }
@@ -25,7 +26,7 @@ interface NameKeyState {
   readonly rulesVersion: number
   /** In order of version. */
   readonly nameKeys: readonly NameKeyEntry[]
-  /** Of namespaces that were created after the first event. */
+  /** The first version of each namespace that was created after the first event. */
   readonly firstNameKeys: ReadonlyMap<string, number>
 }
 
@@ -41,7 +42,7 @@ export function checkReplaceNameKey(
   }
   const last = nameKeys.at(-1)?.version
   if (last !== undefined && version !== last + 1) {
-    refuse('ERR_REGISTRY_KEY_STATE', `Version ${last} of the name key is in force; the next one is ${last + 1}.`)
+    refuse('ERR_REGISTRY_KEY_STATE', `Version ${last} of the name key is current; the next one is ${last + 1}.`)
   }
   if (check[0] !== version) refuse('ERR_REGISTRY_KEY_STATE', 'The check value of the name key is of another version.')
 }

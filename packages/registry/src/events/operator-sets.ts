@@ -1,7 +1,7 @@
 /**
  * The operators of a cluster, and how others replace them (docs/reference/protocol.md "Operators").
  *
- * Invariant: an event is signed by the operators that were in force before it, or by the recovery set if it replaces
+ * Invariant: an event is signed by the operators who were current before it, or by the recovery set if it replaces
  * operators who have lost their keys.
  */
 import { encode, equalBytes, toHex } from '@cipherlog/core'
@@ -21,13 +21,13 @@ import { checkSignedAlone, isByClient, type SoleSigners } from './signed-alone.t
 
 type NewOperators = Extract<KeyOperation, { type: 'setOperators' | 'announceOperators' }>
 
-/** The operators in force. */
+/** The current operators. */
 export interface OperatorSet {
   /** Number of the key event that set them; 0: genesis. */
   readonly version: number
   readonly quorum: KeyQuorum
   readonly recovery?: Recovery | undefined
-  /** What the recovery set has announced last, unless the operators have refused it. */
+  /** The recovery set's last announcement, unless the operators have refused it. */
   readonly announced?: Announced | undefined
 }
 
@@ -41,13 +41,13 @@ export function operatorsOfGenesis({ operators, recovery }: Genesis): OperatorSe
   return { version: 0, quorum: operators, recovery }
 }
 
-/** Whether an event stands in the policy chain: it changes who signs for the cluster. */
+/** Whether an event belongs in the policy chain, because it changes who signs for the cluster. */
 export function changesPolicy({ type }: KeyOperation): boolean {
   return type === 'cosignerSet' || type === 'setOperators'
 }
 
 /**
- * Checks that enough of those who may decide about an event have signed it, and nobody else.
+ * Checks that enough authorized signers have signed an event, and nobody else.
  * @throws {@link RefusedError} `ERR_REGISTRY_SIGNATURES`.
  */
 export function checkEventSignatures(
@@ -102,7 +102,7 @@ export function checkNewOperators(state: RegistryState, { operators, recovery, p
   }
 }
 
-/** The keys that the present operators and the present recovery set do not have, with their places and uses. */
+/** The keys that the present operators and the present recovery set do not have, with their indexes and uses. */
 export function addedKeys(
   { operators, recovery }: Pick<NewOperators, 'operators' | 'recovery'>,
   present: Pick<OperatorSet, 'quorum' | 'recovery'>,

@@ -1,7 +1,7 @@
 /**
- * Quarantines (docs/reference/protocol.md "Resource failures"): k operators set aside one entry of a group's log, by index and
- * digest. This file makes and opens them and checks their signatures, which needs only the operators. The ledger
- * decides the effect.
+ * Quarantines (docs/reference/protocol.md "Resource failures"): k operators make replicas skip one entry of a group's
+ * log, by index and digest. This file makes and opens them and checks their signatures, which needs only the operators.
+ * The ledger decides the effect.
  */
 import { decode, encode, equalBytes, RefusedError } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
@@ -52,7 +52,7 @@ export function buildQuarantine(
   })
 }
 
-/** One operator's signature over a quarantine, with its place. */
+/** One operator's signature over a quarantine, with the operator's index. */
 export function quarantineSignature(quarantineBytes: Uint8Array, signer: OperatorSigner): OperatorSignature {
   return signAsOperator(labels.quarantine, quarantineBytes, signer)
 }
@@ -87,7 +87,7 @@ export function openQuarantine(signed: Uint8Array, context: QuarantineContext): 
   if (quarantine.operatorSetVersion !== context.operatorSetVersion) {
     refuse(
       'ERR_REGISTRY_OPERATOR_SET',
-      `The quarantine is signed for operator set ${quarantine.operatorSetVersion}, in force is ${context.operatorSetVersion}; have the present operators sign.`,
+      `The quarantine is signed for operator set ${quarantine.operatorSetVersion}, but the current set is ${context.operatorSetVersion}; have the present operators sign.`,
     )
   }
   checkSignedByOperators('quarantine', labels.quarantine, bytes, signatures, context.operators)

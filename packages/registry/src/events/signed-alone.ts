@@ -1,8 +1,8 @@
 /**
- * Key events that a client or a node signs by itself: the client's next key, and the moment of a backup.
+ * Key events that a client or a node signs by itself: the client's next key, and a backup point.
  *
- * This holds where one operator may sign key events alone. Elsewhere operators sign these too, because each event ends the
- * requests that several of them are signing.
+ * This is allowed where one operator may sign key events alone. Elsewhere operators sign these too, because each event
+ * invalidates the requests that several of them are signing.
  */
 import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled, verifyLabelled } from '@cipherlog/crypto/signature'
@@ -12,16 +12,16 @@ import { refuse } from '../model/refusal.ts'
 
 type Backup = Extract<KeyOperation, { type: 'backup' }>
 
-/** Public keys of those who may sign alone, by client id or peer id. */
+/** Public keys of the clients and nodes that may sign alone, by client id or peer id. */
 export interface SoleSigners {
   readonly client: (id: Uint8Array) => Uint8Array | undefined
   readonly node: (id: Uint8Array) => Uint8Array | undefined
 }
 
-/** A node marks a backup only so long after the last one, in log time: a stolen key must not hold up operators for long. */
+/** The least log time between two backups that a node signs, so that a stolen key cannot block operators for long. */
 export const nodeBackupMsMin = 600_000
 
-/** The signed event of a client that sends it by itself. @param secretKey - its present one. */
+/** The signed event of a client that sends it by itself. @param secretKey - the client's present key. */
 export function signAsClient(eventBytes: Uint8Array, secretKey: Uint8Array): Uint8Array {
   return assembleKeyEvent(eventBytes, [[roles.client, 0, signLabelled(secretKey, labels.keyEvent, eventBytes)]])
 }
@@ -55,13 +55,10 @@ export function checkSignedAlone(
 }
 
 /**
- * @param lastAt - log time of the last backup; undefined: there was none.
+ * @param lastAt - log time of the last backup; undefined if there was none.
  * @param logTime - undefined in a client. The replicas have checked the time for it.
  */
 export function checkBackupDue({ node }: Backup, lastAt: number | undefined, logTime: number | undefined): void {
   if (node === undefined || lastAt === undefined || logTime === undefined || logTime >= lastAt + nodeBackupMsMin) return
-  refuse(
-    'ERR_REGISTRY_BACKUP',
-    'The moment of the last backup is less than ten minutes ago; copy the logs up to there.',
-  )
+  refuse('ERR_REGISTRY_BACKUP', 'The last backup point is less than ten minutes old; copy the logs up to that point.')
 }

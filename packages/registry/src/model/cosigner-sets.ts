@@ -32,7 +32,7 @@ export interface CosignerSetEntry {
   readonly transitionSize?: number
   /** The event changed the operators, and kept the cosigners. */
   readonly operatorsChange?: true
-  /** Of such an event: what shows that the log has it. */
+  /** For a change of operators: the proof that the log has the event. */
   readonly end?: TransitionEnd
 }
 

@@ -1,5 +1,6 @@
 /**
- * Genesis: the root of all trust, leaf 0 of group 0 (docs/reference/protocol.md "Genesis"). Its SHA-256 identifies the cluster.
+ * Genesis: the root of all trust, leaf 0 of group 0 (docs/reference/protocol.md "Genesis"). Its SHA-256 identifies the
+ * cluster.
  *
  * A genesis is valid if every operator, recovery and answer key in it has proven possession. Log and cosigner keys
  * prove it by signing the first checkpoint.
@@ -104,7 +105,7 @@ export function signGenesis(genesis: Genesis, secretKeys: readonly Uint8Array[])
   return assembleGenesis(genesis, possessions)
 }
 
-/** The keys that must prove possession beside the genesis, each with its place in it. */
+/** The keys that must prove possession beside the genesis, each with its role and index. */
 function possessionsNeeded({ operators, recovery, cosigners }: Genesis) {
   return [
     ...operators.keys.map((publicKey, index) => ({ role: roles.operator, index, publicKey })),

@@ -1,6 +1,6 @@
 /**
- * The life of key versions (docs/reference/protocol.md "Key versions"): the active one is due to be replaced by rule, and old ones are
- * retired and destroyed.
+ * The lifecycle of key versions (docs/reference/protocol.md "Key versions"): rules make the active version due for
+ * rotation, and old ones are retired and destroyed.
  *
  * Invariant: no rule replaces a version by itself, because only a reader can make the next one.
  */
@@ -39,10 +39,10 @@ export function checkEndKeyVersion(
     refuse('ERR_REGISTRY_KEY_STATE', `Version ${keyEpoch} has no successor that is in use; rotate the key first.`)
   }
   if (entry.end === keyEnds.destroyed) {
-    refuse('ERR_REGISTRY_KEY_STATE', `Version ${keyEpoch} is destroyed for ever; nothing is to be done.`)
+    refuse('ERR_REGISTRY_KEY_STATE', `Version ${keyEpoch} is permanently destroyed; nothing needs to be done.`)
   }
   if ((entry.end ?? keyEnds.decryptOnly) === to) {
-    refuse('ERR_REGISTRY_KEY_STATE', `Version ${keyEpoch} is in this state already; nothing is to be done.`)
+    refuse('ERR_REGISTRY_KEY_STATE', `Version ${keyEpoch} is in this state already; nothing needs to be done.`)
   }
   if (to !== keyEnds.destroyed) return
   if (entry.end !== keyEnds.retired) {
@@ -54,14 +54,14 @@ export function checkEndKeyVersion(
       `The secret of version ${keyEpoch} is on the log, sealed to each reader, so it ends only with their own keys; leave the version retired.`,
     )
   }
-  // What moves BFV sums to a new key is public, and gives the old secret to everybody who has the new one.
-  const heir = [...keyset.versions.values()].find(
+  // The key-switching key of BFV sums is public, and reveals the old secret to every holder of the new one.
+  const successor = [...keyset.versions.values()].find(
     (later) => later.keyEpoch > keyEpoch && later.end !== keyEnds.destroyed,
   )
-  if (heir !== undefined && keyset.suite >= suites.bfv2048) {
+  if (successor !== undefined && keyset.suite >= suites.bfv2048) {
     refuse(
       'ERR_REGISTRY_KEY_STATE',
-      `Readers of version ${heir.keyEpoch} can derive version ${keyEpoch}; destroy the later ones first.`,
+      `Readers of version ${successor.keyEpoch} can derive version ${keyEpoch}; destroy the later ones first.`,
     )
   }
 }
@@ -74,22 +74,23 @@ function requireKeyLife({ rulesVersion }: RegistryState): void {
   )
 }
 
-/** What was written under a key version. */
+/** The usage of a key version. */
 export interface VersionUse {
   readonly entries: number
-  /** Of ciphertext. */
+  /** Bytes of ciphertext. */
   readonly bytes: number
 }
 
-/** Whether a version is due to be replaced because of what was written under it. */
+/** Whether a version is due for rotation because of its usage. */
 export function isDueByUse({ rules }: Pick<KeysetEntry, 'rules'>, { entries, bytes }: VersionUse): boolean {
   const { rotateAfterEntries = Infinity, rotateAfterBytes = Infinity } = rules ?? {}
   return entries >= rotateAfterEntries || bytes >= rotateAfterBytes
 }
 
 /**
- * What can be written under a version until it takes no more commands.
- * @param before - what had been written when the rules came. They leave as much as if the version were due then.
+ * The usage at which a version stops taking commands.
+ * @param before - the usage when the rules were set. Late rules leave the same margin as if the version had become due
+ *   at that moment.
  */
 export function endOfUse({ rules }: Pick<KeysetEntry, 'rules'>, before: VersionUse): VersionUse {
   const {

@@ -13,7 +13,7 @@ export type KeyUses = ReadonlyMap<string, string>
 export interface KeyUse {
   /** 32 bytes. */
   readonly publicKey: Uint8Array
-  /** Holder and purpose. Equal texts are the same use. */
+  /** Holder and purpose. Equal texts mean the same use. */
   readonly use: string
 }
 

@@ -1,6 +1,6 @@
 /**
- * Key versions of a keyset and their states (docs/reference/protocol.md "Key versions"): pending → active → grace → decrypt-only,
- * and compromised from any of them. No event of rules 1 retires or destroys a version.
+ * Key versions of a keyset and their states (docs/reference/protocol.md "Key versions"): pending → active → grace →
+ * decrypt-only, and compromised from any of them. No event of rules 1 retires or destroys a version.
  *
  * Invariant: at most one version is active. No version with a higher epoch was ever activated.
  */
@@ -10,7 +10,7 @@ import { type RegistryState } from '../registry-state.ts'
 import { suites, type KeysetMember, type KeyState, type KeyVersion, type Suite } from '@cipherlog/format'
 import { refuse } from './refusal.ts'
 
-/** The place of an event. A client that folds a proven chain knows its number only. */
+/** The number, leaf and log time of an event. A client that folds a proven chain knows its number only. */
 export interface EventStamp {
   readonly number: number
   readonly leafIndex: number | undefined
@@ -21,7 +21,7 @@ export interface EventStamp {
 /** The key event that ended something. */
 export interface Ending {
   readonly number: number
-  /** Undefined if the event was folded without its place. */
+  /** Undefined if the event was folded without its stamp. */
   readonly leafIndex: number | undefined
   readonly reason: string
 }
@@ -29,25 +29,25 @@ export interface Ending {
 export interface KeyVersionEntry {
   readonly keyEpoch: number
   readonly version: KeyVersion
-  /** The version and its `ready` signatures refer to members by their place in this list. */
+  /** The version and its `ready` signatures refer to members by their index in this list. */
   readonly members: readonly KeysetMember[]
-  /** Readers that were added while the version was in use: their places, and the number of the last event. */
+  /** Readers that were added while the version was in use: their indexes, and the number of the last event. */
   readonly joined?: { readonly members: readonly number[]; readonly lastBy: number }
   /** Number of the event that added the version. */
   readonly addedBy: number
   /** Number of the event that activated the version; absent while it is pending. */
   readonly activatedBy?: number
-  /** Log time of that event; undefined if it was folded without its place. */
+  /** Log time of that event; undefined if it was folded without its stamp. */
   readonly activatedAt?: number | undefined
   /** Number of the event that activated its successor. */
   readonly replacedBy?: number
   /**
-   * Log time from which the version is decrypt-only. Undefined if it was folded without its place: the grace period
+   * Log time from which the version is decrypt-only. Undefined if it was folded without its stamp: the grace period
    * then counts as over.
    */
   readonly graceUntil?: number | undefined
   readonly compromised?: Ending
-  /** Log time from which on the version takes no commands although nobody has replaced it, by the rules of its keyset. */
+  /** Log time at which the rules of the keyset stop the version from taking commands, even if it has no successor. */
   readonly endsAt?: number | undefined
   /** One of `keyEnds`; absent: readers use it as long as there is something to open. */
   readonly end?: number
@@ -57,7 +57,7 @@ export interface KeyVersionEntry {
 export interface KeyRules extends Omit<SetKeyRules, 'keyset'> {
   /** Number of the event that set them. */
   readonly setBy: number
-  /** Its log time; undefined if it was folded without its place. */
+  /** Its log time; undefined if it was folded without its stamp. */
   readonly since: number | undefined
 }
 
@@ -65,7 +65,7 @@ export interface KeysetEntry {
   /** 16 bytes. */
   readonly id: Uint8Array
   readonly suite: Suite
-  /** Members of the current version. Endorsements refer to them by their place in this list. */
+  /** Members of the current version. Endorsements refer to them by their index in this list. */
   readonly members: readonly KeysetMember[]
   /** How many readers must have checked a version before it becomes active. */
   readonly readyMin: number
@@ -78,7 +78,7 @@ export interface KeysetEntry {
    * the newest.
    */
   readonly current: KeyVersionEntry
-  /** Who holds the secret of the current version, by their place in `members`. */
+  /** The members who hold the secret of the current version, by their index in `members`. */
   readonly readers: ReadonlyMap<number, KeysetMember>
 }
 
@@ -111,32 +111,32 @@ export function readersOf(suite: Suite, { memberKeys, publicKey, shares }: KeyVe
 /** The keyset with a further reader of its current version. */
 export function withReader(keyset: KeysetEntry, reader: KeysetMember, { number }: EventStamp): KeysetEntry {
   const entry = keyset.current
-  // A reader who was left out and comes back keeps the place.
+  // A reader who was left out and comes back keeps the same index.
   const known = entry.members.findIndex(({ signingKey }) => equalBytes(signingKey, reader.signingKey))
-  const place = known === -1 ? entry.members.length : known
-  const joined = { members: [...(entry.joined?.members ?? []), place], lastBy: number }
-  return withEntry(keyset, { ...entry, members: entry.members.toSpliced(place, 1, reader), joined })
+  const index = known === -1 ? entry.members.length : known
+  const joined = { members: [...(entry.joined?.members ?? []), index], lastBy: number }
+  return withEntry(keyset, { ...entry, members: entry.members.toSpliced(index, 1, reader), joined })
 }
 
 /** A keyset with its first version, which is pending. */
-export function createdKeyset(keyset: NewKeyset, version: KeyVersion, place: EventStamp): KeysetEntry {
-  const first = { keyEpoch: 1, version, members: keyset.members, addedBy: place.number }
+export function createdKeyset(keyset: NewKeyset, version: KeyVersion, stamp: EventStamp): KeysetEntry {
+  const first = { keyEpoch: 1, version, members: keyset.members, addedBy: stamp.number }
   return withVersions(keyset, new Map([[1, first]]))
 }
 
 /** The keyset with a further, pending version. */
-export function withVersion(keyset: KeysetEntry, version: KeyVersion, place: EventStamp): KeysetEntry {
+export function withVersion(keyset: KeysetEntry, version: KeyVersion, stamp: EventStamp): KeysetEntry {
   const keyEpoch = keyset.versions.size + 1
   const members = version.members ?? keyset.members
-  return withEntry(keyset, { keyEpoch, version, members, addedBy: place.number })
+  return withEntry(keyset, { keyEpoch, version, members, addedBy: stamp.number })
 }
 
 /**
  * The keyset with `keyEpoch` active. The version before is in grace for `graceMs`, and no older version is in grace for
  * longer. So a rotation without grace ends writing under all older versions.
  */
-export function withActivated(keyset: KeysetEntry, keyEpoch: number, graceMs: number, place: EventStamp): KeysetEntry {
-  const { number, logTime } = place
+export function withActivated(keyset: KeysetEntry, keyEpoch: number, graceMs: number, stamp: EventStamp): KeysetEntry {
+  const { number, logTime } = stamp
   const graceUntil = logTime === undefined ? undefined : logTime + graceMs
   const versions = new Map<number, KeyVersionEntry>()
   for (const [epoch, entry] of keyset.versions) {
@@ -159,7 +159,7 @@ export function withCompromised(keyset: KeysetEntry, keyEpoch: number, ending: E
   return withEntry(keyset, { ...keyset.versions.get(keyEpoch)!, compromised: ending })
 }
 
-/** The keyset with other rules, which hold for the version in use too. */
+/** The keyset with other rules, which also apply to the active version. */
 export function withRules(
   keyset: KeysetEntry,
   rules: Omit<SetKeyRules, 'keyset'>,
@@ -170,7 +170,7 @@ export function withRules(
   return active === undefined ? next : withEntry(next, { ...active, endsAt: endsAt(next, active) })
 }
 
-/** The keyset with an old version that readers use no more, or again. @param to - one of `keyEnds`. */
+/** The keyset with an old version retired, destroyed or back in use. @param to - one of `keyEnds`. */
 export function withEnd(keyset: KeysetEntry, keyEpoch: number, to: number): KeysetEntry {
   return withEntry(keyset, { ...keyset.versions.get(keyEpoch)!, end: to })
 }
@@ -182,8 +182,8 @@ function withEntry(keyset: KeysetEntry, entry: KeyVersionEntry): KeysetEntry {
 function withVersions(keyset: NewKeyset, versions: ReadonlyMap<number, KeyVersionEntry>): KeysetEntry {
   const current = lastActivated(versions) ?? versions.get(versions.size)!
   const { version, joined, members } = current
-  const places = [...readersOf(keyset.suite, version), ...(joined?.members ?? [])]
-  return { ...keyset, versions, current, members, readers: new Map(places.map((place) => [place, members[place]!])) }
+  const indexes = [...readersOf(keyset.suite, version), ...(joined?.members ?? [])]
+  return { ...keyset, versions, current, members, readers: new Map(indexes.map((index) => [index, members[index]!])) }
 }
 
 function lastActivated(versions: ReadonlyMap<number, KeyVersionEntry>): KeyVersionEntry | undefined {
@@ -208,7 +208,9 @@ export function versionOf(keyset: KeysetEntry, keyEpoch: number): KeyVersionEntr
   return entry
 }
 
-/** Log time at which a version is due to be replaced by its age; undefined if no rule says so, or if it is not active. */
+/**
+ * Log time at which a version is due to be replaced by its age; undefined if no rule says so, or if it is not active.
+ */
 export function dueAt({ rules }: Pick<KeysetEntry, 'rules'>, entry: KeyVersionEntry): number | undefined {
   const { activatedAt, replacedBy, compromised } = entry
   if (rules?.rotateAfterMs === undefined || activatedAt === undefined) return undefined
@@ -216,8 +218,8 @@ export function dueAt({ rules }: Pick<KeysetEntry, 'rules'>, entry: KeyVersionEn
 }
 
 /**
- * Log time from which on an active version takes no more commands, by the rules of its keyset. Rules that come late leave as
- * much time as if it were due when they came.
+ * Log time at which the rules of its keyset stop an active version from taking commands. Late rules leave as much time
+ * as if the version had become due when they were set.
  */
 export function endsAt(keyset: Pick<KeysetEntry, 'rules'>, entry: KeyVersionEntry): number | undefined {
   const due = dueAt(keyset, entry)

@@ -1,5 +1,5 @@
 /**
- * Signatures of k of n operators, as they stand beside key events, quarantines and group starts. The recovery set signs in
+ * Signatures of k of n operators, on key events, quarantines and group starts. The recovery set signs in
  * the same way.
  *
  * Invariant: every signature is valid and by another operator. So a leaf holds no unexplained bytes.
@@ -17,21 +17,21 @@ export interface OperatorSigner {
   readonly secretKey: Uint8Array
 }
 
-/** Who signs for the cluster: an operator, or a key of the recovery set. */
+/** The role of a signer: an operator, or a key of the recovery set. */
 export type SigningRole = Extract<Role, typeof roles.operator | typeof roles.recovery>
 
 /**
- * The keys of a quorum that are here, with their places: as many as must sign, or fewer. An operator's place changes when
+ * The available keys of a quorum with their indexes, at most as many as must sign. An operator's index changes when
  * others are replaced.
  */
 export function signersOf(
   { threshold, keys }: KeyQuorum,
   here: readonly Pick<OperatorSigner, 'secretKey'>[],
 ): OperatorSigner[] {
-  const places = new Map(keys.map((key, index) => [toHex(key), index]))
+  const indexes = new Map(keys.map((key, index) => [toHex(key), index]))
   return here
     .flatMap(({ secretKey }) => {
-      const index = places.get(toHex(publicKeyOf(secretKey)))
+      const index = indexes.get(toHex(publicKeyOf(secretKey)))
       return index === undefined ? [] : [{ index, secretKey }]
     })
     .slice(0, threshold)
@@ -40,7 +40,7 @@ export function signersOf(
 /** [role, index, signature]. */
 export type OperatorSignature = SignedKeyEvent[1][number]
 
-/** One operator's signature with its place. @param role - of the signer: an operator, or a key of the recovery set. */
+/** One operator's signature with its role and index. @param role - an operator, or a key of the recovery set. */
 export function signAsOperator(
   label: Label,
   bytes: Uint8Array,
@@ -64,7 +64,7 @@ export function checkSignedByOperators(
 /**
  * Checks that k distinct keys of a set signed `bytes`, and nobody else.
  * @param what - `key event`, `quarantine`: for the message.
- * @param role - of all signers.
+ * @param role - the role that all signers must have.
  * @throws {@link RefusedError} `ERR_REGISTRY_SIGNATURES`.
  */
 export function checkSignedBy(

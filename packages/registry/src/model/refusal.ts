@@ -41,7 +41,7 @@ export type RegistryRefusalCode =
   | 'ERR_REGISTRY_TRANSITION'
   /** The recovery set cannot replace the operators, or not yet. */
   | 'ERR_REGISTRY_RECOVERY'
-  /** A node marks a backup too soon after the last one. */
+  /** A node starts a backup too soon after the last one. */
   | 'ERR_REGISTRY_BACKUP'
 
 /** @throws {@link RefusedError} always. */

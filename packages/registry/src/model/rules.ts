@@ -1,15 +1,16 @@
 /**
- * Rules have a number (docs/internals/architecture.md "Rules have a number"): it decides what a log allows, and code selects by
- * it. The genesis fixes the first, the key operation `setRules` raises it; old numbers keep their meaning for ever.
+ * Rules have a number (docs/internals/architecture.md "Rules have a number"): it decides what a log allows, and code
+ * selects by it. The genesis fixes the first, the key operation `setRules` raises it; old numbers keep their meaning
+ * for ever.
  *
  * | rules | allow |
  * | --- | --- |
  * | 1 | namespaces of built-in state machines |
  * | 2 | also namespaces of an application's own state machine, named by version and code hash |
- * | 3 | also idempotency keys on commands of built-in state machines; conditions, partitions and expiry of `kv` values; negative amounts on counters; names of cells; snapshots by bytes as well as by leaves; keysets whose readers change; operators who change; clients that change their keys; key versions that end; name keys that are replaced; ordered namespaces; namespaces that forget; many logs |
- * | 4 | the erasure of a subject holds from its own position on |
+ * | 3 | also idempotency keys on commands of built-in state machines; conditions, partitions and expiry of `kv` values; negative amounts on counters; names of cells; snapshots by bytes as well as by leaves; keysets whose readers change; operators who change; clients that change their keys; key versions that end; name keys that are replaced; ordered namespaces; namespaces with retention; many logs |
+ * | 4 | the erasure of a subject takes effect at its own position |
  *
- * Circuits come with the rules: accepted are those of the genesis and of every `setRules` since.
+ * Circuits come with the rules: a log accepts those of the genesis and of every `setRules` since.
  */
 import { CipherlogError, equalBytes } from '@cipherlog/core'
 import { modes, type Circuit, type Genesis, type KeyOperation } from '@cipherlog/format'
@@ -24,7 +25,9 @@ export const applicationMachinesSince = 2
 /** First rules under which commands of built-in state machines may carry an idempotency key. */
 export const idempotencyKeysSince = 3
 
-/** First rules under which a key version may name other readers than the one before it, and a client its reader keys. */
+/**
+ * First rules under which a key version may name other readers than the one before it, and a client its reader keys.
+ */
 export const readersChangeSince = 3
 
 /** First rules under which sealed values can be erased. */
@@ -57,17 +60,17 @@ export const cellNamesSince = 3
 /** First rules under which sums move to another key version. */
 export const rekeySince = 3
 
-/** First rules under which values fall out of a namespace. */
+/** First rules under which a namespace can have a retention period. */
 export const retentionSince = 3
 
 /** First rules under which a snapshot is due by the bytes of leaves too. */
 export const snapshotsByBytesSince = 3
 
-/** First rules under which the erasure of a subject ends its batch, and so holds from its own position on. */
+/** First rules under which the erasure of a subject ends its batch, and so takes effect at its own position. */
 export const erasureEndsBatchSince = 4
 
 /**
- * How long an idempotency key holds, in log time from its first command: a week, and one day for weekly jobs that run
+ * The lifetime of an idempotency key, in log time from its first command: a week, and one day for weekly jobs that run
  * late.
  */
 export const idempotencyKeyMs = 8 * 86_400_000
@@ -107,10 +110,10 @@ export function checkSetRules(
   { rulesVersion, circuits = [] }: Extract<KeyOperation, { type: 'setRules' }>,
 ): void {
   if (rulesVersion < state.rulesVersion) {
-    refuse('ERR_REGISTRY_RULES', `Rules ${state.rulesVersion} are in force and never go back; name those or newer.`)
+    refuse('ERR_REGISTRY_RULES', `Rules ${state.rulesVersion} are in effect and never go back; name those or newer.`)
   }
   if (rulesVersion === state.rulesVersion && circuits.length === 0) {
-    refuse('ERR_REGISTRY_RULES', `Rules ${rulesVersion} are in force already; the event changes nothing.`)
+    refuse('ERR_REGISTRY_RULES', `Rules ${rulesVersion} are in effect already; the event changes nothing.`)
   }
   const problem = problemOfCircuits(state.genesis.mode, circuits, state.circuits)
   if (problem !== undefined) refuse('ERR_REGISTRY_RULES', problem.message)
@@ -134,7 +137,7 @@ export function problemOfCircuits(
     if (mode === modes.production && ceremony === undefined) {
       return {
         kind: 'ceremony',
-        message: `The keys of circuit ${id} are for development: whoever made them can forge proofs. Run a ceremony, or set the mode to development.`,
+        message: `The keys of circuit ${id} are for development: anyone who took part in making them can forge proofs. Run a ceremony, or set the mode to development.`,
       }
     }
     all.push(circuit)

@@ -1,5 +1,5 @@
 /**
- * Whose signatures a checkpoint needs: the log key, a quorum of each set that governs its size, and as many outside
+ * The signatures that a checkpoint needs: the log key, a quorum of each set that governs its size, and as many outside
  * witnesses as the trust policy demands.
  *
  * Thresholds count distinct keys; the reader of notes counts each key once.
@@ -35,7 +35,7 @@ export interface VerifiedCheckpoint {
   readonly cosignatures: readonly SetCosignatures[]
   /** How many outside witnesses of the trust policy have signed. */
   readonly witnesses: number
-  /** When enough of them had signed, in whole seconds. Undefined if the policy asks for none. */
+  /** The time at which enough of them had signed, in whole seconds. Undefined if the policy asks for none. */
   readonly witnessedAtSeconds?: number | undefined
   /** Lines by unknown keys. They are not checked and count for nothing. */
   readonly unknownLines: readonly NoteSignature[]

@@ -1,6 +1,6 @@
 /**
- * What the root log says about a group: its range, its members, and whether it has ended.
- * It holds under a checkpoint of the root log, whose last leaf names the root over the directory.
+ * The root log's directory entry for a group: its key range, its members, and whether it has ended. An entry is proven
+ * under a checkpoint of the root log, whose last leaf contains the root hash of the directory.
  */
 import { compareBytes, concatBytes, decode, encode, fromBase64, utf8, VerificationError } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
@@ -19,17 +19,20 @@ import { leafHash, origin, parseTlogProof, verifyInclusion } from '@cipherlog/me
 import { type VerifiedCheckpoint, verifyCheckpoint } from './checkpoint-policy.ts'
 import { type PolicyView } from './policy-chain.ts'
 
-/** The places that a group serves. */
+/** The routing keys that a group serves: `from` is included, and `to` is not. */
 export type KeyRange = Pick<GroupEntry, 'from' | 'to'>
 
-/** Where a command belongs. Commands without a key belong to the empty key. */
+/**
+ * The routing key of a command, which decides its group: the namespace, a zero byte, and the stored key. A command
+ * without a key is routed by the empty key.
+ */
 export function routingKeyOf(namespace: string, key: Uint8Array = new Uint8Array(0)): Uint8Array {
   return concatBytes(utf8(namespace), Uint8Array.of(0), key)
 }
 
-/** Whether a place lies in a range. */
-export function rangeContains({ from, to }: KeyRange, place: Uint8Array): boolean {
-  return compareBytes(from, place) <= 0 && (to === undefined || compareBytes(place, to) < 0)
+/** Whether a routing key lies in a range. */
+export function rangeContains({ from, to }: KeyRange, routingKey: Uint8Array): boolean {
+  return compareBytes(from, routingKey) <= 0 && (to === undefined || compareBytes(routingKey, to) < 0)
 }
 
 /** Id of a successor. @param which - 0, or 1 for the upper half of a split. */
@@ -37,7 +40,7 @@ export function successorId(cluster: Uint8Array, order: number, which: 0 | 1): U
   return labelledHash(labels.successor, encode(successorIdInput, [cluster, order, which])).slice(0, 16)
 }
 
-/** The word of the root log at one checkpoint. */
+/** An attestation of the root log: a verified checkpoint, and the batch record that is its last leaf. */
 export interface RootAttestation {
   readonly batchRecord: BatchRecord
   readonly checkpoint: VerifiedCheckpoint
@@ -80,7 +83,7 @@ export function openEntry(
   return entry
 }
 
-/** Who signs for a group, with all that proves it under a policy chain. Base64, because JSON files keep it. */
+/** The signers of a group, with their proof under a policy chain. Bytes are in base64, because JSON files store it. */
 export interface GroupAttestation {
   /** The encoded {@link EntryProof}. */
   readonly entry: string
@@ -128,5 +131,5 @@ export function verifyGroupCheckpoint(
 }
 
 function wrongEntry(what: string): VerificationError {
-  return new VerificationError('ERR_VERIFY_GROUP', `${what}; what a replica says of the group is not believed.`)
+  return new VerificationError('ERR_VERIFY_GROUP', `${what}; the replica's claim about the group is rejected.`)
 }

@@ -1,4 +1,4 @@
-/** Orders of the root log to groups, and what follows from them. The root log and the group compute the same. */
+/** Orders of the root log to groups, and their effects. The root log and the group compute the same results. */
 import { compareBytes, decode, encode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import {
@@ -22,12 +22,12 @@ import { majorityOf } from '../model/cosigner-sets.ts'
 import { successorId, verifyGroupCheckpoint } from './group-directory.ts'
 import { type Registry } from '../registry.ts'
 
-/** Bytes of a hidden key that a place between groups may have, so that no partition is cut. */
+/** The most bytes of a blinded key in a split key. With more, the split could divide a partition. */
 const splitKeyBytesMax = 16
 
 type OpenOrder = NonNullable<GroupEntry['order']>
 
-/** A group that goes on from another one. */
+/** The identity and key range of a successor. */
 export type SuccessorParts = Pick<GroupEntry, 'group' | 'generation' | 'height' | 'from' | 'to'>
 
 /**
@@ -47,10 +47,10 @@ export function problemOfOrder(
   if (change.type === 'merge') return problemOfMerge(entry, neighbour)
   const { at } = change
   if (compareBytes(entry.from, at) >= 0 || (entry.to !== undefined && compareBytes(at, entry.to) >= 0)) {
-    return 'The place does not lie inside the range of the group'
+    return 'The split key does not lie inside the range of the group'
   }
   if (alignSplitKey(at, registry).length === at.length) return undefined
-  return `The place has more than ${splitKeyBytesMax} bytes of a hidden key, which would cut a partition`
+  return `The split key has more than ${splitKeyBytesMax} bytes of a blinded key, which would cut a partition`
 }
 
 /** A replica of the successor needs the data of both groups, so both must have the same members. */
@@ -68,9 +68,10 @@ function problemOfMerge(left: GroupEntry, right: GroupEntry | undefined): string
 }
 
 /**
- * An order as the entry of its group has it. The group and the root log then know the same keys of a node that comes.
- * @param generation - for the first successor. No two logs of a cluster have the same, so that it says in which log a
- *   command of a merged group stands.
+ * An order in the form that the group's directory entry stores. It includes the keys of a joining node, so that the
+ * group and the root log agree on them.
+ * @param generation - the generation of the first successor. It is unique in the cluster, so after a merge it
+ *   identifies the log of each command.
  */
 export function openedOrder(
   { number, change }: Pick<GroupOrder, 'number' | 'change'>,
@@ -134,14 +135,14 @@ export function answerKind({ change }: Pick<OpenOrder, 'change'>): number {
   return change.type === 'move' ? leafKinds.members : leafKinds.handOver
 }
 
-/** The last place up to this one at which a group can be split. */
-export function alignSplitKey(place: Uint8Array, registry: Pick<Registry, 'namespace'>): Uint8Array {
-  const separator = place.indexOf(0)
-  if (separator === -1) return place
+/** The greatest routing key, up to this one, at which a group can be split. */
+export function alignSplitKey(routingKey: Uint8Array, registry: Pick<Registry, 'namespace'>): Uint8Array {
+  const separator = routingKey.indexOf(0)
+  if (separator === -1) return routingKey
   // Names of namespaces are ASCII, and these bytes are only looked up.
-  const name = String.fromCharCode(...place.subarray(0, separator))
-  if (registry.namespace(name)?.ordered === true) return place
-  return place.subarray(0, separator + 1 + splitKeyBytesMax)
+  const name = String.fromCharCode(...routingKey.subarray(0, separator))
+  if (registry.namespace(name)?.ordered === true) return routingKey
+  return routingKey.subarray(0, separator + 1 + splitKeyBytesMax)
 }
 
 /**
@@ -169,7 +170,7 @@ export function successorsOf(
   return [{ group, generation, height: Math.max(height, right.height) + 1, from, ...endingAt(right.to) }]
 }
 
-/** What an answer changes in the directory. */
+/** The directory changes that an answer causes. */
 export interface GroupsAfter {
   readonly changed: readonly GroupEntry[]
   /** Groups that begin. They get the next numbers. */
@@ -178,7 +179,7 @@ export interface GroupsAfter {
 
 /**
  * The directory after a group has answered its order.
- * @param neighbour - of a merge: the other group that has the order.
+ * @param neighbour - in a merge, the other group that has the order.
  * @throws RefusedError `ERR_GROUP_CHECKPOINT` if the left group of a merge has not waited for the right one.
  */
 export function afterAnswer(
@@ -202,7 +203,7 @@ export function afterAnswer(
   const next = successorsOf(cluster, entry, neighbour)
   const successors = next.map(({ group }) => group)
   return {
-    // Ended groups keep their order, which says how their data were divided.
+    // Ended groups keep their order, which says how their data was divided.
     changed: [ended, ...both.slice(1)].map((each) => ({ ...each, successors })),
     begun: next.map((parts) => ({ ...parts, members: entry.members })),
   }
@@ -217,9 +218,9 @@ export interface CheckedCheckpoint {
 }
 
 /**
- * Checks a new checkpoint of a group as a witness does: its members have signed it, and its tree begins with the one that
- * was recorded last. An answer that ends the group must be the last leaf but one: nothing follows it but its batch record.
- * New members must have signed the tree with their answer too.
+ * Checks a new checkpoint of a group as a witness does: its members have signed it, and its tree begins with the one
+ * that was recorded last. An answer that ends the group must be followed by its batch record and nothing else. New
+ * members must have signed the tree with their answer too.
  * @throws VerificationError, PolicyError, DecodeError; RefusedError `ERR_GROUP_CHECKPOINT`.
  */
 export function checkGroupCheckpoint(

@@ -1,11 +1,12 @@
 /**
- * Opens the policy chain: from a pinned genesis to the cosigner set of every size (docs/reference/protocol.md "Cosigner sets").
+ * Opens the policy chain: from a pinned genesis to the cosigner set of every size (docs/reference/protocol.md "Cosigner
+ * sets").
  *
  * Each set needs the signatures of k operators and a transition note with the quorums of the old and the new set. The
- * first set of a generation needs the operators' signatures only, because the old quorum may be lost. New operators need
- * a note of the present cosigners, which shows that the log has them.
+ * first set of a generation needs the operators' signatures only, because the old quorum may be lost. New operators
+ * need a note of the present cosigners, which shows that the log has them.
  *
- * A chain cannot show that no later set governs. An audit shows that, or the state that a client stored.
+ * A chain cannot show that no later set governs. Only an audit or a client's stored state can show that.
  */
 import { CipherlogError, decode, equalBytes, PolicyError, toHex, VerificationError } from '@cipherlog/core'
 import {
@@ -98,7 +99,7 @@ export function openPolicyChain(bytes: Uint8Array, trustPolicy: TrustPolicy): Po
       if (!(cause instanceof CipherlogError)) throw cause
       throw new VerificationError(
         'ERR_VERIFY_POLICY_CHAIN',
-        `Link ${i} of the policy chain does not hold: ${cause.message}`,
+        `Link ${i} of the policy chain is not valid: ${cause.message}`,
         { cause, details: { link: i, cause: cause.code } },
       )
     }
@@ -344,7 +345,7 @@ function openLink(link: PolicyChainLink, context: LinkContext): PolicySet {
     throw badLink('It follows another event than that of the link before')
   }
   if (link.origin !== context.origin) throw badLink('Its origin is that of another log')
-  // The event was signed after `seen` and applied after the last transition was recorded. So its leaf is behind both.
+  // The event was signed after `seen` and applied after the last transition was recorded. So its leaf comes after both.
   if (link.leafIndex < Math.max(event.seen.treeSize, last.transitionSize ?? 0)) {
     throw badLink(`Leaf ${link.leafIndex} lies before what its signers had seen`)
   }
@@ -381,8 +382,8 @@ function openLink(link: PolicyChainLink, context: LinkContext): PolicySet {
 }
 
 /**
- * Checks that the log has the event which changed the operators. Replicas have looked whether the recovery set may do
- * that, and its signatures alone do not show it.
+ * Checks that the log has the event which changed the operators. Replicas have checked that the recovery set was
+ * allowed to make the change, which its signatures alone do not show.
  */
 function checkEnd(
   end: PolicyChainLink['end'],

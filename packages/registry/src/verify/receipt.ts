@@ -1,6 +1,6 @@
 /**
- * Receipts (docs/reference/protocol.md "Receipts") prove that a leaf stands in the log at a position, under a valid checkpoint.
- * Anyone with the trust policy can verify one offline, at any later time.
+ * Receipts (docs/reference/protocol.md "Receipts") prove that a leaf is in the log at a position, under a valid
+ * checkpoint. Anyone with the trust policy can verify one offline, at any later time.
  *
  * A receipt shows the verdict that the replicas cosigned. Only an audit shows whether it was right, because the
  * client's key, grant and proof are on the log and not in the receipt.
@@ -158,9 +158,9 @@ export interface VerifiedReceipt {
 }
 
 /**
- * Verifies that a leaf stands under a checkpoint that was verified.
+ * Verifies that a leaf is included under a verified checkpoint.
  * @param parts.bundle - as for `verifyReceipt`.
- * @param parts.endedAt - set if a restore went on from this tree size of the log.
+ * @param parts.endedAt - set if a restore continued from this tree size of the log.
  * @returns a function that reads one command, or the leaf if none is named.
  */
 export function openLeaf(parts: {

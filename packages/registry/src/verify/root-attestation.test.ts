@@ -121,10 +121,10 @@ describe('a group follows the root log', () => {
   })
 })
 
-test('a registry takes over only a copy that went on from it', () => {
+test('a registry takes over only a copy that extends it', () => {
   const { root, events, group, logTime } = after(addClient('alice'))
   const copy = group.copy()
   group.takeOver(syncRegistry(group, leafOf(root), events, logTime).registry)
   expect(equalBytes(copy.head.digest, group.head.digest)).toBe(false)
-  expect(() => group.takeOver(copy)).toThrow(/went on/)
+  expect(() => group.takeOver(copy)).toThrow(/extends it/)
 })

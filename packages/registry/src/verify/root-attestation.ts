@@ -1,9 +1,9 @@
 /**
- * How a group follows the root log. A `registry` leaf brings a batch record of the root log under a checkpoint, and
- * the key events since the leaf before. A replica believes them only together: the batch record names the newest event,
- * each event names the one before it, and the cosigners of the root log have signed the batch record's tree.
+ * How a group syncs with the root log. A `registry` leaf brings a batch record of the root log under a checkpoint, and
+ * the key events since the previous such leaf. A replica accepts them only together: the batch record names the newest
+ * event, each event names the one before it, and the cosigners of the root log have signed the batch record's tree.
  *
- * Expiry and `seen` of an event were checked by the root log, which alone can.
+ * Expiry and `seen` of an event were checked by the root log, which is the only log that can check them.
  */
 import { decode, equalBytes } from '@cipherlog/core'
 import {
@@ -22,34 +22,34 @@ import { type CheckedKeyEvent, type Registry } from '../registry.ts'
 import { openPolicyChain, type PolicyView } from './policy-chain.ts'
 import { refuse } from '../model/refusal.ts'
 
-/** A registry that has followed the root log. */
-export interface SyncedRegistry extends Word {
+/** A registry that was synced with the root log. */
+export interface SyncedRegistry extends Attestation {
   /** The registry after the events: a copy, if there are any. */
   readonly registry: Registry
   readonly events: readonly SyncedEvent[]
-  /** The entries of the directory that came with the word. */
+  /** The entries of the directory that came with the attestation. */
   readonly entries: readonly GroupEntry[]
 }
 
-/** What the root log says at one of its batch records. */
-interface Word {
+/** An attestation of the root log at one of its batch records. */
+interface Attestation {
   readonly batchRecord: BatchRecord
   /** Leaves of the root log up to the batch record, itself included. */
   readonly treeSize: number
-  /** Until when this is known to hold, in milliseconds. */
+  /** The latest time at which the attestation is known to be current, in milliseconds. */
   readonly heardAt: number
 }
 
-/** A key event that now holds in a group. */
+/** A key event that a group has synced. */
 export interface SyncedEvent extends Pick<CheckedKeyEvent, 'event' | 'signed'> {
-  /** Of a cosigner set: the leaf of its event in the root log, and the size that the old and the new set signed. */
+  /** For a cosigner set: the leaf of its event in the root log, and the size that the old and the new set signed. */
   readonly transition?: { readonly eventLeaf: number; readonly transitionSize: number }
 }
 
 /**
- * Checks the word of the root log, and applies its key events to a copy of the registry.
+ * Checks an attestation of the root log, and applies its key events to a copy of the registry.
  * @param signed - the key events since the registry's head, in order.
- * @param logTime - of the group: the events hold there from this time on.
+ * @param logTime - the group's log time, at which the events take effect there.
  * @throws RefusedError `ERR_REGISTRY_*`; VerificationError, PolicyError, DecodeError.
  */
 export function syncRegistry(
@@ -60,20 +60,33 @@ export function syncRegistry(
 ): SyncedRegistry {
   const next = signed.length === 0 ? registry : registry.copy()
   const policy = policyChain === undefined ? undefined : openedPolicy(policyChain, registry)
-  const events = signed.map((event) => follow(next, event, policy, logTime))
-  const word = openWord(rootBatchRecord, tlogProof, policy ?? { verifyCheckpoint: (note) => checkpointOf(next, note) })
-  const { number, digest } = word.batchRecord.registryHead
+  const events = signed.map((event) => syncEvent(next, event, policy, logTime))
+  const attestation = openAttestation(
+    rootBatchRecord,
+    tlogProof,
+    policy ?? { verifyCheckpoint: (note) => checkpointOf(next, note) },
+  )
+  const { number, digest } = attestation.batchRecord.registryHead
   if (number !== next.head.number || !equalBytes(digest, next.head.digest)) {
     refuse('ERR_REGISTRY_NUMBER', `The root log is at key event ${number}, and the events lead to ${next.head.number}.`)
   }
-  return { ...word, registry: next, events, entries: entries.map((entry) => openEntry(entry, word.batchRecord)) }
+  return {
+    ...attestation,
+    registry: next,
+    events,
+    entries: entries.map((entry) => openEntry(entry, attestation.batchRecord)),
+  }
 }
 
 /**
- * The batch record may be an older one than the last under its checkpoint. A group that was away for long then catches up
- * in steps, because a log entry holds so many key events and no more.
+ * The batch record may be an older one than the last under its checkpoint. A group that was away for long then catches
+ * up in steps, because a log entry holds a limited number of key events.
  */
-function openWord(batchRecord: Uint8Array, tlogProof: string, cosigners: Pick<PolicyView, 'verifyCheckpoint'>): Word {
+function openAttestation(
+  batchRecord: Uint8Array,
+  tlogProof: string,
+  cosigners: Pick<PolicyView, 'verifyCheckpoint'>,
+): Attestation {
   const { index, proof, checkpoint: note } = parseTlogProof(tlogProof)
   const { size, rootHash, cosignedAtSeconds } = cosigners.verifyCheckpoint(note)
   verifyInclusion({ leafIndex: index, treeSize: size, rootHash, leafHash: leafHash(batchRecord), proof })
@@ -87,7 +100,12 @@ function openedPolicy(policyChain: Uint8Array, { cluster, generation }: Registry
   return openPolicyChain(policyChain, { ...trust, witnesses: [], witnessesRequired: 0 })
 }
 
-function follow(registry: Registry, signed: Uint8Array, policy: PolicyView | undefined, logTime: number): SyncedEvent {
+function syncEvent(
+  registry: Registry,
+  signed: Uint8Array,
+  policy: PolicyView | undefined,
+  logTime: number,
+): SyncedEvent {
   const checked = registry.checkUnplaced(signed)
   if (checked.kind === 'duplicate') refuse('ERR_REGISTRY_NUMBER', `The group has key event ${checked.number} already.`)
   const { event, digest } = checked
@@ -105,7 +123,7 @@ function follow(registry: Registry, signed: Uint8Array, policy: PolicyView | und
   return { event, signed: checked.signed, transition: { eventLeaf, transitionSize } }
 }
 
-/** A checkpoint of the root log, by the cosigner sets that the group knows. */
+/** Verifies a checkpoint of the root log with the cosigner sets that the group knows. */
 function checkpointOf(registry: Registry, note: string): VerifiedCheckpoint {
   const { origin, genesis } = registry
   // Attacker-controlled until it is verified below. Here it only selects the sets.

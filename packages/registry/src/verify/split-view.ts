@@ -2,10 +2,10 @@
  * Evidence of a split view: two checkpoints that one log has signed, of which neither extends the other. It is one JSON
  * file, which anybody can check without the log.
  *
- * Beside a checkpoint of a group stands the word of the root log about who signed for the group.
+ * A checkpoint of a group comes with the root log's attestation of the group's signers.
  *
- * Two roots for one size need no more. For a smaller and a larger tree the evidence holds the root that the larger tree
- * had at the smaller size, with a consistency proof from there.
+ * Two roots for one size are enough evidence. For a smaller and a larger tree the evidence holds the root that the
+ * larger tree had at the smaller size, with a consistency proof from there.
  */
 import { CipherlogError, decode, equalBytes, fromBase64, toBase64, toHex, VerificationError } from '@cipherlog/core'
 import { formatVersion, group0, policyChain as policyChainCodec, type TrustPolicy } from '@cipherlog/format'
@@ -22,13 +22,13 @@ import { clusterOfSigned } from '../model/genesis.ts'
 import { openGroupAttestation, verifyGroupCheckpoint, type GroupAttestation } from './group-directory.ts'
 import { openPolicyChain } from './policy-chain.ts'
 
-/** What somebody was shown. */
+/** A checkpoint that the log has served to a client. */
 export interface SignedView {
   /** The note. */
   readonly checkpoint: string
-  /** Encoded, if the log is one of Cipherlog: it says whose signatures count. */
+  /** Encoded, for a Cipherlog log. It says whose signatures count. */
   readonly policyChain?: Uint8Array | undefined
-  /** If the log is that of a group: who signed for it then, as the root log says. */
+  /** For the log of a group: the root log's attestation of its signers at that time. */
   readonly group?: GroupAttestation | undefined
 }
 
@@ -37,22 +37,22 @@ export interface SplitView {
   readonly views: readonly [SignedView, SignedView]
   /** vkeys under which the notes verify, for logs without a policy chain. */
   readonly logKeys?: readonly string[] | undefined
-  /** What the larger tree had at the size of the smaller one; absent if the sizes are equal. */
+  /** The root of the larger tree at the size of the smaller one; absent if the sizes are equal. */
   readonly prefix?: { readonly rootHash: Uint8Array; readonly proof: readonly Uint8Array[] } | undefined
 }
 
 export interface CheckedSplitView {
   readonly origin: string
-  /** SHA-256 of the genesis: compare it with that of the log you know. Undefined if the log is none of Cipherlog. */
+  /** SHA-256 of the genesis: compare it with that of the log you know. Undefined if the log is not a Cipherlog log. */
   readonly cluster: Uint8Array | undefined
-  /** Of another log: vkeys that have signed both. Compare them with those that you know. */
+  /** For another kind of log: the vkeys that have signed both checkpoints. Compare them with those that you know. */
   readonly logKeys: readonly string[]
   readonly checkpoints: readonly [Checkpoint, Checkpoint]
 }
 
-/** What must have signed both checkpoints. */
+/** The keys that must have signed both checkpoints. */
 export interface ExpectedSigners {
-  /** Of a Cipherlog log; default: the log that the policy chains in the file begin with. */
+  /** The trust policy of a Cipherlog log; default: the log that the policy chains in the file begin with. */
   readonly trustPolicy?: TrustPolicy | undefined
   /** Keys of another log; default: those that the file names. */
   readonly logKeys?: readonly VerifierKey[] | undefined
@@ -147,7 +147,7 @@ function parse(text: string): SplitView {
     const [first, second] = file.views.map(({ checkpoint, policyChain, group }) => ({
       checkpoint: textOf(checkpoint),
       ...(policyChain === undefined ? {} : { policyChain: fromBase64(textOf(policyChain)) }),
-      ...(group === undefined ? {} : { group: wordOf(group) }),
+      ...(group === undefined ? {} : { group: attestationOf(group) }),
     }))
     if (file.views.length !== 2) throw new TypeError('not two views')
     const { prefix, logKeys } = file
@@ -165,7 +165,7 @@ function parse(text: string): SplitView {
   }
 }
 
-const wordOf = ({
+const attestationOf = ({
   entry,
   rootBatchRecord,
   rootTlogProof,
