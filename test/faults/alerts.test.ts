@@ -1,6 +1,6 @@
 /**
- * Each fault that the alert rules name, caused on a real cluster: a real Prometheus raises the alert, the nodes find the
- * same cause, and their page shows it in Chromium. It needs root, for disks, links and clocks of its own.
+ * Each fault that the alert rules name, caused on a real cluster: a real Prometheus raises the alert, the nodes find
+ * the same cause, and their page shows it in Chromium. It needs root, for disks, links and clocks of its own.
  */
 import { execFile, spawnSync } from 'node:child_process'
 import { globSync } from 'node:fs'
@@ -232,7 +232,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await cluster.start(3)
     expect((await prometheus.fires('CipherlogDamagedFile')).labels['instance']).toBe(instance(3))
     expect((await finds(3, 'disk-decays')).subject).toBe(replica(3))
-    await shows(/log of #3 had .*damaged place/)
+    await shows(/log of #3 had .*damaged record/)
   })
 
   test('names a replica that publishes nothing', async () => {

@@ -4,7 +4,7 @@
  * ```
  * identity.json   the replica that owns the directory; written once, before anything else
  * lock/           held by the process that has the directory open
- * wal/            of all groups
+ * wal/            shared by all groups
  * state/ trail/ snapshots/
  * groups/<id>/    the same for each further group; `<id>.unfinished` until its first files are written. If this replica
  *                 has no part in the group, only some of it
@@ -31,7 +31,7 @@ export interface DataIdentity {
   readonly peerId: Uint8Array
 }
 
-/** An open data directory: where each store belongs. */
+/** An open data directory, with the path of each store. */
 export interface DataDirectory {
   readonly wal: string
   readonly state: string

@@ -27,7 +27,7 @@ export class StorageFailedError extends CipherlogError {
 const remedies: Readonly<Record<StorageProblem, (what: string) => string>> = {
   full: (what) => `There is no space left for ${what}; free some on its disk`,
   forbidden: (what) => `This process may not use ${what}; let its user read and write there`,
-  readOnly: (what) => `The disk of ${what} is read-only; mount it writable, and look why it was not`,
+  readOnly: (what) => `The disk of ${what} is read-only; mount it writable, and find out why it was not`,
 }
 
 const problems: readonly (readonly [problem: StorageProblem, codes: readonly string[], words: RegExp])[] = [
@@ -64,15 +64,15 @@ export class StorageClosedError extends CipherlogError {
 }
 
 /**
- * The log is damaged in a place that may have been acknowledged, and no second copy on this disk repairs it
- * (`ERR_WAL_CORRUPT`). Nothing was cut.
+ * The log is damaged in a record that may have been acknowledged, and no second copy on this disk repairs it
+ * (`ERR_WAL_CORRUPT`). Nothing was truncated.
  */
 export class WalCorruptError extends CipherlogError {
   override readonly name = 'WalCorruptError'
   constructor(segment: string, offset: number, reason: string, cause?: unknown) {
     super(
       'ERR_WAL_CORRUPT',
-      `${segment} at byte ${offset}: ${reason}. Nothing was cut; restore this replica from its peers as a new member.`,
+      `${segment} at byte ${offset}: ${reason}. Nothing was truncated; restore this replica from its peers as a new member.`,
       { cause, details: { segment, offset, reason } },
     )
   }
@@ -132,16 +132,11 @@ export class WalRepairMismatchError extends CipherlogError {
 
 /**
  * The trail's files end below the size in the database, or have a gap below it (`ERR_TRAIL_SHORT`). At its next start a
- * replica makes its trail anew.
+ * replica rebuilds its trail.
  */
 export class TrailShortError extends CipherlogError {
   override readonly name = 'TrailShortError'
-  constructor(
-    path: string,
-    treeSize: number,
-    reason: string,
-    remedy = 'start this replica, which makes its trail anew',
-  ) {
+  constructor(path: string, treeSize: number, reason: string, remedy = 'start this replica, which rebuilds its trail') {
     super('ERR_TRAIL_SHORT', `${path} ${reason}, but the trail must hold ${treeSize} leaves; ${remedy}.`, {
       details: { path, treeSize },
     })
@@ -154,7 +149,7 @@ export class TrailDamagedError extends CipherlogError {
   constructor(path: string, reason: string) {
     super(
       'ERR_TRAIL_DAMAGED',
-      `${path} ${reason}; check the disk, move the folder \`data/trail\` away and start this node: it makes its trail anew.`,
+      `${path} ${reason}; check the disk, move the folder \`data/trail\` away and start this node: it rebuilds its trail.`,
       {
         details: { path },
       },
@@ -184,7 +179,7 @@ export class SnapshotDamagedError extends CipherlogError {
 }
 
 /**
- * The leaf is before the beginning of the trail, which began with a snapshot and is not filled yet
+ * The leaf is before the beginning of the trail, which began with a snapshot and is not backfilled yet
  * (`ERR_TRAIL_NOT_HERE`).
  */
 export class TrailNotHereError extends CipherlogError {

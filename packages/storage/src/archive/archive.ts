@@ -1,4 +1,4 @@
-/** A cheaper place for files that never change again: a folder on another disk (here), or an object store (s3/). */
+/** Cheaper storage for files that never change again: a folder on another disk (here), or an object store (s3/). */
 import { CipherlogError, equalBytes } from '@cipherlog/core'
 import { type Disk, parentOf, replaceFileWith } from '../disk/disk.ts'
 import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
@@ -6,7 +6,7 @@ import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
 /** Bytes that are read or written at once. */
 export const archivePieceBytes: number = 16 * 1024 * 1024
 
-/** All methods throw `ERR_UNAVAILABLE` if the place does not answer. */
+/** All methods throw `ERR_UNAVAILABLE` if the archive does not answer. */
 export interface Archive {
   /** Undefined if there is no such file. */
   size(path: string): Promise<number | undefined>
@@ -51,7 +51,7 @@ export function folderArchive(disk: Disk, name: string): Archive {
   }
 }
 
-/** Waits for an answer of the place. Its errors become one that names it. */
+/** Runs a request to the archive, and turns its errors into an `ERR_UNAVAILABLE` that names the archive. */
 export async function answered<T>(name: string, ask: () => Promise<T>): Promise<T> {
   try {
     return await ask()
@@ -59,7 +59,7 @@ export async function answered<T>(name: string, ask: () => Promise<T>): Promise<
     const reason = cause instanceof Error ? cause.message : 'no reason is known'
     throw new CipherlogError(
       'ERR_UNAVAILABLE',
-      `Old files of the trail are in ${name}, which does not give or take them (${reason}); ask another replica.`,
+      `Old files of the trail are in ${name}, which cannot be read or written (${reason}); ask another replica.`,
       { cause },
     )
   }

@@ -1,14 +1,14 @@
 /**
- * The disk of a trail whose old files can be in an archive. Readers see no difference. A file that is written again, because
- * a body in it is erased, comes back first, and its copy in the archive is removed.
+ * The disk of a trail whose old files can be in an archive. Readers see no difference. A file that is written again,
+ * because a body in it is erased, is fetched back first, and its copy in the archive is removed.
  *
- * The file `archived.json` says where the archive is, and how many tiles have moved. Files of these tiles are here or in the
- * archive, and count if they are here. The hashes of inner nodes stay.
+ * The file `archived.json` says where the archive is, and how many tiles have moved. Files of these tiles are here or
+ * in the archive, and a local file takes precedence. The hashes of inner nodes never move.
  *
  * Invariants:
  * - A file is removed here only after its copy was read back and had the same bytes.
- * - An old file is changed only after its copy is gone. The marker names a tile before its bodies are uploaded, so that this
- *   also holds after a move that was interrupted.
+ * - An old file is changed only after its copy is gone. The marker names a tile before its bodies are uploaded, so that
+ *   this also holds after a move that was interrupted.
  * - Only old files wait for the archive.
  */
 import { CipherlogError, errorCode, utf8, utf8ToString } from '@cipherlog/core'
@@ -29,13 +29,13 @@ import { trailFromPath } from '../trail/trail-from.ts'
 import { type ArchiveFailures } from '../trail/trail-store.ts'
 import { type Archive, archivePieceBytes, ifThere, isSame } from './archive.ts'
 
-/** Beside the files of a trail. */
+/** The marker file is in the folder of the trail. */
 export const archiveMarkerPath = 'archived.json'
 const pathsOf = (tile: number): string[] => [entriesPath(tile), tilePath(0, tile), bundlePath(tile), bodyPath(tile)]
 
-/** What has moved. */
+/** The content of the marker file. */
 interface ArchiveMarker {
-  /** Name of the archive: see open-archive.ts. */
+  /** The location of the archive: see open-archive.ts. */
   readonly place: string
   /** Number of tiles, from the first on. */
   readonly tiles: number
@@ -71,7 +71,10 @@ export class ArchivedDisk implements Disk {
     this.#to = this.#recordedTiles = marker?.tiles ?? 0
   }
 
-  /** @param openArchive - the archive of that name. It may not answer: then only its files cannot be read. */
+  /**
+   * @param openArchive - opens the archive at a location. If that does not answer, only the archived files are
+   *   unreadable.
+   */
   static async open(disk: Disk, openArchive: OpenArchive): Promise<ArchivedDisk> {
     const bytes = await disk.readFile(archiveMarkerPath)
     return new ArchivedDisk(disk, openArchive, bytes && parseMarker(bytes))
@@ -96,11 +99,11 @@ export class ArchivedDisk implements Disk {
 
   /** Counts a file whose bytes are not those that were moved. @returns the error for its reader. */
   damaged(cause: CipherlogError): CipherlogError {
-    const message = `${this.#location} gave other bytes back than it got (${cause.message}); ask another replica.`
+    const message = `${this.#location} returned other bytes than were stored (${cause.message}); ask another replica.`
     return this.#counted(new CipherlogError('ERR_UNAVAILABLE', message, { cause }))
   }
 
-  /** Ends the requests to the archive, so that nobody waits for a silent one. */
+  /** Ends the requests to the archive, so that no caller waits for an archive that does not answer. */
   close(): void {
     this.#closing.abort()
   }
@@ -132,7 +135,7 @@ export class ArchivedDisk implements Disk {
     return result
   }
 
-  /** An old file while it is here. */
+  /** Runs `use` on the local copy of an old file. Returns undefined if there is none. */
   async #here<T>(path: string, use: (file: DiskFile) => Promise<T>): Promise<T | undefined> {
     const file = await ifThere(this.#disk.open(path, { readOnly: true }))
     return file && use(file).finally(() => file.close())
@@ -163,7 +166,7 @@ export class ArchivedDisk implements Disk {
     await replaceFileWith(this.#disk, path, (file) => writeWithHoles(file, inPieces(size, piece, archivePieceBytes)))
   }
 
-  /** Brings a file back. Its copy may hold what is erased next. */
+  /** Fetches a file back and removes its archived copy, which may hold a body that is about to be erased. */
   async #bringBack(path: string): Promise<void> {
     if (await this.#isHere(path)) {
       // A removal in a folder whose disk is not mounted would seem to succeed.
@@ -194,7 +197,7 @@ export class ArchivedDisk implements Disk {
       read: (position, length) => this.#read(path, position, length),
       write: (bytes, position) => change((file) => file.write(bytes, position)),
       truncate: (size) => change((file) => file.truncate(size)),
-      // What has moved meanwhile is durable there.
+      // A file that has moved meanwhile is durable in the archive.
       datasync: () => this.#serially(async () => void (await this.#here(path, (file) => file.datasync()))),
       close: () => Promise.resolve(),
     }
@@ -261,7 +264,7 @@ export class ArchivedDisk implements Disk {
     if (!this.#isOld(to)) return this.#disk.rename(from, to)
     return this.#serially(async () => {
       await this.#disk.rename(from, to)
-      // The copy may hold what the new file has no more.
+      // The archived copy may hold bodies that are erased in the new file.
       await this.#disk.syncDirectory(parentOf(to))
       await this.#removeCopy(to)
     })
@@ -282,13 +285,13 @@ export class ArchivedDisk implements Disk {
 
   /**
    * Moves the files of the oldest finished tile that is here, and not among the newest `keepTiles`.
-   * @param location - name of the archive.
+   * @param location - the location of the archive.
    * @returns false if there is none.
    * @throws `ERR_UNAVAILABLE`; nothing is lost.
    */
   moveOldest(location: string, keepTiles: number): Promise<boolean> {
     return this.#serially(async () => {
-      // The older part is not here yet.
+      // The backfill has not finished yet.
       if ((await this.#disk.readFile(trailFromPath)) !== undefined) return false
       const finished = await this.#tilesHere('tile/entries')
       const oldest = [...finished, ...(await this.#tilesHere('tile/bundle')), ...(await this.#tilesHere('tile/body'))]
@@ -306,7 +309,9 @@ export class ArchivedDisk implements Disk {
     })
   }
 
-  /** Copies all old files back, and forgets the archive, whose files stay. For a copy of a trail. */
+  /**
+   * Copies all old files back, and forgets the archive, whose files stay. This makes a copy of a trail self-contained.
+   */
   async bringAll(): Promise<void> {
     for (let tile = 0; tile < this.#to; tile++) {
       for (const path of pathsOf(tile)) if ((await this.#isHere(path)) === false) await this.#fetch(path)
@@ -341,7 +346,7 @@ export class ArchivedDisk implements Disk {
       })
     }
     for (const path of paths) {
-      // The other files come first, so that the marker never names a place that has not worked yet.
+      // The other files come first, so that the marker never names a location that has not worked yet.
       if (path === bodyPath(tile)) await this.#writeMarker()
       await this.#here(path, (file) => this.#copy(path, file))
     }
@@ -354,7 +359,7 @@ export class ArchivedDisk implements Disk {
     this.#recordedTiles = marker.tiles
   }
 
-  /** A folder can be there although its disk is not mounted. It then lacks what was moved last. */
+  /** A folder can be there although its disk is not mounted. It then lacks the files that were moved last. */
   async #checkArchive(): Promise<void> {
     if (this.#to === 0) return
     const last = entriesPath(this.#to - 1)
@@ -373,7 +378,7 @@ export class ArchivedDisk implements Disk {
     await this.#archive!.write(path, size, piece)
     const copy = (start: number, length: number): Promise<Uint8Array> => this.#archive!.read(path, start, length)
     if ((await this.#archive!.size(path)) === size && (await isSame(size, piece, copy))) return
-    throw unavailable(`${this.#location} gave other bytes back for ${path} than it got; the file stays here.`)
+    throw unavailable(`${this.#location} returned other bytes for ${path} than were stored; the file stays here.`)
   }
 }
 

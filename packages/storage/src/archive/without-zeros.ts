@@ -1,7 +1,7 @@
 /**
- * An object store has no holes. So a pack of bodies with many blocks of zeros is stored without them, as `<name>.sparse`:
- * its size in 8 bytes, big-endian; one bit for each block of 4,096 bytes, the highest first, which is 1 if the block holds
- * something; and these blocks.
+ * An object store has no holes. So a pack of bodies with many blocks of zeros is stored without them, as
+ * `<name>.sparse`: its size in 8 bytes, big-endian; one bit for each block of 4,096 bytes, the highest first, which is
+ * 1 if the block holds something; and these blocks.
  *
  * Invariant: the store has at most one of the two forms of a file.
  */
@@ -19,14 +19,14 @@ const sparseName = (path: string): string => `${path}.sparse`
 const hasBodies = (path: string): boolean => path.startsWith('tile/body/')
 const bitmapBytes = (size: number): number => Math.ceil(size / blockBytes / 8)
 
-/** Which blocks of a file are stored. */
+/** The blocks of a file that are stored. */
 interface Layout {
   readonly size: number
   /** Their numbers, ascending. */
   readonly filled: readonly number[]
 }
 
-/** @param name - of the store, for messages. */
+/** @param name - the location of the store, for messages. */
 export function withoutZeros(store: Archive, name: string): Archive {
   async function layoutOf(path: string): Promise<Layout | undefined> {
     const stored = hasBodies(path) ? await store.size(sparseName(path)) : undefined
@@ -51,8 +51,8 @@ export function withoutZeros(store: Archive, name: string): Archive {
       if (!hasBodies(path)) return store.write(path, size, piece)
       const layout = { size, filled: await filledBlocks(size, piece) }
       const isSparse = storedBytes(layout) < size * (1 - emptyShareMin)
-      // Both forms go first: they may hold a body that was erased since, and a bucket may keep what is replaced as a
-      // version. The caller has the file meanwhile.
+      // Both forms are removed first: they may hold a body that was erased since, and a bucket may keep what is
+      // replaced as a version. The caller has the file meanwhile.
       await store.remove(path)
       await store.remove(sparseName(path))
       await (isSparse

@@ -29,7 +29,7 @@ export async function copyFolderWithHoles(from: string, to: string): Promise<voi
   }
 }
 
-/** The file is opened once somebody reads, so that its errors have a listener. */
+/** The file is opened at the first read, so that its errors have a listener. */
 async function* contentOf(path: string): AsyncGenerator<Uint8Array> {
   yield* createReadStream(path, { highWaterMark: 1024 * 1024 })
 }

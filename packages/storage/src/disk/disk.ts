@@ -14,7 +14,7 @@ export interface DiskFile {
   read(position: number, length: number): Promise<Uint8Array>
   /** Writes all of `bytes`, which must not change before the call returns. Extends the file as needed. */
   write(bytes: Uint8Array, position: number): Promise<void>
-  /** Cuts or extends (with zeros) to `size` bytes. */
+  /** Truncates or extends (with zeros) to `size` bytes. */
   truncate(size: number): Promise<void>
   /** Makes everything written so far durable, and the file's length. */
   datasync(): Promise<void>

@@ -1,11 +1,11 @@
 /**
- * Writes new files without their blocks of zeros, which then take no room. Bodies that were erased or have fallen out of
- * their namespace are zeros in their pack, so every copy of a pack is written this way.
+ * Writes new files without their blocks of zeros, which then take no space. Bodies that were erased or have expired are
+ * zeros in their pack, so every copy of a pack is written this way.
  */
 import { readU32 } from '@cipherlog/core'
 import { type DiskFile } from './disk.ts'
 
-/** File systems give room back in blocks of at least this size. */
+/** File systems free space in blocks of at least this size. */
 export const blockBytes = 4096
 /** Bytes that are copied at once. */
 const pieceBytesDefault = 1024 * 1024
@@ -30,7 +30,7 @@ export function isZero(block: Uint8Array): boolean {
   return zeros.subarray(0, block.length).equals(block)
 }
 
-/** The parts of `bytes` that lie in blocks with something in them. @param position - of `bytes` in their file. */
+/** The parts of `bytes` that lie in nonzero blocks. @param position - the offset of `bytes` in their file. */
 export function* filledParts(
   bytes: Uint8Array,
   position: number,
@@ -45,7 +45,7 @@ export function* filledParts(
   }
 }
 
-/** Replaces all that a file holds. It is not synced. */
+/** Replaces the whole content of a file. It is not synced. */
 export async function writeWithHoles(
   file: Pick<DiskFile, 'write' | 'truncate'>,
   content: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,

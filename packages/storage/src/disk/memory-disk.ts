@@ -128,7 +128,7 @@ export function createMemoryDisk(): MemoryDisk {
     if (!(node instanceof DirectoryNode)) throw new DiskError('ENOENT', path)
     return node
   }
-  /** Runs `effect`, unless a fault puts `faulty` in its place. */
+  /** Runs `effect`, or `faulty` if a fault is injected. */
   function change(
     kind: DiskOperation['kind'],
     path: string,

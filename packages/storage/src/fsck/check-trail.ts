@@ -101,7 +101,8 @@ async function checkPacks(
   if (bundle === undefined || body === undefined) return
   for (const [at, entry] of entries.entries()) {
     const leaf = { entry, signed: slotOf(bundle, at), body: slotOf(body, at) }
-    // Erasure and retention leave whole bodies of zeros. Only an audit can tell whether the log accounts for each of them.
+    // Erasure and retention leave whole bodies of zeros. Only an audit can tell whether the log accounts for each of
+    // them.
     const problem = leafProblem(leaf, (heads) => zeroedInLeaf(heads, leaf.body))
     if (problem !== undefined) report(bundlePath(index), `does not fit leaf ${index * tileWidthMax + at}: ${problem}`)
   }
@@ -126,7 +127,7 @@ async function checkPublished(
     published = parseCheckpoint(parseNote(utf8ToString(bytes)).text)
   } catch (error) {
     if (errorCode(error)?.startsWith('ERR_DECODE_') !== true) throw error
-    report('checkpoint', 'is no checkpoint')
+    report('checkpoint', 'is not a checkpoint')
     return undefined
   }
   const { size, rootHash } = published

@@ -15,7 +15,7 @@ export interface FsckProblem {
   readonly problem: string
   /**
    * `start`: the next start repairs it. `peers`: a running replica gets the missing data from its peers. `remake`:
-   * remove the store's folder, and the next start makes it anew from the newest snapshot, the log and the peers.
+   * remove the store's folder, and the next start rebuilds it from the newest snapshot, the log and the peers.
    * `replace`: this replica must be replaced by a new member. `none`: nothing needs the damaged data.
    */
   readonly remedy: 'start' | 'peers' | 'remake' | 'replace' | 'none'

@@ -1,6 +1,6 @@
 /**
- * A replica's snapshots (docs/reference/formats/snapshot.md): whole ones, which it made or fetched, and at most one that it is
- * fetching.
+ * A replica's snapshots (docs/reference/formats/snapshot.md): whole ones, which it made or fetched, and at most one
+ * that it is fetching.
  *
  * Invariant: a snapshot in `list` was whole, durable and hashed when it was added. Every chunk is hashed again when it
  * is read.
@@ -25,7 +25,10 @@ export interface SnapshotDownload extends OpenedSnapshotManifest {
    * @throws `ERR_SNAPSHOT_CHUNK` if the manifest names another chunk, `ERR_STORAGE_FAILED`.
    */
   put(number: number, chunk: Uint8Array): Promise<void>
-  /** Resolves once the whole snapshot is durable and listed. @throws {@link InvariantViolation} if chunks are missing. */
+  /**
+   * Resolves once the whole snapshot is durable and listed.
+   * @throws {@link InvariantViolation} if chunks are missing.
+   */
   complete(): Promise<StoredSnapshot>
   /** Ends the download and frees its disk space. */
   discard(): Promise<void>
@@ -39,7 +42,7 @@ export interface SnapshotStore {
   find(digest: Uint8Array): StoredSnapshot | undefined
   /**
    * Writes a snapshot; resolves once it is durable and listed. One at a time.
-   * @param pairs - in ascending order of key: the trail edge, then the state. What it throws is passed on.
+   * @param pairs - in ascending order of key: the trail edge, then the state. Its errors are passed on.
    * @throws `ERR_STORAGE_FAILED`, {@link InvariantViolation} if keys are out of order.
    */
   write(head: SnapshotHead, pairs: AsyncIterable<SnapshotPair>): Promise<StoredSnapshot>

@@ -14,7 +14,7 @@ import type { ClassicLevel } from 'classic-level'
 /** LevelDB may merge tables during a copy, which then begins again. Without writes it soon has none left to merge. */
 const attemptsMax = 100
 
-/** What `link` answers on disks without hard links, and between two disks. */
+/** The errors of `link` on disks without hard links, and between two disks. */
 const linkRefusals = new Set(['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EXDEV', 'EMLINK'])
 
 /**
@@ -46,8 +46,8 @@ function isOutdated(error: unknown): boolean {
 }
 
 /**
- * The order counts. The manifest is read last, so it knows all these tables. The logs are read before it, because LevelDB
- * removes a log once the manifest lists a table with its changes.
+ * The order matters. The manifest is read last, so it knows all these tables. The logs are read before it, because
+ * LevelDB removes a log once the manifest lists a table with its changes.
  */
 async function copyFiles(
   level: Pick<ClassicLevel<Uint8Array, Uint8Array>, 'location' | 'getProperty'>,

@@ -1,11 +1,11 @@
 /**
- * A state that shows a part of another one, so that two states become one in a time that does not depend on their sizes.
- * The other one never changes. Its pairs are taken over little by little, in order of key.
+ * A state that reads some key ranges from another state, so that two states merge in a time that does not depend on
+ * their sizes. The other state never changes. Its pairs are copied ("taken over") gradually, in order of key.
  *
- * Until a key is taken over, its changes stand in the own state under {@link changedPrefix}, and what the own state has
- * under the key itself counts for nothing.
+ * Until a key is taken over, its changes are stored in this state under {@link changedPrefix}, and this state's value
+ * under the key itself is ignored.
  *
- * Invariant: a part is taken over by one atomic write, which also says how far that has come. Its changes stay until
+ * Invariant: a part is taken over by one atomic write, which also records the progress. Its changes stay until
  * everything is taken over, because a reader may have begun before.
  */
 import { array, bytes, concatBytes, decode, emptyBytes, encode, plainBytes, tuple } from '@cipherlog/core'
@@ -18,10 +18,10 @@ const changedPrefix = '\0'
 /** The ranges that are still read from the other state. It is there until everything is taken over. */
 export const joinedKey = Uint8Array.of(0)
 
-/** Pairs of one write, where nobody waits for a pause between two. */
+/** Pairs in one write when everything is taken over at once. */
 export const takenAtOnce = 10_000
 
-/** Keys behind `after` and before `to`, as strings (keys.ts). All begin with the same letter. */
+/** Keys after `after` and before `to`, as strings (keys.ts). All begin with the same letter. */
 interface OpenRange {
   readonly after: string
   readonly to: string
@@ -50,11 +50,14 @@ function keyBefore(key: string): string {
 
 type Pairs = AsyncIterable<readonly [Uint8Array, Uint8Array]>
 
-/** Where the other state of a joined one is. */
+/** The location of the other state. */
 export interface OtherLocation {
   /** Frees its space. The other state is closed. */
   remove(): Promise<void>
-  /** Copies it for a copy of the joined state. @returns false if `location` has a state, which must be replaced in one step. */
+  /**
+   * Copies it for a copy of the joined state.
+   * @returns false if `location` has a state, which must be replaced in one step.
+   */
   copyTo(location: StateLocation): Promise<boolean>
 }
 
@@ -70,7 +73,7 @@ export class JoinedBackend implements StateBackend {
   #readers = 0
   #isOtherHere = true
 
-  /** @param own - with {@link joinedKey}. */
+  /** @param own - must contain {@link joinedKey}. */
   constructor(own: StateBackend, other: StateBackend, otherLocation: OtherLocation) {
     this.#own = own
     this.#other = other
@@ -120,16 +123,16 @@ export class JoinedBackend implements StateBackend {
     })()
   }
 
-  /** The pairs of a range that begin with `prefix` and lie behind `start`, with their changes. */
+  /** The pairs of a range that begin with `prefix` and come after `start`, with their changes. */
   #shown(range: OpenRange, prefix: string, start: string): Pairs {
     const after = start > range.after ? start : range.after
-    // Begun first: what is taken over later stays here.
+    // This iterator is opened first, so it still sees changes that are taken over later.
     const changes = this.#own.iterate(bytesOfKey(changedPrefix + prefix), bytesOfKey(changedPrefix + after))
     const pairs = this.#other.iterate(bytesOfKey(prefix), bytesOfKey(after))
     return merge(upTo(pairs, range.to), changedPairs(upTo(changes, changedPrefix + range.to)))
   }
 
-  /** The other state may hold old bytes under any key, so it has to go. */
+  /** The other state may hold old bytes under any key, so it must be removed. */
   async purge(prefix: Uint8Array): Promise<boolean> {
     while (await this.takeOver(takenAtOnce));
     return (await this.#own.purge(prefix)) && !this.#isOtherHere
@@ -183,7 +186,7 @@ export class JoinedBackend implements StateBackend {
     })
   }
 
-  /** Everything is taken over. */
+  /** Removes the changes and {@link joinedKey}, once everything is taken over. */
   async #finish(): Promise<void> {
     const changes: Change[] = []
     for await (const [key] of this.#own.iterate(joinedKey)) changes.push([keyOfBytes(key), undefined])
@@ -278,7 +281,7 @@ async function* concatenate(parts: readonly Pairs[]): AsyncGenerator<readonly [U
   }
 }
 
-/** Pairs of both, in order of key. Of two with the same key that of `b` counts, and without a value there is none. */
+/** Pairs of both, in order of key. For the same key `b` wins, and a pair of `b` without a value deletes the key. */
 async function* merge(
   a: Pairs,
   b: AsyncIterable<readonly [Uint8Array, Uint8Array | undefined]>,

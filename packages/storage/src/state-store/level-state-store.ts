@@ -2,13 +2,13 @@
  * The state store on LevelDB, with one database for each generation of the state:
  *
  * ```
- * generation    number of the database in force, in decimal, and a line feed; 0 if the file is missing
- * 0/ 1/ …       databases; those not in force are removed at the next start
- * joined/       another state of which a part is shown here, until it is copied (joined-backend.ts)
+ * generation    number of the active database, in decimal, and a line feed; 0 if the file is missing
+ * 0/ 1/ …       databases; inactive ones are removed at the next start
+ * joined/       another state from which some ranges are read, until they are copied (joined-backend.ts)
  * ```
  *
  * A snapshot replaces the whole state, which may have gigabytes. So it gets a database of its own, which is written in
- * bounded batches and comes into force when one small file is replaced. A single batch that deletes and writes
+ * bounded batches and becomes active when one small file is replaced. A single batch that deletes and writes
  * everything would have to fit into memory, and the old state would stay on disk until LevelDB compacts it.
  *
  * Compression is off. With Snappy a test could not find planted plaintext in the files of a server.
@@ -65,7 +65,7 @@ async function joinedBackend(own: StateBackend, disk: Disk, directory: string): 
   })
 }
 
-/** Opens a state that nobody has open. It may itself show a part of another one. */
+/** Opens a state that is not open. It may itself be joined with another one. */
 async function openBackend(directory: string): Promise<StateBackend> {
   const disk = createFileDisk(directory)
   const generation = await readGeneration(disk)
@@ -74,8 +74,8 @@ async function openBackend(directory: string): Promise<StateBackend> {
 }
 
 /**
- * Joins two states that are not open: the one in `directory` gets the pairs of another one in some ranges, in place of its
- * own. It costs no time per pair, because those are copied later ({@link StateStore.takeOver}).
+ * Joins two states that are not open: the one in `directory` gets the pairs of another one in some ranges, instead of
+ * its own. It costs no time per pair, because those are copied later ({@link StateStore.takeOver}).
  * @param write - writes the other state, which no one may change, into the folder that it gets.
  */
 export async function joinLevelStates(
@@ -85,7 +85,7 @@ export async function joinLevelStates(
 ): Promise<void> {
   try {
     const disk = createFileDisk(directory)
-    // A state shows one other. It first takes over what it still reads from an earlier one.
+    // A state can be joined with only one other, so an earlier join is finished first.
     if ((await disk.list('')).some(({ name }) => name === joinedPath)) {
       const joined = await openBackend(directory)
       while ((await joined.takeOver?.(takenAtOnce)) === true);
@@ -101,7 +101,7 @@ export async function joinLevelStates(
   }
 }
 
-/** The folder of the LevelDB database that is in force. */
+/** The folder of the active LevelDB database. */
 export async function stateDatabase(directory: string): Promise<string> {
   return path.join(directory, String(await readGeneration(createFileDisk(directory))))
 }
@@ -179,7 +179,7 @@ function levelBackend({ directory, disk, generation, level }: LevelDatabase): St
       if (typeof location !== 'string') throw new TypeError('a state on disk is copied into a folder')
       await createDirectory(location)
       const target = createFileDisk(location)
-      // Like a replacement: after a crash the old contents are in force, or none, and the next start removes the rest.
+      // Like a replacement: after a crash the old contents are active, or none, and the next start removes the rest.
       const next = (await readGeneration(target)) + 1
       await copyLevel(level, path.join(location, String(next)), async () => {
         await (await openLevel(location, next)).close()
@@ -223,10 +223,10 @@ const keyBuffer = new ScratchBuffer()
 const valueBuffer = new ScratchBuffer()
 
 /**
- * Writes all tables anew that have keys with a prefix, and the log file. A compaction rewrites a table of the deepest level only
- * if a table above it overlaps (https://github.com/google/leveldb/issues/454), and such a table can hold an old value beside
- * the new one. So the first round brings everything to that level, and the second one merges a table into it that spans the
- * range: it deletes two keys that are too long to be in use.
+ * Rewrites all tables that have keys with a prefix, and the log file. A compaction rewrites a table of the deepest
+ * level only if a table above it overlaps (https://github.com/google/leveldb/issues/454), and such a table can hold an
+ * old value beside the new one. So the first round brings everything to that level, and the second one merges a table
+ * into it that spans the range: it deletes two keys that are too long to be in use.
  */
 async function rewriteTables(level: LevelDatabase['level'], prefix: Uint8Array): Promise<void> {
   const end = upperBound(prefix).lt ?? behindAllKeys

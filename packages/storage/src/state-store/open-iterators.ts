@@ -43,7 +43,7 @@ export class OpenIterators {
     this.#open.delete(iterator)
   }
 
-  /** Waits a moment for those that are open now. @returns whether they have all ended. */
+  /** Waits a moment for the iterators that are open now. @returns whether they have all ended. */
   async haveEnded(): Promise<boolean> {
     const awaited = [...this.#open]
     for (let waitedMs = 0; awaited.some((iterator) => this.#open.has(iterator)); waitedMs += pollMs) {

@@ -25,21 +25,24 @@ export interface StateBackend {
   iterate(prefix: Uint8Array, after?: Uint8Array): AsyncIterable<readonly [Uint8Array, Uint8Array]>
   /** Writes a batch that has each key once. The write is atomic and durable. */
   write(changes: Iterable<Change>): Promise<void>
-  /** A new, empty backend in a place of its own. */
+  /** A new, empty backend in a location of its own. */
   prepare(): Promise<PreparedBackend>
-  /** Replaces what is in `location` by these contents, in one step. Nothing is written to this backend meanwhile. */
+  /** Replaces the state in `location` by this one, in one step. Nothing is written to this backend meanwhile. */
   copyTo(location: StateLocation): Promise<void>
   /** As {@link StateStore.purge}. */
   purge(prefix: Uint8Array): Promise<boolean>
-  /** Only of a joined state: takes over up to so many pairs. @returns whether there may be others. */
+  /**
+   * Only a joined state has this method. It takes over up to `pairsMax` pairs.
+   * @returns whether there may be others.
+   */
   takeOver?(pairsMax: number): Promise<boolean>
   readonly isTakingOver?: boolean
   close(): Promise<void>
 }
 
-/** A backend that is not in force. */
+/** A backend that is not active yet. */
 export interface PreparedBackend extends StateBackend {
-  /** Puts this backend in force, so that the next start finds it. Closes and removes the backend that prepared it. */
+  /** Activates this backend, so that the next start finds it. Closes and removes the backend that prepared it. */
   commit(): Promise<void>
   /** Closes and removes this backend. */
   remove(): Promise<void>
@@ -48,7 +51,7 @@ export interface PreparedBackend extends StateBackend {
 /** A new state is written in batches of about this size. One of them fits into memory, and few syncs are needed. */
 const replacementBatchBytes = 8 * 1024 * 1024
 
-/** Pairs that a joined state takes over at once. They block nobody for long. */
+/** Pairs that a joined state takes over at once. The limit keeps other writes from waiting long. */
 const takenAtOnceMax = 1_000
 
 /** Keys in their string form, so that they compare by content and sort by bytes. */

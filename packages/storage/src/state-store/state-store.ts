@@ -17,14 +17,14 @@ export interface PendingBatch {
 }
 
 /**
- * A whole new state beside the present one. It is durable, but not in force until `commit`. After a crash before that,
- * the present state is in force, and after a later crash the new one.
+ * A whole new state beside the current one. It is durable, but not active until `commit`. A restart finds the current
+ * state before the commit, and the new one after it.
  */
 export interface StateReplacement {
   /** The new state. Check it before `commit`, and use it instead of the old store afterwards. */
   readonly store: StateStore
   /**
-   * Closes the old store, puts the new state in its place in one step, and frees the old one's disk space.
+   * Closes the old store, activates the new state in one step, and frees the old one's disk space.
    * @throws `ERR_STORAGE_FAILED`: the node must stop. The next start finds one of the two states, whole.
    */
   commit(): Promise<void>
@@ -32,13 +32,16 @@ export interface StateReplacement {
   discard(): Promise<void>
 }
 
-/** Keys from `from` on and before `to`. Both have the same first byte, or `to` is only the next one; `from` has two bytes or more. */
+/**
+ * Keys from `from` on and before `to`. Both have the same first byte, or `to` is only the next one; `from` has two
+ * bytes or more.
+ */
 export interface KeyRange {
   readonly from: Uint8Array
   readonly to: Uint8Array
 }
 
-/** Where a copy of a state belongs: a folder, or the contents of a store in memory. */
+/** The target of a copy of a state: a folder, or the contents of a store in memory. */
 export type StateLocation = string | StateMemory
 
 /** The contents that a memory store keeps across a restart. Pass the same map to the next store. */
@@ -52,7 +55,7 @@ export interface StateStore {
   delete(key: Uint8Array): void
   /**
    * Pairs whose key starts with `prefix`, in order of key. Changes after the call are not included.
-   * @param after - begins behind this key, which need not exist.
+   * @param after - begins after this key, which need not exist.
    */
   iterate(prefix: Uint8Array, after?: Uint8Array): AsyncIterable<[key: Uint8Array, value: Uint8Array]>
   /** Freezes the changes since the last checkpoint. Each batch must be persisted, in order. */
@@ -64,14 +67,14 @@ export interface StateStore {
    */
   persist(batch: PendingBatch): Promise<void>
   /**
-   * Writes a whole new state, such as a snapshot's, beside the present one, which stays in use. One at a time.
+   * Writes a whole new state, such as a snapshot's, beside the current one, which stays in use. One at a time.
    * @param pairs - each key once. If this throws, the error is passed on and the new state removed.
    * @throws `ERR_STORAGE_FAILED`.
    */
   prepareReplacement(pairs: AsyncIterable<readonly [key: Uint8Array, value: Uint8Array]>): Promise<StateReplacement>
   /**
-   * Copies the state that was persisted last. The copy replaces what was in `location`, in one step. Batches of this store
-   * are persisted after the copy, which costs no time per value on a disk with hard links.
+   * Copies the state that was persisted last. The copy replaces what was in `location`, in one step. Batches of this
+   * store are persisted after the copy, which costs no time per value on a disk with hard links.
    * @param location - of the same kind as this store's own. No store may be open there.
    * @throws `ERR_STORAGE_FAILED`, also if the disk could not be written; this store is not harmed.
    */
@@ -86,9 +89,9 @@ export interface StateStore {
   /** Whether {@link StateStore.takeOver} has pairs to copy. */
   readonly isTakingOver: boolean
   /**
-   * Removes old bytes from the disk: what was deleted or replaced before the last persisted batch, under keys that start with
-   * `prefix`. Without this a database keeps them until it has a reason to write its files anew. Other calls continue.
-   * Resolves with false if somebody still reads them: call it again later.
+   * Removes from the disk the values that were deleted or replaced before the last persisted batch, under keys that
+   * start with `prefix`. Without this a database keeps them until it has a reason to rewrite its files. Other calls
+   * continue. Resolves with false if an iterator still reads them: call it again later.
    * @throws `ERR_STORAGE_FAILED`.
    */
   purge(prefix: Uint8Array): Promise<boolean>

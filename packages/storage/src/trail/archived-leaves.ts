@@ -1,6 +1,7 @@
 /**
- * Reads leaves whose files have moved to an archive, and verifies them against the hashes that stay on this disk. Damage on its
- * own disk stops a replica. An archive is somebody else's server, so wrong bytes from it are `ERR_UNAVAILABLE` instead.
+ * Reads leaves whose files have moved to an archive, and verifies them against the hashes that stay on this disk.
+ * Damage on its own disk stops a replica. An archive is somebody else's server, so wrong bytes from it are
+ * `ERR_UNAVAILABLE` instead.
  */
 import { BoundedCache, concatBytes, DecodeError, equalBytes } from '@cipherlog/core'
 import { bodyPath, bundlePath, entriesPath, leafHash, parseEntryBundle, tilePath } from '@cipherlog/merkle/verify'
@@ -35,7 +36,7 @@ export class ArchivedLeaves {
     this.#files = files
   }
 
-  /** Runs a read of old files, and takes damage for a fault of the archive. */
+  /** Runs a read of old files, and blames any damage on the archive. */
   async guarded<T>(read: () => Promise<T>): Promise<T> {
     try {
       return await read()
@@ -66,11 +67,11 @@ export class ArchivedLeaves {
   body(leaf: number): Promise<Uint8Array> {
     return this.guarded(async () => {
       const body = await this.#files.body.read(leaf)
-      // A pack that has come back may be in the middle of an erasure.
+      // A pack that was fetched back may be in the middle of an erasure.
       if (!(await this.#disk.isArchived(bodyPath(Math.floor(leaf / packSlots))))) return body
       const { bundle } = await this.#bundleOf(leaf)
       if (bundle !== undefined) bodiesOfLeaf(bundle, body, undefined, zeroedInLeaf(bundle, body))
-      else if (body.length > 0) throw new TrailDamagedError(`leaf ${leaf}`, 'has bodies and is no bundle')
+      else if (body.length > 0) throw new TrailDamagedError(`leaf ${leaf}`, 'has bodies but is not a bundle')
       return body
     })
   }
@@ -127,6 +128,6 @@ export class ArchivedLeaves {
     const { tiles } = this.#files
     const above = await tiles.read(tiles.hashes[1]!, Math.floor(tile / packSlots), (tile % packSlots) + 1)
     if (!equalBytes(rootOfTile(hashes), above.subarray(-hashBytes)))
-      throw new TrailDamagedError(path, 'is not of this tree')
+      throw new TrailDamagedError(path, 'does not belong to this tree')
   }
 }

@@ -1,10 +1,10 @@
 /**
- * Fills a trail that began with a snapshot. The older files come from a peer, a mirror or this disk, 256 leaves at a
- * time, from the newest back to leaf 0.
+ * Backfills a trail that began with a snapshot. The older files come from a peer, a mirror or this disk, 256 leaves at
+ * a time, from the newest back to leaf 0.
  *
- * Everything is verified. The hash of 256 leaf records stands in the tile above them. That tile is here, or follows
+ * Everything is verified. The hash of 256 leaf records is stored in the tile above them. That tile is here, or follows
  * from the one above it, up to a root that was verified when the snapshot was installed. Leaf records name the signed
- * bytes, and heads name the bodies. So a filled trail has the same bytes as one that was there from the start.
+ * bytes, and heads name the bodies. So a backfilled trail has the same bytes as one that was there from the start.
  */
 import { concatBytes, DecodeError, emptyBytes, equalBytes, VerificationError } from '@cipherlog/core'
 import { bodiesBytesMax, signedLeafBytesMax } from '@cipherlog/format'
@@ -60,7 +60,8 @@ export async function fillTile(backfill: TileBackfill, from: TrailSource): Promi
 }
 
 /**
- * Verifies files of 256 leaves that stay where they are, as those in an archive do. The tiles above them are made durable.
+ * Verifies files of 256 leaves that stay where they are, as those in an archive do. The tiles above them are made
+ * durable.
  * @throws `ERR_TRAIL_BACKFILL`, also if they have a body that was erased meanwhile.
  */
 export async function keepTile(backfill: TileBackfill, own: TrailSource): Promise<void> {
@@ -190,7 +191,7 @@ class PieceStream {
   readonly #path: string
   readonly #file: SourceFile
   #piece: Uint8Array = emptyBytes
-  /** Position in the file behind `#piece`. */
+  /** Position in the file after `#piece`. */
   #position = 0
 
   private constructor(path: string, file: SourceFile) {

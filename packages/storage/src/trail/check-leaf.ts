@@ -54,8 +54,8 @@ export function bodiesOfLeaf(
 }
 
 /**
- * The commands whose bodies are zeros instead of what was signed. Who does not know what was erased takes them for erased,
- * because nothing else leaves zeros: bodies of a leaf are verified before they are written.
+ * The commands whose bodies are zeros instead of what was signed. A caller that does not know the erasures may treat
+ * these commands as erased, because nothing else leaves zeros: bodies of a leaf are verified before they are written.
  */
 export function zeroedInLeaf({ heads }: CommandBundle, body: Uint8Array): number[] {
   return zeroedCommands(heads, splitBodies(heads, body, parts))
@@ -63,7 +63,7 @@ export function zeroedInLeaf({ heads }: CommandBundle, body: Uint8Array): number
 
 /**
  * A sentence that says what is wrong with a leaf from elsewhere, or undefined. The tree verifies the leaf record.
- * @param erasedOf - commands whose bodies are not looked at.
+ * @param erasedOf - commands whose bodies are not checked.
  */
 export function leafProblem(
   leaf: SnapshotLeaf,

@@ -1,8 +1,8 @@
 /**
- * Overwrites bodies of a pack with zeros. Offsets and lengths stay, so the pack keeps its table and every other body. No
- * digest of a leaf covers a body, so all roots and signatures hold.
+ * Overwrites bodies of a pack with zeros. Offsets and lengths stay, so the pack keeps its table and every other body.
+ * No digest of a leaf covers a body, so all roots and signatures hold.
  *
- * A full pack from which much is erased is written anew with holes where blocks are zero, so that they take no room.
+ * A full pack from which much is erased is rewritten with holes where blocks are zero, so that they take no space.
  */
 import { type CommandBundle, type CommandHead } from '@cipherlog/format'
 import { type Disk, parentOf, withFile } from '../disk/disk.ts'
@@ -19,7 +19,7 @@ export interface BodyRange {
   readonly length: number
 }
 
-/** Where the bodies of some commands stand among those of their bundle. */
+/** The byte ranges of some commands' bodies within the bodies of their bundle. */
 export function rangesOf(heads: readonly CommandHead[], commands: readonly number[]): BodyRange[] {
   const wanted = new Set(commands)
   const ranges: BodyRange[] = []
@@ -87,7 +87,7 @@ function joined(ranges: readonly BodyRange[]): BodyRange[] {
 }
 
 /**
- * Writes a full pack anew without its blocks of zeros, if that is worth it: each time that its bodies have shrunk by three
+ * Rewrites a full pack without its blocks of zeros, if that is worth it: each time that its bodies have shrunk by three
  * tenths, whether at once or in many erasures. After a crash the old or the new file is there.
  * @param erased - bytes that have just become zeros.
  */

@@ -70,8 +70,8 @@ export async function fetchTrail(disk: Disk, tree: KnownTree, source: TrailSourc
 }
 
 /**
- * Begins the trail of `tree` on an empty disk, or one with an older part of it: with its last leaves and its checkpoint.
- * The older leaves follow by `bring` and `backfill`.
+ * Begins the trail of `tree` on an empty disk, or one with an older part of it: with its last leaves and its
+ * checkpoint. The older leaves follow by `bring` and `backfill`.
  * @throws as {@link fetchFileTrail}
  */
 export async function beginTrail(disk: Disk, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
@@ -81,12 +81,12 @@ export async function beginTrail(disk: Disk, tree: KnownTree, source: TrailSourc
   return trail
 }
 
-/** The checkpoint of `tree`, and what a trail publishes with it. */
+/** The checkpoint of `tree`, and its policy chain. */
 async function publicationOf(source: TrailSource, tree: KnownTree): Promise<TrailPublication> {
   const checkpoint = utf8ToString(await readAll(source, 'checkpoint', checkpointBytesMax))
   const { size, rootHash } = parse('checkpoint', () => parseCheckpoint(parseNote(checkpoint).text))
   if (size !== tree.treeSize || !equalBytes(rootHash, tree.rootHash)) {
-    throw badSource('checkpoint', 'is of another tree')
+    throw badSource('checkpoint', 'belongs to another tree')
   }
   return { checkpoint, size, policyChain: await readAll(source, 'policy-chain', policyChainBytesMax) }
 }
@@ -108,7 +108,7 @@ async function isUnderWay(disk: Disk, { treeSize, rootHash }: KnownTree): Promis
     await trail.close()
     return equalBytes(root, rootHash)
   } catch (error) {
-    // The existing files contradict each other, so they are fetched anew.
+    // The existing files contradict each other, so they are fetched again.
     if (error instanceof TrailShortError || error instanceof TrailDamagedError) return false
     throw error
   }

@@ -48,7 +48,7 @@ const witnessedPath = 'checkpoint.witnessed'
 const policyChainPath = 'policy-chain'
 
 /**
- * Opens the trail at the root of `disk`. `treeSize` is the size in the database; files beyond it are cut.
+ * Opens the trail at the root of `disk`. `treeSize` is the size in the database; files beyond it are truncated.
  * @throws `ERR_TRAIL_SHORT` if a file below that size is missing or too short: the trail must be rebuilt.
  *   `ERR_TRAIL_DAMAGED` for an unreadable checkpoint, `ERR_STORAGE_FAILED`.
  */
@@ -84,7 +84,7 @@ async function readPublished(disk: Disk): Promise<Published | undefined> {
   if (bytes === undefined) return undefined
   const note = utf8ToString(bytes)
   const size = sizeOf(note)
-  if (size === undefined) throw new TrailDamagedError(checkpointPath, 'is no checkpoint')
+  if (size === undefined) throw new TrailDamagedError(checkpointPath, 'is not a checkpoint')
   return { note, size }
 }
 
@@ -96,7 +96,7 @@ async function readWitnessed(disk: Disk, publishedSize: number): Promise<string 
   return (sizeOf(note) ?? Infinity) <= publishedSize ? note : undefined
 }
 
-/** The size that a note states, or undefined if it is no checkpoint. */
+/** The size that a note states, or undefined if it is not a checkpoint. */
 function sizeOf(note: string): number | undefined {
   try {
     return parseCheckpoint(parseNote(note).text).size
@@ -376,7 +376,7 @@ class FileTrail implements TrailStore {
     const semaphore = new Semaphore(readsAtOnce)
     const rangesIn = async ({ leaf, commands }: ErasedBodies) => {
       const bundle = bundleOfLeaf({ entry: await this.readEntry(leaf), signed: await this.readSigned(leaf) })
-      if (bundle === undefined) throw new RangeError(`leaf ${leaf} is no bundle`)
+      if (bundle === undefined) throw new RangeError(`leaf ${leaf} is not a bundle`)
       // A wrong pack must not come back and replace the copy in the archive.
       await this.#archivedWith(leaf)?.body(leaf)
       return { leaf, ranges: rangesOf(bundle.heads, commands) }
@@ -413,7 +413,7 @@ class FileTrail implements TrailStore {
     const [disk, keepTiles] = [this.#disk, Math.ceil(Math.max(keepLeaves, keepLeavesMin) / tileWidthMax)]
     let hasMoved = false
     try {
-      // In turn, so that no file moves while it is written anew, or after another trail was opened in this folder.
+      // Serialised, so that no file moves while it is rewritten, or after another trail was opened in this folder.
       await this.#onOlderFiles(async () => void (hasMoved = await disk.moveOldest(location, keepTiles)))
     } catch (error) {
       const isGivenUp = this.#closed && errorCode(error) === 'ERR_UNAVAILABLE'
@@ -471,7 +471,7 @@ class FileTrail implements TrailStore {
     this.#checkLeaf(first)
     const archived = this.#archivedWith(first)
     if (archived !== undefined) return archived.search(pack, wanted)
-    // Taken first: a leaf that is written meanwhile is then found in both places, and not in none.
+    // The buffer is read first, so that a leaf that is written meanwhile is found twice and not missed.
     const buffered = this.#buffer.filter(({ index }) => index >= first && index < first + packSlots)
     const file = await this.#packFile('bundle', pack)
     const written = file === undefined ? [] : await searchPack(file, wanted)
@@ -544,7 +544,7 @@ class FileTrail implements TrailStore {
     throw new RangeError(`the trail has ${this.size} leaves, and no leaf ${index}`)
   }
 
-  /** Whether a tile is here. That of the leaf records and the packs are here if the hashes of the leaves are. */
+  /** Whether a tile is here. The leaf records and packs of a tile are here if its leaf hashes are. */
   #isHere(row: TileRowFormat, index: number): boolean {
     const format = row.span === 1 ? hashRow(0) : row
     return index >= firstTile(format, this.#trailFrom) || this.#brought.has(format.path(index))

@@ -1,6 +1,6 @@
 /**
- * Reads the erasures in a trail, for a restore from an older backup. It only reads, so the replica may run. Nothing is verified:
- * whoever names a trail believes what it says is to be forgotten.
+ * Reads the erasures in a trail, for a restore from an older backup. It only reads, so the replica may run. Nothing is
+ * verified: the caller trusts the trail that it names to say what must be erased.
  */
 import { CborWriter, decode, DecodeError } from '@cipherlog/core'
 import {
@@ -24,7 +24,7 @@ import { parseTile, tileOf } from './recover-trail.ts'
 import { entriesRow } from './tile-row.ts'
 import { archivedDisk } from './open-trail.ts'
 
-/** Erasures that stand in one leaf. */
+/** The erasures in one leaf. */
 export interface LoggedErasures extends ListedErasures {
   readonly leaf: number
 }
@@ -38,8 +38,8 @@ const eraseField = (() => {
 })()
 
 /**
- * @param directory - of a trail; its old files may be in an archive.
- * @param from - first leaf to look at.
+ * @param directory - the folder of a trail; its old files may be in an archive.
+ * @param from - first leaf to read.
  * @returns undefined if the trail lacks a leaf from there on. @throws DecodeError; errors of the file system.
  */
 export async function loggedErasures(directory: string, from: number): Promise<LoggedErasures[] | undefined> {
@@ -125,7 +125,7 @@ function subjectOf({ key, args }: CommandHead): Uint8Array | undefined {
   }
 }
 
-/** What an earlier restore has not brought back. */
+/** The erasures that an earlier restore has listed, and whose data it left out. */
 function listedIn(kind: number, signed: Uint8Array): ListedErasures | undefined {
   if (kind === leafKinds.groupStart) {
     // Nobody signs the start of a group, so it has one part only.

@@ -1,6 +1,6 @@
 /**
- * Writes a pack from another source, leaf by leaf, to a file beside its final place. It is moved there once it is
- * durable. Bodies that are gone take no room in it.
+ * Writes a pack from another source, leaf by leaf, to a temporary file, which is renamed once it is durable. Erased
+ * bodies take no space in it.
  */
 import { concatBytes } from '@cipherlog/core'
 import { filledParts } from '../disk/holes.ts'

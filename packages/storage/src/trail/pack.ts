@@ -83,8 +83,8 @@ export class Packs {
   }
 
   /**
-   * Appends leaves. Writes the data before the table that names it, so that a reader of the directory never finds a slot
-   * without its data.
+   * Appends leaves. Writes the data before the table that names it, so that a reader of the directory never finds a
+   * slot without its data.
    */
   async write(files: TrailFiles, leaves: readonly TrailLeaf[]): Promise<void> {
     const { pathOf, partOf } = this.#kind
@@ -114,7 +114,7 @@ export class Packs {
   }
 
   /**
-   * The present state of a pack.
+   * The current state of a pack.
    * @param isGrowing - it is the newest one. Its table is copied, so that it never names data beyond `size`.
    */
   async file(index: number, isGrowing: boolean): Promise<Pick<TrailFile, 'size' | 'read'>> {
@@ -155,7 +155,7 @@ export async function searchPack(
   const found: number[] = []
   let slot = 0
   for (let start = packTableBytes; start < size && slot < slots.length; start += pieceBytes) {
-    // What begins in this piece may end in the next one.
+    // A match that begins in this piece may end in the next one.
     const bytes = await read(start, Math.min(pieceBytes + wanted.length - 1, size - start))
     const piece = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
     for (let at = piece.indexOf(wanted); at !== -1 && at < pieceBytes;) {

@@ -1,6 +1,7 @@
 /**
- * Opens the files of a trail at the size in the database. It checks that no file below that size is missing, cuts files
- * above it, and reads the data that appending needs. A replay of the log writes the cut leaves again, byte for byte.
+ * Opens the files of a trail at the size in the database. It checks that no file below that size is missing, truncates
+ * files above it, and reads the data that appending needs. A replay of the log writes the dropped leaves again, byte
+ * for byte.
  *
  * If the trail began with a snapshot, files before its beginning stay, because a backfill may use them.
  *

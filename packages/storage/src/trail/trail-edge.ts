@@ -1,7 +1,7 @@
 /**
- * The trail edge (docs/reference/formats/snapshot.md): the part of the trail in a snapshot. With it a replica can append, publish
- * and prove without the files of older leaves. A proof about a new leaf needs hashes to its left only from the last
- * tile of each level.
+ * The trail edge (docs/reference/formats/snapshot.md): the part of the trail in a snapshot. With it a replica can
+ * append, publish and prove without the files of older leaves. A proof about a new leaf needs hashes to its left only
+ * from the last tile of each level.
  */
 import { CipherlogError, decode, DecodeError, encode, equalBytes, VerificationError } from '@cipherlog/core'
 import {
@@ -94,7 +94,7 @@ export async function readTrailEdge(
       continue
     }
     const number = from + entries.length
-    if (number >= treeSize || !equalBytes(key, snapshotEdgeKeys.leaf(number))) throw bad('has a key that is none of it')
+    if (number >= treeSize || !equalBytes(key, snapshotEdgeKeys.leaf(number))) throw bad('has an unexpected key')
     const leaf = decodeLeaf(value)
     // A majority has confirmed the bytes of a snapshot, and the log says what is erased in it.
     const problem = leafProblem(leaf, (bundle) => zeroedInLeaf(bundle, leaf.body))
@@ -129,7 +129,7 @@ async function verifyTiles(tiles: TrailEdge['tiles'], treeSize: number, rootHash
   if (!equalBytes(root, rootHash)) throw bad('does not have the root of the manifest')
 }
 
-/** The hash of a full tile, as it stands in the level above. */
+/** The hash of a full tile, as it is stored in the level above. */
 export function rootOfTile(hashes: Uint8Array): Uint8Array {
   const range = new CompactRange()
   for (const hash of hashRow(0).parse(hashes)) range.append(hash)
@@ -154,8 +154,9 @@ function bad(reason: string): VerificationError {
 }
 
 /**
- * Lets the trail in `directory`, which must not be open, begin with a snapshot. Open it afterwards with the snapshot's
- * tree size. Older files stay, and `backfill` uses those that fit. After a crash this must be called again.
+ * Begins the trail in `directory`, which must not be open, with a snapshot: writes the files of its edge, and
+ * `trail-from`. Open it afterwards with the snapshot's tree size. Older files stay, and `backfill` uses those that fit.
+ * After a crash this must be called again.
  * @param pairs - the stream of the snapshot.
  * @throws `ERR_SNAPSHOT_TRAIL`, `ERR_STORAGE_FAILED`, and the errors of `pairs`.
  */

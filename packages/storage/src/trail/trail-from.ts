@@ -1,6 +1,6 @@
 /**
- * The file `trail-from` holds the first leaf of a trail: a decimal number and a line feed. It stands beside the trail's
- * files and is never served. It is missing if the trail begins with leaf 0.
+ * The file `trail-from` holds the first leaf of a trail: a decimal number and a line feed. It is stored beside the
+ * trail's files and is never served. It is missing if the trail begins with leaf 0.
  *
  * Invariant: the number is a multiple of 256. The files of every leaf from it on are durable before it is written.
  */
@@ -17,7 +17,7 @@ export async function readTrailFrom(disk: Disk): Promise<number> {
   const text = utf8ToString(bytes)
   const from = Number(text)
   if (!/^[1-9]\d{0,15}\n$/.test(text) || !Number.isSafeInteger(from) || from % tileWidthMax !== 0) {
-    throw new TrailDamagedError(trailFromPath, 'says nothing sensible')
+    throw new TrailDamagedError(trailFromPath, 'does not hold a valid leaf number')
   }
   return from
 }

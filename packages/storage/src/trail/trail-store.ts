@@ -1,5 +1,6 @@
 /**
- * A replica's trail: plain files that anyone can audit (docs/reference/protocol.md "Trail"; https://c2sp.org/tlog-tiles).
+ * A replica's trail: plain files that anyone can audit (docs/reference/protocol.md "Trail";
+ * https://c2sp.org/tlog-tiles).
  *
  * Every byte depends on the leaves and their positions alone, so a leaf that is written again after a restart gives the
  * same files. Leaves are buffered. `flush` writes them to disk, and only then may the database count them.
@@ -41,7 +42,7 @@ export interface TrailPublication {
 }
 
 /**
- * Numbers of the commands of a bundle whose bodies are erased. A trail that is filled takes no bodies for them, whether the
+ * Numbers of the commands of a bundle whose bodies are erased. A backfill stores no bodies for them, whether the
  * source still has them or not.
  * @param body - the bodies of the leaf, as the source has them.
  */
@@ -50,11 +51,11 @@ export type ErasedCommands = (leaf: number, bundle: CommandBundle, body: Uint8Ar
 /** Bodies of some commands of a leaf. */
 export interface ErasedBodies {
   readonly leaf: number
-  /** Numbers of the commands in their bundle. Those without a body are passed over. */
+  /** Numbers of the commands in their bundle. Those without a body are skipped. */
   readonly commands: readonly number[]
 }
 
-/** The present state of a file of the trail. */
+/** The current state of a file of the trail. */
 export interface TrailFile {
   readonly size: number
   /** Its bytes will never change, so that caches may keep them for ever. */
@@ -78,8 +79,8 @@ export interface TrailStore {
   /** Number of leaves. */
   readonly size: number
   /**
-   * First leaf of the trail, a multiple of 256. It is 0 unless the trail began with a snapshot and is not filled yet.
-   * Earlier leaves have no files and cannot be read (`ERR_TRAIL_NOT_HERE`).
+   * First leaf of the trail, a multiple of 256. It is 0 unless the trail began with a snapshot and is not backfilled
+   * yet. Earlier leaves have no files and cannot be read (`ERR_TRAIL_NOT_HERE`).
    */
   readonly trailFrom: number
   /** Buffers the next leaf. Its arrays must not change afterwards. @throws {@link InvariantViolation}. */
@@ -108,24 +109,24 @@ export interface TrailStore {
    */
   backfill(source: TrailSource): Promise<void>
   /**
-   * Fetches the 256 leaves around `leaf`, as {@link backfill} does, so that they can be read before their turn comes.
-   * {@link trailFrom} stays as it is. Does nothing if they are here.
+   * Fetches the 256 leaves around `leaf`, as {@link backfill} does, so that they can be read before the backfill
+   * reaches them. {@link trailFrom} stays as it is. Does nothing if they are here.
    * @throws as {@link backfill}; RangeError if the tree has no such leaf.
    */
   bring(leaf: number, source: TrailSource): Promise<void>
   /**
-   * Overwrites bodies with zeros, and gives their room back where that is much. Durable when it resolves. Everything else
-   * in the trail stays as it is. It can be repeated. Calls run one after the other, pack by pack, so many bodies of 256
-   * leaves should come in one call.
-   * @throws RangeError if a leaf is no bundle; `ERR_TRAIL_NOT_HERE`, `ERR_STORAGE_FAILED`.
+   * Overwrites bodies with zeros, and frees their space if enough of a pack is erased. Durable when it resolves.
+   * Everything else in the trail stays as it is. It can be repeated. Calls run one after the other, pack by pack, so
+   * many bodies of 256 leaves should come in one call.
+   * @throws RangeError if a leaf is not a bundle; `ERR_TRAIL_NOT_HERE`, `ERR_STORAGE_FAILED`.
    */
   erase(bodies: readonly ErasedBodies[]): Promise<void>
   /**
-   * Moves the files of the oldest 256 leaves that are still here, and not among the newest `keepLeaves`, to an archive. They are
-   * read from there.
+   * Moves the files of the oldest 256 leaves that are still here, and not among the newest `keepLeaves`, to an archive.
+   * They are read from there.
    * @param location - the path of a folder, or the URL of a bucket.
    * @returns false if there are none now.
-   * @throws `ERR_UNAVAILABLE` if the archive does not take them. They stay here.
+   * @throws `ERR_UNAVAILABLE` if the archive fails. They stay here.
    */
   moveOldest(location: string, keepLeaves: number): Promise<boolean>
   /** Whether the files of a leaf can be in the archive. */
@@ -152,7 +153,7 @@ export interface TrailStore {
   searchSigned(pack: number, wanted: Uint8Array): Promise<number[]>
   /**
    * A file by its path below the trail's root, as of the last flush; undefined if there is none. A partial tile that is
-   * not stored is cut from a wider one.
+   * not stored is derived from a wider one.
    */
   file(path: string): Promise<TrailFile | undefined>
   /** Waits for writes and for a backfill under way, whose source must answer. Leaves that were not flushed are lost. */

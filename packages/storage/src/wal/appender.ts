@@ -49,7 +49,7 @@ export class Appender {
   readonly #doublewrite: Doublewrite
   /** The last segment takes no more records. */
   #mustRoll: boolean
-  /** The doublewrite file may hold records that are to go. */
+  /** The doublewrite file may hold records that must be removed from the disk. */
   #mustForget = false
   #failure: StorageFailedError | undefined
   /** The copies of all records below this number are synced. */
@@ -109,8 +109,8 @@ export class Appender {
   }
 
   /**
-   * Lets the next append begin a new segment, so that all records before it can be removed from the disk: with the segments,
-   * and at once from the doublewrite file.
+   * Lets the next append begin a new segment, so that all records before it can be removed from the disk: with the
+   * segments, and at once from the doublewrite file.
    */
   roll(): void {
     this.#mustRoll = true
@@ -140,7 +140,7 @@ export class Appender {
   }
 
   async #write(): Promise<void> {
-    // Appends of the same turn share a flush.
+    // Appends in the same tick of the event loop share a flush.
     await Promise.resolve()
     try {
       while (this.#queue.length > 0 && this.#failure === undefined) {
@@ -171,7 +171,7 @@ export class Appender {
     const last = this.#segments.at(-1)
     const { identity, segmentBytes, preallocatedBytes } = this.#options
     if (last !== undefined && last.bytes < segmentBytes && !this.#mustRoll) return last
-    // Cuts the unused part of the preallocated length. It is harmless if a crash prevents this.
+    // Truncates the unused part of the preallocated length. It is harmless if a crash prevents this.
     if (preallocatedBytes > 0 && !this.#mustRoll) await last?.wal.truncate(last.bytes)
     const segment = await createSegment(this.#disk, identity, this.#encoder.nextSequence, preallocatedBytes)
     this.#segments.push(segment)
@@ -179,7 +179,7 @@ export class Appender {
     return segment
   }
 
-  /** Writes a flush to the segment, and to the doublewrite file if it may. Returns whether it stands in both. */
+  /** Writes a flush to the segment, and to the doublewrite file if it may. Returns whether it is in both. */
   async #writeRecords(flush: Flush, batches: readonly QueuedBatch[]): Promise<boolean> {
     const { segment, records, position } = flush
     if (records.length === 0) return false

@@ -16,8 +16,8 @@ import { type Batch, type Flush } from './flush.ts'
 export const doublewriteName = 'doublewrite'
 
 /**
- * Longest flush that is written twice: a few commands of one writer. For longer ones the second copy costs a busy disk more time
- * than it saves.
+ * Longest flush that is written twice: a few commands of one writer. For longer ones the second copy costs a busy disk
+ * more time than it saves.
  */
 const recordsBytesMax = 4 * 1024
 const fileBytes = 1024 * 1024
@@ -26,7 +26,7 @@ const fileBytes = 1024 * 1024
 const frameHeadBytes = 4 + walRecordHeaderBytes
 const frameCrcBytes = 4
 
-/** A flush as it stands in the doublewrite file. */
+/** A flush as it is stored in the doublewrite file. */
 export interface Frame {
   readonly position: number
   readonly bytes: Uint8Array
@@ -100,9 +100,9 @@ export class Doublewrite {
 }
 
 /**
- * Whether a batch only adds entries or changes the HardState. An older version cuts a torn flush without looking here. If
- * it then appends nothing, the flush is found again after the next upgrade. This is harmless for these records, but a
- * snapshot must not appear after the replica has started without it.
+ * Whether a batch only adds entries or changes the HardState. An older version truncates a torn flush without reading
+ * this file. If it then appends nothing, the flush is found again after the next upgrade. This is harmless for these
+ * records, but a snapshot must not appear after the replica has started without it.
  */
 function onlyGrows({ drafts }: Batch): boolean {
   return drafts.every(({ kind }) => kind === walRecordKinds.entry || kind === walRecordKinds.hardState)

@@ -18,7 +18,7 @@ const u32Max = 0xffff_ffff
 /** Kinds of records without payload. */
 type PlainKind = Exclude<WalRecordKind, typeof walRecordKinds.entry | typeof walRecordKinds.hardState>
 
-/** A record whose place in the log is not decided yet. */
+/** A record whose position in the log is not decided yet. */
 export interface Draft extends Pick<WalRecordHeader, 'kind' | 'entryKind' | 'term' | 'index' | 'time' | 'digest'> {
   readonly payload: Uint8Array
   /** The entry that the record belongs to. */
@@ -69,7 +69,7 @@ export function checkAppend(
     { truncateFrom, baseIndex, lastIndex },
   )
   let index = snapshot?.index ?? (truncateFrom ?? lastIndex + 1) - 1
-  // In doubt, committed entries may be missing, or other entries may stand at their index.
+  // In doubt, committed entries may be missing, or other entries may be at their index.
   const kept = Math.min(log.hardState?.commit ?? 0, (log.doubt?.fromIndex ?? Infinity) - 1)
   invariant(index >= kept, 'Committed entries must not be dropped', { index })
   let term = snapshot?.term ?? log.termOf(index)

@@ -41,7 +41,7 @@ export class FlushEncoder {
   /** The last record. */
   #last: { readonly segment: Segment; readonly header: Uint8Array } | undefined
 
-  /** @param nextSequence - of the first record that will be written. */
+  /** @param nextSequence - the sequence number of the first record that will be written. */
   constructor(groups: Groups, nextSequence: number) {
     this.#groups = groups
     this.#nextSequence = nextSequence

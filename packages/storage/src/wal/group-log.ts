@@ -1,5 +1,5 @@
 /**
- * The log of one group in memory: its HardState, its entries without payloads, and the place of each payload.
+ * The log of one group in memory: its HardState, its entries without payloads, and the location of each payload.
  *
  * Invariant: entries are `baseIndex + 1 … lastIndex` without gaps, and their terms never decrease.
  */

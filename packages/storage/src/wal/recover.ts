@@ -95,8 +95,8 @@ export async function readLog(
 }
 
 /**
- * The last segment with the flushes that stand whole in the doublewrite file only; undefined if there are none. Their
- * place in the segment is torn, damaged or empty, and the refs file does not have them yet.
+ * The last segment with the flushes that are complete only in the doublewrite file; undefined if there are none. Their
+ * bytes in the segment are torn, damaged or empty, and the refs file does not have them yet.
  */
 async function withDoublewrite(
   disk: Pick<Disk, 'open' | 'readFile'>,

@@ -46,7 +46,7 @@ export class Replay {
   /** Number of all lost records. A group without any record may have been in any of them. */
   #lost = 0
 
-  /** @param peerId - of this replica, 16 bytes. */
+  /** @param peerId - the id of this replica, 16 bytes. */
   constructor(peerId: Uint8Array) {
     this.#self = toHex(peerId)
   }
@@ -189,7 +189,7 @@ function plainly(log: GroupLog, segment: Segment, record: ScannedRecord, isNew: 
       log.push(slotOf(segment, record))
       break
     case walRecordKinds.truncate:
-      // The dropped entries may have stood in a segment that was compacted since.
+      // The dropped entries may have been in a segment that was compacted since.
       if (index <= log.baseIndex) log.startAfter({ index: index - 1, term, time })
       else log.truncate(index)
       break

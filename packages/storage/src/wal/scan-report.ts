@@ -22,7 +22,7 @@ export interface Patch {
   readonly bytes: Uint8Array
 }
 
-/** One damaged place. */
+/** One damaged record or header. */
 export interface ScannedDamage extends WalDamage {
   /** Set for kinds that may occur many times in a row. */
   readonly kind?: 'payload' | 'vote' | 'header'
@@ -32,7 +32,7 @@ export interface ScannedDamage extends WalDamage {
 
 export class ScanReport {
   readonly items: (ScannedRecord | LostRecords)[] = []
-  /** Headers that must stand in the refs file, by number of record; undefined for lost ones. */
+  /** Headers that must be in the refs file, by number of record; undefined for lost ones. */
   readonly raws: (Uint8Array | undefined)[] = []
   readonly patches: Patch[] = []
   readonly damage: ScannedDamage[] = []
@@ -78,7 +78,7 @@ export class ScanReport {
   }
 }
 
-/** Places of the same kind and outcome in one segment. Other places may stand between them. */
+/** Damage of the same kind and outcome in one segment. Other damage may lie in between. */
 interface Row {
   readonly first: ScannedDamage
   readonly firstNumber: number | undefined

@@ -8,11 +8,12 @@
  *   is damaged and not torn. The entry becomes a hole, whose header is known.
  * - A record whose header is unreadable in both files is lost. Later records are found again by their copies.
  * - Bytes after the last whole append, in the last segment, are torn if the refs file exists and is empty at this
- *   place, or if the segment is empty there. They are cut, unless the doublewrite file has them. If both files have
- *   bytes there, the record may have been acknowledged, and counts as lost.
+ *   position, or if the segment is empty there. They are truncated, unless the doublewrite file has them. If both files
+ *   have bytes there, the record may have been acknowledged, and counts as lost.
  *
- * So one damaged place never makes an acknowledged record look torn: for that, the record and its copy in the other
- * file would both have to be zeroed. A torn record takes its whole append with it, which was not acknowledged either.
+ * So damage at a single position never makes an acknowledged record look torn: for that, the record and its copy in the
+ * other file would both have to be zeroed. A torn record takes its whole append with it, which was not acknowledged
+ * either.
  */
 import { hash } from 'node:crypto'
 import { crc32 } from 'node:zlib'
@@ -39,7 +40,7 @@ export interface ScannedSegment {
   readonly nextSequence: number
   /** Length of the segment without its torn tail. */
   readonly walBytes: number
-  /** The last records are lost, so the place of the next one is unknown. */
+  /** The last records are lost, so the position of the next one is unknown. */
   readonly lostTail: boolean
   /** Header of the last record; undefined if there is none or it is lost. */
   readonly lastHeader: Uint8Array | undefined
@@ -202,7 +203,7 @@ class SegmentScan {
     found.markWhole()
   }
 
-  /** Cuts the bytes after the last whole append if they were torn. Otherwise they are lost. */
+  /** Truncates the bytes after the last whole append if they were torn. Otherwise they are lost. */
   #stopAt(reason: string): false {
     if (!this.#isTorn()) return this.#loseTail(reason)
     this.#found.cutToWhole()
@@ -255,7 +256,7 @@ class SegmentScan {
     return { refsBytes, refsPatch: from === refsBytes ? undefined : { position: from, bytes: out.slice(from) } }
   }
 
-  /** Repairs the record at the present offset. */
+  /** Repairs the record at the current offset. */
   #repair(bytes: Uint8Array): void {
     this.#found.patches.push({ position: this.#found.offset, bytes })
     this.#found.recordsMended++

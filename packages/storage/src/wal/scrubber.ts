@@ -76,7 +76,10 @@ export function createScrubber(wal: Pick<Wal, 'scrub'>, { clock, bytesPerSecond,
 export class LogScrub {
   readonly #segments: readonly Segment[]
   readonly #groups: Groups
-  /** The segment that was scrubbed last, and the place to continue; `next` is undefined if the segment is done. */
+  /**
+   * The segment that was scrubbed last, and the position at which to continue; `next` is undefined if the segment is
+   * done.
+   */
   #last: { readonly firstSequence: number; readonly next: ScrubCursor | undefined } | undefined
 
   constructor(segments: readonly Segment[], groups: Groups) {
@@ -126,7 +129,7 @@ export class LogScrub {
   }
 }
 
-/** The place at which scrubbing continues. */
+/** The position at which scrubbing continues. */
 interface ScrubCursor {
   /** Sequence number of the next record. */
   readonly sequence: number
@@ -163,7 +166,7 @@ async function scrubSegment(segment: Segment, from: ScrubCursor, bytesMax: numbe
     const copy = headerOf(copyBytes, segment, sequence)
     const header = own ?? copy
     if (header === undefined || (own !== undefined && copy !== undefined && !equalBytes(ownBytes, copyBytes))) {
-      // The place of the next record is unknown too.
+      // The position of the next record is unknown too.
       return { next: undefined, bytes, mended, headersLost: segment.nextSequence - sequence, damaged }
     }
     if (own === undefined) await segment.wal.write(copyBytes, offset)

@@ -23,7 +23,7 @@ export interface SegmentFiles {
   readonly refs: Uint8Array | undefined
 }
 
-/** The owner and place of a segment, as its headers must state them. */
+/** The owner and first sequence number of a segment, as its headers must state them. */
 export type SegmentIdentity = WalIdentity & { readonly firstSequence: number }
 
 interface FoundHeader {
@@ -81,7 +81,7 @@ export class SegmentBytes {
     return this.#headerAt(this.refs, this.#slotAt(number), number)
   }
 
-  /** The place of record `number`'s header in the refs file. */
+  /** The bytes of record `number`'s header in the refs file. */
   slotOf(number: number): Uint8Array {
     const at = this.#slotAt(number)
     return this.refs.subarray(at, at + this.layout.headerBytes)
@@ -99,8 +99,9 @@ export class SegmentBytes {
   }
 
   /**
-   * The next record after `number` whose place behind `from` can be found: its copy stands in the segment, or its place
-   * follows from such a record. Only copies are trusted, because payloads may hold bytes that look like records.
+   * The next record after `number` whose position after `from` can be found: the bytes of its copy occur in the
+   * segment, or its position follows from such a record. Only copies are trusted, because payloads may hold bytes that
+   * look like records.
    */
   locateAfter(number: number, from: number): { readonly number: number; readonly offset: number } | undefined {
     const haystack = Buffer.from(this.wal.buffer, this.wal.byteOffset, this.wal.length)

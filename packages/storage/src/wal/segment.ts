@@ -69,7 +69,7 @@ export class Segment {
 
   /** Position of record `sequence`'s header in the refs file. */
   refsPosition(sequence: number): number {
-    invariant(sequence >= this.firstSequence, 'A record stands in an earlier segment', { sequence })
+    invariant(sequence >= this.firstSequence, 'A record belongs to an earlier segment', { sequence })
     return walSegmentHeaderBytes + (sequence - this.firstSequence) * this.layout.headerBytes
   }
 

@@ -147,7 +147,7 @@ class SegmentedWal implements Wal {
       segment.attach(...(await openSegmentFiles(this.#disk, segment.firstSequence)))
       await repairSegment(this.#disk, plan)
     } else if (plan.hasWal) {
-      // The file is missing, so every entry in it is a hole, and no read uses it.
+      // If the file is missing, every entry in it is a hole, and no read needs it.
       const file = await this.#disk.open(segment.name, { readOnly: true })
       segment.attach(file, file)
     }
@@ -173,7 +173,7 @@ class SegmentedWal implements Wal {
     checkAppend(group.log, append)
     await appender.append(this.#draft(group, append))
     if (append.snapshot === undefined) return
-    // The snapshot has taken the place of earlier entries.
+    // The snapshot has replaced the earlier entries.
     group.compactedTo = Math.max(group.compactedTo, append.snapshot.index)
     await this.#dropSegments(appender)
   }
@@ -353,7 +353,7 @@ class SegmentedWal implements Wal {
   #needing(segment: Segment): Group[] {
     return [...segment.lastIndexes].flatMap(([hex, last]) => {
       const group = this.#groups.find(hex)!
-      // Entries behind the end of the log were dropped from it.
+      // Entries past the end of the log were dropped from it.
       return Math.min(last, group.log.lastIndex) > group.compactedTo ? [group] : []
     })
   }
@@ -372,7 +372,7 @@ class SegmentedWal implements Wal {
     const base = log.baseAt(first - 1)
     const { hardState, fencingTerm } = log
     await appender.append(this.#draft(group, { group: groupId, snapshot: base, hardState, entries, fencingTerm }))
-    // Only now the earlier records of the group are not needed any more.
+    // Only now are the earlier records of the group no longer needed.
     const [renewed] = log.slotsAbove(first - 1)
     for (const segment of this.#segments) {
       if (segment === renewed?.segment) break

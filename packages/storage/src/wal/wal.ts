@@ -1,14 +1,17 @@
 /**
  * The write-ahead log of a replica. State and trail follow from it (docs/reference/formats/wal.md).
  *
- * Invariant: once `append` has resolved, its data survives a crash at any moment and is never cut. Damage to it is
- * repaired from the second copy of its header, or reported.
+ * Invariant: once `append` has resolved, its data survives a crash at any moment and is never truncated. Damage to it
+ * is repaired from the second copy of its header, or reported.
  */
 import type { EntryRef, HardState } from '@cipherlog/raft'
 
-/** What opening does about damage that no second copy on this disk repairs; docs/reference/formats/wal.md "Damage". */
+/** How `open` treats damage that no second copy on this disk repairs; docs/reference/formats/wal.md "Damage". */
 export type WalDamagePolicy =
-  /** Cuts a torn tail, but only bytes that were certainly never acknowledged. Reports holes and doubts. The default. */
+  /**
+   * Truncates a torn tail, but only bytes that were certainly never acknowledged. Reports holes and doubts. The
+   * default.
+   */
   | 'truncateToLastGood'
   /** Throws `ERR_WAL_CORRUPT`, even for a torn tail. Changes nothing on disk. */
   | 'refuseStart'
@@ -26,7 +29,7 @@ export interface WalBase {
 /** The log of one group when it was opened. */
 export interface WalGroupContents {
   /**
-   * The last HardState, if there is one. If damage took its vote, `votedFor` is this replica itself, so that it votes
+   * The last HardState, if there is one. If its vote is damaged, `votedFor` is this replica itself, so that it votes
    * for nobody else in that term.
    */
   readonly hardState: HardState | undefined
@@ -48,8 +51,9 @@ export interface WalGroupContents {
 }
 
 /**
- * This disk has lost data of a group that the replica may have promised or acknowledged. Until {@link Wal.settle} the
- * group must not vote, campaign or acknowledge: for the other replicas it is down.
+ * This disk has lost data of a group that the replica may have promised or acknowledged. The group is then "in doubt",
+ * and its replica is recovering. Until {@link Wal.settle} it must not vote, campaign or acknowledge: for the other
+ * replicas it is down.
  */
 export interface WalDoubt {
   /**
@@ -77,7 +81,7 @@ export interface WalSettlement {
   readonly through: { readonly index: number; readonly term: number }
 }
 
-/** One damaged or torn place, for the operator's log. */
+/** One damaged or torn range of a segment, for the operator's log. */
 export interface WalDamage {
   readonly segment: string
   readonly offset: number
@@ -88,7 +92,7 @@ export interface WalDamage {
 
 /** Repairs made by opening the log; all zero after a clean stop. */
 export interface WalRepairs {
-  /** Bytes of a torn, never acknowledged tail that were cut. */
+  /** Bytes of a torn, never acknowledged tail that were truncated. */
   readonly bytesCut: number
   /** Record headers and payload checksums rewritten from their second copy. */
   readonly recordsMended: number
@@ -98,7 +102,7 @@ export interface WalRepairs {
 
 export interface WalContents {
   readonly repairs: WalRepairs
-  /** The first 1,000 damaged or torn places. */
+  /** The first 1,000 damaged or torn ranges. */
   readonly damage: readonly WalDamage[]
   /** Policy `alertAndContinue` met damage: `append`, `repair`, `settle` and `compactTo` throw `ERR_WAL_READ_ONLY`. */
   readonly readOnly: boolean
@@ -186,7 +190,7 @@ export interface Wal {
   /**
    * Reads and checks the whole log, and repairs it from its second copies. Call it once, before anything else. Nothing
    * on disk changes before the whole log has been read.
-   * @throws `ERR_WAL_CORRUPT` (nothing was cut), `ERR_DATA_DIR_FOREIGN`, `ERR_STORAGE_FAILED`.
+   * @throws `ERR_WAL_CORRUPT` (nothing was truncated), `ERR_DATA_DIR_FOREIGN`, `ERR_STORAGE_FAILED`.
    */
   open(): Promise<WalContents>
   /**
@@ -242,14 +246,15 @@ export interface Wal {
   /** The groups that need an entry of the first segment, as long as there is a later one. */
   holders(): readonly Uint8Array[]
   /**
-   * Writes the entries that a group still needs again, at the end of the log. So a group that is seldom written holds no old
-   * segments. Resolves once that is durable. False: it is in doubt, has damaged entries, or was written meanwhile.
+   * Writes the entries that a group still needs again, at the end of the log. So a group that is seldom written holds
+   * no old segments. Resolves once that is durable. False: it is in doubt, has damaged entries, or was written
+   * meanwhile.
    * @throws as `append` and `read`.
    */
   renew(group: Uint8Array): Promise<boolean>
   /**
-   * Removes every record from the disk that no group needs, also those in the newest segment. What is still needed is written
-   * again.
+   * Removes every record from the disk that no group needs, also those in the newest segment. Records that are still
+   * needed are written again.
    * @returns false if that is not possible now: a group is in doubt, or has damaged entries.
    * @throws as `append` and `read`.
    */

@@ -57,20 +57,24 @@ export interface ClusterClient {
   /** @returns the new leader. */
   transferLeadership(to?: string): Promise<string>
   stepDown(): Promise<void>
-  /** @param at - first place of the upper half; default: near the middle. @returns the number of the order. */
+  /** @param at - first routing key of the upper half; default: near the middle. @returns the number of the order. */
   splitGroup(group: Uint8Array, at?: Uint8Array): Promise<number>
   /** Where to split a group. Undefined if this node has no replica of it, or its keys cannot be divided. */
   findMiddle(group: Uint8Array): Promise<Uint8Array | undefined>
-  /** Makes one group of two neighbours. @param right - begins where `left` ends. @returns the number of the order. */
+  /** Merges two adjacent groups. @param right - begins where `left` ends. @returns the number of the order. */
   mergeGroups(left: Uint8Array, right: Uint8Array): Promise<number>
-  /** Exchanges a node of a group. @param change - peer ids, at least one. @returns the number of the order. */
+  /**
+   * Adds, removes or replaces a node of a group.
+   * @param change - peer ids, at least one.
+   * @returns the number of the order.
+   */
   moveGroup(group: Uint8Array, change: ExchangedNodes): Promise<number>
-  /** What the placement driver sees and plans. */
+  /** The view and the plan of the placement driver. */
   placement(): Promise<GetPlacementResponse>
   /**
    * Asks for a part of a backup (backup-source.ts).
-   * @param path - behind `/backup`.
-   * @param tag - of the file that the caller has: the answer is 304 if it is the same.
+   * @param path - the part after `/backup`.
+   * @param tag - the ETag of the caller's copy. The answer is 304 if the file is unchanged.
    */
   backup(path: string, options?: { readonly method?: 'POST'; readonly tag?: string | undefined }): Promise<BackupAnswer>
   close(): void
@@ -79,7 +83,7 @@ export interface ClusterClient {
 export interface BackupAnswer {
   readonly status: number
   readonly headers: Readonly<Record<string, string | undefined>>
-  /** To be read to its end. It fails with `ERR_UNAVAILABLE` if the connection breaks. */
+  /** The caller must read it to its end. It fails with `ERR_UNAVAILABLE` if the connection breaks. */
   readonly body: AsyncIterable<Uint8Array>
 }
 
@@ -164,17 +168,17 @@ function askBackup(
     ...(tag === undefined ? {} : { 'if-none-match': tag }),
   }
   const stream = session.request(headers, { endStream: true })
-  // Otherwise a replica that stands still would keep the backup waiting for ever.
+  // Otherwise a replica that hangs would keep the backup waiting for ever.
   stream.setTimeout(callMsMax, () => stream.destroy(unavailable('it has stopped sending')))
   return new Promise((resolve, reject) => {
     stream.once('error', (error) => reject(unavailable(error.message, error)))
     stream.once('close', () => reject(unavailable('the connection was cut')))
     stream.once('response', (answer) => {
       const status = answer[':status'] ?? 0
-      // Read from here on: a stream that has closed before anybody reads it seems to be cut off.
+      // Reading starts at once, because a stream that closes before it is read looks truncated.
       const body = new PassThrough()
       pipeline(stream, body, () => {
-        // Who reads the body gets the error.
+        // The reader of the body gets the error.
       })
       resolve({ status, headers: answer as BackupAnswer['headers'], body: piecesOf(body) })
     })
@@ -228,7 +232,7 @@ function handshake(
         )
         return
       }
-      if (socket.alpnProtocol !== 'h2') fail(unavailable('it is no replica of this version'))
+      if (socket.alpnProtocol !== 'h2') fail(unavailable('it is not a replica of this version'))
       else resolve(socket)
     })
   })

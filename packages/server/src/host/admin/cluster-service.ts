@@ -49,14 +49,14 @@ const changesMax = 16
 const sessionsMax = 32
 /** A backup fetches several files at once, and a piece of each is in memory. */
 const sessionMbMax = 16
-/** A namespace, 00 and a stored key. */
+/** A routing key is a namespace, a zero byte and a stored key. */
 const routingKeyBytesMax = 641
 
 export interface ClusterServerOptions {
   readonly cluster: ClusterApi
-  /** Takes orders to groups. */
+  /** Splits, merges and moves groups. */
   readonly groups: Pick<NodeGroups, 'split' | 'middleOf' | 'merge' | 'move'>
-  /** What the placement driver sees and plans. Undefined if this node does not run it. */
+  /** The view and the plan of the placement driver. Undefined if this node does not run it. */
   readonly placement: () => Placement | undefined
   /** Answers requests below `/backup`. */
   readonly backups: Pick<BackupSource, 'answer'>
@@ -90,7 +90,7 @@ export function createClusterServer(options: ClusterServerOptions): ClusterServe
   server.on('request', (request, response) => {
     if (request.url.startsWith('/backup')) {
       giveBackup(options.backups, request, response).catch((error: unknown) => {
-        logger.warn({ err: error, path: request.url }, 'could not give an administrator a part of a backup')
+        logger.warn({ err: error, path: request.url }, 'could not send a part of a backup to an administrator')
         response.stream.destroy()
       })
       return
@@ -142,7 +142,7 @@ function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions)
     status: unary('Status', () => Promise.resolve(statusMessage(cluster.status()))),
     changeMembership: unary('ChangeMembership', async (request: ChangeMembershipRequest) => {
       const change = changeOf(request)
-      logger.info({ change }, 'a change of membership is asked for')
+      logger.info({ change }, 'a membership change was requested')
       const { index, configuration } = await cluster.changeMembership(change)
       return create(ChangeMembershipResponseSchema, {
         index: BigInt(index),
@@ -163,7 +163,7 @@ function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions)
       for (const [field, group] of Object.entries({ left, right })) {
         if (group.length !== 16) throw badRequest(field, 'must have 16 bytes')
       }
-      logger.info({ left: toHex(left), right: toHex(right) }, 'two groups are to become one')
+      logger.info({ left: toHex(left), right: toHex(right) }, 'a merge of two groups was requested')
       return create(MergeGroupsResponseSchema, { order: BigInt(await groups.merge(left, right)) })
     }),
     moveGroup: unary('MoveGroup', async ({ group, comes, goes }: MoveGroupRequest) => {
@@ -171,7 +171,7 @@ function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions)
       for (const [field, peerId] of Object.entries({ comes, goes })) {
         if (peerId.length !== 0 && peerId.length !== 16) throw badRequest(field, 'must have 16 bytes, or none')
       }
-      logger.info({ group: toHex(group), comes: toHex(comes), goes: toHex(goes) }, 'a group is to exchange a node')
+      logger.info({ group: toHex(group), comes: toHex(comes), goes: toHex(goes) }, 'a move of a group was requested')
       const order = await groups.move(group, {
         ...(comes.length === 0 ? {} : { comes }),
         ...(goes.length === 0 ? {} : { goes }),
@@ -181,7 +181,7 @@ function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions)
     splitGroup: unary('SplitGroup', async ({ group, at }: SplitGroupRequest) => {
       if (group.length !== 16) throw badRequest('group', 'must have 16 bytes')
       if (at.length > routingKeyBytesMax) throw badRequest('at', `must have at most ${routingKeyBytesMax} bytes`)
-      logger.info({ group: toHex(group), at: toHex(at) }, 'a group is to be split')
+      logger.info({ group: toHex(group), at: toHex(at) }, 'a split of a group was requested')
       return create(SplitGroupResponseSchema, {
         order: BigInt(await groups.split(group, at.length === 0 ? undefined : at)),
       })

@@ -4,7 +4,7 @@
  *
  * A connection that would hold more than its share gets no more answers until its client reads. When all connections
  * together hold too much, the responses that were not read for the longest time are cut off. A slow reader can
- * therefore go on, and clients that do not read at all cannot keep others out.
+ * therefore continue, and clients that do not read at all cannot keep others out.
  */
 import { createContextKey } from '@connectrpc/connect'
 import { RefusedError } from '@cipherlog/core'
@@ -18,7 +18,7 @@ export class AnswerBudget {
   readonly #limits: AnswerLimits
   #bytes = 0
   readonly #ofConnections = new WeakMap<object, number>()
-  /** In the order of the last read, the longest ago first. */
+  /** The least recently read response comes first. */
   readonly #unread = new Set<UnreadAnswer>()
 
   constructor(limits: AnswerLimits) {

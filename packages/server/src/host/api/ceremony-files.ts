@@ -1,9 +1,9 @@
 /**
  * Files of ceremonies, which hold the proving keys of counters: `/ceremony/<SHA-256>`. Writers fetch them, replicas get
- * them from each other, and anybody may hand one in whose hash the log names. No replica looks into them, and nothing that a
- * replica decides depends on them.
+ * them from each other, and anybody may upload one whose hash the log names. Replicas never interpret them, and no
+ * verdict depends on them.
  *
- * Invariant: a file under a hash has that hash, whatever was sent and wherever a crash came.
+ * Invariant: a stored file has the hash in its name, whatever was sent and whenever the node crashed.
  */
 import { createHash, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -15,12 +15,12 @@ import { type Readable } from 'node:stream'
 import { utf8, type Logger } from '@cipherlog/core'
 import { chunkBytes, type TrailResponse } from './trail-http.ts'
 
-/** As for the command that makes them. */
+/** The command that creates these files has the same limit. */
 const fileBytesMax = 16 * 1024 * 1024
-/** A slow sender may not keep others from handing in the file. */
+/** A slow sender must not keep others from uploading the file. */
 const receivingMsMax = 120_000
 const receivedAtOnceMax = 4
-/** Between two looks for missing files. */
+/** The interval at which missing files are fetched from other replicas. */
 const fetchEveryMs = 60_000
 const answerMsMax = 10_000
 
@@ -42,7 +42,7 @@ export class CeremonyFiles {
     this.#options = options
   }
 
-  /** Undefined if the path is none of a ceremony. */
+  /** Returns undefined if the path does not name a ceremony. */
   answer(method: string | undefined, path: string, body: Readable): Promise<TrailResponse> | undefined {
     const [, sha256] = /^\/ceremony\/([0-9a-f]{64})$/.exec(path) ?? []
     return sha256 === undefined ? undefined : this.#answer(method, sha256, body)
@@ -54,16 +54,22 @@ export class CeremonyFiles {
     const path = join(directory, sha256)
     const size = await sizeOf(path)
     if (method === 'GET' || method === 'HEAD') {
-      return size === undefined ? answer(404, 'the file was not handed in here; ask another replica') : file(path, size)
+      return size === undefined
+        ? answer(404, 'the file was not uploaded to this replica; ask another replica')
+        : file(path, size)
     }
     if (method !== 'PUT') return answer(405, 'use GET or PUT')
     if (size !== undefined) return answer(204)
-    if (this.#drafts.size >= receivedAtOnceMax) return answer(503, 'others hand in the file; try again in a minute')
+    if (this.#drafts.size >= receivedAtOnceMax)
+      return answer(503, 'too many uploads are in progress; try again in a minute')
     const problem = await this.#take(sha256, body)
     return problem === undefined ? answer(201) : answer(400, problem)
   }
 
-  /** Looks for files that the log names and this replica lacks, now and every minute. @returns what ends that. */
+  /**
+   * Fetches the files that the log names and this replica lacks, now and every minute.
+   * @returns a function that stops it.
+   */
   keepComplete(): () => Promise<void> {
     let fetching = this.#fetchMissing()
     const timer = setInterval(() => {
@@ -83,7 +89,7 @@ export class CeremonyFiles {
           if (await this.#fetch(sha256, address)) break
         } catch (error) {
           // Another replica may have the file, and the next round asks again.
-          logger.debug({ err: error, address }, 'a replica did not give the file of a ceremony')
+          logger.debug({ err: error, address }, 'could not fetch the file of a ceremony from a replica')
         }
       }
     }
@@ -134,7 +140,7 @@ async function receive(path: string, body: Readable, sha256: string): Promise<st
   const draft = await open(path, 'w', 0o600)
   try {
     let size = 0
-    // A sender of too much still gets an answer.
+    // The stream stays open, so that a client that sends too much still gets an answer.
     for await (const chunk of body.iterator({ destroyOnReturn: false }) as AsyncIterable<Uint8Array>) {
       size += chunk.length
       if (size > fileBytesMax) return `a ceremony has at most ${fileBytesMax} bytes`

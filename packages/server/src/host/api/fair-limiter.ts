@@ -1,6 +1,6 @@
 /**
  * Bounds the connections or the calls in progress of all clients together. Above the bound, the network that holds the
- * most loses its newest connection. A client that takes every place therefore keeps out only clients of its own
+ * most loses its newest connection. A client that takes every slot therefore keeps out only clients of its own
  * network.
  */
 import { isIPv6 } from 'node:net'

@@ -28,8 +28,7 @@ const windowBytes = 1_048_576
 /** Above this size Node refuses every new call of a connection. One piece for each call takes half of it. */
 const connectionMbMax = 32
 /**
- * Node never stops counting the unsent bytes of an answer that broke off. Above this number the client must connect
- * anew.
+ * Node never stops counting the unsent bytes of an answer that broke off. Above this number the client must reconnect.
  */
 const leftoverBytesMax = 8_388_608
 /** How long streams may take to end when the server closes. */
@@ -51,7 +50,8 @@ export interface ApiServer {
   /** Uses these certificates for new connections. */
   setTls(identities: readonly TlsIdentity[]): void
   /**
-   * Accepts no more connections, ends the streams, waits a short time for calls in progress, and then cuts the rest.
+   * Accepts no more connections, ends the streams, waits a short time for calls in progress, and then closes the
+   * remaining connections.
    */
   close(): Promise<void>
 }
@@ -81,8 +81,8 @@ export function createApiServer(options: ApiServerOptions): ApiServer {
   server.on('request', oneAtATime(onRequest))
 
   function onRequest(request: Request, response: Response): void {
-    request.on('error', (error) => logger.debug({ error }, 'A request of a client broke off.'))
-    response.on('error', (error: Error) => logger.debug({ error }, 'A response to a client broke off.'))
+    request.on('error', (error) => logger.debug({ error }, 'A client request was interrupted.'))
+    response.on('error', (error: Error) => logger.debug({ error }, 'A response to a client was interrupted.'))
     const connection = connectionOf(request)
     if (connection === undefined || connection.destroyed) return
     calls.take(connection, request.socket.remoteAddress)
@@ -117,7 +117,7 @@ function setUpSession(session: ServerHttp2Session, options: ApiServerOptions): v
   session.on('stream', (stream) => {
     stream.on('close', () => {
       leftoverBytes += stream.writableLength
-      // Calls in progress go on.
+      // Calls in progress continue.
       if (leftoverBytes > leftoverBytesMax && !session.closed) session.close()
     })
   })

@@ -6,7 +6,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { chunkBytes, type TrailResponse } from './trail-http.ts'
 
-/** Beside the packages, in a checkout and in what is installed. */
+/** The path is the same in a checkout and in an installation. */
 const folder = new URL('../../../../web/dist/', import.meta.url)
 
 const html = 'text/html; charset=utf-8'
@@ -17,11 +17,11 @@ const files: Readonly<Record<string, { readonly name: string; readonly type: str
   '/page.js': { name: 'page.js', type: javascript },
   '/audit-worker.js': { name: 'audit-worker.js', type: javascript },
   '/icon.svg': { name: 'icon.svg', type: 'image/svg+xml' },
-  // The same page for a disk or another host.
+  // The same page as one file, to save or to serve from another host.
   '/cipherlog.html': { name: 'cipherlog.html', type: html },
 }
 
-/** Each file once in memory, for all who read it at a time. */
+/** Each file is held in memory once, and all responses share it. */
 const kept = new Map<string, { readonly changedAt: number; readonly bytes: Uint8Array }>()
 
 export const isPageFile = (path: string): boolean => Object.hasOwn(files, path)
@@ -35,10 +35,10 @@ export async function pageResponse(path: string, known: string | undefined): Pro
     return { status: 404, headers: { 'content-type': 'text/plain', 'cache-control': 'no-cache' }, body: pieces(text) }
   }
   const headers = {
-    // After an update of the node the browser asks for all files anew.
+    // After an update of the node the browser must fetch all files again.
     'cache-control': 'no-cache',
     etag: `"${bytes.length}-${kept.get(name)!.changedAt}"`,
-    // The page has the rest of its policy with it, for hosts that send no headers.
+    // The page itself contains the rest of its policy, for hosts that send no headers.
     'content-security-policy': "frame-ancestors 'none'",
   }
   if (known === headers.etag) return { status: 304, headers, body: pieces(new Uint8Array(0)) }

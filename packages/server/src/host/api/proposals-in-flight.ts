@@ -7,7 +7,7 @@ const countMax = 2048
 /** The first proposal is accepted whatever its size. */
 const bytesMax = 33_554_432
 
-/** The field of an answer on a stream. */
+/** The field `followed` of an answer on a stream: the newest key event that the group has synced. */
 export const followedOf = ({ followed }: Pick<NodeApi, 'followed'>): { followed?: bigint } =>
   followed === undefined ? {} : { followed: BigInt(followed) }
 

@@ -1,4 +1,4 @@
-/** The status of a node as it stands in the API. */
+/** Converts the status of a node to its Protobuf message. */
 import { create } from '@bufbuild/protobuf'
 import { ConfigurationSchema, StatusResponseSchema, type StatusResponse } from '@cipherlog/api'
 import { type DiskStatus, type NodePeerStatus, type NodeStatus } from '../../node-api.ts'

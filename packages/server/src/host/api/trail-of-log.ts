@@ -1,5 +1,5 @@
 /**
- * The trails of this replica, by log: the present one, and those of generations before a restore. A log is named by the
+ * The trails of this replica, by log: the current one, and those of generations before a restore. A log is named by the
  * end of its origin: `<cluster>/<group>/<generation>`, or the generation alone.
  */
 import { Semaphore } from '@cipherlog/core'

@@ -1,19 +1,19 @@
 /**
- * When the newest backup was made, as `cipherlog backup --keep` has told this node. If backups come regularly and then stop, that
- * is a finding.
+ * The time of the newest backup, which `cipherlog backup --keep` reports to this node. The node warns if regular
+ * backups stop.
  */
 import { utf8, utf8ToString } from '@cipherlog/core'
 import { Gauge, type Registry } from 'prom-client'
 import { type Problem } from '../../problem.ts'
 import { readIfThere, replaceFile } from '../data/replace-file.ts'
 
-/** Backups that are made more often than every day may fail for a day. */
+/** Even frequent backups count as late only after a day. */
 const lateMsMin = 25 * 3_600_000
 const hourMs = 3_600_000
 
 export class BackupAge {
   readonly #file: string
-  /** Times of the last two, in milliseconds, the newest last. */
+  /** The times of the last two backups, in milliseconds, the newest last. */
   #times: readonly number[]
 
   private constructor(file: string, times: readonly number[]) {
@@ -21,13 +21,16 @@ export class BackupAge {
     this.#times = times
   }
 
-  /** A damaged file counts as none. */
+  /** A damaged file is ignored. */
   static async open(file: string): Promise<BackupAge> {
     const text = utf8ToString((await readIfThere(file)) ?? new Uint8Array(0))
     return new BackupAge(file, /^(\d{1,15}\n){1,2}$/.test(text) ? text.trim().split('\n').map(Number) : [])
   }
 
-  /** @param reported - by the clock of another machine, which may be ahead. Later backups would not count then. */
+  /**
+   * @param reported - the time on another machine. It is capped at `now`, or a clock that runs ahead would hide later
+   *   backups.
+   */
   async record(reported: number, now: number): Promise<void> {
     const time = Math.min(reported, now)
     const newest = this.#times.at(-1)
@@ -43,7 +46,7 @@ export class BackupAge {
     const age = now - newest
     if (age < Math.max(lateMsMin, 2 * (newest - before))) return []
     const says = `the newest backup is ${Math.floor(age / hourMs)} hours old, and the one before it came ${Math.ceil((newest - before) / hourMs)} hours earlier`
-    const action = 'look at the log of what runs `cipherlog backup`, such as `journalctl -u cipherlog-backup`'
+    const action = 'check the log of the job that runs `cipherlog backup`, such as `journalctl -u cipherlog-backup`'
     return [{ code: 'backup-late', severity: 'warning', subject: 'cluster', says, action }]
   }
 
@@ -51,7 +54,7 @@ export class BackupAge {
     const newest = (): number | undefined => this.#times.at(-1)
     new Gauge({
       name: 'cipherlog_backup_timestamp_seconds',
-      help: 'When the newest backup was made, in Unix seconds, as this replica was told. 0: never.',
+      help: 'Unix time of the newest backup that was reported to this replica; 0 if there is none.',
       registers: [registry],
       collect() {
         this.set((newest() ?? 0) / 1000)

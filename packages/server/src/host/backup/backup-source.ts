@@ -1,13 +1,13 @@
 /**
- * What a running replica gives to `cipherlog backup`, on the port of administrators: the trails with all bodies, and the wrapped
- * keys, which no trail holds. Who may call could get both as a member of the cluster too.
+ * Serves `cipherlog backup` from a running replica, on the port for administrators: the trails with all bodies, and the
+ * wrapped keys, which no trail holds. A permitted caller could also get both as a member of the cluster.
  *
  * | request | answer |
  * | --- | --- |
  * | `GET /backup` | {@link BackupPlan} as JSON |
  * | `GET /backup/FOLDER/PATH` | a file of a trail. The `etag` of bodies changes when some of them are erased |
  * | `GET /backup/envelopes/GROUP/LEAF` | the wrapped keys of a log, of envelopes from that leaf on: lengths and `backed-up-envelopes` |
- * | `POST /backup/MILLISECONDS` | notes that a backup of that time is complete |
+ * | `POST /backup/MILLISECONDS` | records that a backup of that time is complete |
  */
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -31,7 +31,7 @@ export interface PlannedLog {
   readonly checkpoint: string
   /** In base64. */
   readonly policyChain: string
-  /** Of a log that serves data: 32 hex digits, by which its wrapped keys are asked for. */
+  /** Set for a log that serves data: the id, in 32 hex digits, under which its wrapped keys are fetched. */
   readonly group?: string
 }
 
@@ -39,11 +39,11 @@ export interface BackupPlan {
   /** Peer id of this replica, in hex. */
   readonly replica: string
   readonly logs: readonly PlannedLog[]
-  /** Logs that serve data here now, as the wrapped keys are asked for. */
+  /** The ids of the logs that serve data here now. Their wrapped keys can be fetched. */
   readonly serving: readonly string[]
-  /** In a cluster with many logs: the key event `backup` that cuts them. 0: there is none yet. */
+  /** In a cluster with many logs: the key event `backup` that sets their backup point. 0: there is none yet. */
   readonly event?: number
-  /** Groups that another replica must give, in hex. */
+  /** Groups that must be fetched from another replica, in hex. */
   readonly missing: readonly string[]
 }
 
@@ -51,7 +51,7 @@ export interface BackupSourceOptions {
   readonly dataDir: string
   readonly replica: string
   readonly groups: Pick<NodeGroups, 'root' | 'members' | 'find' | 'trailOf'>
-  /** @param time - of a complete backup, milliseconds. */
+  /** @param time - when a complete backup was made, in milliseconds. */
   readonly onDone: (time: number) => Promise<void>
 }
 
@@ -125,7 +125,7 @@ export class BackupSource {
     return { replica, logs, event: cut.event, missing, serving }
   }
 
-  /** Undefined if the group has not reached the cut here, or is not whole. */
+  /** Undefined if the group has not reached the backup point here, or its trail is incomplete. */
   async #cutOf(member: GroupMember | undefined, group: string, event: number): Promise<Publication | undefined> {
     const cut = member && readBackupPoint(member.state)
     if (member?.trail.trailFrom !== 0 || cut?.event !== event || cut.size === 0) return undefined
@@ -162,8 +162,8 @@ export class BackupSource {
   }
 
   /**
-   * The time of the last change. A file in the archive has the time of its folder here, which changes whenever a file comes back
-   * from the archive or goes there.
+   * The time of the last change. A file in the archive has the time of its folder here, which changes whenever a file
+   * comes back from the archive or goes there.
    */
   async #tagOf(file: string): Promise<string | undefined> {
     for (const path of [file, dirname(file)]) {
@@ -195,7 +195,7 @@ async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   yield bytes
 }
 
-/** Each batch of envelopes after its length, a u32. */
+/** Encodes the envelopes in batches, each prefixed by its length as a u32. */
 async function* framed(envelopes: AsyncIterable<BackedUpEnvelope>): AsyncGenerator<Uint8Array> {
   const frame = (batch: BackedUpEnvelope[]): Uint8Array => {
     const [length, bytes] = [new Uint8Array(4), encode(backedUpEnvelopes, batch)]

@@ -1,7 +1,7 @@
 /**
- * Backups of a stopped replica (docs/reference/protocol.md "Restore"). A backup holds the trail up to the published checkpoint,
- * the trails of older generations, and the wrapped keys that trails do not hold. In a cluster with many logs it also has
- * the trails of groups ({@link file://./group-backups.ts}).
+ * Backups of a stopped replica (docs/reference/protocol.md "Restore"). A backup holds the trail up to the published
+ * checkpoint, the trails of older generations, and the wrapped keys that trails do not hold. In a cluster with many
+ * logs it also has the trails of groups ({@link file://./group-backups.ts}).
  *
  * ```
  * genesis.cbor   trail/   trail-<older generation>/   groups/<group>/trail/   envelopes/<number>
@@ -41,7 +41,7 @@ export interface BackupContents {
   readonly envelopes: number
   /** Older generations whose trails it has. */
   readonly olderGenerations: readonly number[]
-  /** Of a cluster with many logs. */
+  /** Set for a cluster with many logs. */
   readonly groups?: CopiedGroups
 }
 
@@ -54,11 +54,11 @@ export interface BackedUpReplica {
 }
 
 /**
- * Copies everything that a restore needs from the data directory of a stopped replica. In a cluster with many logs, each
- * trail is copied up to the newest key event `backup`.
+ * Copies everything that a restore needs from the data directory of a stopped replica. In a cluster with many logs,
+ * each trail is copied up to the newest key event `backup`.
  * @param options.to - a folder that is created, and must be empty.
  * @throws CipherlogError `ERR_DATA_DIR_*` if a node has the directory open or it belongs to another replica;
- *   `ERR_BACKUP_TRAIL` if its trail is not whole, nothing was published, or it has groups and no such event;
+ *   `ERR_BACKUP_TRAIL` if its trail is incomplete, nothing was published, or it has groups and no such event;
  *   `ERR_BACKUP_FOLDER`; `ERR_TRAIL_*`.
  */
 export function backUp(options: BackedUpReplica): Promise<BackupContents> {
@@ -95,8 +95,8 @@ export function backUp(options: BackedUpReplica): Promise<BackupContents> {
 
 /**
  * Adds the groups that a backup lacks from another replica.
- * @param contents - what the backup has.
- * @returns what it has now. @throws as {@link backUp}.
+ * @param contents - the contents of the backup so far.
+ * @returns the new contents. @throws as {@link backUp}.
  */
 export function addToBackup(options: BackedUpReplica, contents: BackupContents): Promise<BackupContents> {
   const { groups: before } = contents
@@ -146,7 +146,7 @@ class EnvelopeFiles {
     this.#count = count
   }
 
-  /** Adds the envelopes of a state. Groups that came of one have some in common. */
+  /** Adds the envelopes of a state. Groups that were split from the same group share some of them. */
   async add(state: StateStore): Promise<void> {
     for await (const { id, wraps } of storedEnvelopes(state)) {
       const name = toHex(id)
@@ -157,7 +157,7 @@ class EnvelopeFiles {
     }
   }
 
-  /** @returns how many there are. */
+  /** @returns the number of envelopes. */
   async end(): Promise<number> {
     await this.#write()
     return this.#count
@@ -191,7 +191,7 @@ export interface Backup {
  */
 export async function openBackup(directory: string): Promise<Backup> {
   const signedGenesis = await readIfThere(join(directory, 'genesis.cbor'))
-  if (signedGenesis === undefined) throw badFolder(directory, 'holds no genesis.cbor, so it is no backup')
+  if (signedGenesis === undefined) throw badFolder(directory, 'holds no genesis.cbor, so it is not a backup')
   const wraps = new Map<string, Uint8Array>()
   for (let number = 0; ; number++) {
     const bytes = await readIfThere(join(directory, 'envelopes', String(number).padStart(6, '0')))
@@ -210,7 +210,7 @@ export async function openBackup(directory: string): Promise<Backup> {
 }
 
 /**
- * The trails of a stopped node, as those of a backup.
+ * Opens the trails of a stopped node as if they were a backup.
  * @param group - 32 hex digits: the wrapped keys are those of this group.
  */
 export async function copyOnNode(dataDir: string, group: string): Promise<Backup> {
@@ -236,7 +236,7 @@ async function createEmpty(directory: string): Promise<void> {
     await mkdir(directory)
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code !== 'EEXIST') throw cause
-    throw badFolder(directory, 'is there already; name a new folder', cause)
+    throw badFolder(directory, 'already exists; name a new folder', cause)
   }
 }
 

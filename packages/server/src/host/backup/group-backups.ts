@@ -1,6 +1,6 @@
 /**
- * Copies of trails in a cluster with many logs. Each trail is cut where the newest key event `backup` cuts its log
- * (packages/machine/src/logs/backup-point.ts).
+ * Copies of trails in a cluster with many logs. Each copy ends at the backup point that the newest key event `backup`
+ * sets in its log (packages/machine/src/logs/backup-point.ts).
  *
  * A backup also has the trails of groups that had ended by then, because the state of a group is computed from the logs
  * before it.
@@ -27,7 +27,7 @@ import { readIfThere } from '../data/replace-file.ts'
 /** Copies the trail up to its checkpoint, without the leaves that were appended later. */
 export async function copyTrail(from: string, to: string, treeSize: number): Promise<void> {
   await copyFolderWithHoles(from, to)
-  // A copy has everything: the archive belongs to the node.
+  // The copy must include archived files, because the archive belongs to the node.
   await (await archivedDisk(to)).bringAll()
   const trail = await openFileTrail(to, treeSize)
   await trail.close()
@@ -42,7 +42,7 @@ export interface Publication {
 
 /**
  * The checkpoint of a size in the folder of a log. Its replica may run.
- * @returns undefined if it was not there when that was published.
+ * @returns undefined if the replica was not a member when that checkpoint was published.
  */
 export async function publicationAt(folder: string, size: number): Promise<Publication | undefined> {
   const trail = join(folder, 'trail')
@@ -59,7 +59,10 @@ export async function publicationAt(folder: string, size: number): Promise<Publi
     : { size, checkpoint, policyChain: await policyChainAt(trail, { origin, size }) }
 }
 
-/** The newest checkpoint of a trail. @throws CipherlogError `ERR_BACKUP_TRAIL` if there is none, or the trail is not whole. */
+/**
+ * The newest checkpoint of a trail.
+ * @throws CipherlogError `ERR_BACKUP_TRAIL` if there is none, or the trail is incomplete.
+ */
 export async function publishedOf(trail: string): Promise<Publication> {
   const newest = await readIfThere(join(trail, 'checkpoint'))
   if (newest === undefined) throw badTrail('has no published checkpoint', trail)
@@ -70,15 +73,16 @@ export async function publishedOf(trail: string): Promise<Publication> {
 }
 
 /**
- * Copies the trail in the folder of a log up to its cut.
- * @returns false if this replica does not have the checkpoint of that size: it was not there when that was published.
+ * Copies the trail in the folder of a log up to its backup point.
+ * @returns false if this replica does not have the checkpoint of that size: it was not a member when that was
+ *   published.
  */
 export async function copyCutTrail(folder: string, to: string, size: number): Promise<boolean> {
   const from = join(folder, 'trail')
   const publication = await publicationAt(folder, size)
   if (publication === undefined) return false
   await copyFolderWithHoles(from, to)
-  // A copy has everything: the archive belongs to the node.
+  // The copy must include archived files, because the archive belongs to the node.
   await (await archivedDisk(to)).bringAll()
   // These cover more leaves than the copy keeps.
   for (const name of ['checkpoint', 'checkpoint.witnessed']) await rm(join(to, name), { force: true })
@@ -90,14 +94,14 @@ export async function copyCutTrail(folder: string, to: string, size: number): Pr
 
 /** The groups of a backup, by their ids in hex. */
 export interface CopiedGroups {
-  /** Number of the key event `backup` at which all logs are cut. */
+  /** Number of the key event `backup` that sets the backup point of all logs. */
   readonly event: number
   readonly copied: readonly string[]
   /** Other replicas must add these. */
   readonly missing: readonly string[]
 }
 
-/** Where a backup cuts the root log. */
+/** The backup point of the root log. */
 export interface RootCut {
   readonly event: number
   /** Leaves of the root log up to there. */
@@ -107,7 +111,7 @@ export interface RootCut {
 }
 
 /**
- * @param state - of the root log.
+ * @param state - the state of the root log.
  * @returns undefined if the cluster has one log.
  * @throws CipherlogError `ERR_BACKUP_TRAIL` if it has many, and the key event is missing.
  */
@@ -119,7 +123,7 @@ export async function rootCutOf(state: StateStore): Promise<RootCut | undefined>
   if (!hasDirectory(state)) return undefined
   throw new CipherlogError(
     'ERR_BACKUP_TRAIL',
-    'The cluster has many logs, and this replica has no key event `backup` at which they can be cut; run `cipherlog backup` while the cluster runs.',
+    'The cluster has many logs, and this replica has no key event `backup` that gives them a common backup point; run `cipherlog backup` while the cluster runs.',
   )
 }
 
@@ -150,7 +154,10 @@ export async function copyGroups(
   return { event, copied, missing }
 }
 
-/** @returns false if this replica has no whole trail of the group, or the group has not reached the cut here. */
+/**
+ * @returns false if this replica has no complete trail of the group, or the group has not reached the backup point
+ *   here.
+ */
 async function copyServing(
   folder: string,
   to: string,
@@ -187,7 +194,7 @@ export async function isPartial(trail: string): Promise<boolean> {
   return (await readIfThere(join(trail, 'trail-from'))) !== undefined
 }
 
-/** The published policy chain without the cosigner sets that came after the cut. */
+/** The published policy chain without the cosigner sets that came after the backup point. */
 async function policyChainAt(trail: string, cut: Pick<Checkpoint, 'origin' | 'size'>): Promise<Uint8Array> {
   const [signedGenesis, links] = decode(policyChain, new Uint8Array(await readFile(join(trail, 'policy-chain'))))
   const isBefore = ({ origin, leafIndex }: (typeof links)[number]): boolean =>

@@ -1,7 +1,7 @@
 /**
- * Creates the data directory of a replica in a generation that goes on from a backup. It holds the state and the trail
- * as the group start leaves them, an empty log, a signed head without signatures, and the trails of older generations.
- * In a cluster with many logs, it holds the same for each group.
+ * Creates the data directory of a replica in a generation that is restored from a backup. It holds the state and the
+ * trail as the group start leaves them, an empty log, a signed head without signatures, and the trails of older
+ * generations. In a cluster with many logs, it holds the same for each group.
  */
 import { existsSync } from 'node:fs'
 import { rename, rm } from 'node:fs/promises'
@@ -22,7 +22,7 @@ import { isPartial } from './group-backups.ts'
 import { olderTrailName, publishedSizeOf } from '../data/older-trails.ts'
 import { openSignedHead } from '../data/signed-head.ts'
 
-/** A group of a restored cluster as it begins. */
+/** The initial state of a group in a restored cluster. */
 export interface RestoredGroup {
   readonly state: State
   readonly started: BegunLedger
@@ -37,9 +37,9 @@ export interface GroupTrail {
 /**
  * Writes the data directory of one replica. Only the peer id differs between replicas.
  * @param options.started - the result of `Ledger.startGeneration`, and the state after it.
- * @param options.olderTrails - folders, copied.
- * @param options.groups - of a cluster with many logs.
- * @param options.groupTrails - folders of the trails of the groups before these, copied.
+ * @param options.olderTrails - folders, which are copied.
+ * @param options.groups - the groups, in a cluster with many logs.
+ * @param options.groupTrails - the folders with the trails of their predecessors, which are copied.
  * @throws CipherlogError `ERR_DATA_DIR_USED` if the directory already holds a replica; `ERR_DATA_DIR_*`.
  */
 export async function writeRestoredData(options: {
@@ -76,7 +76,8 @@ export async function writeRestoredData(options: {
 
 /**
  * Adds groups to the data directory of a stopped replica.
- * @param trails - of the groups before these, whose values are proven there. What is here already is not copied.
+ * @param trails - the trails of their predecessors, which prove their values. A trail that is already here is not
+ *   copied.
  * @throws CipherlogError `ERR_DATA_DIR_*`
  */
 export async function addRestoredGroups(
@@ -102,7 +103,7 @@ async function addTrail(directory: DataDirectory, { group, path }: GroupTrail): 
   const folder = directory.groupFolder(group)
   const trail = join(folder, 'trail')
   const isWhole = !(await isPartial(trail)) && ((await publishedSizeOf(trail)) ?? 0) >= (await publishedSizeOf(path))!
-  // A replica has the trail that belongs to its state.
+  // If the group has a state here, its trail belongs to that state and must stay.
   if (isWhole || existsSync(join(folder, 'state'))) return
   await rm(`${trail}.new`, { recursive: true, force: true })
   await copyFolderWithHoles(path, `${trail}.new`)
@@ -123,7 +124,7 @@ async function writeGroups(
       const group = toHex(begun.ledger.group)
       await directory.createGroup(group, (folder) =>
         writeLog(folder, { state, ...begun }, async (pairs) => {
-          // A copy says that a group has begun. An empty store would wait for a snapshot.
+          // A copied store shows that the group has begun. A group with a new store would wait for a snapshot.
           const first = join(folder, 'first-state')
           await writeState(first, pairs, join(folder, 'state'))
           await rm(first, { recursive: true })
@@ -150,7 +151,7 @@ async function writeLog(
   await write(started.state)
 }
 
-/** @param copy - also gets the state. */
+/** @param copy - a folder that gets a copy of the state. */
 async function writeState(folder: string, pairs: State, copy?: string): Promise<void> {
   const state = await createLevelStateStore(folder)
   for await (const [key, value] of pairs.iterate(new Uint8Array(0))) state.put(key, value)

@@ -1,4 +1,4 @@
-/** The error of a wrong setting. It has a file of its own, because parts that the settings import throw it too. */
+/** The error of a wrong setting. It has a file of its own, because modules that config.ts imports throw it too. */
 import { CipherlogError } from '@cipherlog/core'
 
 /** A configuration that cannot be used (`ERR_CONFIG`); `details.path` is the key, `details.source` where it was set. */

@@ -1,6 +1,6 @@
 /**
  * The configuration of a node: a TOML file, overridden by `CIPHERLOG_*` variables, overridden by flags. It is checked
- * as a whole, and an error names the place of the wrong key. `packages/server/cipherlog-node.example.toml` explains
+ * as a whole, and an error says where the wrong key was set. `packages/server/cipherlog-node.example.toml` explains
  * every key.
  *
  * The configuration holds only settings that may differ between hosts. Settings that decide verdicts (limits, quotas,
@@ -101,7 +101,7 @@ const schema = z.strictObject({
   peers: z
     .array(peer)
     .max(64)
-    .refine((peers) => new Set(peers.map(({ id }) => id)).size === peers.length, 'a peer id stands there twice')
+    .refine((peers) => new Set(peers.map(({ id }) => id)).size === peers.length, 'a peer id is listed twice')
     .default([]),
   witnesses: witnessList,
   witnesses_required: count(1, 4).optional(),
@@ -190,7 +190,7 @@ export interface NodeConfig {
   readonly witnesses?: readonly { readonly vkey: string; readonly url: string }[] | undefined
   readonly witnessesRequired?: number | undefined
   readonly storage: {
-    /** The reaction of a start to damage in the log that no second copy on this disk repairs. */
+    /** What the node does at startup about damage in the log that no second copy on this disk repairs. */
     readonly onDamage: 'truncateToLastGood' | 'refuseStart' | 'alertAndContinue'
     /** Entries and payload bytes of the log that are kept for lagging replicas although a snapshot covers them. */
     readonly logEntriesMax: number
@@ -221,7 +221,7 @@ export interface NodeConfig {
 }
 
 export interface ConfigKey {
-  /** Place in the TOML file, such as `listen.api`. */
+  /** The key in the TOML file, such as `listen.api`. */
   readonly path: string
   readonly variable: string
   readonly flag: string
@@ -248,10 +248,10 @@ export const configKeys: readonly ConfigKey[] = [
     'token',
     'text',
     '<uri>',
-    'hardware or a key service that keeps the keys, as `cipherlog-node keygen --token` had it',
+    'hardware or a key service that keeps the keys, as given to `cipherlog-node keygen --token`',
   ),
   key('genesis_file', 'path', '<file>', 'the signed genesis of the cluster'),
-  key('join', 'boolean', '<true|false>', 'this replica was not there at genesis: it waits until it is added'),
+  key('join', 'boolean', '<true|false>', 'this replica is not in the genesis: it waits until it is added'),
   key('listen.api', 'text', '<host:port>', 'where clients connect'),
   key('listen.peers', 'text', '<host:port>', 'where the other replicas connect'),
   key('advertise.api', 'text', '<url>', 'base URL by which clients reach this replica; default: where it listens'),
@@ -263,7 +263,7 @@ export const configKeys: readonly ConfigKey[] = [
   key('witnesses_required', 'integer', '<n>', 'how many of them must sign one; default: a majority'),
   key('storage.on_damage', 'text', '<policy>', 'truncateToLastGood, refuseStart or alertAndContinue'),
   key('storage.log_entries_max', 'integer', '<n>', 'entries of the log kept for replicas that lag'),
-  key('storage.log_bytes_max', 'integer', '<bytes>', 'size near which the write-ahead log stays'),
+  key('storage.log_bytes_max', 'integer', '<bytes>', 'target size of the write-ahead log'),
   key('storage.snapshot_bytes_per_second', 'integer', '<bytes>', 'how fast a snapshot is fetched, at most'),
   key('storage.scrub_bytes_per_second', 'integer', '<bytes>', 'how fast the log is reread to find damage; 0: never'),
   key('archive.place', 'text', '<place>', 'deprecated name of archive.location'),
@@ -272,11 +272,11 @@ export const configKeys: readonly ConfigKey[] = [
   key('log.level', 'text', '<level>', `one of ${logLevels.join(', ')}`),
   key('log.pretty', 'boolean', '<true|false>', 'log text for people instead of JSON'),
   key('log.file', 'path', '<file>', 'where the log goes; default: standard error'),
-  key('log.file_bytes_max', 'integer', '<bytes>', 'size at which that file is set aside as <file>.1'),
+  key('log.file_bytes_max', 'integer', '<bytes>', 'size at which that file is rotated to <file>.1'),
   key('tuning.tick_ms', 'integer', '<ms>', 'length of a Raft tick'),
   key('tuning.heartbeat_ticks', 'integer', '<n>', 'ticks between heartbeats of a leader'),
   key('tuning.election_ticks', 'integer', '<n>', 'ticks without a leader before a follower campaigns'),
-  key('tuning.priority', 'integer', '<n>', 'who should rather lead: higher is preferred'),
+  key('tuning.priority', 'integer', '<n>', 'priority in elections: a higher one is preferred as leader'),
   key('tuning.lease_ms', 'integer', '<ms>', 'how long a leader may answer reads alone; 0: it always asks a quorum'),
   key(
     'tuning.quiesce_ticks',
@@ -315,9 +315,9 @@ export interface ReadConfig {
   /** Undefined if there are problems. */
   readonly config: NodeConfig | undefined
   readonly problems: readonly ConfigError[]
-  /** About unknown `CIPHERLOG_*` variables. They are no errors, since other programs share the prefix. */
+  /** Warnings about unknown `CIPHERLOG_*` variables. They are not errors, since other programs share the prefix. */
   readonly warnings: string[]
-  /** As the file would have them. With the defaults if there are no problems. */
+  /** The values in the form of the file. They include the defaults if there are no problems. */
   readonly values: Readonly<Record<string, unknown>>
   /** The variable or flag that set a key, by the path of the key. Absent: the file or the default. */
   readonly origin: ReadonlyMap<string, string>
@@ -492,7 +492,7 @@ const typeNames = {
   json: 'a list',
 } as const
 
-/** By the placeholder of a value. */
+/** The unit of a value, by its placeholder. */
 const units: Readonly<Record<string, string>> = { '<ms>': 'milliseconds', '<bytes>': 'bytes' }
 
 /** Names the expected value with its unit, and the value that was given. */

@@ -21,7 +21,7 @@ export async function readGenesis(file: string): Promise<Uint8Array> {
 /**
  * Checks that the genesis lists this replica with exactly these keys, or that it is joining, or that its disk shows
  * that it has joined.
- * @param members - those of the genesis.
+ * @param members - the replicas that the genesis lists.
  * @throws CipherlogError `ERR_NOT_A_MEMBER`
  */
 export async function checkMember(

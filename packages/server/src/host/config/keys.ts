@@ -1,6 +1,7 @@
 /**
- * A replica's own keys. They are created before it joins, in a file that only its user can read. With a token, those that
- * only sign stay in the hardware, if it has Ed25519. The file with the others, such as that of TLS, is sealed to it.
+ * A replica's own keys. They are created before it joins, in a file that only its user can read. With a token that
+ * supports Ed25519, the keys that only sign stay in the hardware. The file holds the others, such as the TLS key, and
+ * is sealed to the token.
  */
 import { open, readFile } from 'node:fs/promises'
 import { CipherlogError, decode, encode, readU32, systemRandom, toHex, writeU32, type Random } from '@cipherlog/core'
@@ -11,10 +12,10 @@ import { cosignerMemberOf, possessionOf } from '@cipherlog/registry'
 export { cosignerMemberOf } from '@cipherlog/registry'
 
 /**
- * Creates keys. A peer id stands for one disk. A node that lost its disk returns as the next incarnation of the same
+ * Creates keys. A peer id identifies one disk. A node that lost its disk returns as the next incarnation of the same
  * node with new keys, so that it cannot break promises that it has forgotten.
  * @param options.replaces - peer id of the lost incarnation. Without it this is a new node, with incarnation 0.
- * @param options.token - where the keys are to be. Give it to {@link writeNodeKeys} too.
+ * @param options.token - the token that will hold the keys. Pass it to {@link writeNodeKeys} too.
  */
 export function generateNodeKeys(
   random: Random = systemRandom,
@@ -54,7 +55,7 @@ export function describeMember(keys: NodeKeys, cluster: Uint8Array): MemberDescr
 
 /**
  * Writes keys to a new file, mode 0600, durably.
- * @param token - which alone can open the file.
+ * @param token - if it is given, only this token can open the file.
  * @throws CipherlogError `ERR_KEYS_FILE` if the file exists.
  */
 export async function writeNodeKeys(file: string, keys: NodeKeys, token?: Token): Promise<void> {
@@ -69,9 +70,13 @@ export async function writeNodeKeys(file: string, keys: NodeKeys, token?: Token)
       await handle.close()
     }
   } catch (cause) {
-    throw new CipherlogError('ERR_KEYS_FILE', `Cannot write the keys to ${file}; choose a path where no file is.`, {
-      cause,
-    })
+    throw new CipherlogError(
+      'ERR_KEYS_FILE',
+      `Cannot write the keys to ${file}; choose a path that does not exist yet.`,
+      {
+        cause,
+      },
+    )
   }
 }
 

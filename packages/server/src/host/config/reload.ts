@@ -1,5 +1,5 @@
 /**
- * Decides which settings of a changed configuration a running node takes over. It names the others, so that an operator
+ * Decides which settings of a changed configuration a running node can apply. It names the others, so that an operator
  * knows which changes need a restart.
  */
 import { configKeys, type NodeConfig } from './config.ts'
@@ -28,7 +28,7 @@ export function commonSettings({ tuning }: NodeConfig): Readonly<Record<string, 
   }
 }
 
-/** Which settings differ. */
+/** Lists the settings that differ. */
 export function changedSettings(before: NodeConfig, after: NodeConfig): SettingsChange {
   const changed = configKeys
     .map(({ path }) => path)
@@ -56,7 +56,7 @@ export function reloaded(before: NodeConfig, after: NodeConfig): NodeConfig {
   }
 }
 
-/** As text, to be compared. */
+/** The value of a setting as text, so that it can be compared. */
 function valueAt(config: NodeConfig, path: string): string | undefined {
   const names = path
     .split('.')

@@ -1,6 +1,6 @@
 /**
- * Finds the line of each key in a TOML file. The parser gives no positions, so ever longer beginnings of the file are
- * parsed: a key stands in the first one that has it.
+ * Finds the line of each key in a TOML file. The parser gives no positions, so longer and longer prefixes of the file
+ * are parsed. A key is on the last statement of the first prefix that has it.
  */
 import { parse, TomlError } from 'smol-toml'
 
@@ -12,7 +12,7 @@ import { parse, TomlError } from 'smol-toml'
 export function linesOfKeys(text: string, paths: readonly string[]): ReadonlyMap<string, number> {
   const found = new Map<string, number>()
   const lines = text.split(/\r?\n/)
-  // Where the statement begins that the present line may end.
+  // The first line of the current statement.
   let begin: number | undefined
   for (const [i, line] of lines.entries()) {
     if (begin === undefined && /^\s*(#|$)/.test(line)) continue

@@ -5,7 +5,7 @@ import { z } from 'zod'
 import { type NodeConfig } from './config.ts'
 import { type WitnessSettings } from '../../pipeline/publish/witness-client.ts'
 
-/** A note has room for so many lines besides those of the replicas. */
+/** A signed note can hold this many signatures in addition to those of the replicas. */
 const witnessesMax = 4
 
 const vkey = z.string().superRefine((text, context) => {
@@ -30,11 +30,8 @@ export const witnessList = z
       .readonly(),
   )
   .max(witnessesMax)
-  .refine((list) => areDistinct(list.map((each) => nameOf(each.vkey))), 'two witnesses have one name')
-  .refine(
-    (list) => areDistinct(list.map((each) => keyOf(each.vkey))),
-    'a key stands there twice, and would count twice',
-  )
+  .refine((list) => areDistinct(list.map((each) => nameOf(each.vkey))), 'two witnesses have the same name')
+  .refine((list) => areDistinct(list.map((each) => keyOf(each.vkey))), 'a key is listed twice, and would count twice')
   .optional()
 
 const nameOf = (text: string): string => text.slice(0, text.indexOf('+'))

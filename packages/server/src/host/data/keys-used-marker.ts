@@ -3,8 +3,8 @@
  * outlive the data directory. A voter that lost its data has forgotten its votes and the entries that it acknowledged,
  * so it must not start again under the same id.
  *
- * Invariant: the data directory is durable before the mark, and the mark before the first vote or signature. A mark
- * without data therefore means a loss, and an interrupted first start can be repeated.
+ * Invariant: the data directory is durable before the marker, and the marker before the first vote or signature. A
+ * marker without data therefore means a loss, and an interrupted first start can be repeated.
  */
 import { statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -23,8 +23,8 @@ export interface KeysUsedMarker {
 }
 
 /**
- * The name contains the id. The mark therefore stays valid if the key file is renamed, and does not apply to later keys
- * in a file of the same name.
+ * The name contains the id. The marker therefore stays valid if the key file is renamed, and does not apply to later
+ * keys in a file of the same name.
  */
 const markerOf = ({ keysFile }: NodeConfig, peerId: Uint8Array): string =>
   join(dirname(keysFile), `${toHex(peerId)}.used`)
@@ -49,7 +49,7 @@ export function isDataLost(config: NodeConfig, peerId: Uint8Array): boolean {
   )
 }
 
-/** To be called before the data directory is created. @throws CipherlogError `ERR_WAL_LOST` if these keys had data. */
+/** Call this before the data directory is created. @throws CipherlogError `ERR_WAL_LOST` if these keys had data. */
 export function openKeysUsedMarker(config: NodeConfig, peerId: Uint8Array): KeysUsedMarker {
   const { dataDir } = config
   const file = markerOf(config, peerId)
@@ -70,7 +70,7 @@ export function openKeysUsedMarker(config: NodeConfig, peerId: Uint8Array): Keys
       } catch (cause) {
         throw new CipherlogError(
           'ERR_KEYS_FILE',
-          `Cannot write ${file}, which must say that these keys have run; if they are on a read-only disk, let keys_file name a link to them in a folder that can be written and is kept.`,
+          `Cannot write ${file}, which records that these keys have run; if they are on a read-only disk, let keys_file name a link to them in a folder that can be written and is kept.`,
           { cause, details: { file } },
         )
       }

@@ -1,6 +1,6 @@
 /**
  * Trails of generations before a restore: `trail-<generation>` beside `trail`. They are copied from the backup or from
- * another replica. They are only read, and end with the checkpoint from which the next generation goes on.
+ * another replica. They are only read, and end with the checkpoint at which the next generation begins.
  */
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'

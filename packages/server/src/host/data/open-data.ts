@@ -1,4 +1,4 @@
-/** Opens what is in the data directory of a replica. */
+/** Opens the stores in the data directory of a replica. */
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
@@ -36,7 +36,7 @@ export interface NodeData {
   readonly applyMarker: ApplyMarker
 }
 
-/** What all groups of a node share on its disk. */
+/** The stores that all groups of a node share. */
 export interface NodeDisk {
   readonly directory: DataDirectory
   readonly wal: Wal
@@ -44,7 +44,7 @@ export interface NodeDisk {
 }
 
 /**
- * @param opened - gets what must be closed.
+ * @param opened - collects the stores, so that the caller can close them.
  * @throws CipherlogError `ERR_DATA_DIR_*`, `ERR_WAL_*`
  */
 export async function openDisk(
@@ -59,15 +59,15 @@ export async function openDisk(
   const wal = opened.add(await createFileWal(directory.wal, { identity: { cluster, peerId }, onDamage, segmentBytes }))
   wal.append = diskTimes.timed('log', wal.append.bind(wal))
   const contents = await wal.open()
-  for (const damage of contents.damage) logger.warn({ ...damage }, 'the log was not as written')
-  // The rest may come from a crash.
+  for (const damage of contents.damage) logger.warn({ ...damage }, 'the write-ahead log is damaged or has a torn tail')
+  // Other outcomes can result from a crash, so they do not count against the disk.
   diskDamage.found(contents.damage.filter(({ outcome }) => outcome === 'hole' || outcome === 'doubt').length)
   return { directory, wal, contents }
 }
 
 /**
- * Opens the data of the root log, which stand in the data directory itself.
- * @param opened - gets what must be closed.
+ * Opens the stores of the root log, which are at the top of the data directory.
+ * @param opened - collects the stores, so that the caller can close them.
  * @throws CipherlogError `ERR_TRAIL_*`, `ERR_SIGNED_HEAD`, `ERR_WAL_LOST`
  */
 export async function openData(
@@ -93,7 +93,7 @@ export async function openData(
   return data
 }
 
-/** Opens the files of one group, which have the same names for each. */
+/** Opens the stores in the folder of a group. Their names are the same for every group. */
 export async function openFolder(
   { logger, diskTimes }: NodeContext,
   { wal, contents }: NodeDisk,
@@ -109,7 +109,7 @@ export async function openFolder(
   const { folder, group, olderTrails, isNew } = parts
   const at = (name: string): string => join(folder, name)
   const snapshots = opened.add(await openFileSnapshots(at('snapshots')))
-  for (const digest of snapshots.damaged) logger.warn({ digest }, 'a snapshot was damaged: it is removed')
+  for (const digest of snapshots.damaged) logger.warn({ digest }, 'removed a damaged snapshot')
   const state = opened.add(await createLevelStateStore(at('state')))
   state.persist = diskTimes.timed('state', state.persist.bind(state))
   return {

@@ -2,7 +2,7 @@
 import { createScrubber, type Scrubber, type Wal } from '@cipherlog/storage'
 import { type NodeContext } from '../node-context.ts'
 
-/** Undefined if the configuration turns it off. */
+/** Returns undefined if the configuration turns scrubbing off. */
 export function scrubbingOf(
   wal: Wal,
   { config, clock, logger, metrics, diskDamage }: Omit<NodeContext, 'keys'>,

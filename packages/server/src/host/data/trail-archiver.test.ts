@@ -57,11 +57,11 @@ it('moves old files to a folder of its own, once the disk with the archive is mo
   }
   await look()
   await look()
-  expect(lines).toEqual(['the archive takes no old files of the trail: they stay here'])
+  expect(lines).toEqual(['cannot move old files of the trail to the archive: they stay on this disk'])
   expect([failures, archiver.problems()]).toMatchObject([2, [{ code: 'archive-fails', subject: 'replica aa' }]])
   await mkdir(join(mount, 'archive'), { recursive: true })
   await look()
-  expect(lines.slice(1)).toEqual(['the archive takes old files of the trail again'])
+  expect(lines.slice(1)).toEqual(['the archive accepts old files of the trail again'])
   expect(archiver.problems()).toEqual([])
   expect(await readdir(join(mount, 'archive', 'aa', toHex(group), 'tile', 'body'))).toEqual(['000', '001', '002'])
   expect((await readdir(join(folder, 'trail', 'tile', 'body')))[0]).toBe('003')

@@ -1,6 +1,6 @@
 /**
- * Moves old files of the trails on this node to a cheaper place, one after the other. Each node has its own folder there, and
- * each log a folder in that, so no node overwrites another one's files.
+ * Moves old files of the trails on this node to an archive, one after the other. Each node has its own folder there,
+ * with a subfolder for each log, so no node overwrites another one's files.
  */
 import { mkdir } from 'node:fs/promises'
 import { isAbsolute, join } from 'node:path'
@@ -10,9 +10,12 @@ import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { type Problem } from '../../problem.ts'
 import { type NodeContext } from '../node-context.ts'
 
-/** Time until this node looks for further files after it has found none, or after an error. */
+/** The pause after all old files have moved, or after an error. */
 const pauseMs = 60_000
-/** Time for which a failed read or removal is a finding. Nothing may ask the archive again soon, to show that it works. */
+/**
+ * A failed read or removal is reported for this long. It needs a time limit, because no later request may come to show
+ * that the archive works again.
+ */
 const failureShownMs = 120_000
 
 type ArchivedTrail = Pick<TrailStore, 'moveOldest' | 'takeArchiveFailures'>
@@ -51,7 +54,7 @@ export class TrailArchiver {
   readonly #made = new Set<string>()
   #nextMoveAt = 0
   #working: Promise<void> | undefined
-  /** Why the last move has failed. */
+  /** The error of the last move, if it failed. */
   #moveError: Error | undefined
   /** The last read or removal that has failed. */
   #failure: { readonly error: Error; readonly at: number } | undefined
@@ -61,7 +64,7 @@ export class TrailArchiver {
     this.#options = options
   }
 
-  /** Moves files if that is due. To be called often; the work goes on in the background. */
+  /** Call this often. It moves files in the background when that is due. */
   tick(): void {
     const { clock, logger, trails, onFailures, onFatal } = this.#options
     for (const { trail } of trails()) {
@@ -73,13 +76,13 @@ export class TrailArchiver {
     if (this.#working !== undefined || this.#stopped || clock.monotonic() < this.#nextMoveAt) return
     this.#working = this.#move()
       .then(() => {
-        if (this.#moveError !== undefined) logger.info({}, 'the archive takes old files of the trail again')
+        if (this.#moveError !== undefined) logger.info({}, 'the archive accepts old files of the trail again')
         this.#moveError = undefined
       })
       .catch((error: unknown) => {
         if (errorCode(error) !== 'ERR_UNAVAILABLE') return onFatal(error)
         if (this.#moveError === undefined)
-          logger.warn({ err: error }, 'the archive takes no old files of the trail: they stay here')
+          logger.warn({ err: error }, 'cannot move old files of the trail to the archive: they stay on this disk')
         this.#moveError = error as Error
         onFailures(1)
       })
@@ -101,7 +104,7 @@ export class TrailArchiver {
         severity: 'warning',
         subject: `replica ${selfId}`,
         says: `the archive of this replica fails (${reason}), so old files stay on its disk, and erasures wait`,
-        action: 'check archive.location, and the credentials and their rights',
+        action: 'check archive.location, the credentials and their permissions',
       },
     ]
   }
@@ -118,7 +121,7 @@ export class TrailArchiver {
     const { location, selfId } = this.#options
     if (!isAbsolute(location)) return `${location.replace(/\/+$/, '')}/${selfId}/${group}`
     const folder = join(location, selfId, group)
-    // The folder itself is not made: it can be on a disk that is not mounted.
+    // The top folder is never created, because it can be on a disk that is not mounted.
     for (const each of [join(location, selfId), folder]) if (!this.#made.has(each)) await makeFolder(each)
     this.#made.add(folder)
     return folder
@@ -129,7 +132,10 @@ export class TrailArchiver {
     await this.#working
   }
 
-  /** Moves no further files. A move that is under way ends when its trail is closed, which does not wait for a silent bucket. */
+  /**
+   * Moves no further files. A move that is under way ends when its trail is closed, which does not wait for a silent
+   * bucket.
+   */
   stop(): Promise<void> {
     this.#stopped = true
     return Promise.resolve()

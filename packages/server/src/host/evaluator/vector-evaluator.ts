@@ -60,7 +60,7 @@ export function createThreadedEvaluator(): ThreadedEvaluator {
     return started
   }
 
-  /** @param owned - buffers that the job takes with it. */
+  /** @param owned - buffers that are transferred to the thread. */
   const run = (job: EvaluatorJob, owned: ArrayBuffer[]): Promise<readonly Uint8Array[]> => {
     if (closed) fail(new Error('the evaluator was closed'))
     if (failure !== undefined) return Promise.reject(failure)

@@ -10,9 +10,9 @@ test('damage is a finding for a day after the last of it', () => {
   clock.ms += 80_000_000
   damage.found(2)
   clock.ms += 80_000_000
-  expect(damage.problems()).toMatchObject([{ code: 'disk-decays', says: expect.stringContaining('3 damaged places') }])
+  expect(damage.problems()).toMatchObject([{ code: 'disk-decays', says: expect.stringContaining('3 damaged records') }])
   clock.ms += 80_000_000
   expect(damage.problems()).toEqual([])
   damage.found(1)
-  expect(damage.problems()).toMatchObject([{ says: expect.stringContaining('had a damaged place') }])
+  expect(damage.problems()).toMatchObject([{ says: expect.stringContaining('had a damaged record') }])
 })

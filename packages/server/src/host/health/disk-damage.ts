@@ -1,6 +1,6 @@
 /**
- * Remembers that the log was damaged. The node mends it within seconds, but a disk that has lost data once may do so again, and
- * people have to hear of it.
+ * Remembers that the log was damaged. The node repairs it within seconds, but a disk that has lost data once may do so
+ * again, so operators must be told.
  */
 import { type Clock } from '@cipherlog/core'
 import { type Problem } from '../../problem.ts'
@@ -31,9 +31,9 @@ export class DiskDamage {
 
   problems(): readonly Problem[] {
     if (this.#isOver) return []
-    const places = this.#count === 1 ? 'a damaged place' : `${this.#count} damaged places`
-    const says = `the log of this replica had ${places} within a day; the node mends it`
-    const action = 'exchange the disk if it happens again'
+    const places = this.#count === 1 ? 'a damaged record' : `${this.#count} damaged records`
+    const says = `the log of this replica had ${places} within a day; the node repairs the log by itself`
+    const action = 'replace the disk if it happens again'
     return [{ code: 'disk-decays', severity: 'warning', subject: `replica ${this.#selfId}`, says, action }]
   }
 }

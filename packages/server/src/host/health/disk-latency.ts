@@ -1,6 +1,6 @@
 /**
- * How long the disk takes to write: the log, whose writes hold up every command, and trail and state, which follow in the
- * background. A write that hangs counts before it ends.
+ * Measures the latency of writes to the log, for which every command waits, and to trail and state, which are written
+ * in the background. A write that hangs is reported before it ends.
  */
 import { type Clock } from '@cipherlog/core'
 import { Gauge, Histogram, type Registry } from 'prom-client'
@@ -9,14 +9,14 @@ import { type Problem } from '../../problem.ts'
 export type WrittenStore = 'log' | 'trail' | 'state'
 
 /**
- * The mean of a minute above which a disk is slow. Every command waits for the log. Trail and state are written behind, so
- * only receipts wait for them.
+ * A disk is slow if its mean latency over a minute is above this. Every command waits for the log. Trail and state are
+ * written in the background, so only receipts wait for them.
  */
 const slowMs: Readonly<Record<WrittenStore, number>> = { log: 100, trail: 5_000, state: 5_000 }
-/** A single write that takes so long is a finding by itself. */
+/** A single write that takes this long is a finding by itself. */
 const hangingMs = 10_000
 const windowMs = 30_000
-/** Fewer writes in a minute say little. */
+/** The mean of fewer writes in a minute is not meaningful. */
 const writesMin = 5
 
 interface Window {
@@ -35,9 +35,9 @@ export interface DiskLatencyOptions {
 export class DiskLatency {
   readonly #options: DiskLatencyOptions
   readonly #durations: Histogram<'store'>
-  /** Begin of each write that has not ended. */
+  /** The start time of each write in progress. */
   readonly #open = new Map<symbol, { readonly store: WrittenStore; readonly since: number }>()
-  /** The present window, then the one before. */
+  /** The current window, then the one before. */
   readonly #windows = new Map<WrittenStore, readonly Window[]>()
 
   constructor(options: DiskLatencyOptions) {
@@ -62,7 +62,7 @@ export class DiskLatency {
     })
   }
 
-  /** The same function, whose calls are timed. */
+  /** Wraps `write` so that its calls are timed. */
   timed<Args extends unknown[]>(
     store: WrittenStore,
     write: (...args: Args) => Promise<void>,

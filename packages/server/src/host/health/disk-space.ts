@@ -131,17 +131,17 @@ export class DiskSpaceMonitor implements DiskUse {
     const { freeBytes, fullAt } = this.status() ?? {}
     const subject = `replica ${selfId}`
     if (this.#isShort) {
-      const says = `the disk of this replica has ${inMegabytes(freeBytes!)} left: it takes no commands until there is room`
-      const action = 'make room or give it a larger disk, and let another replica lead until then'
+      const says = `the disk of this replica has ${inMegabytes(freeBytes!)} left: it refuses commands until space is freed`
+      const action = 'free up space or give it a larger disk, and let another replica lead until then'
       return [{ code: 'disk-full', severity: 'critical', subject, says, action }]
     }
     const isSoon = fullAt !== undefined && fullAt <= clock.now() + warnBeforeMs
     if (!isSoon && !(freeBytes !== undefined && freeBytes < warnFactor * this.#reserved)) return []
     const says = isSoon
-      ? `the disk of this replica is full on ${new Date(fullAt).toISOString().slice(0, 10)} at its present growth`
+      ? `the disk of this replica is full on ${new Date(fullAt).toISOString().slice(0, 10)} at its current rate of growth`
       : `the disk of this replica has only ${inMegabytes(freeBytes!)} left`
     return [
-      { code: 'disk-full-soon', severity: 'warning', subject, says, action: 'make room or give it a larger disk' },
+      { code: 'disk-full-soon', severity: 'warning', subject, says, action: 'free up space or give it a larger disk' },
     ]
   }
 
@@ -166,17 +166,17 @@ export class DiskSpaceMonitor implements DiskUse {
     )
     gauge(
       'cipherlog_disk_free_bytes',
-      'Bytes of it that this node can still use.',
+      'Bytes of that file system that this node can still use.',
       async () => (await this.#measure())?.freeBytes,
     )
     gauge(
       'cipherlog_disk_growth_bytes_per_day',
-      'Bytes by which the free space of the disk has shrunk a day, over the last week; NaN for the first hour.',
+      'Daily decrease of the free space on the disk, averaged over the last week; NaN for the first hour.',
       () => this.status()?.growthPerDay,
     )
     gauge(
       'cipherlog_disk_full_time_seconds',
-      'Unix time at which the disk is full at its present growth; NaN if it does not grow.',
+      'Unix time at which the disk will be full at its current rate of growth; NaN if its use does not grow.',
       () => {
         const fullAt = this.status()?.fullAt
         return fullAt && fullAt / 1000
@@ -185,8 +185,8 @@ export class DiskSpaceMonitor implements DiskUse {
   }
 
   /**
-   * As the admission of the pipeline, but takes no commands and sessions while there is no room. Events of operators and
-   * what the log itself needs are small, and may make room.
+   * Wraps the admission of the pipeline, and refuses commands and sessions while space is short. Key events and the
+   * log's own entries pass, because they are small and may free space.
    * @throws RefusedError `ERR_DISK_FULL`
    */
   readonly admit: typeof admit = async (ledger, verifier, proposal, reserve, context): Promise<Admitted> => {
@@ -195,7 +195,7 @@ export class DiskSpaceMonitor implements DiskUse {
     if (!this.#isShort || !isCommand) return admit(ledger, verifier, proposal, reserve, context)
     throw new RefusedError(
       'ERR_DISK_FULL',
-      `The disk of the leader has ${inMegabytes(this.#space!.freeBytes)} left, so it takes no commands; make room, or let another replica lead.`,
+      `The disk of the leader has ${inMegabytes(this.#space!.freeBytes)} left, so it refuses commands; free up space, or let another replica lead.`,
       { details: { freeBytes: this.#space!.freeBytes } },
     )
   }

@@ -26,11 +26,15 @@ test('a certificate that ends within two weeks is a finding, and a critical one 
   expect(expiries.problems()).toEqual([])
   certificate(13)
   expect(expiries.problems()).toMatchObject([
-    { code: 'certificate-ends', severity: 'warning', says: "the certificate of this replica's API ends on 2026-12-14" },
+    {
+      code: 'certificate-ends',
+      severity: 'warning',
+      says: "the certificate of this replica's API expires on 2026-12-14",
+    },
   ])
   certificate(-1)
   expect(expiries.problems()).toMatchObject([
-    { severity: 'critical', says: expect.stringContaining('has ended on') as string },
+    { severity: 'critical', says: expect.stringContaining('expired on') as string },
   ])
 })
 
@@ -51,7 +55,7 @@ test('grants that end within a week are one finding, whatever their number; ende
   expect(expiries.problems()).toMatchObject([
     {
       code: 'grant-ends',
-      says: 'a grant of client 02020202020202020202020202020202 (ada) ends on 2026-12-04, and those of 1 other clients within a week',
+      says: 'a grant of client 02020202020202020202020202020202 (ada) expires on 2026-12-04, and those of 1 other clients within a week',
     },
   ])
 })

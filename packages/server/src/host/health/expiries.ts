@@ -18,7 +18,7 @@ import { type TlsIdentity } from '../net/tls.ts'
 const dayMs = 86_400_000
 const certificateWarnMs = 14 * dayMs
 const grantWarnMs = 7 * dayMs
-/** A cluster may have many thousand clients, so their grants are looked through once a minute. */
+/** A cluster may have many thousand clients, so their grants are scanned only once a minute. */
 const refreshEveryMs = 60_000
 
 export interface ExpiriesOptions {
@@ -29,9 +29,9 @@ export interface ExpiriesOptions {
 }
 
 interface Grants {
-  /** The first end in the future. */
+  /** The next time at which a grant expires. */
   readonly nextAt: number | undefined
-  /** Clients of which a grant ends soon, the first one first. */
+  /** The clients with a grant that expires soon, earliest first. */
   readonly soon: readonly { readonly client: string; readonly at: number }[]
 }
 
@@ -46,7 +46,7 @@ export class Expiries {
     this.#options = options
   }
 
-  /** The certificates in force. @param isOwn - whether this node has made them itself. @returns `identities`. */
+  /** Records the active certificates. @param isOwn - whether this node generated them. @returns `identities`. */
   certificates(identities: readonly TlsIdentity[], isOwn: boolean): readonly TlsIdentity[] {
     const ends = identities.map(({ certificate }) => new X509Certificate(certificate).validToDate.getTime())
     this.#certificateAt = Math.min(...ends)
@@ -62,7 +62,7 @@ export class Expiries {
     const next = () => this.#next()
     new Gauge({
       name: 'cipherlog_next_end_time_seconds',
-      help: 'Unix time at which the next certificate, grant or key of its kind ends, or a key is due to be replaced; NaN if none does.',
+      help: 'Unix time at which the next certificate, grant or key of its kind expires, or a key is due for rotation; NaN if none does.',
       labelNames: ['what'],
       registers: [metrics],
       collect() {
@@ -95,9 +95,9 @@ export class Expiries {
         code: 'certificate-ends',
         severity: left > 0 ? 'warning' : 'critical',
         subject: `replica ${this.#options.selfId}`,
-        says: `the certificate of this replica's API ${left > 0 ? 'ends' : 'has ended'} on ${day(this.#certificateAt)}`,
+        says: `the certificate of this replica's API ${left > 0 ? 'expires' : 'expired'} on ${day(this.#certificateAt)}`,
         action: this.#isOwnCertificate
-          ? 'restart this node: it then makes a new one'
+          ? 'restart this node: it then generates a new one'
           : 'replace the files that tls.cert_file and tls.key_file name, and send SIGHUP',
       },
     ]
@@ -113,8 +113,8 @@ export class Expiries {
         code: 'grant-ends',
         severity: 'info',
         subject: 'cluster',
-        says: `a grant of client ${first.client} ends on ${day(first.at)}${others}`,
-        action: 'run cipherlog clients grant if they should go on',
+        says: `a grant of client ${first.client} expires on ${day(first.at)}${others}`,
+        action: 'run cipherlog clients grant to extend the grants that are still needed',
       },
     ]
   }
@@ -141,14 +141,15 @@ export class Expiries {
 
 function earliest(times: readonly (number | undefined)[]): number | undefined {
   const known = times.filter((at) => at !== undefined)
-  // Not by spreading: there may be more than a call can have arguments.
+  // Spreading them into Math.min could exceed the limit on arguments.
   return known.length === 0 ? undefined : known.reduce((a, b) => Math.min(a, b))
 }
 
 /**
- * One for each key.
- * @param uses - what the logs of this node have counted. Each group of a cluster with many logs has its part.
- * @param now - milliseconds; the log's time stands still while nobody writes.
+ * Returns one problem for each key that the rules of its keyset want rotated.
+ * @param uses - the use that the logs of this node have counted. In a cluster with many logs, each group counts its own
+ *   part.
+ * @param now - the host's time in milliseconds, because the log's time does not advance while nobody writes.
  */
 export function keyProblems(registry: Pick<Registry, 'keysets'>, uses: readonly UsedVersion[], now: number): Problem[] {
   const usesOf = Map.groupBy(uses, ({ keyset }) => toHex(keyset))

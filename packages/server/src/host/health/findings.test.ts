@@ -78,7 +78,7 @@ test('each finding is logged once, and its end once', () => {
   world.problems = []
   pass(20)
   // The election was over before it was a finding.
-  expect(world.lines.slice(1)).toEqual([`this is over: ${clock.says}`])
+  expect(world.lines.slice(1)).toEqual([`resolved: ${clock.says}`])
 })
 
 test('status has the findings as warnings, without what passes by itself', () => {

@@ -1,6 +1,6 @@
 /**
- * Everything that is wrong, as this node sees it. The parts of the node name their problems; this module knows since when
- * each lasts, and is what `/findings`, `/readyz`, the status, the log and the metrics show.
+ * Collects the problems that the parts of this node report, and tracks how long each has lasted. `/findings`,
+ * `/readyz`, the status, the log and the metrics all read from here.
  */
 import { type Clock, type Logger } from '@cipherlog/core'
 import { Gauge, type Registry } from 'prom-client'
@@ -8,7 +8,7 @@ import { type ClusterApi, type DiskStatus, type NodeApi, type NodeStatus, type R
 import { readinessOf, sentenceOf, type Finding, type Problem, type ProblemCode, type Severity } from '../../problem.ts'
 
 const refreshEveryMs = 1_000
-/** What lasts no longer than this is no finding: elections, and connections that are made again. Default: 0. */
+/** A problem becomes a finding only after this time, so that elections and reconnections raise no alarm. Default: 0. */
 const shortMs: Partial<Record<ProblemCode, number>> = {
   ...{ 'no-leader': 5_000, 'node-down': 10_000, 'link-cut': 10_000, isolated: 10_000 },
   // A new leader knows what the others have stored once they have answered it.
@@ -47,7 +47,7 @@ export class Findings {
     this.#sources.push(source)
   }
 
-  /** To be called often. */
+  /** Call this often. */
   tick(): void {
     const now = this.#options.clock.monotonic()
     if (now - this.#refreshedAt < refreshEveryMs) return
@@ -55,7 +55,7 @@ export class Findings {
     this.#refresh()
   }
 
-  /** What has lasted, the worst first. */
+  /** The problems that have lasted long enough, the worst first. */
   list(): readonly Finding[] {
     this.#refresh()
     return this.#lasting()
@@ -68,17 +68,17 @@ export class Findings {
       .toSorted((a, b) => order.indexOf(a.severity) - order.indexOf(b.severity) || a.since - b.since)
   }
 
-  /** As `/readyz` has it: also what has just begun. */
+  /** The answer of `/readyz`. It includes problems that have only just begun. */
   ready(): Readiness {
     this.#refresh()
     return readinessOf([...this.#known.values()].map(({ problem }) => problem))
   }
 
-  /** The same node, with what the host knows about it. */
+  /** Adds the findings of the host to the status and the readiness of a node. */
   watched(node: NodeApi): NodeApi {
     return {
       ...node,
-      // It grows: a copy would stay what it is now.
+      // A getter, because the spread above would freeze a number that grows.
       get followed() {
         return node.followed
       },
@@ -88,7 +88,7 @@ export class Findings {
     }
   }
 
-  /** The same for administrators. */
+  /** Adds the findings of the host to the status that administrators see. */
   watchedCluster(cluster: ClusterApi): ClusterApi {
     return {
       status: () => this.#inStatus(cluster.status()),
@@ -114,7 +114,7 @@ export class Findings {
 
   #inStatus(status: NodeStatus): NodeStatus {
     const { clock, disk } = this.#options
-    // As of the last tick: clients ask often, and a node may have many groups.
+    // These are the findings of the last tick, because clients ask often, and a node may have many groups.
     const warnings = this.#lasting().filter(({ severity }) => severity !== 'info')
     return { ...status, clockMs: clock.now(), disk: disk(), warnings: warnings.map(sentenceOf) }
   }
@@ -123,7 +123,10 @@ export class Findings {
     return this.#options.clock.monotonic() - monotonicMs >= (shortMs[problem.code] ?? 0)
   }
 
-  /** Logged when a problem becomes a finding and when it is over, and not whenever a number in it changes. */
+  /**
+   * Polls the sources. A problem is logged when it becomes a finding and when it is resolved, not when its text
+   * changes.
+   */
   #refresh(): void {
     const { clock, logger } = this.#options
     const before = this.#known
@@ -144,7 +147,7 @@ export class Findings {
     }
     for (const [key, { problem, isLogged }] of before) {
       const { code, subject } = problem
-      if (isLogged && !this.#known.has(key)) logger.info({ code, subject }, `this is over: ${problem.says}`)
+      if (isLogged && !this.#known.has(key)) logger.info({ code, subject }, `resolved: ${problem.says}`)
     }
   }
 }

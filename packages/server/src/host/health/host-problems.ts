@@ -1,6 +1,6 @@
 /**
- * What is wrong with the host of this node: settings that an administrator makes once, and that nothing else shows. Only
- * Linux says them.
+ * Finds wrong settings of the host, which an administrator makes once and which nothing else reveals. They can be read
+ * on Linux only.
  */
 import { execFile } from 'node:child_process'
 import { readFile, stat } from 'node:fs/promises'
@@ -8,7 +8,7 @@ import { promisify } from 'node:util'
 import { type Clock } from '@cipherlog/core'
 import { type Problem } from '../../problem.ts'
 
-/** Who has mended something looks whether it is over. */
+/** Short enough that an administrator soon sees the effect of a fix. */
 const lookEveryMs = 60_000
 /** A connection and a file of the trail take one each, and a group about fifty. */
 const openFilesMin = 4096
@@ -18,7 +18,7 @@ const swappedBytesMax = 10_000_000
 export interface HostFacts {
   readonly openFilesMax?: number | undefined
   readonly swappedBytes?: number | undefined
-  /** Undefined: nobody says. */
+  /** Undefined if the system does not report it. */
   readonly isClockSet?: boolean | undefined
   readonly keysMode?: number | undefined
 }
@@ -39,7 +39,7 @@ export class HostProblems {
     this.#options = options
   }
 
-  /** As of the last look. The next one goes on in the background. */
+  /** Returns the result of the last check, and starts the next one in the background when it is due. */
   problems(): readonly Problem[] {
     const { clock, look, selfId } = this.#options
     if (clock.monotonic() >= this.#lookAt) {
@@ -70,7 +70,11 @@ function problemsOf({ openFilesMax, swappedBytes, isClockSet, keysMode }: HostFa
     )
   }
   if (isClockSet === false) {
-    warn('clock-free', 'nothing sets the clock of the host of this replica', 'run chrony or systemd-timesyncd there')
+    warn(
+      'clock-free',
+      'the clock of the host of this replica is not synchronised',
+      'run chrony or systemd-timesyncd there',
+    )
   }
   if (keysMode !== undefined && (keysMode & 0o077) !== 0) {
     warn('keys-readable', 'other users of its host can read the keys of this replica', 'run chmod 600 on its keys_file')
@@ -78,7 +82,7 @@ function problemsOf({ openFilesMax, swappedBytes, isClockSet, keysMode }: HostFa
   return problems
 }
 
-/** Asks the system. What it does not say is undefined. */
+/** Reads the facts from the system. A fact that it does not report is undefined. */
 export async function lookAtHost(keysFile: string): Promise<HostFacts> {
   if (process.platform !== 'linux') return {}
   const limits = await textOf('/proc/self/limits')
@@ -95,7 +99,7 @@ export async function lookAtHost(keysFile: string): Promise<HostFacts> {
 
 const textOf = (path: string): Promise<string> => readFile(path, 'utf8').catch(() => '')
 
-/** systemd knows it of the kernel, whichever program sets the clock. */
+/** systemd reads this from the kernel, whichever program sets the clock. */
 async function isClockSet(): Promise<boolean | undefined> {
   try {
     const ask = ['show', '--property=NTPSynchronized', '--value']

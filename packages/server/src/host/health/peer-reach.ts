@@ -1,6 +1,7 @@
 /**
- * Finds out why a replica does not answer: it is down, or the link to it is cut. Every replica tells the others which
- * replicas it reaches. If one of them reaches the silent replica, only the link between the two is cut.
+ * Finds out why a replica does not answer: it is down, or the network between the two is partitioned. Every replica
+ * tells the others which replicas it reaches. If one of them reaches the silent replica, only the link between the two
+ * has failed.
  *
  * Invariant: what a peer says about others affects only findings.
  */
@@ -11,7 +12,7 @@ import { replicaName, subjectOfTwo, type Problem } from '../../problem.ts'
 import { type Configuration } from '../../replicator.ts'
 
 const tellEveryMs = 5_000
-/** An older word of a peer does not count. */
+/** A peer's claim is ignored after this time. */
 const claimMsMax = 3 * tellEveryMs
 
 type ReachHeader = Extract<PeerHeader, { readonly type: 'reaches' }>
@@ -30,19 +31,19 @@ export class PeerReach {
   readonly #options: PeerReachOptions
   readonly #claims = new Map<string, { readonly reached: ReadonlySet<string>; readonly at: number }>()
   #toldAt = -Infinity
-  /** The replicas that were reached then. */
+  /** The replicas that the last message listed as reachable. */
   #told = ''
 
   constructor(options: PeerReachOptions) {
     this.#options = options
   }
 
-  /** To be called often. */
+  /** Call this often. */
   tick(): void {
     const { clock, connected, send } = this.#options
     const now = clock.monotonic()
     const reached = this.#others().filter(connected)
-    // A change is told at once. Otherwise others would blame the link to a replica that is down.
+    // A change is sent at once. Otherwise others would blame the link to a replica that is down.
     if (now - this.#toldAt < tellEveryMs && reached.join() === this.#told) return
     this.#toldAt = now
     this.#told = reached.join()
@@ -61,7 +62,7 @@ export class PeerReach {
     if (silent.length === 0) return []
     if (silent.length === others.length && others.length > 1) {
       const says = 'this replica reaches none of the others'
-      const action = 'mend its network, or start the others'
+      const action = 'repair its network, or start the others'
       return [{ code: 'isolated', severity: 'critical', subject: `replica ${selfId}`, says, action }]
     }
     const claims = others
@@ -76,7 +77,7 @@ export class PeerReach {
           severity: 'warning',
           subject: subjectOfTwo(selfId, peerId),
           says: `this replica cannot reach ${name}, which others reach`,
-          action: 'look at the network and firewalls between the two, and at the address of that replica in node.toml',
+          action: 'check the network and firewalls between the two, and the address of that replica in node.toml',
         }
       }
       return {

@@ -65,12 +65,12 @@ export class ReplicaClocks {
     })
     this.#ownOffset = new Gauge({
       name: 'cipherlog_clock_offset_seconds',
-      help: "How far this replica's clock is ahead of the middle of all replicas' clocks, its own included.",
+      help: "How far this replica's clock is ahead of the median of all replicas' clocks, its own included.",
       registers,
     })
   }
 
-  /** To be called often. Asks the others every few seconds. */
+  /** Call this often. It asks the others every few seconds. */
   tick(): void {
     const { clock, connected, send } = this.#options
     const now = clock.monotonic()
@@ -104,7 +104,7 @@ export class ReplicaClocks {
     return Math.round(sample.clockMs + clock.monotonic() - sample.monotonicMs - clock.now())
   }
 
-  /** One for each replica whose clock is wrong, with the difference; none if all agree. */
+  /** Returns one problem for each replica whose clock is wrong, with its offset. */
   problems(): readonly Problem[] {
     const { selfId, connected } = this.#options
     const judged = judgeClocks(this.#readings(), toleranceMs)
@@ -119,7 +119,7 @@ export class ReplicaClocks {
           code: 'clock-wrong',
           subject: `replica ${id}`,
           says: `the clock of ${this.#replica(id)} is ${formatOffset(offsetMs, "the others'")}`,
-          action: 'set it, and keep it by NTP',
+          action: 'set it, and keep it synchronised with NTP',
         }))
     }
     return judged.clocks
@@ -129,7 +129,7 @@ export class ReplicaClocks {
         code: 'clocks-differ',
         subject: subjectOfTwo(selfId, id),
         says: `the clocks of this replica and of ${this.#replica(id)} are ${formatDuration(offsetMs)} apart`,
-        action: 'set the wrong one, and keep both by NTP',
+        action: 'set the wrong one, and keep both synchronised with NTP',
       }))
   }
 

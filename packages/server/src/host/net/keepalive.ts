@@ -18,7 +18,7 @@ export const pingIntervalMs = 30_000
  */
 const movedBytesMin = 65_536
 
-/** To be called when the session is created, before it connects. */
+/** Call this when the session is created, before it connects. */
 export function endWhenGone(session: Http2Session, intervalMs = pingIntervalMs): void {
   // The socket itself: a session hands out one that cannot be destroyed, and none once it is over.
   session.on('connect', (_session: Http2Session, socket: Socket) => {

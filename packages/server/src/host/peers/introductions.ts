@@ -35,12 +35,15 @@ export class Introductions {
    * @throws CipherlogError `ERR_REGISTRY_*` if its listing is invalid, `ERR_CONFIG_*` if its address is.
    */
   introduce(peerId: string, tlsKey: Uint8Array, { generation, commitIndex, listing, peers }: Introduction): boolean {
-    // A replica from before a restore. Listings of that time may have higher numbers than those of today.
+    // A replica from before a restore. Listings of that time may have higher numbers than current ones.
     if (generation < this.#options.registry().generation) return false
     if (commitIndex <= this.#options.commitIndex() || !this.#isListed(peerId, tlsKey, listing)) return false
     const address = peers === undefined ? undefined : parseAddress(peers)
     if (!this.#ahead.has(peerId)) {
-      this.#options.logger.info({ peer: peerId, commitIndex }, 'a listed replica knows more of the log: it is heard')
+      this.#options.logger.info(
+        { peer: peerId, commitIndex },
+        'accepted a listed replica whose log is ahead of this one',
+      )
     }
     this.#ahead.set(peerId, { peerId, tlsKey, address, commitIndex })
     return true

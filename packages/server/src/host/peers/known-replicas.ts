@@ -59,9 +59,9 @@ export function transportMembers(
 }
 
 /**
- * Refuses appends from a newer generation. The entries of a restored log go on from a state that no entry contains, and
- * mean something else for any other state. An append beyond the end of this log passes: Raft refuses it, and the leader
- * then sends a snapshot, which brings that state along.
+ * Refuses appends from a newer generation. The entries of a restored log continue from a state that no entry contains,
+ * and mean something else for any other state. An append beyond the end of this log passes: Raft refuses it, and the
+ * leader then sends a snapshot, which brings that state along.
  * @param theirs - generation of the sender, if it has sent one.
  * @throws CipherlogError `ERR_PEER_GENERATION`
  */

@@ -41,7 +41,7 @@ export const defaultPeerTiming: PeerTiming = {
   redialMsMax: 2_000,
 }
 
-/** A link that carries less than a quarter of a megabit a second counts as cut. */
+/** A link that carries less than a quarter of a megabit a second counts as down. */
 const slowestBytesPerMs = 32
 /** Time for about the largest append that is sent at once. */
 const underWayMsMax = 30_000
@@ -87,15 +87,15 @@ export class PeerLink {
   #corked = false
   /** Bytes handed to the socket since it was opened. */
   #written = 0
-  /** The last one, and the bytes that were handed to the socket before it. */
+  /** The last ping, and the bytes that were handed to the socket before it. */
   #ping = { sequence: 0, sentAt: 0, behind: 0, isAnswered: true }
-  /** Bytes that had arrived when a pong came last. */
+  /** The bytes that the last pong proved to have arrived. */
   #arrived = 0
   /** When the peer last sent a frame or took bytes. */
   #aliveAt = 0
   /** Bytes that had been handed to the socket at the last check, and those that the system had taken. */
   #checked = { written: 0, taken: 0 }
-  /** When a pong came last, or when frames still waited for room in the system's buffer. */
+  /** The last time that a pong arrived, or that frames still waited for space in the system's buffer. */
   #progressAt = 0
 
   constructor(options: PeerLinkOptions) {
@@ -141,7 +141,7 @@ export class PeerLink {
     this.#socket?.destroy()
   }
 
-  /** Frames of one turn of the event loop are sent together. */
+  /** Frames of one tick of the event loop are sent together. */
   #write(socket: TLSSocket, head: Uint8Array, bodies: readonly Uint8Array[]): void {
     if (!this.#corked) {
       this.#corked = true
@@ -259,8 +259,8 @@ export class PeerLink {
     const now = performance.now()
     const taken = this.#written - socket.writableLength
     if (taken > this.#checked.taken) this.#aliveAt = now
-    // The buffer takes small frames for minutes although the link is cut. Only a queue behind it says that it empties.
-    // A frame that was sent a moment ago is no queue.
+    // The buffer takes small frames for minutes although the link is down. Only a queue behind the buffer shows whether
+    // it drains. A frame that was sent a moment ago does not count as a queue.
     if (taken < this.#checked.written) this.#progressAt = now
     this.#checked = { written: this.#written, taken }
     const { sequence, behind, isAnswered } = this.#ping
@@ -322,9 +322,13 @@ export function checkHello(
   }
   const peerId = toHex(header.peerId)
   if (peerIds?.includes(peerId) === false) {
-    throw new CipherlogError('ERR_PEER_KEY', 'The peer says an id whose listed TLS key is not the one it has shown.', {
-      details: { peerId },
-    })
+    throw new CipherlogError(
+      'ERR_PEER_KEY',
+      'The peer claims an id whose listed TLS key is not the one it presented.',
+      {
+        details: { peerId },
+      },
+    )
   }
   return { peerId, rulesVersionMax: header.rulesVersionMax ?? 1 }
 }

@@ -43,7 +43,7 @@ export interface PeerListenerOptions {
   readonly hello: PeerHeader & { readonly type: 'hello' }
   /** Without this replica itself. */
   readonly members: () => readonly Pick<PeerMember, 'peerId' | 'tlsKey'>[]
-  /** Replicas that the log lists. One that is not a member is told so. The connection of a stranger is cut. */
+  /** Replicas that the log lists. One that is not a member is told so. The connection of a stranger is closed. */
   readonly listed: () => readonly Pick<PeerMember, 'peerId' | 'tlsKey'>[]
   readonly notMember: () => NotMember
   /**
@@ -212,7 +212,10 @@ export class PeerListener {
     } else if (header.type === 'introduction') {
       this.#options.introduced(peerId, peerTlsKey(socket)!, header)
     } else if (header.type === 'hello' || header.type === 'pong' || header.type === 'notMember') {
-      throw new CipherlogError('ERR_PEER_PROTOCOL', `The peer sent ${header.type} where it has no place.`)
+      throw new CipherlogError(
+        'ERR_PEER_PROTOCOL',
+        `The peer sent ${header.type} where the protocol does not allow it.`,
+      )
     } else {
       this.#options.onFrame(peerId, header, bodies)
     }

@@ -1,6 +1,7 @@
 /**
  * The transport between replicas: framed TCP under mutual TLS, pinned to the keys of the members
- * (docs/reference/formats/peer-frame.md). Each replica dials every other one, and sends on the connection that it dialled.
+ * (docs/reference/formats/peer-frame.md). Each replica dials every other one, and sends on the connection that it
+ * dialled.
  *
  * The transport may lose frames (no connection, full queue, broken connection). It never reorders or repeats the frames
  * of one connection. Raft needs no more. The sender of a frame is authenticated; the content is untrusted.
@@ -50,9 +51,9 @@ export interface PeerTransportOptions {
   readonly timing?: Partial<PeerTiming>
 }
 
-/** What the transport asks the replica and tells it, once it has started. */
+/** The callbacks through which a started transport queries and notifies the replica. */
 export interface PeerHandlers {
-  /** The present members, with or without this replica. A member without an address can only dial. */
+  /** The current members, with or without this replica. A member without an address can only dial. */
   readonly members: () => readonly TransportMember[]
   /** Replicas that the log lists. One that is not a member is told so instead of being cut off. */
   readonly listed?: () => readonly Pick<PeerMember, 'peerId' | 'tlsKey'>[]
@@ -61,8 +62,8 @@ export interface PeerHandlers {
   /** Sent to each peer that this replica dials: a peer that lags may not know this replica yet. */
   readonly introduction: () => Introduction
   /**
-   * Called with the introduction of a replica that is not in `members`. Returns whether it is from now on. Without this
-   * function it stays a stranger. @throws CipherlogError: its connection ends.
+   * Called with the introduction of a replica that is not in `members`. Returns whether it is a member from now on.
+   * Without this function it stays a stranger. @throws CipherlogError: its connection ends.
    */
   readonly introduced?: (peerId: string, tlsKey: Uint8Array, said: Introduction) => boolean
   /** Called when a dialled peer says that this replica is not a member. */
@@ -97,7 +98,7 @@ export interface PeerTransport {
   rulesVersionMax(peerId: string): number | undefined
   /** The generation of a peer's log, as the peer claims; undefined until it has sent it. */
   generation(peerId: string): number | undefined
-  /** To be called when the result of `members` has changed. Opens and closes connections accordingly. */
+  /** Call this when the result of `members` has changed. Opens and closes connections accordingly. */
   membersChanged(): void
   close(): Promise<void>
 }

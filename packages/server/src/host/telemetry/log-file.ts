@@ -1,13 +1,13 @@
 /**
- * A log file that does not grow for ever. When it is full it is renamed to `.1`, the older ones move up by one, and the oldest is
- * deleted. A program such as logrotate may move it away instead, and then calls {@link LogFile.reopen}.
+ * A log file that does not grow for ever. When it is full it is renamed to `.1`, the older ones move up by one, and the
+ * oldest is deleted. A program such as logrotate may move it away instead, and then calls {@link LogFile.reopen}.
  */
 import { closeSync, existsSync, fstatSync, openSync, renameSync, writeSync } from 'node:fs'
 import { ConfigError } from '../config/config-error.ts'
 
-/** Default size at which a log file is set aside. */
+/** Default size at which a log file is rotated. */
 export const logFileBytesMax = 67_108_864
-/** Files that stay beside the present one. */
+/** The number of rotated files that are kept. */
 const olderFilesMax = 4
 
 export class LogFile {
@@ -28,7 +28,7 @@ export class LogFile {
     }
   }
 
-  /** Never throws: a node goes on without its log. Lines that the disk does not take go to standard error. */
+  /** Never throws: a node keeps running without its log. Lines that the disk does not take go to standard error. */
   write(line: string): void {
     const bytes = Buffer.byteLength(line)
     try {
@@ -40,7 +40,7 @@ export class LogFile {
     }
   }
 
-  /** Goes on in the file that has the name now, or in a new one. */
+  /** Opens the path again, and creates the file if it was moved away. */
   reopen(): void {
     const before = this.#file
     this.#file = this.#open()
@@ -54,12 +54,12 @@ export class LogFile {
   }
 
   #rotate(): void {
-    // There is none if it was moved away, or if no new one could be opened after that. Then the older ones stay.
+    // The file is missing if it was moved away, or if it could not be reopened. The older files then keep their names.
     for (let number = existsSync(this.#path) ? olderFilesMax : 0; number > 0; number--) {
       try {
         renameSync(number === 1 ? this.#path : `${this.#path}.${number - 1}`, `${this.#path}.${number}`)
       } catch (error) {
-        // There are not so many yet.
+        // This older file does not exist yet.
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
       }
     }

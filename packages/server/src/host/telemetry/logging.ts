@@ -15,7 +15,7 @@ export type LogLevel = (typeof logLevels)[number]
 export interface NodeLogger extends Logger {
   /** Changes the level of this logger from now on. */
   setLevel(level: LogLevel): void
-  /** Begins the log file anew if another program has moved it away. */
+  /** Reopens the log file after another program has moved it away. */
   reopen?(): void
 }
 
@@ -25,9 +25,9 @@ export interface LoggerOptions {
   readonly pretty: boolean
   /** Default: standard error. */
   readonly file?: string | undefined
-  /** As {@link LogFile} has it. */
+  /** The size at which {@link LogFile} rotates the file. */
   readonly fileBytesMax?: number | undefined
-  /** Gets the lines instead. */
+  /** Receives the lines, instead of the file or standard error. */
   readonly destination?: { write(line: string): void }
 }
 
@@ -61,7 +61,7 @@ export function createLogger(options: LoggerOptions): NodeLogger {
       try {
         file?.reopen()
       } catch (error) {
-        logger.error({ err: error }, 'the log file cannot be opened again: the log goes on in the one that was open')
+        logger.error({ err: error }, 'cannot reopen the log file: logging continues in the file that is open')
       }
     },
   }

@@ -9,8 +9,8 @@ import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom
 const durationBuckets = Array.from({ length: 16 }, (_, i) => 0.0001 * 2 ** i)
 
 /**
- * Why a leader refuses proposals of writers. Each has a series from the start, so that an increase is seen from 0 on. The
- * refusals of key events (`ERR_REGISTRY_`) are many, and get theirs when they happen.
+ * The codes with which a leader refuses the proposals of writers. Each has a series from the start, so that an increase
+ * is seen from 0 on. The refusals of key events (`ERR_REGISTRY_`) are many, and get theirs when they happen.
  */
 const refusals = [
   ...['ERR_BODY_DIGEST', 'ERR_BUSY', 'ERR_CLIENT_UNKNOWN', 'ERR_DISK_FULL', 'ERR_GATE', 'ERR_GROUP_ENDED'],
@@ -47,11 +47,11 @@ export function createMetrics(options: { readonly process: boolean }) {
     isLeader: gauge('is_leader', '1 if this replica leads.'),
     leaderChangesSeen: counter(
       'leader_changes_seen_total',
-      'Times that another leader became known than the last one. One that comes back is not counted: see leaders_seen_total.',
+      'Changes to a different leader. A re-elected leader is not counted: see leaders_seen_total.',
     ),
     leadersSeen: counter(
       'leaders_seen_total',
-      'Times that a leader became known, also the same one after a time without: etcd_server_leader_changes_seen_total.',
+      'Times that a leader became known, including a re-elected one: etcd_server_leader_changes_seen_total.',
     ),
     commitIndex: gauge(
       'log_commit_index',
@@ -59,11 +59,11 @@ export function createMetrics(options: { readonly process: boolean }) {
     ),
     appliedIndex: gauge(
       'log_applied_index',
-      'Newest log entry applied: etcd_server_proposals_applied_total. What is committed beyond it waits.',
+      'Newest log entry applied: etcd_server_proposals_applied_total. Committed entries above it wait to be applied.',
     ),
     proposalsCommitted: counter(
       'proposals_committed_total',
-      'Proposals that this replica has applied or rejected; for what is committed see log_commit_index.',
+      'Proposals that this replica has applied or rejected; for committed entries see log_commit_index.',
     ),
     proposalsApplied: counter('proposals_applied_total', 'Commands applied, verdict 0. A proposal has up to 256.'),
     proposalsRefused,
@@ -87,10 +87,10 @@ export function createMetrics(options: { readonly process: boolean }) {
     voters: gauge('voters', 'Voters of the group, as this replica knows.'),
     learners: gauge('learners', 'Learners of the group, as this replica knows.'),
     joint: gauge('membership_joint', '1 while the configuration is joint.'),
-    compactedIndex: gauge('log_compacted_index', 'Entries up to here are not in the log any more.'),
+    compactedIndex: gauge('log_compacted_index', 'Entries up to this index have been removed from the log.'),
     damagedEntries: gauge('log_damaged_entries', 'Entries whose payload is damaged and not fetched yet.'),
     payloadsRepaired: counter('log_payloads_repaired_total', 'Damaged payloads fetched from peers.'),
-    scrubFindings: counter('log_scrub_findings_total', 'Damaged places that rereading the log has found.'),
+    scrubFindings: counter('log_scrub_findings_total', 'Damaged records that scrubbing the log has found.'),
     snapshotDuration: histogram('snapshot_duration_seconds', 'Time to write a snapshot.'),
     snapshotBytes: gauge('snapshot_bytes', 'Size of the newest snapshot taken here.'),
     snapshotsInstalled: counter('snapshots_installed_total', 'Snapshots of others installed here.'),
@@ -108,7 +108,12 @@ export function createMetrics(options: { readonly process: boolean }) {
     placementNodeGroups: ofPlacement('node_groups', 'Groups of which a node has a replica.', ['node']),
     placementNodeLeads: ofPlacement('node_leads', 'Groups that a node leads.', ['node']),
     placementOrdersOpen: ofPlacement('orders_open', 'Groups that have not carried out their order yet.'),
-    placementHindrances: ofPlacement('hindrances', 'What would be good to do and is not done, by reason.', [
+    placementBlockedMoves: ofPlacement(
+      'blocked_moves',
+      'Moves that the placement driver wants and cannot make, by reason.',
+      ['wish', 'obstacle'],
+    ),
+    placementHindrances: ofPlacement('hindrances', 'Deprecated name of cipherlog_placement_blocked_moves.', [
       'wish',
       'obstacle',
     ]),

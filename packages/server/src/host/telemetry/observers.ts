@@ -11,7 +11,7 @@ import { type Metrics } from './metrics.ts'
 import { nodeUses } from '../../pipeline/placement/cluster-view.ts'
 import { type PlacementDriverOptions } from '../../pipeline/placement/placement-driver.ts'
 
-/** Where the events of one member are counted. */
+/** The series that count the events of one member. */
 export type MemberMetrics = {
   readonly [Name in keyof Metrics]: Metrics[Name] extends Gauge ? { set(value: number): void } : Metrics[Name]
 }
@@ -143,7 +143,7 @@ export function observeLog(registry: Registry, member: Pick<GroupMember, 'replic
   )
   new Gauge({
     name: 'cipherlog_peer_match_index',
-    help: 'On the leader: newest log entry that a peer is known to have stored. What is committed beyond it is missing there.',
+    help: 'On the leader: newest log entry that a peer is known to have stored. The peer lacks the committed entries above it.',
     labelNames: ['peer'],
     registers: [registry],
     collect() {
@@ -157,12 +157,11 @@ export function observeLog(registry: Registry, member: Pick<GroupMember, 'replic
 
 /** Reports the view and the orders of the placement driver. Only the leader of the root log has these series. */
 export function placementObserver(metrics: Metrics): PlacementDriverOptions['observer'] {
-  const { placementNodeLoad, placementNodeGroups, placementNodeLeads, placementOrdersOpen, placementHindrances } =
-    metrics
+  const { placementNodeLoad, placementNodeGroups, placementNodeLeads, placementOrdersOpen } = metrics
+  const blocked = [metrics.placementBlockedMoves, metrics.placementHindrances]
   return {
     planned(placement) {
-      for (const gauge of [placementNodeLoad, placementNodeGroups, placementNodeLeads, placementHindrances])
-        gauge.reset()
+      for (const gauge of [placementNodeLoad, placementNodeGroups, placementNodeLeads, ...blocked]) gauge.reset()
       placementOrdersOpen.set(placement?.view.groups.filter(({ order }) => order !== undefined).length ?? 0)
       if (placement === undefined) return
       for (const [node, { load, groups, leads }] of nodeUses(placement.view)) {
@@ -170,7 +169,9 @@ export function placementObserver(metrics: Metrics): PlacementDriverOptions['obs
         placementNodeGroups.set({ node }, groups)
         placementNodeLeads.set({ node }, leads)
       }
-      for (const { wish, obstacle } of placement.plan.reasons) placementHindrances.inc({ wish, obstacle })
+      for (const { wish, obstacle } of placement.plan.reasons) {
+        for (const gauge of blocked) gauge.inc({ wish, obstacle })
+      }
     },
     ordered: (kind) => metrics.placementSteps.inc({ kind }),
   }

@@ -1,6 +1,6 @@
 /**
- * Lets the replicas of a group record their part of a traced command: its leader tells them the trace before it appends the
- * command, and each records when it has applied that. What a peer says here affects only traces.
+ * Lets the replicas of a group record their part of a traced command: the leader sends them the trace context before it
+ * appends the command, and each records a span when it has applied it. What a peer says here affects only traces.
  */
 import { tracing } from '@cipherlog/api/tracing'
 import { toHex } from '@cipherlog/core'
@@ -8,11 +8,11 @@ import { type PeerHeader } from '@cipherlog/format/peer-frame'
 
 type TraceHeader = Extract<PeerHeader, { readonly type: 'trace' }>
 
-/** Traced commands that are on their way. */
+/** The limit on traced commands that are not applied yet. */
 const tracesMax = 4096
 
 export interface TracedPeers {
-  /** The other replicas that can be told now. A few of them may have no part in the group of a command. */
+  /** The other replicas that are connected now. A few of them may have no part in the group of a command. */
   readonly peers: () => readonly string[]
   readonly send: (to: string, header: TraceHeader) => void
 }
@@ -26,7 +26,9 @@ export class PeerTraces {
     this.#peers = peers
   }
 
-  /** Signed bytes with this digest are about to be appended here, in the span in which the caller runs. */
+  /**
+   * Sends the caller's trace context to the peers. Call it just before the signed bytes with this digest are appended.
+   */
   admitted(digest: Uint8Array): void {
     const traceparent = tracing()?.traceparent
     if (traceparent === undefined) return

@@ -12,7 +12,7 @@ const defaultAnswerMsMax = 10_000
 const bytesPerMsMin = 300
 /** Longest pauses between attempts. Each is shortened at random, because all nodes share the bucket. */
 const defaultPausesMs = [100, 400, 1600]
-/** Room for an answer in XML. */
+/** The limit on an answer in XML. */
 const xmlBytesMax = 65_536
 const passingStatuses = new Set([408, 429, 500, 502, 503, 504])
 
@@ -54,7 +54,7 @@ export async function send(options: S3Options, request: S3Request): Promise<S3An
       if ((status >= 200 && status < 300) || request.expected?.includes(status) === true) return answer
       if (pauseMs === undefined || !passingStatuses.has(status)) throw refusal(request, answer)
     } catch (error) {
-      // This is how fetch reports a failed connection. Silence is not waited for twice.
+      // This is how fetch reports a failed connection. A timeout is not retried.
       if (!(error instanceof TypeError)) throw error
       if (pauseMs === undefined) throw connectionFailure(error)
     }

@@ -63,7 +63,7 @@ async function getPart(options: S3Options, path: string, start: number, length: 
   const request = { method: 'GET', path, range: { start, length }, expected: [404, 416] } as const
   const { status, headers, body: bytes } = await send(options, request)
   if (status === 404) return undefined
-  // The range begins behind the end, as every range of an empty object does.
+  // The range begins past the end, as every range of an empty object does.
   if (status === 416) return { size: 0, bytes: new Uint8Array(0) }
   if (status === 200 && start === 0) return { size: bytes.length, bytes }
   const [, first, size] = (/^bytes (\d{1,10})-\d+\/(\d{1,10})$/.exec(headers.get('content-range') ?? '') ?? []).map(
@@ -93,15 +93,16 @@ async function putInParts(options: S3Options, path: string, size: number, piece:
     const code = elementIn(await send(options, { method: 'POST', path, query: { uploadId }, body }), 'Code')
     if (code !== undefined) throw new Error(`the upload of ${path} was not completed: ${code.slice(0, 64)}`)
   } catch (error) {
-    // An upload that is left open costs room. The first error says more than one of this call.
+    // An upload that is left open costs space. If this request fails too, the first error is the more useful one.
     await send(options, { method: 'DELETE', path, query: { uploadId } }).catch(() => {})
     throw error
   }
 }
 
 /**
- * In a bucket with versioning, a plain DELETE only hides the object behind a delete marker. So the current version or marker
- * is deleted by its id until none is left. Unlike a listing, this does not need to know which part of the URL is the bucket.
+ * In a bucket with versioning, a plain DELETE only hides the object behind a delete marker. So the current version or
+ * marker is deleted by its id until none is left. Unlike a listing, this does not need to know which part of the URL is
+ * the bucket.
  */
 async function deleteVersions(options: S3Options, path: string): Promise<void> {
   const deleteOne = (query: Readonly<Record<string, string>>, ...expected: number[]) =>
@@ -109,7 +110,7 @@ async function deleteVersions(options: S3Options, path: string): Promise<void> {
   const isMarker = (headers: Headers): boolean => headers.get('x-amz-delete-marker') === 'true'
   for (let count = 0; count < versionsMax; count++) {
     const { status, headers } = await send(options, { method: 'HEAD', path, expected: [404] })
-    // What was written while versioning was off has the id `null`, which some stores leave out.
+    // An object that was written while versioning was off has the id `null`, which some stores leave out.
     const versionId = headers.get('x-amz-version-id') ?? (isMarker(headers) ? 'null' : undefined)
     if (versionId === undefined && status === 404) return
     // A store without versioning may name a version all the same, and answer 501 to its deletion.
