@@ -222,7 +222,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await disk.fill(100_000_000)
     expect((await prometheus.fires('CipherlogDiskNearlyFull')).labels['instance']).toBe(instance(2))
     expect((await finds(2, 'disk-full-soon')).subject).toBe(replica(2))
-    await shows(/disk of #2 (has only|is full on)/)
+    await shows(/disk of #2 (has only|will be full on)/)
   })
 
   test('names a damaged file', async () => {

@@ -138,7 +138,7 @@ export class DiskSpaceMonitor implements DiskUse {
     const isSoon = fullAt !== undefined && fullAt <= clock.now() + warnBeforeMs
     if (!isSoon && !(freeBytes !== undefined && freeBytes < warnFactor * this.#reserved)) return []
     const says = isSoon
-      ? `the disk of this replica is full on ${new Date(fullAt).toISOString().slice(0, 10)} at its current rate of growth`
+      ? `the disk of this replica will be full on ${new Date(fullAt).toISOString().slice(0, 10)} at its current rate of growth`
       : `the disk of this replica has only ${inMegabytes(freeBytes!)} left`
     return [
       { code: 'disk-full-soon', severity: 'warning', subject, says, action: 'free up space or give it a larger disk' },
