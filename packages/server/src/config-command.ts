@@ -45,5 +45,5 @@ function asText({ settings, problems, warnings, isRunning }: ConfigCheck): strin
   ].join('\n')
 }
 
-/** A list has one line for each item in the file, too many for a table. */
+/** A list is shown by its length, because its items do not fit into a table. */
 const shown = (value: unknown): string => (Array.isArray(value) ? `${value.length} listed` : String(value))

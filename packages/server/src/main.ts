@@ -27,7 +27,7 @@ run.action(async () => {
   // Set before the start, which can take minutes: as the first process of a container, Node ignores a signal without a handler.
   for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     process.on(signal, () => {
-      // A start can be cut off at any point, as by a crash.
+      // A start can be interrupted at any point, as by a crash.
       const { node } = started
       if (node === undefined) process.exit(0)
       if (stopping) return
@@ -73,7 +73,7 @@ async function reload(node: RunningNode, read: () => ReturnType<typeof loadConfi
     const { config, warnings } = await read()
     const { applied, needRestart } = await node.reload(config)
     for (const warning of warnings) logger.warn({}, warning)
-    // A new level may hide this line, and then nobody would see that it counts.
+    // The new level may hide this line, and the operator could not see that the change was applied.
     if (applied.includes('log.level')) logger.setLevel('info')
     logger.info({ applied }, 'the configuration was read again')
     logger.setLevel(config.log.level)

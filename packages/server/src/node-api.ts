@@ -76,16 +76,16 @@ export interface NodePeerStatus {
   readonly peersAddress: string
   /** Last 4 bytes of the peer id. They tell a replica's successive disks apart. */
   readonly incarnation: number
-  /** The state of sending to it. Like the next four fields it is known to the leader only. */
+  /** The state of replication to this peer. Only the leader knows this field and the next four. */
   readonly state?: 'probe' | 'replicate' | 'snapshot' | undefined
   readonly nextIndex?: number | undefined
   /** Set while the leader sends the peer no entries, until it answers. */
   readonly paused?: boolean | undefined
-  /** Messages without answer. */
+  /** The number of unanswered messages. */
   readonly inflight?: number | undefined
-  /** Entry of the snapshot that it was offered; 0: none. */
+  /** The index of the snapshot that it was offered; 0: none. */
   readonly pendingSnapshot?: number | undefined
-  /** First leaf whose trail files it has, as it claims; undefined until it has sent it. */
+  /** The first leaf of its trail, as it claims; undefined until it has reported that. */
   readonly trailFrom?: number | undefined
   /** Newest rules that it claims to support. */
   readonly rulesVersionMax?: number | undefined
@@ -98,21 +98,21 @@ export type MembershipState = 'voter' | 'learner' | 'joining' | 'removed'
 export interface DiskStatus {
   readonly sizeBytes: number
   readonly freeBytes: number
-  /** Bytes by which it fills a day; undefined: not known yet. */
+  /** Growth in bytes per day; undefined: not known yet. */
   readonly growthPerDay?: number | undefined
-  /** When it is full at that pace, in milliseconds since the Unix epoch. */
+  /** When the disk will be full at that rate, in milliseconds since the Unix epoch. */
   readonly fullAt?: number | undefined
 }
 
-/** What this log took under a keyset's key in use. */
+/** How much this log has accepted under the active key of a keyset. */
 export interface KeyUse {
   /** Lowercase hex. */
   readonly keyset: string
   readonly keyEpoch: number
   readonly entries: number
-  /** Of ciphertext. */
+  /** Bytes of ciphertext. */
   readonly bytes: number
-  /** By the rules of the keyset it takes no more. */
+  /** Whether the key has reached a limit in the rules of the keyset, and accepts no more. */
   readonly hasEnded: boolean
 }
 
@@ -136,25 +136,28 @@ export interface NodeStatus {
   readonly logTime: number
   readonly peers: readonly NodePeerStatus[]
   readonly mode: 'development' | 'production'
-  /** First leaf whose trail files are here; 0: all. */
+  /** The first leaf of the trail on this node; 0: the trail is complete. */
   readonly trailFrom: number
   /** Generations before a restore whose logs can be read here, oldest first. */
   readonly olderGenerations?: readonly number[] | undefined
   readonly version: string
-  /** Rules in force. */
+  /** The version of the active rules. */
   readonly rulesVersion: number
   /** Newest rules that this software can apply. */
   readonly rulesVersionMax: number
-  /** Who takes part. */
+  /** The voters and learners of the log. */
   readonly configuration: Configuration
   readonly membership: MembershipState
-  /** Entries up to here are not in the log any more; 0: all are. */
+  /** Entries up to this index were removed from the log; 0: none. */
   readonly compactedIndex: number
-  /** Entry of the newest snapshot that can be handed on; 0: none. */
+  /** The index of the newest snapshot that can be sent to peers; 0: none. */
   readonly snapshotIndex: number
   /** Entries whose payload is damaged here and not yet fetched from a peer. */
   readonly damagedEntries: number
-  /** The log may have lost entries or votes. The replica takes no part in the group until the others have answered. */
+  /**
+   * Whether the replica is recovering: its log may have lost entries or votes, so it takes no part in the group until
+   * the others have answered.
+   */
   readonly inDoubt: boolean
   /**
    * The log entry before which applying has paused, after the replica stopped at it three times. Undefined while it
@@ -187,7 +190,7 @@ export interface ValueQuery {
   readonly reader?: SignedReader | undefined
 }
 
-/** Who asks for many values, and how large the answer may be. */
+/** The reader and the size limit of a request for many values. */
 interface ManyValues {
   /** Default: the request is not signed. */
   readonly reader?: SignedReader | undefined
@@ -213,10 +216,10 @@ export interface CellQuery {
   readonly reader?: SignedReader | undefined
 }
 
-/** A file of the trail as it stands at this moment; a growing file may be longer at the next look. */
+/** A file of the trail at this moment. A growing file may be longer when it is requested again. */
 export interface TrailFile {
   readonly size: number
-  /** Its bytes will never change, so that caches may keep them for ever. */
+  /** Its bytes will never change, so that caches may keep them forever. */
   readonly immutable: boolean
   /** `length` bytes from `start`; both within `size`. */
   read(start: number, length: number): Promise<Uint8Array>
@@ -224,7 +227,7 @@ export interface TrailFile {
 
 export interface Readiness {
   readonly ok: boolean
-  /** The reasons if it is not ready, and notes such as an incomplete trail. */
+  /** The reasons why it is not ready, and remarks such as an incomplete trail. */
   readonly reasons: readonly string[]
 }
 
@@ -246,7 +249,10 @@ export interface ClusterApi {
    * @throws NotLeaderError; CipherlogError `ERR_MEMBERSHIP_*`, `ERR_BUSY`, `ERR_OUTCOME_UNKNOWN`, `ERR_TIMEOUT`
    */
   changeMembership(change: RequestedChange): Promise<{ readonly index: number; readonly configuration: Configuration }>
-  /** Resolves once `to` leads; undefined: the voter that is furthest. @throws NotLeaderError; `ERR_TRANSFER_FAILED` */
+  /**
+   * Resolves once `to` leads. Without `to`, the voter with the longest log is chosen.
+   * @throws NotLeaderError; `ERR_TRANSFER_FAILED`
+   */
   transferLeadership(to: string | undefined): Promise<string>
   /** @throws NotLeaderError */
   stepDown(): Promise<void>
@@ -264,16 +270,19 @@ export interface WatchQuery extends LeafRange {
 }
 
 export interface ErasuresAnswer {
-  /** A `signedErasureStatement`; undefined: nothing was erased yet, or the first erasure is under way. */
+  /** A `signedErasureStatement`; undefined: nothing was erased yet, or the first erasure is in progress. */
   readonly statement: Uint8Array | undefined
-  /** What the next erasure waits for; undefined: there is none. */
+  /** The step that the next erasure waits for; undefined: no erasure is pending. */
   readonly step: string | undefined
-  /** Leaves that were looked at, and their number. */
+  /** The number of leaves that were searched, and the total. */
   readonly leaves: readonly [done: number, total: number]
 }
 
 export interface NodeApi {
-  /** In a group: number of the newest key event that it follows; undefined in the root log. */
+  /**
+   * In a group: the number of the newest key event that it has synced. In the root log: that of the newest name key, if
+   * any.
+   */
   readonly followed?: number | undefined
   /** Resolves once applied or rejected. */
   propose(proposal: Proposal): Promise<ProposalAnswer>
@@ -282,13 +291,13 @@ export interface NodeApi {
   keyEvents(from: number, max: number): Promise<readonly Uint8Array[]>
   checkpoint(): Promise<PublishedCheckpoint>
   /**
-   * The directory of groups at the newest published checkpoint; without entries in a cluster with one log. Missing: the
-   * node can run no groups.
+   * The directory of groups at the newest published checkpoint. It has no entries in a cluster with one log. The method
+   * is absent if the node cannot run groups.
    */
   groups?(): Promise<PublishedGroups>
   /**
    * Waits at most `waitMs` for publication.
-   * @param generation - one before a restore; default: the present one.
+   * @param generation - a generation before a restore; default: the current one.
    * @throws CipherlogError `ERR_NOT_PUBLISHED` after that, `ERR_NOT_FOUND`, `ERR_TRAIL_NOT_HERE`
    */
   receipt(leaf: number, waitMs: number, signal: AbortSignal, generation?: number): Promise<Uint8Array>
@@ -305,36 +314,39 @@ export interface NodeApi {
   list(query: ListRequest): Promise<ListedValues>
   /** The commands that wrote or deleted a key, the newest first. @throws as `value`; `ERR_TRAIL_NOT_HERE` */
   history(query: HistoryRequest): Promise<KeyHistory>
-  /** As of a published batch record; undefined if there is no such cell in it. @throws as `value` */
+  /** A cell as of a published batch record; undefined if that record has no such cell. @throws as `value` */
   cell(query: CellQuery): Promise<ProvenCell | undefined>
   /** The cells of a namespace, those of the open batch too. @throws as `value` */
   cells(query: CellsRequest): Promise<ListedCells>
   /** The key envelopes of a namespace's keyset. @throws as `value` */
   envelopes(query: EnvelopesRequest): Promise<ListedEnvelopes>
-  /** @throws CipherlogError `ERR_NOT_FOUND`; PolicyError `ERR_POLICY_READ` */
-  /** How far this replica is with removing erased records from its disk. */
+  /** The progress of this replica in removing erased records from its disk. */
   erasures(): ErasuresAnswer
+  /** @throws CipherlogError `ERR_NOT_FOUND`; PolicyError `ERR_POLICY_READ` */
   envelope(id: Uint8Array, reader?: SignedReader): Promise<{ readonly fixed: Uint8Array; readonly wraps: Uint8Array }>
   /**
    * @param number - the session whose last answer is requested too.
-   * @param ended - an ended log that this one goes on from: its sessions, as they were at its end.
+   * @param ended - a predecessor of this log. Its sessions are returned as they were at its end.
    */
   session(client: Uint8Array, number?: number, ended?: Uint8Array): Promise<ClientSessions>
   /** The position of the command with an idempotency key; undefined if this replica does not know the key. */
   findCommand(query: KeyQuery): Promise<CommandPlace | undefined>
   /** Leaves from `fromLeaf` in order, then new ones, until `signal` aborts; or those up to `lastLeaf`. */
   watch(query: WatchQuery, signal: AbortSignal): AsyncIterable<WatchedLeaf>
-  /** The same under the newest checkpoint that outside witnesses have signed. Undefined: nobody asks witnesses here. */
+  /**
+   * The same calls, proven under the newest checkpoint that outside witnesses have signed. Undefined if this node asks
+   * no witnesses.
+   */
   witnessed?(): ProvenAnswers | undefined
   /**
    * A file of the trail, such as `checkpoint` or `tile/0/x001/067.p/4`; undefined if there is none. The path must
    * follow the grammar of the trail. `tile/body` may be requested only if {@link NodeApi.bodiesArePublic}.
    */
   trailFile(path: string): Promise<TrailFile | undefined>
-  /** Every namespace is public, so that bodies are served as files. */
+  /** Whether every namespace is public, so that bodies can be served as files. */
   bodiesArePublic(): boolean
   ready(): Readiness
-  /** What is wrong, the worst first; added by the host. */
+  /** The current findings, the most severe first; added by the host. */
   findings?(): readonly Finding[]
 }
 

@@ -1,15 +1,17 @@
 /**
- * What is wrong, as a node sees it. Each part of the server names its own problems, and `/findings`, `/readyz`, the status
- * and the metrics all show them, so that no two of them can differ.
+ * The problems that a node can detect. Each part of the server reports its own, and `/findings`, `/readyz`, the status
+ * and the metrics all show the same list, so that they cannot disagree.
  */
 import type { Readiness } from './node-api.ts'
 
-/** Everything that a node can find. The table in docs/operating/monitoring.md explains each. A code never changes its meaning. */
+/**
+ * The codes of all problems. The table in docs/operating/monitoring.md explains each. A code never changes its meaning.
+ */
 export const problemCodes = [
   // This replica in its group.
   ...['joining', 'removed', 'in-doubt', 'stopped', 'applying-paused', 'applying-behind', 'replaying'],
   ...['no-leader', 'publishing-stalled', 'trail-incomplete', 'log-damaged', 'follower-behind', 'other-root'],
-  // The machines and what is between them.
+  // The machines and the network.
   ...['node-down', 'link-cut', 'isolated'],
   ...['clock-wrong', 'clocks-differ', 'disk-full', 'disk-full-soon', 'disk-slow', 'disk-decays'],
   ...['files-few', 'swapped', 'clock-free', 'keys-readable'],
@@ -17,31 +19,37 @@ export const problemCodes = [
   ...['witness-silent', 'witness-differs'],
   // Other services that a replica uses.
   ...['archive-fails', 'token-fails'],
-  // What ends.
+  // Expiries.
   ...['key-due', 'certificate-ends', 'grant-ends'],
   'backup-late',
 ] as const
 
 export type ProblemCode = (typeof problemCodes)[number]
 
-/** `critical`: the service is down or in danger. `warning`: a person has to act in time. `info`: it passes by itself. */
+/**
+ * `critical`: the service is down or in danger. `warning`: a person has to act in time. `info`: it resolves by itself.
+ */
 export type Severity = 'critical' | 'warning' | 'info'
 
 export interface Problem {
   readonly code: ProblemCode
   readonly severity: Severity
   /**
-   * What it is about, as pairs of a kind and an id in hex: `replica ID`, `replica ID replica ID` for what is between two,
-   * `replica ID group ID`, `group ID`, `keyset ID`, `witness ID`; or `cluster`. Nodes that find the same thing name the same subject.
+   * The subject, as pairs of a kind and an id in hex: `replica ID`, `replica ID replica ID` for a link between two
+   * replicas, `replica ID group ID`, `group ID`, `keyset ID`, `witness ID`; or `cluster`. Nodes that find the same
+   * problem name the same subject.
    */
   readonly subject: string
-  /** Without capital and full stop, as a line of the log. `this replica` is the one that says it. */
+  /**
+   * The description, in lowercase and without a full stop, like a line of the log. `this replica` means the reporting
+   * node.
+   */
   readonly says: string
-  /** What a person does about it, in the same form. Undefined if it passes by itself. */
+  /** The advice to an operator, in the same form. Undefined if the problem resolves by itself. */
   readonly action?: string | undefined
   /** Clients should go to another replica while it lasts. */
   readonly isUnready?: boolean | undefined
-  /** Bytes that prove it to anybody, such as signed notes. */
+  /** Evidence that anyone can verify, such as signed notes. */
   readonly evidence?: readonly string[] | undefined
 }
 
@@ -51,7 +59,7 @@ export interface Finding extends Omit<Problem, 'isUnready'> {
   readonly since: number
 }
 
-/** What is between two replicas, in the same order for both. */
+/** The subject for the link between two replicas. Both name it in the same order. */
 export const subjectOfTwo = (a: string, b: string): string => `replica ${[a, b].sort().join(' replica ')}`
 
 /** @param api - base URL; empty if unknown. */

@@ -1,4 +1,7 @@
-/** `cipherlog-node reload`: SIGHUP for a node, after a look at what it will read. So a service manager learns of a wrong setting. */
+/**
+ * `cipherlog-node reload`: checks the settings, and then sends SIGHUP to a node. A service manager thus learns of a
+ * wrong setting.
+ */
 import { CipherlogError } from '@cipherlog/core'
 import { type Command } from 'commander'
 import { apiIdentities } from './host/api/api-identities.ts'

@@ -1,11 +1,11 @@
 /**
- * The interface of a replicated log to the pipeline. It names entries by position only: terms stay behind it. Raft
- * implements it (pipeline/consensus/raft-replicator.ts), and in tests a log of one node in memory.
+ * The interface of a replicated log to the pipeline. It names entries by position only: terms are hidden behind it.
+ * Raft implements it (pipeline/consensus/raft-replicator.ts), and in tests a log of one node in memory.
  */
 
 /** The outcome of a proposal in the log. Its verdict is known only after it is applied. */
 export type ProposeOutcome =
-  /** Committed at this position, for ever. */
+  /** Committed at this position, forever. */
   | { readonly outcome: 'committed'; readonly index: number }
   /** Not appended. It will have no effect. */
   | { readonly outcome: 'dropped'; readonly reason: 'not-leader' | 'busy'; readonly leaderId: string | undefined }
@@ -20,7 +20,7 @@ export interface CommittedEntry {
   readonly payload: Uint8Array
   /** SHA-256 of the payload. */
   readonly digest: Uint8Array
-  /** What its proposer gave with it. */
+  /** The object that the proposer attached to it. */
   readonly carried?: object | undefined
 }
 
@@ -51,7 +51,7 @@ export interface ReplicaAddress {
   readonly api: string
 }
 
-/** At most 16 changes; none leaves a joint configuration. */
+/** At most 16 changes. An empty list leaves a joint configuration. */
 export interface MembershipChange {
   /**
    * `auto`: in one step if possible, else with a joint configuration that ends by itself. `jointExplicit`: with a joint
@@ -69,8 +69,8 @@ export type ChangeOutcome =
   | {
       readonly outcome: 'refused'
       /**
-       * `pending`: another change is under way. `invalid`: the resulting configuration is invalid. `quorum`: too few of
-       * the new voters answer. `behind`: a new voter's log lags.
+       * `pending`: another change is in progress. `invalid`: the resulting configuration is invalid. `quorum`: too few
+       * of the new voters answer. `behind`: a new voter's log lags.
        */
       readonly reason: 'pending' | 'invalid' | 'quorum' | 'behind'
     }
@@ -84,9 +84,9 @@ export interface MemberProgress {
   /** Next entry to send. */
   readonly nextIndex: number
   readonly paused: boolean
-  /** Messages without answer. */
+  /** The number of unanswered messages. */
   readonly inflight: number
-  /** Whether it was heard from recently. */
+  /** Whether it has answered recently. */
   readonly alive: boolean
   /** Position of the snapshot that it was offered; 0: none. */
   readonly pendingSnapshot: number
@@ -95,7 +95,7 @@ export interface MemberProgress {
 export interface ReplicatorStatus extends Leadership {
   readonly commitIndex: number
   readonly lastIndex: number
-  /** Entries up to here are not in the log any more. */
+  /** Entries up to this index were removed from the log. */
   readonly compactedIndex: number
   /** Position of the newest snapshot that can be sent to peers; 0: none. */
   readonly snapshotIndex: number
@@ -106,7 +106,7 @@ export interface ReplicatorStatus extends Leadership {
   readonly members: Readonly<Record<string, MemberProgress>>
 }
 
-/** The state of the log at one position. */
+/** The term and the configuration at one position of the log. */
 export interface TermAndConfiguration {
   readonly term: number
   readonly configuration: Configuration
@@ -133,7 +133,7 @@ export interface SnapshotReceiver {
    */
   fetch(offer: OfferedSnapshot, from: string): Promise<boolean>
   /**
-   * Replaces the state by that snapshot, durably. Entries before it are not handed out any more, and applying begins
+   * Replaces the state by that snapshot, durably. Entries before it are not returned any more, and applying begins
    * again after `offer.index`. If it rejects, the replicator stops.
    */
   install(offer: SnapshotOffer): Promise<void>
@@ -167,8 +167,8 @@ export interface Replicator {
    */
   readBarrier(): Promise<number>
   /**
-   * First position of this leadership. The leader's state is current once that entry is applied. Undefined: not
-   * leading.
+   * The first position of this replica's term as leader; undefined if it does not lead. The leader's state is current
+   * once that entry is applied.
    */
   leadingSince(): number | undefined
   status(): ReplicatorStatus
@@ -193,7 +193,7 @@ export interface Replicator {
   transferLeadership(to: string): Promise<void>
   /** Gives up leadership. Does nothing on a follower. */
   stepDown(): void
-  /** From now on this replica may vote for others, although it heard the leader recently. */
+  /** From now on this replica may vote for others, although the leader was active recently. */
   forgetLeader(): void
 
   /**
@@ -201,7 +201,7 @@ export interface Replicator {
    * @returns the last removed position; at most `index`.
    */
   compactTo(index: number): Promise<number>
-  /** The newest snapshot that can be sent to members in place of removed entries. */
+  /** Offers the newest snapshot, which is sent to members that need removed entries. */
   offerSnapshot(offer: SnapshotOffer): void
   /** Sets the receiver of offered snapshots. Without one the offers are ignored. */
   onSnapshotOffer(receiver: SnapshotReceiver): void

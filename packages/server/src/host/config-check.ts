@@ -39,19 +39,19 @@ const answerMsMax = 5_000
 export interface Setting {
   /** Such as `listen.api`. */
   readonly setting: string
-  /** As the file would have it. */
+  /** The value as it would be written in the file. */
   readonly value: unknown
   /** `node.toml:12`, the name of a variable, a flag, or `default`. */
   readonly from: string
 }
 
 export interface ConfigCheck {
-  /** Without those that have neither a value nor a default. */
+  /** Leaves out the settings that have neither a value nor a default. */
   readonly settings: readonly Setting[]
-  /** Each would end a start, and the first one does. */
+  /** The errors that would stop a start. A real start reports only the first. */
   readonly problems: readonly CipherlogError[]
   readonly warnings: readonly string[]
-  /** A node with these keys runs here. Then its ports are not tried. */
+  /** Whether a node with these keys is running here. If so, its ports are not tested. */
   readonly isRunning: boolean
 }
 
@@ -76,7 +76,7 @@ export async function checkConfig(sources: ConfigSources): Promise<ConfigCheck> 
   }
 }
 
-/** Checked addresses are objects. */
+/** Converts parsed addresses back to text. */
 function asInFile(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(asInFile)
   if (typeof value !== 'object' || value === null) return value
@@ -124,8 +124,8 @@ async function tryStart(config: NodeConfig): Promise<Pick<ConfigCheck, 'problems
 }
 
 /**
- * Whether a node with these keys listens here, perhaps on one of these ports only: the other setting may be new. Its lock is not
- * tried, since that could leave files of another user.
+ * Whether a node with these keys listens here. One port is enough, because the setting of the other may be new. The
+ * lock of the data directory is not tested, since that could leave files that belong to another user.
  */
 async function runs(config: NodeConfig, keys: NodeKeys): Promise<boolean> {
   const { localApi, localPeers } = configuredAddresses(config)

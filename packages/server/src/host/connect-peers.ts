@@ -26,9 +26,9 @@ import { placementObserver } from './telemetry/observers.ts'
 import { ReplicaClocks } from './health/replica-clocks.ts'
 
 export interface ConnectedPeers {
-  /** The address on which this replica listens for them. */
+  /** The address on which this replica listens for its peers. */
   readonly address: Address
-  /** To be called at each tick of the member. */
+  /** Must be called at each tick of the member. */
   tick(): void
 }
 

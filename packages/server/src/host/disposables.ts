@@ -1,5 +1,6 @@
 /**
- * What a node has opened, to be closed in the opposite order. `AsyncDisposableStack` does the same, but Node 22 lacks it.
+ * The resources that a node has opened, which are closed in reverse order. `AsyncDisposableStack` does the same, but
+ * Node 22 lacks it.
  */
 export class Disposables {
   readonly #closers: (() => Promise<void>)[] = []

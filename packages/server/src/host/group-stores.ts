@@ -1,6 +1,6 @@
 /**
- * The data of groups in the data directory of a node. The root log's stand in the directory itself, and those of each
- * further group in a folder of their own, with the same names.
+ * The stores of groups in the data directory of a node. The files of the root log are in the directory itself. Each
+ * group has files with the same names in a folder of its own.
  */
 import { rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -31,13 +31,10 @@ import { type Disposables } from './disposables.ts'
 import { readIfThere, removeFile, replaceFile } from './data/replace-file.ts'
 import { openSignedHead } from './data/signed-head.ts'
 
-/** What a replica deletes that has left its group. The signed head and the trail stay. */
+/** The files that a replica deletes when it has left its group. The signed head and the trail stay. */
 const ownFiles = ['state', 'snapshots', 'join-notes', 'apply-note', 'tidy']
 
-/**
- * @param source - what the members of this node share.
- * @param opened - gets what must be closed after the members have stopped.
- */
+/** @param opened - receives the files that must be closed after the members have stopped. */
 export function fileGroupStores(
   context: NodeContext,
   disk: NodeDisk,
@@ -56,9 +53,10 @@ export function fileGroupStores(
 
   async function isWhole(group: Uint8Array): Promise<boolean> {
     const folder = folderOf(group)
-    // A replica that has no state yet waits for it. A state store that holds one was replaced at least once.
+    // A state store that holds a state was replaced at least once. Otherwise the replica is still waiting for its
+    // state.
     if ((await readIfThere(join(folder, 'state', 'generation'))) !== undefined) return true
-    // An operator has removed a damaged state: it is made anew from a snapshot.
+    // If an operator has removed a damaged state, it is rebuilt from a snapshot.
     return logOf(group).baseIndex > 0 && (await hasSnapshot(join(folder, 'snapshots')))
   }
 
@@ -72,7 +70,7 @@ export function fileGroupStores(
     trails: keptTrailFiles(folderOf),
     cleanupMarkers: {
       has: async (group) => (await readIfThere(cleanupMarkerOf(group))) !== undefined,
-      // The root log has no such folder, and so few keys that each run may look through them.
+      // The root log has no such folder, and has so few keys that each run can scan them.
       async add(group) {
         if (!equalBytes(group, group0)) await replaceFile(cleanupMarkerOf(group), new Uint8Array(0))
       },
@@ -102,7 +100,7 @@ export function fileGroupStores(
         const statePath = join(folder, 'state')
         const rightPath = join(folder, 'right')
         const copies = [from!.copyStateTo(statePath), right?.copyStateTo(rightPath) ?? Promise.resolve()]
-        // If one fails, the other must not go on in a folder that is removed.
+        // If one copy fails, the other must not keep writing to a folder that is being removed.
         await Promise.allSettled(copies)
         await Promise.all(copies)
         // The successor begins before the values of the right group are copied, however many there are.
@@ -126,7 +124,7 @@ export function fileGroupStores(
       const { group } = toJoin
       const name = toHex(group)
       if (!(await directory.groups()).includes(name)) {
-        // A node takes part in a group only once that has a folder.
+        // A node takes part in a group only once the group has a folder.
         await endDoubt(wal, { group, self }, logOf(group))
         const isNew = isUnused(logOf(group))
         await directory.createGroup(name, async (folder) => {
@@ -165,19 +163,21 @@ function keptTrailFiles(folderOf: (group: Uint8Array) => string): KeptTrailFiles
     },
     begin: (group, tree, source) => beginFileTrail(trailOf(group), tree, source),
     async remove(group) {
-      // A part of a trail must not look like the whole.
+      // A partly deleted trail must not look complete.
       await rename(trailOf(group), goneOf(group))
       await rm(goneOf(group), { recursive: true, force: true })
     },
   }
 }
 
-/** Of a group that has a folder already: this node has taken its trail, or begun to take its state. */
+/**
+ * The error for a group that already has a folder: this node has fetched its trail, or has begun to fetch its state.
+ */
 function comesFromOthers(group: Uint8Array): CipherlogError {
   return new CipherlogError('ERR_GROUP_STATE', `The data of group ${toHex(group)} come from its other members.`)
 }
 
-/** A replica without state answers nobody. */
+/** A joining member has no state, so it answers no requests. */
 function neverAsked(): never {
   throw new InvariantViolation('A replica that takes its state from others was asked for its members.')
 }
@@ -191,7 +191,7 @@ async function hasSnapshot(folder: string): Promise<boolean> {
   }
 }
 
-/** The number in the marker of a group that this replica has left. */
+/** The order number in the marker file of a group that this replica has left. */
 function orderIn(file: string, marker: Uint8Array): number {
   const [, digits] = /^(\d{1,16})\n$/.exec(utf8ToString(marker)) ?? []
   if (digits === undefined) throw new StorageFailedError(file, new Error('it holds no number of an order'))

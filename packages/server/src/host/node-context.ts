@@ -1,4 +1,4 @@
-/** What the parts of a node share. */
+/** The settings and services that the parts of a node share. */
 import { type TimedClock } from '@cipherlog/core'
 import { type NodeKeys } from '@cipherlog/format'
 import { type NodeConfig } from './config/config.ts'
@@ -24,7 +24,7 @@ export interface NodeContext {
   readonly clock: TimedClock
   readonly logger: NodeLogger
   readonly metrics: Metrics
-  /** What each group costs this node. */
+  /** The processor time that each group costs this node. */
   readonly load: NodeLoad
   readonly traces: PeerTraces
   readonly findings: Findings

@@ -58,9 +58,9 @@ const verifiedProofsMax = 4096
 
 export interface NodeOptions {
   readonly logger?: NodeLogger
-  /** Called once if the node stops by itself. It no longer answers, and closes. */
+  /** Called once if the node stops because of a fault. It then no longer answers, and closes its files. */
   readonly onFatal?: (error: unknown) => void
-  /** Also collects metrics of the process, and looks at its host. Turn it off if several nodes share a process. */
+  /** Also collects metrics of the process, and checks its host. Turn it off if several nodes share a process. */
   readonly processMetrics?: boolean
   /** An application's own state machines; the same on every replica and in every audit. */
   readonly machines?: readonly StateMachine[]
@@ -83,9 +83,9 @@ export interface RunningNode {
   readonly groups: Pick<NodeGroups, 'members' | 'ready'>
   readonly metrics: Metrics
   /**
-   * Applies those changes of the configuration that a running node can take over, its certificate included, and names
-   * those that need a restart. @throws CipherlogError `ERR_CONFIG` if the certificate cannot be used; then no setting
-   * has changed.
+   * Applies those changes of the configuration that a running node can apply, its certificate included, and names those
+   * that need a restart.
+   * @throws CipherlogError `ERR_CONFIG` if the certificate cannot be used; then no setting has changed.
    */
   reload(config: NodeConfig): Promise<SettingsChange>
   stop(): Promise<void>
@@ -109,7 +109,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
     // The members share one disk and one set of keys, so a fault in one stops them all.
     running?.groups.halt()
     logger.error({ err: error }, 'the node stops: keep its disk and read the error')
-    // During the start, the handler below closes what is open.
+    // During the start, the `catch` below closes the open resources.
     if (isUp) {
       opened
         .close()
@@ -239,7 +239,7 @@ async function openPipeline(
   })
   const { root } = pipeline
   opened.defer(() => root.stop())
-  // The groups stop before their files are closed, because they are started later.
+  // Resources close in reverse order, so the groups stop before their files are closed.
   opened.add(groupFiles)
   observeLog(metrics.registry, root)
   root.replicator.onLeadershipChange(leadershipObserver(metrics, logger))
@@ -319,7 +319,7 @@ function cpuMs(): number {
   return (user + system) / 1000
 }
 
-/** @returns what ends the ticks. */
+/** @returns a function that stops the ticks. */
 function startTicks(
   context: NodeContext,
   { wal, readOnly }: NodeData['stores'],

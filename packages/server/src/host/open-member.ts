@@ -100,8 +100,8 @@ export function memberOptions(
 }
 
 /**
- * A node may have hundreds of groups, so they sleep if the operator has not said otherwise. The root log's heartbeats show
- * that its connections work.
+ * A node may have hundreds of groups, so idle ones always sleep. The heartbeats of the root log show that the
+ * connections work.
  */
 export const groupRaftSettings = (tuning: NodeConfig['tuning']): GroupMemberOptions['raft'] => ({
   ...raftSettings(tuning),

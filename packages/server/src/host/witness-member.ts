@@ -1,4 +1,4 @@
-/** Joins the collecting of outside witnesses' signatures to the member of the root log and to its node. */
+/** Collects the signatures of outside witnesses for the root log, over HTTP. */
 import { once } from 'node:events'
 import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from 'node:http'
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
@@ -16,7 +16,9 @@ const answerMsMax = 5_000
 /** Enough for a few signature lines. */
 const answerBytesMax = 65_536
 
-/** @param member - of the root log. That records the checkpoints of groups, so witnesses see these too. */
+/**
+ * @param member - the member of the root log. That log records the checkpoints of groups, so witnesses cover them too.
+ */
 export function witnessMember(
   context: NodeContext,
   member: GroupMember,

@@ -316,12 +316,12 @@ export class GroupMember implements GroupEndpoint {
     return this.#replica
   }
 
-  /** The trail now. It changes when a snapshot is installed. */
+  /** The current trail. It changes when a snapshot is installed. */
   get trail(): TrailStore {
     return this.#applied.trail
   }
 
-  /** The trail now. Leaves that are missing here are fetched when they are read. */
+  /** The current trail, with missing leaves fetched from peers when they are read. */
   get wholeTrail(): TrailStore {
     return fetchedTrail(() => this.#applied.trail, this.#sharing.holders)
   }
@@ -331,12 +331,12 @@ export class GroupMember implements GroupEndpoint {
     return this.#sharing.exchange.source(peerId)
   }
 
-  /** Trails of the logs before this one, by generation. */
+  /** The trails of this log's predecessors, by generation. */
   get olderTrails(): TrailsByGeneration {
     return this.#options.stores.olderTrails ?? new Map()
   }
 
-  /** How far the erasures of this log are on this disk. */
+  /** The progress of this log's erasures on this disk. */
   erasures(): ErasuresAnswer {
     const { keys, clock } = this.#options
     return erasuresAnswer(this.#eraser.progress, { ledger: this.ledger, keys, now: clock.now() })
@@ -351,17 +351,17 @@ export class GroupMember implements GroupEndpoint {
     return this.#ownSnapshots
   }
 
-  /** Bytes of the newest snapshot: what a new member fetches before it can vote. 0: there is none yet. */
+  /** The size of the newest snapshot, which a new member fetches before it can vote; 0 if there is none yet. */
   get stateBytes(): number {
     return this.#options.stores.snapshots.list()[0]?.manifest.bytes ?? 0
   }
 
-  /** Entry up to which the newest snapshot reaches; 0 if there is none. */
+  /** The index of the newest snapshot; 0 if there is none. */
   get snapshotIndex(): number {
     return this.#options.stores.snapshots.list()[0]?.manifest.index ?? 0
   }
 
-  /** The state, only to be read. */
+  /** A read-only view of the state. */
   get state(): Pick<StateStore, 'get' | 'iterate'> {
     return this.#applied.state
   }
@@ -372,7 +372,8 @@ export class GroupMember implements GroupEndpoint {
   }
 
   /**
-   * Deletes what the state holds of other groups' data, slowly. To be called once all successors are durable here.
+   * Slowly deletes expired data and the data of other groups from the state. Call it once all successors are durable
+   * here.
    * @returns the number of deleted keys.
    */
   cleanUpState(): Promise<number> {
@@ -413,7 +414,7 @@ export class GroupMember implements GroupEndpoint {
     return this.#members.addresses
   }
 
-  /** First leaf of a member's trail: as the member claims, or as it is for this replica. */
+  /** The first leaf of a member's trail. For a peer this is its own claim. */
   trailFromOf(peerId: string): number | undefined {
     return peerId === this.#members.selfId ? this.#applied.trail.trailFrom : this.#members.trailFromOf(peerId)
   }
@@ -448,7 +449,7 @@ export class GroupMember implements GroupEndpoint {
     this.#eraser.tick()
   }
 
-  /** Ends everything at once. */
+  /** Stops all parts at once. */
   halt(): void {
     this.#phase = 'stopped'
     this.#replica.halt()
@@ -462,7 +463,7 @@ export class GroupMember implements GroupEndpoint {
     this.#options.onFatal(error)
   }
 
-  /** Resolves when no write is under way. */
+  /** Resolves when no write is in progress. */
   async stop(): Promise<void> {
     this.#phase = 'stopped'
     this.#endWork()
@@ -485,7 +486,7 @@ export class GroupMember implements GroupEndpoint {
     for (const part of [...parts, backfill, this.#eraser]) part.stop()
   }
 
-  /** State and log are those of the snapshot as of entry `index`. Continues from there. */
+  /** Continues from the snapshot at entry `index`, which has replaced the state and the log. */
   async #beginFromSnapshot(index: number): Promise<void> {
     const { stores, logger, memberObserver, onMembersChanged } = this.#options
     const { state, ledger, trail } = this.#applied
@@ -527,7 +528,7 @@ export class GroupMember implements GroupEndpoint {
         this.#ownSnapshots.receive(from, header)
         return
       case 'snapshotWish':
-        // The sender has weighed the cost.
+        // The sender has already checked that the snapshot is worth its cost.
         this.#ownSnapshots.request(true).catch((error: unknown) => this.fail(error))
         return
       case 'snapshotAnswer':

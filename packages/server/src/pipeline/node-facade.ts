@@ -1,6 +1,6 @@
 /**
- * The API of a node whose replica object changes: after a snapshot was installed, a new one answers. Streams from
- * before then end with an error, and their clients connect again.
+ * The API of a member. It always calls the current replica object, which changes when a snapshot is installed. Streams
+ * from before the change end with an error, and their clients reconnect.
  */
 import { type NodeApi } from '../node-api.ts'
 import { readinessOf } from '../problem.ts'

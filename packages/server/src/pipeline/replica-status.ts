@@ -116,7 +116,7 @@ function provingKeysOf({ circuits }: Registry): NodeStatus['provingKeys'] {
   return circuits.every(({ ceremony }) => ceremony !== undefined) ? 'ceremony' : 'development'
 }
 
-/** What keeps a replica from serving clients, and what it lacks. */
+/** The problems that keep a replica from serving clients, and the data that it lacks. */
 export function problemsOf(
   { replicator, trail, condition, keys }: ReplicaView,
   { publishedSize, paused, stopping }: ReplicaMoment,
@@ -138,7 +138,7 @@ export function problemsOf(
       of('no-leader', 'critical', 'no leader is known', 'start the replicas that are down, or mend the network'),
     publishedSize > trail.size && of('replaying', 'info', 'the log is being replayed up to the checkpoint'),
   ]
-  // No reason to send clients elsewhere.
+  // These do not make the replica unready.
   const notes = [
     trail.trailFrom > 0 &&
       of('trail-incomplete', 'info', `the trail begins at leaf ${trail.trailFrom}; older leaves are being fetched`),

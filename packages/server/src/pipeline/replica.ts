@@ -96,19 +96,20 @@ export interface ReplicaOptions extends ReplicaView {
   readonly idleMarkMs: number
   readonly pendingProposalsMax: number
   readonly unappliedCostMsMax: number
-  /** The trails of the logs before this one. */
+  /** The trails of this log's predecessors. */
   readonly olderTrails?: TrailsByGeneration | undefined
   /** The ledgers of all logs on this node. */
   readonly ledgersOfNode?: ReadsOptions['ledgersOfNode']
-  /**
-   * The newest rules that every voter claims to support. Default: the rules in force, so that they cannot be raised.
-   */
+  /** The newest rules that every voter claims to support. Default: the active rules, so that they cannot be raised. */
   readonly votersSupport?: () => number
-  /** The notes of entries at which this replica has stopped. Default: in memory only. */
+  /** Records the entry at which this replica has stopped. Default: in memory only. */
   readonly applyMarker?: ApplyMarker
   /** The checks of the leader before it appends. Replicas repeat them, in case the leader is faulty. */
   readonly admit?: typeof admit | undefined
-  /** Called after a batch was closed, or if the log wants a snapshot of the newest, and before the next entry is applied. */
+  /**
+   * Called before the next entry is applied: after a batch was closed, or if the log asks for a snapshot of the newest
+   * batch.
+   */
   readonly onClosed?: (closed: ClosedBatch) => void
   /** State and trail up to this entry are durable. */
   readonly onPersisted?: (logIndex: number) => void
@@ -124,7 +125,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   readonly #persistence: Persistence
   readonly #marks: Marks
   readonly #reads: Reads
-  /** For clients who ask for outside witnesses. */
+  /** The reads of clients that require outside witnesses. */
   readonly witnessedReads: WitnessedReads
   readonly #leaves: Signal
   /** The newest batch record, and the log entry that closed it. */
@@ -252,7 +253,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
 
   // --- from start to stop ---
 
-  /** A fresh ledger's genesis: leaf 0 and its batch. */
+  /** Begins a new log with its genesis: leaf 0 and its batch. */
   begin(leaf: Leaf, closed: ClosedBatch): void {
     this.#publisher.resume({ treeSize: 0, checkpoint: this.#publication.resumedAt })
     this.#leaf(leaf)
@@ -261,8 +262,10 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   }
 
   /**
-   * Goes on from the batch record in the state store. It is cosigned again, after the transition sizes before it that
-   * were not published. @returns that batch. @throws InvariantViolation if the trail is not the one that was signed.
+   * Continues from the batch record in the state store. It is cosigned again, after the transition sizes before it that
+   * were not published.
+   * @returns that batch.
+   * @throws InvariantViolation if the trail is not the one that was signed.
    */
   async resume(): Promise<ClosedBatch> {
     const { ledger, trail, signedHead } = this.#options
@@ -280,11 +283,11 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       )
     }
     this.#publisher.resume({ treeSize, checkpoint: this.#publication.resumedAt })
-    // A replica that began with a snapshot behind a backup's cut has no part in that.
+    // A replica that began with a snapshot after the backup point does not sign that point.
     const cut = trail.trailFrom === 0 ? ledger.backupPoint?.size : undefined
     for (const size of [...ledger.signers.sets.map(({ transitionSize }) => transitionSize), cut]) {
       if (size === undefined || size <= this.#publisher.publishedSize || size >= treeSize) continue
-      // The note was published before this replica joined, which has received it.
+      // The note was published before this replica joined, and the replica has received it.
       if (this.#publication.transitionNote(size) !== undefined) continue
       this.#publisher.closed({ size, rootHash: await rootOf(size), transition: true })
     }
@@ -320,7 +323,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     this.#options.onFatal(error)
   }
 
-  /** Ends everything at once, after a fault outside this replica. */
+  /** Stops all parts at once, after a fault outside this replica. */
   halt(): void {
     this.#phase = 'halted'
     this.#cease()
@@ -329,7 +332,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     this.witnessedReads.checkpoint.halt()
   }
 
-  /** To be called after the replicator has stopped. Resolves when no write is under way. */
+  /** Must be called after the replicator has stopped. Resolves when no write is in progress. */
   async stop(): Promise<void> {
     this.#cease()
     await this.#running
@@ -354,8 +357,8 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   }
 
   /**
-   * Whether the cosigners named in a tree of `treeSize` have taken over, and a backup's cut in it is signed: true once that
-   * is published, false after `waitMs`.
+   * Whether the cosigners named in a tree of `treeSize` have taken over, and a backup point in it is signed: true once
+   * that is published, false after `waitMs`.
    */
   transitionPublished(treeSize: number, waitMs: number): Promise<boolean> {
     const { signers, backupPoint } = this.#options.ledger
@@ -372,7 +375,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     this.#publisher.repeat()
   }
 
-  // --- what applying leads to ---
+  // --- the results of applying ---
 
   #leaf(leaf: Leaf): void {
     const { trail, observer, ledger, onMembersChanged } = this.#options
@@ -398,13 +401,13 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     this.#leaves.wake()
   }
 
-  // --- what writers ask ---
+  // --- writes ---
 
   propose(proposal: Proposal): Promise<ProposalAnswer> {
     return this.#proposer.propose(proposal)
   }
 
-  /** The checkpoint at which the newest backup cuts this log, if this replica has it. */
+  /** The checkpoint of the newest backup point, if this replica has it. */
   backupPointNote(): string | undefined {
     const { backupPoint } = this.#options.ledger
     return backupPoint && this.#publication.transitionNote(backupPoint.size)
@@ -414,7 +417,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     return this.#publication.policyChain()
   }
 
-  // --- what readers ask ---
+  // --- reads ---
 
   get followed(): number | undefined {
     return this.#options.role.syncedEvent(this.#options.ledger.registry)

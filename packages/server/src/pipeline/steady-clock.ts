@@ -1,13 +1,13 @@
 /**
- * The time for log stamps and expiry (docs/reference/protocol.md "Log time"). Log time never goes back, so a clock that is ahead for a
- * moment would end values early, and stop log time until the real time has caught up. A jump forward therefore counts only
- * once it has lasted. Until then the time runs on from before the jump.
+ * The time for log stamps and expiry (docs/reference/protocol.md "Log time"). Log time never goes back, so a clock that
+ * is ahead for a moment would expire values early, and stop log time until the real time has caught up. A jump forward
+ * therefore counts only once it has lasted. Until then the time runs on from before the jump.
  */
 import { type Clock } from '@cipherlog/core'
 
-/** Smaller steps count at once. A clock that is further off is a finding too. */
+/** Smaller jumps count at once. A clock that is off by more is also reported as a finding. */
 export const jumpMsMin = 10_000
-/** Time for which a jump must last. After a right one, log time is behind for this long. */
+/** How long a jump must last before it counts. After a correct jump, log time is behind for this long. */
 export const jumpLastsMs = 300_000
 
 /** A clock that may have a steady time besides the one that it shows. */

@@ -1,28 +1,29 @@
 /**
- * Keeps a replica from stopping at the same entry for ever (docs/reference/protocol.md "Resource failures"). After three stops at
- * an entry under the same software, the replica does not try that entry again. It pauses before it, and Raft continues.
+ * Keeps a replica from stopping at the same entry forever (docs/reference/protocol.md "Resource failures"). After three
+ * stops at an entry under the same software, the replica does not try that entry again. It pauses before it, and Raft
+ * continues.
  *
- * If applying an entry throws, the entry is noted afterwards. A process that is killed (out of memory, a native abort)
- * can note nothing. So if the last run was killed and began at the same place as this one, every entry up to the end of
- * the log at the start is noted before it is applied. That costs a write or two to disk for each entry, in this case
- * only.
+ * If applying an entry throws, the entry is recorded in a marker file afterwards. A process that is killed (out of
+ * memory, a native abort) can record nothing. So if the last run was killed and began at the same index as this one,
+ * every entry up to the end of the log at the start is recorded before it is applied. That costs a write or two to disk
+ * for each entry, in this case only.
  */
 import { equalBytes } from '@cipherlog/core'
 import { formatVersion, type ApplyNote, type StoppedEntry } from '@cipherlog/format'
 
 /**
- * Number of stops at an entry after which it is not tried again. Two stops may be chance: a process can be killed while
- * a slow disk writes the note.
+ * Number of stops at an entry after which it is not tried again. Two stops may be a coincidence: a process can be
+ * killed while a slow disk writes the marker.
  */
 export const stopsMax = 3
 
-/** Where the note is kept: durable when `write` resolves. */
+/** The store of the marker. A marker is durable when `write` resolves. */
 export interface ApplyMarker {
   readonly read: () => ApplyNote | undefined
   readonly write: (note: ApplyNote) => Promise<void>
 }
 
-/** Notes in memory, for replicas that do not outlive their process. */
+/** A marker in memory, for replicas that do not outlive their process. */
 export function inMemoryApplyMarker(): ApplyMarker {
   let note: ApplyNote | undefined
   return {
@@ -50,10 +51,10 @@ export class ApplyGuard {
   readonly #marker: ApplyMarker
   readonly #software: string
   readonly #from: number
-  /** Entries up to here are noted before they are applied; 0: none. */
+  /** Entries up to here are recorded before they are applied; 0: none. */
   readonly #carefulTo: number
   #entry: StoppedEntry | undefined
-  /** The entry that was noted ahead in this run. */
+  /** The entry that this run recorded before applying it. */
   #counted: number | undefined
 
   private constructor(marker: ApplyMarker, run: ApplyRun) {
@@ -62,7 +63,7 @@ export class ApplyGuard {
     this.#from = run.from
     const last = marker.read()
     this.#carefulTo = last !== undefined && !last.ended && last.from === run.from ? run.logTo : 0
-    // The noted entry was applied since.
+    // An earlier entry in the marker has been applied since.
     if (last?.entry !== undefined && last.entry.index > run.from) this.#entry = last.entry
   }
 
@@ -78,18 +79,18 @@ export class ApplyGuard {
     return this.#knows(entry) && this.#entry!.stops >= stopsMax
   }
 
-  /** Called before an entry is applied. Undefined if no note is written. */
+  /** Called before an entry is applied. Undefined if no marker is written. */
   before(entry: GuardedEntry): Promise<void> | undefined {
     if (entry.index > this.#carefulTo) return this.passed()
-    // The noted entry is the suspect. The entries before it must not replace it in the note.
+    // The entry in the marker is the suspect, so the entries before it must not replace it.
     if (entry.index < (this.#entry?.index ?? 0)) return undefined
     this.#counted = entry.index
     return this.#count(entry)
   }
 
   /**
-   * The entry that was noted ahead is applied. The note is cleared, since the next entry may come late: a process that
-   * is killed while it waits must not accuse an applied entry. Undefined if no note is written.
+   * Called once the recorded entry is applied. The marker is cleared, since the next entry may come late: a process
+   * that is killed while it waits must not blame an applied entry. Undefined if no marker is written.
    */
   passed(): Promise<void> | undefined {
     if (this.#counted === undefined) return undefined

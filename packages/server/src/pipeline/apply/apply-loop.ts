@@ -33,7 +33,7 @@ const proposalKinds: ReadonlySet<number> = new Set([
   entryKinds.registry,
 ])
 
-/** Kinds of entries that operators can set aside. */
+/** The kinds of entries that operators can quarantine. */
 const quarantinableKinds: ReadonlySet<number> = new Set([
   entryKinds.keyEvent,
   entryKinds.sessionOpening,
@@ -44,7 +44,7 @@ const quarantinableKinds: ReadonlySet<number> = new Set([
 const piecesBytesMax = 4 * 1024 * 1024
 
 export interface AppliedEntry {
-  /** Of its signed bytes. */
+  /** SHA-256 of the entry's signed bytes. */
   readonly digest: Uint8Array
   readonly verdicts: readonly number[]
   readonly durationMs: number
@@ -62,7 +62,9 @@ export interface ApplyLoopOptions {
   readonly onLeaf: (leaf: Leaf) => void
   /** Called with every closed batch, after its record's leaf and before the next entry is applied. */
   readonly onClosed: (closed: ClosedBatch) => void
-  /** Called when the log wants a snapshot and there are no new leaves: it is of the newest batch record. */
+  /**
+   * Called when the log asks for a snapshot and there are no new leaves. The snapshot is of the newest batch record.
+   */
   readonly onSnapshotWanted: () => void
   /** Called with the addresses in an entry, before the next entry is applied. */
   readonly onAddresses: (addresses: readonly NamedAddress[]) => void
@@ -72,7 +74,7 @@ export interface ApplyLoopOptions {
   readonly onRefused: (code: string) => void
   readonly clock: TimedClock
   readonly marker: ApplyMarker
-  /** Version of this software. Another version tries an entry again at which this one stopped. */
+  /** The version of this software. A different version retries an entry at which this one stopped. */
   readonly software: string
 }
 
@@ -80,7 +82,7 @@ export interface ApplyLoopOptions {
 export interface PausedEntry {
   readonly index: number
   readonly kind: number
-  /** SHA-256 of its signed array, as a quarantine names it; undefined if the entry cannot be set aside. */
+  /** SHA-256 of its signed array, as a quarantine names it; undefined if the entry cannot be quarantined. */
   readonly digest: Uint8Array | undefined
 }
 
@@ -92,8 +94,8 @@ export class ApplyLoop {
   #lookedTo = 0
   #paused: PausedEntry | undefined
   /**
-   * Index of the last entry whose applying the replicator knows of. The ledger is ahead of it while an entry is
-   * applied.
+   * The index of the last entry that was reported to the replicator as applied. The ledger is ahead of it while an
+   * entry is being applied.
    */
   #reached: number
 
@@ -139,12 +141,15 @@ export class ApplyLoop {
     return this.#stopped.signal.aborted
   }
 
-  /** The entry before which applying has paused; undefined: it goes on. */
+  /** The entry before which applying has paused; undefined if it has not paused. */
   get paused(): PausedEntry | undefined {
     return this.#paused
   }
 
-  /** As a quarantine names a committed entry; undefined if there is no such entry or it cannot be set aside. */
+  /**
+   * The digest by which a quarantine names a committed entry; undefined if there is no such entry or it cannot be
+   * quarantined.
+   */
   async digestAt(index: number): Promise<Uint8Array | undefined> {
     const { replicator } = this.#options
     if (index > replicator.status().commitIndex) return undefined
@@ -165,7 +170,7 @@ export class ApplyLoop {
     }
   }
 
-  /** Waits until operators have quarantined this very entry. False if it was stopped before. */
+  /** Waits until operators have quarantined this entry. Returns false if the loop was stopped first. */
   async #awaitQuarantine(entry: CommittedEntry): Promise<boolean> {
     const { ledger, clock, logger } = this.#options
     const digest = digestOf(entry)
@@ -235,7 +240,7 @@ export class ApplyLoop {
       case entryKinds.mark: {
         const reason = tryDecode(mark, entry.payload)?.reason
         const wantsSnapshot = reason === markReasons.snapshot
-        // Software that knows no later rules does not know this reason.
+        // Under older rules this reason is invalid, because older software does not know it.
         if (reason === undefined || (wantsSnapshot && ledger.registry.rulesVersion < snapshotsByBytesSince)) {
           this.#undecodable(stamp)
         } else await this.#close(stamp, wantsSnapshot)
@@ -309,7 +314,7 @@ export class ApplyLoop {
   }
 }
 
-/** SHA-256 of the signed array inside an entry; undefined if operators cannot set such an entry aside. */
+/** SHA-256 of the signed array inside an entry; undefined if operators cannot quarantine such an entry. */
 function digestOf(entry: CommittedEntry): Uint8Array | undefined {
   const proposal = quarantinableKinds.has(entry.kind) ? proposalIn(entry)?.proposal : undefined
   return proposal && sha256(proposal.signed)

@@ -26,7 +26,7 @@ export function proposalIn({
   return entry && { proposal: { kind, signed: entry[0], body: entry[1] }, opened: undefined }
 }
 
-/** Undefined if `bytes` are no such value. */
+/** Returns undefined if `bytes` are not a valid encoding. */
 export function tryDecode<T>(codec: Codec<T>, bytes: Uint8Array, bytesMax?: number): T | undefined {
   try {
     return decode(codec, bytes, bytesMax)

@@ -8,7 +8,7 @@
  */
 import { type StateStore, type TrailStore } from '@cipherlog/storage'
 
-/** Bytes of leaves and bodies that may be applied during a write. Above them applying waits for the write. */
+/** Bytes of leaves and bodies that may be applied during a write. Above this limit, applying waits for the write. */
 const behindBytesMax = 64 * 1024 * 1024
 
 /** A batch record, by the size of the tree and the log entry that closed it. */
@@ -51,7 +51,7 @@ export class Persistence {
     this.#start()
   }
 
-  /** Resolves when applying may go on; undefined: at once. */
+  /** Resolves when applying may continue. Undefined if it need not wait. */
   backpressure(): Promise<void> | undefined {
     return this.#behindBytes > (this.#options.behindBytesMax ?? behindBytesMax) ? this.#working : undefined
   }
@@ -61,7 +61,7 @@ export class Persistence {
     this.#stopped = true
   }
 
-  /** Resolves when no write is under way. */
+  /** Resolves when no write is in progress. */
   async idle(): Promise<void> {
     while (this.#working !== undefined) await this.#working
   }

@@ -1,4 +1,4 @@
-/** Tells of each change of membership that is in force, with the addresses that its entry names. */
+/** Announces each change of membership that has taken effect, with the addresses in its entry. */
 import { type Configuration, type ReplicaAddress } from '../../replicator.ts'
 
 export type ConfigurationListener = (
@@ -13,7 +13,7 @@ interface ActiveConfiguration {
 }
 
 export class Configurations {
-  /** By the index of the entry that names them. */
+  /** Addresses, by the index of the entry that names them. */
   readonly #addresses: Map<number, readonly ReplicaAddress[]>
   /** Configurations that were not announced yet. */
   #news: ActiveConfiguration[] = []
@@ -27,13 +27,13 @@ export class Configurations {
     this.#listeners.push(listener)
   }
 
-  /** Takes part in the group again, with this log. `first` is announced to all listeners. */
+  /** Called when the replica takes part in the group again. `first` is announced to all listeners. */
   begin(first: ActiveConfiguration, addresses: ReadonlyMap<number, readonly ReplicaAddress[]>): void {
     for (const [index, named] of addresses) this.#addresses.set(index, named)
     this.#news.push(first)
   }
 
-  /** A snapshot took the place of the log. */
+  /** Called when a snapshot has replaced the log. */
   restart(): void {
     this.#addresses.clear()
   }
@@ -42,7 +42,7 @@ export class Configurations {
     this.#news.push(change)
   }
 
-  /** An uncommitted entry contains addresses. */
+  /** Records the addresses in an uncommitted entry. */
   name(index: number, addresses: readonly ReplicaAddress[]): void {
     this.#addresses.set(index, addresses)
   }

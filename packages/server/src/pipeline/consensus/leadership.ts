@@ -13,7 +13,7 @@ export class LeadershipTracker {
   readonly #listeners: ((leadership: Leadership) => void)[] = []
   #hasChanged = false
   #transfer: Transfer | undefined
-  /** First position of this leadership; undefined: this replica does not lead. */
+  /** The first index of this replica's term as leader; undefined if it does not lead. */
   since: number | undefined
 
   onChange(listener: (leadership: Leadership) => void): void {

@@ -1,5 +1,5 @@
 /**
- * The checks of a leader before it proposes a change of membership: whether the group can go on without the removed
+ * The checks of a leader before it proposes a change of membership: whether the group can continue without the removed
  * replicas and with the added ones. The Raft core checks Raft's own conditions. This module checks three that Raft does
  * not know: which replicas may be members, whose signatures a checkpoint needs, and which replicas have the whole
  * trail.
@@ -12,9 +12,9 @@ import { type Configuration, type MembershipChange } from '../../replicator.ts'
 
 /** The leader's knowledge of a replica. */
 export interface KnownReplica {
-  /** Whether it was heard from recently; true for the leader. */
+  /** Whether it has answered recently; true for the leader. */
   readonly alive: boolean
-  /** First leaf whose trail files it has, as it claims; undefined until it has sent it. */
+  /** The first leaf of its trail, as it claims; undefined until it has reported that. */
   readonly trailFrom: number | undefined
 }
 

@@ -14,7 +14,7 @@ import { type AppendMessage, type Effect, type EntryRef, type Message } from '@c
 import { type Wal, WalPayloadDamagedError } from '@cipherlog/storage'
 import { checkPayload, type PayloadCache } from './payload-cache.ts'
 
-/** Longer than a writer nearby needs for its next proposal, and short compared with the time between batches. */
+/** Longer than a nearby writer needs for its next proposal, and short compared with the time between batches. */
 const heldMs = 10
 
 export interface OutboxOptions {
@@ -32,7 +32,7 @@ export interface OutboxOptions {
 
 /** The appends to one peer that wait for the disk. */
 interface Queue {
-  /** Its payloads are being read. */
+  /** The append whose payloads are being read. */
   reading: AppendMessage
   waiting: AppendMessage[]
 }
@@ -102,8 +102,8 @@ export class Outbox {
       this.#queues.delete(to)
     } catch (error) {
       if (isDropped()) return
-      // The peer would refuse the appends behind the gap. Raft sends all again, and by then the payload may have been
-      // fetched from another peer.
+      // The peer would refuse the appends after the gap. Raft sends them all again, and by then the payload may have
+      // been fetched from another peer.
       this.#queues.delete(to)
       if (error instanceof WalPayloadDamagedError) void filled?.(error.index)
       logger.warn({ err: error, to }, 'could not read entries for a peer')
@@ -115,7 +115,7 @@ export class Outbox {
     const { wal, group, payloads } = this.#options
     const found = refs.map((ref) => payloads.get(ref))
     for (let from = found.indexOf(undefined); from !== -1; from = found.indexOf(undefined, from + 1)) {
-      // Entries in a row are read together. Those in memory are left out, because their copy on disk may be damaged.
+      // Consecutive entries are read together. Those in memory are left out, because their copy on disk may be damaged.
       let to = from
       while (to + 1 < refs.length && found[to + 1] === undefined) to++
       const read = await wal.read(group, refs[from]!.index, refs[to]!.index, Number.MAX_SAFE_INTEGER)
@@ -130,7 +130,7 @@ export class Outbox {
   }
 }
 
-/** An append that goes back in the log means that the leader has given up those behind its start. */
+/** An append that starts earlier in the log replaces the waiting appends that start at or after it. */
 function enqueue(queue: Queue, append: AppendMessage): void {
   const { term, prevLogIndex, entries } = append
   const { reading } = queue

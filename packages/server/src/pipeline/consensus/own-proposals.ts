@@ -1,6 +1,6 @@
 /**
  * The proposals of this replica that the core has not decided yet, each with its payload, its caller and its index in
- * the log. Proposals of one turn of the event loop go to the core, to the disk and to each peer together.
+ * the log. Proposals of one tick of the event loop go to the core, to the disk and to each peer together.
  */
 import { type TimedClock } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
@@ -36,7 +36,7 @@ export class OwnProposals {
     return id
   }
 
-  /** Adds a proposal. It goes to the core at the end of this turn of the event loop. */
+  /** Adds a proposal. It goes to the core at the end of this tick of the event loop. */
   gather(kind: number, payload: Uint8Array, settle: (outcome: ChangeOutcome) => void, carried?: object): void {
     const proposalId = this.add(payload, settle, carried)
     this.#gathered.push({ proposalId, kind, bytes: payload.length, digest: sha256(payload) })
@@ -82,7 +82,7 @@ export class OwnProposals {
     this.#waiting.delete(id)
   }
 
-  /** Settles all of them as unknown. */
+  /** Settles all waiting proposals with an unknown outcome. */
   abortAll(): void {
     for (const { settle } of this.#waiting.values()) settle({ outcome: 'unknown' })
     this.#gathered = []

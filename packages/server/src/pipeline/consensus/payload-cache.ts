@@ -39,7 +39,10 @@ export class PayloadCache {
     return cached?.term === term ? cached.payload : undefined
   }
 
-  /** What the proposer gave with the payload. It is given back once, since payloads stay here far longer than it is of use. */
+  /**
+   * Returns the object that the proposer attached to the payload. It is returned only once, since payloads stay here
+   * far longer than it is needed.
+   */
   takeCarried({ index, term }: EntryRef): object | undefined {
     const cached = this.#payloads.get(index)
     if (cached?.term !== term) return undefined

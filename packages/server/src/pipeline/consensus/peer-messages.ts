@@ -19,7 +19,7 @@ export function toPeerHeader(message: Message, group: Uint8Array): RaftHeader {
     return { ...fields, group, meta: { ...fields.meta, confState: toStoredConfState(fields.meta.confState) } }
   }
   if (fields.type === 'preVote' || fields.type === 'vote') {
-    // Absent is 0.
+    // An absent priority means 0.
     const { priority, ...rest } = fields
     return { ...rest, group, ...(priority === undefined || priority === 0 ? {} : { priority }) }
   }

@@ -3,7 +3,7 @@
  * and the clock, all injected. It carries out the core's effects in order, and tells the core which writes are durable.
  *
  * Invariants:
- * - A payload that is handed out, sent or written has the length and SHA-256 in its ref.
+ * - A payload that is returned, sent or written has the length and SHA-256 in its ref.
  * - compacted <= applied <= min(commit, durable).
  */
 import {
@@ -72,8 +72,8 @@ export interface RaftReplicatorOptions {
   readonly config: RaftConfig
   readonly state: RaftState
   /**
-   * Set if the log may have lost acknowledged entries, or cannot be written. Then this replica is down for the others
-   * until {@link RaftReplicator.begin}, and `state` is not used.
+   * Set if the log may have lost acknowledged entries, or cannot be written. Then this replica appears to be down until
+   * {@link RaftReplicator.begin}, and `state` is not used.
    */
   readonly recovering?: boolean
   readonly group: Uint8Array
@@ -154,7 +154,7 @@ export class RaftReplicator implements Replicator {
     })
   }
 
-  /** Joins the group with a log that is certain again. */
+  /** Rejoins the group with a log that has been recovered. */
   begin(state: RaftState): void {
     invariant(this.#recovering, 'The core takes part already.')
     this.#startCore(state)
@@ -163,7 +163,7 @@ export class RaftReplicator implements Replicator {
     this.#announce()
   }
 
-  /** Takes no part in the group until {@link begin}. `state` holds only certain facts. */
+  /** Takes no part in the group until {@link begin}. `state` contains only facts that are certain. */
   suspend(state: RaftState): void {
     this.#abortAll()
     this.#recovering = true
@@ -351,7 +351,7 @@ export class RaftReplicator implements Replicator {
     this.#step({ type: 'stepDown' })
   }
 
-  /** Asks for votes now, unless a leader is heard. */
+  /** Asks for votes now, unless a leader is active. */
   campaign(): void {
     this.#step({ type: 'campaign' })
   }
@@ -389,12 +389,12 @@ export class RaftReplicator implements Replicator {
     this.#receiver = receiver
   }
 
-  /** A snapshot takes the place of the log. */
+  /** Whether a snapshot is replacing the log. */
   get isInstalling(): boolean {
     return this.#installing !== undefined
   }
 
-  /** Whether the core takes no part in the group. */
+  /** Whether the replica is recovering. The core then takes no part in the group. */
   get isRecovering(): boolean {
     return this.#recovering
   }
@@ -411,7 +411,7 @@ export class RaftReplicator implements Replicator {
 
   /**
    * The configurations that may decide on entry `index`, or on the next entries. There is one, unless an earlier change
-   * of membership may be committed but is not in force here yet. Then there are several, in the order of the log.
+   * of membership may be committed but has not taken effect here yet. Then there are several, in the order of the log.
    */
   possibleConfigurations(index = Infinity): readonly Configuration[] {
     return this.#raft.possibleConfStates(index)
@@ -514,7 +514,7 @@ export class RaftReplicator implements Replicator {
       this.#stepping = true
       for (const effect of this.#raft.step(input)) this.#carryOut(effect, input, payloads)
     } catch (error) {
-      // The core refuses a malformed message with a typed error. The sender is at fault, and this node goes on.
+      // The core refuses a malformed message with a typed error. The sender is at fault, and this node continues.
       if (input.type === 'message' && error instanceof CipherlogError && error.code === 'ERR_RAFT_MESSAGE') throw error
       this.#fail(error)
     } finally {
@@ -538,7 +538,7 @@ export class RaftReplicator implements Replicator {
         this.#outbox.send(effect)
         return
       case 'committed':
-        // The proposer learns the outcome before the entry is handed out.
+        // The proposer learns the outcome before the entry is returned.
         this.#proposals.committedUpTo(effect.index)
         this.#committed.committedUpTo(effect.index)
         return

@@ -1,9 +1,10 @@
 /**
- * Removes erased bodies that stand in the logs before a group. Their trails are on all nodes that have another group which goes
- * on from them, and that of the root log is on every node. So the group's members name these bodies to the other nodes, until
- * each has said that they are gone.
+ * Removes erased bodies from the predecessors of a group. The trail of a predecessor is on every node that runs one of
+ * its successors, and that of the root log is on every node. So the group's members name these bodies to the other
+ * nodes, until each has confirmed that they are gone.
  *
- * Invariant: a node that has no part in a group overwrites only what a quorum of the group's members names.
+ * Invariant: a node that is not a member of a group overwrites only the bodies that a quorum of the group's members
+ * names.
  */
 import { equalBytes, errorCode, toHex } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
@@ -12,9 +13,9 @@ import { zeroedInLeaf, type ErasedBodies, type TrailStore } from '@cipherlog/sto
 import { type GroupMember } from '../group-member.ts'
 import { readLeaf } from '../read/trail-leaves.ts'
 
-/** Packs that are named to a node at one time. */
+/** The number of packs that are named to a node at a time. */
 const packsAtOnce = 64
-/** What passes: the trail is being replaced, or its last part is still to come. */
+/** Transient errors: the trail is being replaced, or its last part has not arrived yet. */
 const passing = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER']
 
 export type ErasureFrame = Extract<PeerHeader, { readonly type: 'erasedBodies' | 'bodiesGone' }>
@@ -30,9 +31,9 @@ export interface ErasedPack {
 /** The erasures of a group that concern earlier logs. */
 export interface EarlierErasures {
   readonly by: Uint8Array
-  /** Leaf of the newest one in the group's log. */
+  /** The leaf of the newest erasure in the group's log. */
   readonly erasure: number
-  /** They are overwritten on this node. */
+  /** The packs with erased bodies. They are already overwritten on this node. */
   readonly packs: readonly ErasedPack[]
 }
 
@@ -45,18 +46,21 @@ export interface EarlierLogsOptions {
   readonly nodes: () => readonly string[]
   /** The trail of the log with this generation, if it is here. */
   readonly trailOf: (generation: number) => TrailStore | undefined
-  /** Whether this node needs that trail, which may still have to come. */
+  /** Whether this node needs that trail, which may not have arrived yet. */
   readonly needsTrail: (generation: number) => boolean
-  /** Its replica, if it runs here. */
+  /** The replica of that log, if it runs here. */
   readonly replicaOf: (generation: number) => Pick<GroupMember, 'ledger' | 'forget'> | undefined
-  /** Removes the entries of replicas that have left this node from its write-ahead log. False: it has to be called again. */
+  /**
+   * Removes the entries of groups that this node has left from its write-ahead log. Returns false if it has to be
+   * called again.
+   */
   readonly purgeLeft: () => Promise<boolean>
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: ErasureFrame) => boolean
   readonly onFatal: (error: unknown) => void
 }
 
-/** A pack of which members of a group have named bodies. */
+/** The bodies of one pack that members of a group have named, by member. */
 interface Order {
   readonly named: Map<string, readonly ErasedBodies[]>
   isBusy: boolean
@@ -65,7 +69,7 @@ interface Order {
 export class EarlierLogs {
   readonly #options: EarlierLogsOptions
   readonly #orders = new Map<string, Order>()
-  /** The nodes on which a pack is done. */
+  /** For each pack, the nodes that have confirmed its erasure. */
   readonly #gone = new Map<string, Set<string>>()
   /** Generations of the logs whose replicas here have erased bodies. */
   readonly #awaited = new Set<number>()
@@ -74,7 +78,10 @@ export class EarlierLogs {
     this.#options = options
   }
 
-  /** Does what can be done now. @returns whether the bodies are in no file of any node. To be called until they are. */
+  /**
+   * Makes as much progress as is possible now.
+   * @returns whether the bodies are gone from every node. If not, call it again.
+   */
   async forget(erasures: EarlierErasures): Promise<boolean> {
     const last = new Map(erasures.packs.map(({ generation, bodies }) => [generation, bodies.at(-1)!.leaf]))
     let isDone = this.#areGoneElsewhere(erasures)
@@ -89,9 +96,10 @@ export class EarlierLogs {
   }
 
   /**
-   * Whether the bodies up to a leaf, and their keys, are in no state, snapshot or write-ahead log here. The root log goes on, and
-   * clears its own. The replica of an ended group has them until it leaves, and its entries outlast it in the log that all groups
-   * share. Each group that began later has inherited the keys, even if it has no erased body of its own.
+   * Whether the bodies up to a leaf, and their keys, are gone from every state, snapshot and write-ahead log here. The
+   * root log keeps running, and clears its own files. The replica of an ended group has them until it leaves, and its
+   * entries outlast it in the shared write-ahead log. Each group that began later has inherited the keys, even if it
+   * has no erased body of its own.
    * @param by - the group that has erased them.
    */
   async #isForgotten(by: Uint8Array, generation: number, leaf: number): Promise<boolean> {
@@ -113,7 +121,7 @@ export class EarlierLogs {
     const { by, erasure, packs } = erasures
     if (packs.length === 0) return true
     const entry = entries().find(({ group }) => equalBytes(group, by))
-    // The directory gets a group right after it has begun.
+    // A group enters the directory right after it has begun.
     if (entry === undefined) return false
     const members = new Set([selfId, ...entry.members.members.map(({ peerId }) => toHex(peerId))])
     let isDone = true
@@ -151,7 +159,7 @@ export class EarlierLogs {
     const trail = trailOf(generation)
     if (trail === undefined && needsTrail(generation)) return
     if (trail !== undefined) {
-      // Missing parts may still come with these bodies.
+      // Parts of the trail that are still missing may arrive with these bodies.
       if (trail.trailFrom > 0 || bodies.some((each) => each.leaf >= trail.size)) return
       const name = `${toHex(by)} ${generation} ${leaf}`
       const order = this.#orders.get(name) ?? { named: new Map(), isBusy: false }
@@ -185,7 +193,7 @@ interface NamedPack {
 const countOf = (bodies: readonly ErasedBodies[]): number =>
   bodies.reduce((sum, { commands }) => sum + commands.length, 0)
 
-/** What is still there of these bodies. */
+/** The bodies in the list that are not overwritten yet. */
 async function notZeroed(trail: TrailStore, bodies: readonly ErasedBodies[]): Promise<ErasedBodies[]> {
   const left: ErasedBodies[] = []
   for (const { leaf, commands } of bodies) {
@@ -200,7 +208,7 @@ async function notZeroed(trail: TrailStore, bodies: readonly ErasedBodies[]): Pr
   return left
 }
 
-/** The commands of a leaf that at least so many members name. */
+/** The commands of a leaf that at least `quorum` members name. */
 function agreedOf(
   { leaf, commands }: ErasedBodies,
   named: readonly (readonly ErasedBodies[])[],

@@ -9,7 +9,7 @@ import { bundleOfLeaf, withoutBodies, type TrailStore } from '@cipherlog/storage
 
 export type EdgeTrail = Pick<TrailStore, 'readTile' | 'readEntry' | 'readSigned' | 'readBody'>
 
-/** @param treeSize - of the batch record. The ledger may have gone on since. */
+/** @param treeSize - the size of the tree at the batch record. The ledger may have advanced since. */
 export function edgeAsOf(trail: EdgeTrail, ledger: Pick<Ledger, 'erasures'>, treeSize: number): EdgeTrail {
   if (ledger.erasures.newest === undefined) return trail
   let bundles: Promise<ReadonlyMap<number, BundleOfLeaf>> | undefined
@@ -29,7 +29,7 @@ export function edgeAsOf(trail: EdgeTrail, ledger: Pick<Ledger, 'erasures'>, tre
   }
 }
 
-/** Only their heads: bodies may be large. */
+/** Reads only the heads of the bundles, because bodies may be large. */
 async function lastBundles(trail: EdgeTrail, treeSize: number): Promise<Map<number, BundleOfLeaf>> {
   const bundles = new Map<number, BundleOfLeaf>()
   for (let leaf = trailFromOf(treeSize); leaf < treeSize; leaf++) {

@@ -1,6 +1,6 @@
 /**
- * Finds the leaves whose bodies a log's erasures concern, in the trails of that log and of those before it. Erased keys and
- * envelopes stand as they are in signed bundles, so a search by bytes passes over nearly everything.
+ * Finds the leaves whose bodies a log has erased, in the trails of that log and of its predecessors. Erased keys and
+ * envelopes appear verbatim in signed bundles, so a search for their bytes skips nearly all leaves.
  */
 import { CborWriter, decode } from '@cipherlog/core'
 import { leafRecord, verdicts } from '@cipherlog/format'
@@ -18,7 +18,7 @@ const fields = { op: 2, key: 3, envelope: 7 } as const
 
 type LedgerOfErasures = Pick<Ledger, 'erasures'>
 
-/** What stands in the heads of all commands that some erasures concern. */
+/** The byte patterns in the heads of the commands that are affected by the erasures in a range of leaves. */
 export async function patternsOf(
   ledger: LedgerOfErasures,
   trail: TrailStore,
@@ -45,7 +45,7 @@ export async function patternsOf(
   return patterns
 }
 
-/** What stands in the heads of all commands that the log has erased with its first leaf. */
+/** The byte patterns in the heads of the commands that the log has erased with its first leaf. */
 export async function patternsAtStart(
   state: Parameters<typeof erasedAtStart>[0],
   ledger: Pick<Ledger, 'generation'>,
@@ -65,7 +65,7 @@ function field(number: number, value: (writer: CborWriter) => void): Uint8Array 
   return writer.finish()
 }
 
-/** The erased bodies in 256 leaves. @param end - of the log: leaves from here on are left out. */
+/** The erased bodies in one pack. @param end - leaves from this index on are left out. */
 export async function erasedInPack(
   ledger: LedgerOfErasures,
   trail: TrailStore,

@@ -1,18 +1,18 @@
 /**
- * Removes erased records from the disk of a replica, in the background. The log says what is erased, and from then on nobody
- * is given it. Its bytes go in this order:
+ * Removes erased records from the disk of a replica, in the background. Once the log has erased a record, no reader
+ * gets it. Its bytes are removed in this order:
  *
- * 1. The bodies in the trail of the log, and in those of the logs before it, are overwritten. This begins once a published
- *    checkpoint covers the erasure, so that a copy of the trail shows why a body is missing.
+ * 1. The bodies in the trail of the log, and in those of its predecessors, are overwritten. This begins once a
+ *    published checkpoint covers the erasure, so that a copy of the trail shows why a body is missing.
  * 2. A snapshot is taken, and the older ones are removed.
  * 3. The write-ahead log before the snapshot is removed.
- * 4. The state store writes the files anew that held wraps.
- * 5. Other replicas and nodes that have the logs before this one do the same (earlier-logs.ts).
+ * 4. The state store rewrites the files that held wrapped keys.
+ * 5. Other replicas and nodes that have the predecessors do the same (earlier-logs.ts).
  *
- * A log that begins carries out the erasures of the logs before it once more, as if one stood at its first leaf. Their replicas may
- * have ended before they were done. After a restore, the first leaf has erasures of its own.
+ * A new log carries out the erasures of its predecessors once more, as if its first leaf were an erasure. Their
+ * replicas may have ended before they were done. After a restore, the first leaf has erasures of its own.
  *
- * Each step can be repeated, and after a restart all are. The note is written after the last one.
+ * Each step can be repeated, and after a restart all are. The marker is written after the last one.
  */
 import { equalBytes, errorCode, type Logger } from '@cipherlog/core'
 import { trailFromOf, type StoredErasure } from '@cipherlog/format'
@@ -32,20 +32,20 @@ import { OverwritePass } from './overwrite-pass.ts'
 /** Ticks until a step that has to wait is tried again. */
 const waitTicks = 10
 
-/** What an erasure waits for on this replica. */
+/** The step that an erasure waits for on this replica. */
 export type ErasingStep = 'checkpoint' | 'trail' | 'snapshot' | 'log' | 'state' | 'earlier logs'
 
-/** How far the erasures of a log are. */
+/** The progress of a log's erasures on this replica. */
 export interface ErasingProgress {
   /** Leaf of the newest erasure whose records are gone from this disk; undefined: none is. */
   readonly done: number | undefined
   /** Undefined: there is nothing to do. */
   readonly step: ErasingStep | undefined
-  /** Leaves that were looked at, and their number, during the step `trail`. */
+  /** During the step `trail`: the number of leaves that were searched, and the total. */
   readonly leaves: readonly [done: number, total: number]
 }
 
-/** Says where the newest erasure stands whose records are gone from the disk. Durable when `write` resolves. */
+/** Stores the position of the newest erasure whose records are gone from the disk. Durable when `write` resolves. */
 export interface ErasureMarker {
   read(): StoredErasure | undefined
   write(done: StoredErasure): Promise<void>
@@ -64,7 +64,7 @@ export function inMemoryErasureMarker(): ErasureMarker {
 }
 
 export interface EraserOptions {
-  /** They change when a snapshot is installed. */
+  /** The current ledger and stores. They change when a snapshot is installed. */
   readonly applied: () => {
     readonly ledger: Pick<Ledger, 'erasures' | 'generation' | 'group'>
     readonly trail: TrailStore
@@ -73,11 +73,11 @@ export interface EraserOptions {
   readonly olderTrails: () => TrailsByGeneration
   readonly publishedSize: () => number
   readonly snapshots: Pick<SnapshotStore, 'list' | 'remove' | 'pairs'>
-  /** Asks for a snapshot of every replica. */
+  /** Asks every replica to take a snapshot. */
   readonly wantSnapshot: () => Promise<unknown>
   /**
    * Removes the write-ahead log up to an entry. Resolves with false if that is not possible now.
-   * @param index - of a snapshot.
+   * @param index - the index of a snapshot.
    */
   readonly dropLog: (index: number) => Promise<boolean>
   readonly marker: ErasureMarker
@@ -90,13 +90,13 @@ export class Eraser {
   #working: Promise<void> | undefined
   #step: ErasingStep | undefined
   #leaves: readonly [number, number] = [0, 0]
-  /** A pass that an error has interrupted is finished first, so that new erasures cannot restart it for ever. */
+  /** A pass that an error has interrupted is finished first, so that new erasures cannot restart it forever. */
   #pass: OverwritePass | undefined
   /** Bodies in the trails are overwritten up to this erasure. */
   #overwritten: { readonly upTo: StoredErasure; readonly earlier: EarlierErasures } | undefined
-  /** This log's own files are done up to this erasure. */
+  /** The newest erasure that is complete in this log's own files. */
   #cleared: StoredErasure | undefined
-  /** Leaves before this one are in the trail only ({@link Eraser.forget}). */
+  /** Leaves before this one remain only in the trail ({@link Eraser.forget}). */
   #forgotten = 0
   #pause = 0
   #stopped = false
@@ -121,7 +121,7 @@ export class Eraser {
     this.#pause = waitTicks
     this.#working = this.#erase(this.#pass?.upTo ?? newest)
       .catch((error: unknown) => {
-        // The trail was closed for a snapshot, or has no leaf that other replicas have.
+        // The trail was closed for a snapshot, or lacks a leaf that other replicas have.
         const isPassing = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER']
         if (!this.#stopped && !isPassing.includes(errorCode(error) ?? '')) this.#options.onFatal(error)
       })
@@ -137,7 +137,7 @@ export class Eraser {
     await this.#working
   }
 
-  /** Goes on as far as it can. */
+  /** Runs the steps until one has to wait. */
   async #erase(newest: StoredErasure): Promise<void> {
     const { applied, olderTrails, publishedSize, marker, logger } = this.#options
     this.#step = 'checkpoint'
@@ -168,9 +168,9 @@ export class Eraser {
   }
 
   /**
-   * Leaves nothing on the disk, except in the trail, of what is older than a snapshot.
-   * @param lacks - whether a snapshot has nothing of what is erased.
-   * @returns the newest such snapshot; undefined: something has to wait.
+   * Removes everything older than a snapshot from the disk, except from the trail.
+   * @param lacks - whether a snapshot is free of erased records.
+   * @returns the newest such snapshot; undefined if a step has to wait.
    */
   async #clear(lacks: (snapshot: StoredSnapshot) => boolean): Promise<StoredSnapshot['manifest'] | undefined> {
     const { applied, publishedSize, snapshots, wantSnapshot, dropLog } = this.#options
@@ -181,7 +181,7 @@ export class Eraser {
       return undefined
     }
     const { manifest } = snapshot
-    // A restart needs a snapshot that the state on the disk has reached. What is published is on the disk.
+    // A restart needs a snapshot that the state on the disk has reached. A published tree is on the disk.
     if (manifest.treeSize > publishedSize()) return undefined
     for (const each of snapshots.list()) if (!lacks(each)) await snapshots.remove(each.digest)
     this.#step = 'log'
@@ -191,10 +191,10 @@ export class Eraser {
   }
 
   /**
-   * Removes what another log has erased from the files of this one, which has handed its data over and goes on. Its trail is
-   * overwritten already.
-   * @param leaf - the last one with an erased body.
-   * @returns false: something has to wait; call it again.
+   * Removes the records that a successor has erased from the files of this log, which has handed its data over and
+   * keeps running. Its trail is already overwritten.
+   * @param leaf - the last leaf with an erased body.
+   * @returns false if a step has to wait; call it again.
    */
   async forget(leaf: number): Promise<boolean> {
     if (leaf < this.#forgotten) return true
@@ -215,7 +215,7 @@ export class Eraser {
   async #clearHandedOver(leaf: number): Promise<boolean> {
     const { applied, snapshots } = this.#options
     const { state, trail } = applied()
-    // The data that groups have taken over are deleted slowly.
+    // The data that were handed over to groups are deleted slowly.
     for await (const _ of state.iterate(envelopePrefix)) return false
     const clean = new Set<StoredSnapshot>()
     for (const snapshot of snapshots.list())
@@ -225,7 +225,7 @@ export class Eraser {
     return cleared !== undefined
   }
 
-  /** @returns what is erased in earlier logs. */
+  /** @returns the packs of earlier logs that have erased bodies. */
   async #overwrite(upTo: StoredErasure): Promise<ErasedPack[]> {
     const { applied, olderTrails, marker } = this.#options
     const { ledger, trail, state } = applied()
@@ -256,7 +256,10 @@ function newestFor({ erasures, generation }: Pick<Ledger, 'erasures' | 'generati
   return { generation, leaf: 0, command: 0 }
 }
 
-/** A snapshot carries the last leaves before it. @returns whether those up to `leaf` are as they are in the trail now. */
+/**
+ * A snapshot contains the last leaves before it.
+ * @returns whether its leaves up to `leaf` equal those in the trail now.
+ */
 async function lacksErased(
   { digest, manifest }: StoredSnapshot,
   leaf: number,
@@ -264,7 +267,7 @@ async function lacksErased(
   trail: TrailStore,
 ): Promise<boolean> {
   if (manifest.treeSize <= leaf) return false
-  // One from before the hand-over has the envelopes, and so the keys of subjects that were erased since.
+  // A snapshot from before the hand-over has the envelopes, and with them the keys of subjects that were erased since.
   for await (const [key] of snapshots.pairs(digest)) if (key[0] === envelopePrefix[0]) return false
   if (trailFromOf(manifest.treeSize) > leaf) return true
   let [isClean, index] = [true, trailFromOf(manifest.treeSize)]
@@ -275,10 +278,10 @@ async function lacksErased(
   return isClean
 }
 
-/** The letter of envelopes in the state. They have the wraps. */
+/** The key prefix of envelopes in the state. They contain the wrapped keys. */
 const envelopePrefix = Uint8Array.of(0x65)
 
-/** Whether `newest` stands behind the erasure that is done. */
+/** Whether `newest` comes after the last completed erasure. */
 function isBehind(newest: StoredErasure, done: StoredErasure | undefined): boolean {
   if (done === undefined) return true
   return ((newest.generation ?? 0) - (done.generation ?? 0) || newest.leaf - done.leaf) > 0

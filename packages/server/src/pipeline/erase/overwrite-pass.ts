@@ -27,7 +27,7 @@ export class OverwritePass {
   /** For each trail, the next leaf to search for erasures, and the next to search for their bodies. */
   readonly #next: { erasures: number; bodies: number }[]
 
-  /** @param patterns - of what is erased without a command in the trails. */
+  /** @param patterns - the byte patterns of records that are erased without a command in the trails. */
   constructor(upTo: StoredErasure, trails: readonly SearchedTrail[], patterns: Uint8Array[]) {
     this.upTo = upTo
     this.#trails = trails
@@ -35,21 +35,21 @@ export class OverwritePass {
     this.#next = trails.map(({ erasuresFrom }) => ({ erasures: erasuresFrom, bodies: 0 }))
   }
 
-  /** Leaves that were searched for bodies, and the number of all leaves. */
+  /** The number of leaves that were searched for bodies, and the total. */
   get leaves(): readonly [done: number, total: number] {
     const total = this.#trails.reduce((sum, { end }) => sum + end, 0)
     return [this.#next.reduce((sum, { bodies }) => sum + bodies, 0), total]
   }
 
-  /** False if a snapshot has replaced the log's trail, or the earlier logs are other ones. */
+  /** False if a snapshot has replaced the log's trail, or the set of earlier logs has changed. */
   isFor(trails: readonly SearchedTrail[]): boolean {
     const shapeOf = (each: readonly SearchedTrail[]) => each.map(({ generation, end }) => `${generation} ${end}`).join()
     return trails[0]!.trail === this.#trails[0]!.trail && shapeOf(trails) === shapeOf(this.#trails)
   }
 
   /**
-   * Does the next pack.
-   * @param trails - as they are now; see {@link isFor}.
+   * Processes the next pack.
+   * @param trails - the current trails; see {@link isFor}.
    * @returns false if the pass is complete.
    */
   async step(ledger: Pick<Ledger, 'erasures'>, trails: readonly SearchedTrail[]): Promise<boolean> {

@@ -1,15 +1,16 @@
 /**
- * Drops the bodies that fall out of namespaces which do not keep everything (machine/src/state/retention.ts), in the background.
+ * Drops the bodies whose retention has expired (machine/src/state/retention.ts), in the background.
  *
- * Each pack of 256 leaves is looked at once, soon after it is behind the newest snapshots. Bodies that must stay are counted.
- * Once they are twice as many bytes as after the last round, or enough time has passed, a round looks at the packs that have
- * some again. So a trail keeps about twice what its namespaces keep, and a write costs the same however long the trail is.
+ * Each pack of 256 leaves is scanned once, soon after the kept snapshots have passed it, and the bytes of the bodies
+ * that must stay are counted. When that count has doubled since the last round, or enough time has passed, a new round
+ * scans the packs that still have such bodies. So a trail holds about twice what its namespaces retain, and a write
+ * costs the same however long the trail is.
  *
- * After a start all packs are looked at again. The newest come first, so that a long trail holds up nothing that was just
- * written, however often the node is restarted.
+ * After a start all packs are scanned again. The newest come first, so that a long trail does not delay recent packs,
+ * however often the node is restarted.
  *
- * Invariant: a body is dropped only after a published checkpoint covers the command that replaced it, so that a copy of the
- * trail shows why it is missing.
+ * Invariant: a body is dropped only after a published checkpoint covers the command that replaced it, so that a copy of
+ * the trail shows why it is missing.
  */
 import { decode, errorCode, Semaphore, type Logger } from '@cipherlog/core'
 import { leafRecord, trailFromOf } from '@cipherlog/format'
@@ -18,18 +19,21 @@ import { zeroedInLeaf, type ErasedBodies, type TrailStore } from '@cipherlog/sto
 import { readLeaf } from '../read/trail-leaves.ts'
 
 const packLeaves = 256
-/** Packs whose bodies are dropped together: each time waits for a checkpoint. */
+/** The number of packs whose bodies are dropped together. Each drop waits for a checkpoint. */
 const packsAtOnce = 16
-/** Leaves that are read side by side. One after the other, they would be dropped more slowly than a busy node takes them. */
+/**
+ * The number of leaves that are read concurrently. Read one by one, they would be dropped more slowly than a busy node
+ * appends them.
+ */
 const leavesAtOnce = 32
-/** Bytes that may stay beside twice those of the last round. */
+/** A round begins when the kept bytes exceed twice those of the last round by this amount. */
 const keptBytesMin = 16 * 1024 * 1024
-/** Part of the shortest time of a namespace after which a round begins anyway, and a snapshot is asked for. */
+/** After this fraction of the shortest retention time a round begins anyway, and a snapshot is requested. */
 const roundShare = 1 / 8
 const roundMsMin = 3_600_000
-/** The same where only the newest values are kept. */
+/** The time between rounds if a namespace keeps only the newest values. */
 const roundMsNewest = 86_400_000
-/** Ticks until a log with nothing to do is looked at again. */
+/** Ticks until an idle log is checked again. */
 const pauseTicks = 10
 
 export interface SweptLog {
@@ -49,7 +53,7 @@ export interface RetentionSweepOptions {
 interface LookedAt {
   readonly pack: number
   readonly outdated: readonly ErasedBodies[]
-  /** Of bodies that may fall out later. */
+  /** Bytes of bodies that may expire later. */
   readonly keptBytes: number
 }
 
@@ -62,23 +66,23 @@ interface Found {
 export class RetentionSweep {
   readonly #log: SweptLog
   readonly #options: RetentionSweepOptions
-  /** Packs before this one were looked at, or are in {@link #unseen}. */
+  /** Packs before this one were scanned, or are in {@link #unseen}. */
   #next = 0
-  /** Packs that were not looked at yet, the newest last. `to` is behind the last one. */
+  /** Ranges of packs that were not scanned yet, the newest last. `to` is exclusive. */
   #unseen: { readonly from: number; to: number }[] = []
-  /** At the last step: the namespaces for which packs were looked at, and the leaves that were here. */
+  /** As of the last step: the namespaces with a retention limit, and the leaves that were here. */
   #before = { forgetting: [] as readonly string[], trailFrom: 0, size: 0 }
-  /** Packs that the round has still to look at. */
+  /** The packs that the round has yet to scan. */
   #round: number[] = []
-  /** Waits for a checkpoint of this size. */
+  /** The result of a scan, which waits for a checkpoint of its size. */
   #found: Found | undefined
-  /** Bytes of bodies that may fall out later, by pack. */
+  /** Bytes of bodies that may expire later, by pack. */
   readonly #kept = new Map<number, number>()
   #keptBytes = 0
   #keptAfterRound = 0
   /** Log time of the last round. */
   #roundAt = 0
-  /** Log time of the last wish for a snapshot. */
+  /** Log time of the last request for a snapshot. */
   #requestedAt: number
   #working: Promise<void> | undefined
   #pause = 0
@@ -98,7 +102,7 @@ export class RetentionSweep {
     this.#working = step
       ?.catch((error: unknown) => {
         this.#found = undefined
-        // The trail was closed for a snapshot, or its archive does not answer: a later tick goes on.
+        // The trail was closed for a snapshot, or its archive does not answer: a later tick continues.
         const isPassing = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE'].includes(
           errorCode(error) ?? '',
         )
@@ -110,10 +114,10 @@ export class RetentionSweep {
   #nextStep(): Promise<void> | undefined {
     const { ledger, trail, replica } = this.#log
     const keepMs = ledger.retention.keepMsMin
-    // The newest values of a log that has ended stand in the state of others.
+    // The newest values of an ended log are in the state of its successors.
     if (keepMs === undefined || ledger.successors.length > 0) return undefined
     const { forgetting } = ledger.retention
-    // Packs that come from a peer have what that one had not dropped yet.
+    // Packs that come from a peer contain the bodies that the peer had not dropped yet.
     const hasGrown = this.#log.isEnded === true && trail.size !== this.#before.size
     const isFetched = trail.trailFrom > this.#before.trailFrom || hasGrown
     if (isFetched || forgetting.some((name) => !this.#before.forgetting.includes(name))) this.#beginAnew()
@@ -146,7 +150,10 @@ export class RetentionSweep {
     this.#found = undefined
   }
 
-  /** Snapshots carry the last leaves before them, with equal bytes on all replicas. */
+  /**
+   * The first pack that must not be changed yet: snapshots contain the last leaves before them, with equal bytes on all
+   * replicas.
+   */
   get #end(): number {
     if (this.#log.isEnded === true) return Math.ceil(this.#log.trail.size / packLeaves)
     const { oldestTreeSize } = this.#log.ownSnapshots
@@ -158,7 +165,7 @@ export class RetentionSweep {
     return this.#kept.size > 0 && this.#log.ledger.logTime > this.#roundAt + waitMs(keepMs)
   }
 
-  /** Where little is written, snapshots come too seldom. */
+  /** A log with few writes would take snapshots too rarely. */
   #isSnapshotDue(keepMs: number): boolean {
     const { treeSize, logTime } = this.#log.ledger
     if (this.#log.isEnded === true) return false

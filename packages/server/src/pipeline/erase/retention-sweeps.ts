@@ -1,12 +1,12 @@
 /**
- * Drops what falls out of the namespaces of a log, in its own trail and in those of the logs before it. A trail of an earlier log
- * has values of other groups too. Each group decides about those in its range, on its own members.
+ * Drops the expired bodies of a log, from its own trail and from those of its predecessors. The trail of a predecessor
+ * has values of other groups too. Each group decides about the values in its key range, on its own members.
  */
 import { type TrailStore } from '@cipherlog/storage'
 import { type TrailsByGeneration } from '../read/ended-logs.ts'
 import { RetentionSweep, type RetentionSweepOptions, type SweptLog } from './retention-sweep.ts'
 
-/** Ticks until this looks again which earlier trails are here. */
+/** Ticks between two checks for the trails of predecessors. */
 const lookTicks = 100
 
 interface SweptLogs extends SweptLog {
@@ -51,7 +51,7 @@ export class RetentionSweeps {
   }
 }
 
-/** An earlier log as its sweep sees it: the state and the checkpoints are those of the log that goes on. */
+/** A predecessor as its sweep sees it: the state and the checkpoints are those of the successor. */
 function endedLog(log: SweptLog, trail: TrailStore): SweptLog {
   return {
     get ledger() {

@@ -1,4 +1,4 @@
-/** What a replica says about its erasures (docs/reference/formats/erasure-statement.md). */
+/** The signed statement of a replica about its erasures (docs/reference/formats/erasure-statement.md). */
 import { encode } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { erasureStatement, formatVersion, signedErasureStatement, type NodeKeys } from '@cipherlog/format'

@@ -23,9 +23,9 @@ export interface BegunStores {
 }
 
 /**
- * Begins a successor. Everything is durable when it resolves, and after a crash it can be repeated in new stores. The group has
- * no folder on this node before.
- * @param right - of a merge. The state in the stores is a copy of the left group's.
+ * Begins a successor, which has no folder on this node yet. Everything is durable when it resolves, and after a crash
+ * it can be repeated in new stores.
+ * @param right - the right group of a merge. The state in the stores is then a copy of the left group's.
  */
 export async function beginGroup(
   { state, trail, wal, contents, self }: BegunStores,
@@ -40,7 +40,7 @@ export async function beginGroup(
   else if (contents.baseIndex === 0) await beginWal(wal, started.ledger)
 }
 
-/** The log of a group begins behind an entry that no empty replica has, so that such a replica is sent the state. */
+/** The log of a group begins after an entry that no empty replica has, so that such a replica is sent a snapshot. */
 export async function beginWal(wal: Pick<Wal, 'append'>, ledger: Ledger): Promise<void> {
   const { group, appliedIndex: index, logTime: time } = ledger
   const hardState = { term: firstTerm, votedFor: undefined, commit: index }
@@ -54,8 +54,9 @@ export async function beginWal(wal: Pick<Wal, 'append'>, ledger: Ledger): Promis
 }
 
 /**
- * As {@link beginWal}, after the disk has lost records. None of them was of this group, because a node takes part in a group only
- * once that has a folder. So nobody need be asked. Others may be in doubt too, and the group would wait for ever.
+ * As {@link beginWal}, after the disk has lost records. None of them belonged to this group, because a node takes part
+ * in a group only once the group has a folder. So no peer has to be asked. The peers may be recovering too, and the
+ * group would wait forever.
  */
 async function beginWalInDoubt(
   { wal, self }: Pick<BegunStores, 'wal' | 'self'>,
@@ -72,7 +73,7 @@ export function isUnused({ baseIndex, refs, hardState }: WalGroupContents): bool
   return baseIndex <= 1 && refs.length === 0 && (hardState?.term ?? 0) <= firstTerm
 }
 
-/** Writes leaf 0 and the batch record behind it. */
+/** Writes leaf 0 and the batch record after it. */
 export async function writeFirstLeaves(
   trail: TrailStore,
   { leaf, closed }: { readonly leaf: Leaf; readonly closed: ClosedBatch },

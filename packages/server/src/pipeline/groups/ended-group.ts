@@ -1,11 +1,12 @@
 /**
- * Groups that have ended: when their replica may leave this node, and who answers for them once it has.
+ * Groups that have ended: when their replica may leave this node, and how clients are answered afterwards.
  *
- * The successors of an ended group have its data, and its trail stays here for them. So only the replica's state and log are
- * deleted. Clients still ask for the last checkpoint, and for leaves and receipts. A successor answers from that trail.
+ * The successors of an ended group have its data, and its trail stays here for them. So only the replica's state and
+ * log are deleted. Clients still ask for the last checkpoint, and for leaves and receipts. A successor answers from
+ * that trail.
  *
- * Invariant: a replica leaves only when every other member that still needs the end of the log has it. No other node could send
- * the last entries, and without them that member could not begin the successor.
+ * Invariant: a replica leaves only when every other member that still needs the end of the log has it. No other node
+ * could send the last entries, and without them that member could not begin the successor.
  */
 import { equalBytes, toHex } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
@@ -69,7 +70,7 @@ export function endedGroupApi(member: GroupMember, generation: number): NodeApi 
 }
 
 /**
- * Time after the end for which the replica stays. Clients that were away ask it first, and slower members take the end from
+ * How long the replica stays after the end. Clients that were away ask it first, and slower members fetch the end from
  * it without a snapshot.
  */
 export const keepEndedMs = 60_000
@@ -87,11 +88,11 @@ export interface EndedReplicaOptions {
   /** The directory. */
   readonly entries: readonly GroupEntry[]
   readonly root: Pick<Ledger, 'logTime' | 'backupPoint'>
-  /** The clock of this node. The time of the root log stands still while nothing is written there. */
+  /** The time on this node's clock. The time of the root log does not advance while nothing is written there. */
   readonly now: number
-  /** Whether an erasure waits for this replica to go. */
+  /** Whether an erasure waits for this replica to leave. */
   readonly holdsErased: boolean
-  /** Whether a group still has to come to this node. It may begin with the data of this one. */
+  /** Whether this node has yet to begin or join a group. That group may begin with the data of this one. */
   readonly isToCome: (group: Uint8Array) => boolean
   /** Asks other nodes what they have of the group. @returns the answers so far, by peer id. */
   readonly ask: (peers: readonly string[]) => ReadonlyMap<string, Pick<GroupAnswer, 'treeSize'>>

@@ -1,6 +1,6 @@
 /**
- * What other nodes have of a group, as they say. A node asks when it lacks leaves of a log, when it may have lost its part
- * in a group, and before it deletes files that others may need.
+ * Asks other nodes what they have of a group. A node asks when it lacks leaves of a log, when it may have been removed
+ * from a group, and before it deletes files that others may need.
  */
 import { toHex, type Clock } from '@cipherlog/core'
 import { type PeerHeader } from '@cipherlog/format/peer-frame'
@@ -20,14 +20,14 @@ export interface GroupQuestionsOptions {
 
 export class GroupQuestions {
   readonly #options: GroupQuestionsOptions
-  /** Groups by their ids in hex. */
+  /** The questions so far, by the id of the group in hex. */
   readonly #asked = new Map<string, { at: number; readonly answers: Map<string, GroupAnswer> }>()
 
   constructor(options: GroupQuestionsOptions) {
     this.#options = options
   }
 
-  /** Asks the peers that are connected, unless they were asked lately. @returns the newest answers, by peer id. */
+  /** Asks the peers that are connected, unless they were asked recently. @returns the newest answers, by peer id. */
   ask(group: Uint8Array, peers: readonly string[]): ReadonlyMap<string, GroupAnswer> {
     const { connected, send, clock } = this.#options
     const name = toHex(group)

@@ -16,7 +16,7 @@ export type GroupHeader = Exclude<
 export interface GroupEndpoint {
   /** A frame of an authenticated peer. @throws CipherlogError if the peer is at fault: its connection ends. */
   receive(from: string, header: GroupHeader, bodies: Uint8Array): void
-  /** Whether frames can be sent to a peer. */
+  /** Called when the connection to a peer opens or closes. */
   peerStateChanged(peerId: string, connected: boolean): void
 }
 
@@ -24,12 +24,12 @@ export class GroupRouter {
   readonly #groups = new Map<string, GroupEndpoint>()
   readonly #onStrayFrame: (from: string) => void
 
-  /** @param onStrayFrame - a frame named a group that does not run here. */
+  /** @param onStrayFrame - called when a frame names a group that does not run here. */
   constructor(onStrayFrame: (from: string) => void) {
     this.#onStrayFrame = onStrayFrame
   }
 
-  /** @param group - 16 bytes. @returns a function that takes the group out again. */
+  /** @param group - 16 bytes. @returns a function that removes the group again. */
   add(group: Uint8Array, endpoint: GroupEndpoint): () => void {
     const name = toHex(group)
     this.#groups.set(name, endpoint)

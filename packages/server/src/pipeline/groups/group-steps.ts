@@ -1,9 +1,9 @@
 /**
- * What a node does next about its groups: it begins a group with the data of the logs before it, or takes a group from the
- * others. The directory of the root log says who the members of a group are.
+ * Decides the next step of a node for its groups: it begins a group with the data of its predecessors, or joins a group
+ * and fetches its state. The directory of the root log names the members of each group.
  *
- * Invariant: a node never begins a group that it has left. It could do so from an old log, and two groups would serve one
- * range (docs/reference/protocol.md "Moving a group").
+ * Invariant: a node never begins a group that it has left. It could do so from an old log, and two groups would serve
+ * one range (docs/reference/protocol.md "Moving a group").
  */
 import { decode, equalBytes, toHex } from '@cipherlog/core'
 import { successorStart, type GroupEntry } from '@cipherlog/format'
@@ -21,9 +21,9 @@ export interface NodeView<Log extends RunningLog = RunningLog> {
   readonly selfId: string
   /** The directory. */
   readonly entries: readonly GroupEntry[]
-  /** The root log is the first. */
+  /** The logs that run here, the root log first. */
   readonly running: ReadonlyMap<string, Log>
-  /** Groups whose state comes from the others now. */
+  /** The groups whose state is being fetched from their members. */
   readonly joining: { has(group: string): boolean }
   /** Groups that this node has left, with the number of the newest order that it knew then. */
   readonly left: ReadonlyMap<string, number>
@@ -32,13 +32,13 @@ export interface NodeView<Log extends RunningLog = RunningLog> {
 }
 
 export type GroupStep<Log> =
-  /** `before`: the logs that the group goes on from. */
+  /** `before`: the predecessors of the group. */
   | { readonly type: 'begin'; readonly successor: Successor; readonly before: readonly Log[] }
   | { readonly type: 'join'; readonly entry: GroupEntry }
-  /** A group begins as soon as the ends of the logs before it are published. */
+  /** A group begins as soon as the ends of its predecessors are published. */
   | { readonly type: 'wait' }
 
-/** The next group that is to run here; undefined: all do. */
+/** The step for the next group that should run here; undefined if all of them do. */
 export function nextStep<Log extends RunningLog>(view: NodeView<Log>): GroupStep<Log> | undefined {
   let isWaiting = false
   for (const { ledger } of view.running.values()) {
@@ -63,7 +63,7 @@ export function nextStep<Log extends RunningLog>(view: NodeView<Log>): GroupStep
   return isWaiting ? { type: 'wait' } : undefined
 }
 
-/** Whether a group is still to begin here with the data of ended logs. */
+/** Whether this node has yet to begin a group with the data of its predecessors. */
 export function mayBegin(view: NodeView, successor: Successor): boolean {
   const { group } = successor
   if (isHere(view, group) || !isMember(view, successor) || logsBefore(view, successor) === undefined) return false
@@ -71,13 +71,13 @@ export function mayBegin(view: NodeView, successor: Successor): boolean {
   return !view.left.has(name) && !view.lacking.has(name) && !isExchanged(view, group)
 }
 
-/** Whether a group of the directory is still to come to this node, from here or from others. */
+/** Whether this node has yet to begin or join a group of the directory. */
 export function isToCome(view: NodeView, group: Uint8Array): boolean {
   const name = toHex(group)
   return !view.running.has(name) && !view.left.has(name) && !isExchanged(view, group)
 }
 
-/** The logs that a group goes on from, with the sizes of their ends. Undefined if one of them does not run here. */
+/** The predecessors of a group, with their final sizes. Undefined if one of them does not run here. */
 function logsBefore<Log extends RunningLog>(
   { running }: Pick<NodeView<Log>, 'running'>,
   { start }: Successor,
@@ -93,14 +93,14 @@ function logsBefore<Log extends RunningLog>(
 const isHere = ({ running, joining }: NodeView, group: Uint8Array): boolean =>
   running.has(toHex(group)) || joining.has(toHex(group))
 
-/** Whether this node is to take a group from the others. Only a later order brings a node back that has left. */
+/** Whether this node should join a group. Only a later order brings back a node that has left. */
 function comes(view: NodeView, entry: GroupEntry): boolean {
   const leftAt = view.left.get(toHex(entry.group))
   if (leftAt !== undefined) return entry.order !== undefined && entry.order.number > leftAt && isComing(view, entry)
   return takesPart(view, entry) && !willEndHere(view, entry.group)
 }
 
-/** Whether the log before a group runs here, or will, and has not ended yet. The group then begins with its data. */
+/** Whether a predecessor of a group runs here, or will, and has not ended yet. The group then begins with its data. */
 function willEndHere(view: NodeView, group: Uint8Array): boolean {
   const before = view.entries.filter(({ successors = [] }) => successors.some((next) => equalBytes(next, group)))
   return before.some((entry) => {
@@ -116,7 +116,7 @@ function willEndHere(view: NodeView, group: Uint8Array): boolean {
   })
 }
 
-/** Whether the directory has other members in place of this node. */
+/** Whether the directory lists a group without this node. */
 export function isExchanged(view: Pick<NodeView, 'entries' | 'selfId'>, group: Uint8Array): boolean {
   const entry = view.entries.find((each) => equalBytes(each.group, group))
   return entry !== undefined && !takesPart(view, entry)

@@ -1,4 +1,7 @@
-/** What a node keeps of its groups, as the pipeline needs it. Hosts and tests have their own. */
+/**
+ * The interface through which the pipeline keeps the data of groups. The host, the simulator and the tests each
+ * implement it.
+ */
 import { type GroupEntry } from '@cipherlog/format'
 import { type Ledger, type Successor } from '@cipherlog/machine'
 import { type ReplicaAddress } from '../../replicator.ts'
@@ -8,11 +11,11 @@ import { type GroupMember } from '../group-member.ts'
 import { type OlderTrails } from '../repair/older-trails.ts'
 import { type CleanupMarkers } from './range-cleanup.ts'
 
-/** The groups of which this node has something. */
+/** The groups of which this node has data. */
 export interface KnownGroups {
-  /** Their replicas can be opened. */
+  /** The groups whose replicas can be opened. */
   readonly whole: readonly Uint8Array[]
-  /** Their state is still to come from the others, or is lost. They never begin here again. */
+  /** The groups whose state is lost, or has yet to be fetched from their members. They never begin here again. */
   readonly lacking: readonly Uint8Array[]
   readonly left: readonly LeftGroup[]
 }
@@ -26,49 +29,52 @@ export interface LeftGroup {
 
 /** A group whose state comes from its members. */
 export interface GroupToJoin extends Pick<GroupEntry, 'group' | 'members'> {
-  /** Where the nodes of the cluster are. */
+  /** The addresses of the cluster's nodes. */
   readonly addresses: readonly ReplicaAddress[]
-  /** Of the root log. */
+  /** The ledger of the root log. */
   readonly root: Ledger
 }
 
 /** The data of groups on this node. */
 export interface GroupStores {
-  /** The node's log is damaged and may not be written. So what is here is opened, and no group begins, comes or goes. */
+  /**
+   * Set if the node's log is damaged and may not be written. Existing groups are opened, but none is begun, joined or
+   * left.
+   */
   readonly readOnly?: boolean
-  /** To be called once, before anything else. Ends what a crash has interrupted. */
+  /** Must be called once, before any other method. Finishes the work that a crash has interrupted. */
   known(): Promise<KnownGroups>
   /**
    * Writes the first data of a successor. Durable when it resolves; after a crash before that, nothing of it is here.
-   * @param before - the ended logs that it goes on from.
+   * @param before - its predecessors.
    * @throws CipherlogError `ERR_GROUP_STATE` if this node lacks the data.
    */
   begin(successor: Successor, before: readonly GroupMember[]): Promise<void>
   /**
-   * Opens a replica without state, and takes a snapshot of the group. A group that this node had left counts as lacking
-   * from now on.
+   * Opens a replica without state, and fetches a snapshot of the group. A group that this node had left counts as
+   * lacking from now on.
    */
   join(group: GroupToJoin): Promise<JoiningMember>
   /**
    * Opens the replica of a group.
-   * @param olderTrails - of the logs before it. More may be added later.
+   * @param olderTrails - the trails of its predecessors. More may be added later.
    */
   open(group: Uint8Array, olderTrails: OlderTrails): Promise<GroupMember>
-  /** Notes for ever that this node leaves a group. @param order - the newest that it knows. */
+  /** Records permanently that this node leaves a group. @param order - the newest order that the node knows. */
   leave(group: Uint8Array, order: number): Promise<void>
   /**
-   * Deletes the state of a group that this node has left, and its log. Its term, vote and signed head stay, and its trail.
-   * To be called once its replica has stopped. After a crash it can be called again.
+   * Deletes the state and the log of a group that this node has left. Its term, vote, signed head and trail stay. Call
+   * it once the replica has stopped. After a crash it can be called again.
    */
   clear(group: Uint8Array): Promise<void>
   readonly trails: KeptTrailFiles
-  /** Default: each run looks for data of other groups in all states. */
+  /** Default: each run scans all states for data of other groups. */
   readonly cleanupMarkers?: CleanupMarkers
 }
 
 /** Trails of logs that have no replica here. */
 export interface KeptTrailFiles {
-  /** Undefined if nothing can be used. */
+  /** Returns undefined if there is no usable trail. */
   open(group: Uint8Array): Promise<TrailStore | undefined>
   /** Begins the trail of an ended log with its last leaves, which `source` has. @throws as `beginFileTrail` */
   begin(group: Uint8Array, tree: KnownTree, source: TrailSource): Promise<TrailStore>

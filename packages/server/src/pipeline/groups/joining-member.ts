@@ -1,10 +1,10 @@
 /**
- * A replica of a group that has no state: it comes to the group, or lacks the data with which the group began. The leader
- * of the group notices its empty log, and offers a snapshot.
+ * A replica of a group that has no state: it is new to the group, or lacks the data with which the group began. The
+ * leader of the group notices its empty log, and offers a snapshot.
  *
  * Invariants:
- * - It never votes. Two replicas with empty logs could elect each other, and the group would begin anew.
- * - If its log is in doubt, it confirms nothing at all. It may have voted for a later leader.
+ * - It never votes. Two replicas with empty logs could elect each other, and the group would begin a second time.
+ * - If its log is in doubt, it acknowledges nothing at all. It may have voted for a later leader.
  */
 import { equalBytes, toHex } from '@cipherlog/core'
 import { fromStoredConfState } from '@cipherlog/format'
@@ -22,13 +22,13 @@ import { type GroupEndpoint, type GroupHeader } from './group-router.ts'
 import { Members } from '../membership/members.ts'
 import { type SnapshotInstaller } from '../snapshots/snapshot-installer.ts'
 
-/** What it hears of Raft. It answers none that asks for its vote or its leadership. */
+/** The Raft messages that it handles. It ignores those that ask for its vote or make it leader. */
 const heard: ReadonlySet<string> = new Set(['append', 'heartbeat', 'snapshot'])
 
-/** Ticks between questions of a replica in doubt. */
+/** Ticks between two questions while the log is in doubt. */
 const askTicks = 10
 
-/** A log that says nothing. */
+/** The contents of an empty log. */
 const emptyLog = { hardState: undefined, baseIndex: 0, baseTerm: 0, baseTime: 0, refs: [], holes: [] }
 
 interface Parts extends Pick<GroupMemberOptions, 'send' | 'onFatal'> {
@@ -57,7 +57,9 @@ export class JoiningMember implements GroupEndpoint {
     return this.#parts.joined
   }
 
-  /** @param options - as for the member that goes on after it. Its stores are empty, but for an earlier attempt. */
+  /**
+   * @param options - those of the member that follows it. The stores are empty, except for files of an earlier attempt.
+   */
   static async open(
     options: GroupMemberOptions,
     { group, members: { members }, addresses, root }: GroupToJoin,
@@ -70,7 +72,7 @@ export class JoiningMember implements GroupEndpoint {
     const log = isInDoubt ? emptyLog : contents
     const state = await readRaftState({ group, wal, contents: log, applied: 0, confState, confIndex: 0 })
     const replicator = createReplicator(options, root.registry, { group, state, onFatal })
-    // Files of an earlier trail stay as they are: the new one takes from them what fits.
+    // The files of an earlier trail are kept, and the new trail reuses those that fit.
     let applied: AppliedState = { state: stores.state, trail: await openMemoryTrail(0), ledger: root }
     let onJoined = (): void => {}
     const joined = new Promise<void>((resolve) => (onJoined = resolve))
@@ -90,8 +92,8 @@ export class JoiningMember implements GroupEndpoint {
       onFatal,
     })
     /**
-     * The members that the directory names now confirm a snapshot. Those of its own time may all have left: a group without
-     * work keeps its first snapshot.
+     * The members that the directory names now must confirm a snapshot. The members in the snapshot itself may all have
+     * left, because an idle group keeps its first snapshot.
      */
     const confirmed = (offer: OfferedSnapshot): OfferedSnapshot => {
       const entry = root.directory?.entries.find((each) => equalBytes(each.group, group))
@@ -137,7 +139,10 @@ export class JoiningMember implements GroupEndpoint {
     }
   }
 
-  /** Asks the members for their newest snapshot, and installs it. The member that goes on after it settles the doubt. */
+  /**
+   * Asks the members for their newest snapshot, and installs it. The member that follows this one completes the
+   * recovery.
+   */
   #askInDoubt(): void {
     const { group, members, send } = this.#parts
     if (this.#installing !== undefined || this.#ticks++ % askTicks !== 0) return
@@ -155,13 +160,13 @@ export class JoiningMember implements GroupEndpoint {
 
   peerStateChanged(): void {}
 
-  /** Without ticks the core never stands for election. */
+  /** The Raft core gets no ticks, so it never starts an election. */
   tick(): void {
     this.#parts.installer.tick()
     if (this.#parts.isInDoubt) this.#askInDoubt()
   }
 
-  /** Resolves when no write is under way. */
+  /** Resolves when no write is in progress. */
   async stop(): Promise<void> {
     const { replicator, installer, applied } = this.#parts
     replicator.stop()

@@ -1,6 +1,6 @@
 /**
- * The trail of a log that has no replica here: of one before a group that came from other nodes, or of one that this node
- * has left. It takes missing files from other nodes, and gives them its own.
+ * The trail of a log that has no replica here: a predecessor of a group that this node has joined, or a group that this
+ * node has left. It fetches missing files from other nodes, and serves its own files to them.
  */
 import { errorCode, toHex, type Logger } from '@cipherlog/core'
 import { zeroedInLeaf, type KnownTree, type TrailStore } from '@cipherlog/storage'
@@ -11,13 +11,13 @@ import { fetchedTrail, type TrailHolders } from '../read/fetched-trail.ts'
 import { TrailExchange, type TrailExchangeOptions } from '../repair/trail-exchange.ts'
 import { Backfill } from '../repair/backfill.ts'
 
-/** What ends a fetch from one peer, so that another is asked. */
+/** The errors after which another peer is asked. */
 const faultsOfSource = ['ERR_TRAIL_BACKFILL', 'ERR_SNAPSHOT_TRAIL', 'ERR_UNAVAILABLE']
 
 export interface KeptTrailOptions {
   readonly group: Uint8Array
   readonly files: KeptTrailFiles
-  /** What other nodes have of it, by peer id. */
+  /** The answers of other nodes about this log, by peer id. */
   readonly answers: () => ReadonlyMap<string, GroupAnswer>
   readonly send: TrailExchangeOptions['send']
   readonly logger: Logger
@@ -62,7 +62,7 @@ export class KeptTrail implements GroupEndpoint {
     })
   }
 
-  /** Leaves up to the end of the trail; 0: nothing can be read here yet. */
+  /** The number of leaves; 0 if nothing can be read here yet. */
   get size(): number {
     return this.#store?.size ?? 0
   }
@@ -71,12 +71,12 @@ export class KeptTrail implements GroupEndpoint {
     return this.#store?.trailFrom ?? 0
   }
 
-  /** Opens what is here. */
+  /** Opens the files that are here. */
   async open(): Promise<void> {
     this.#store = await this.#options.files.open(this.#options.group)
   }
 
-  /** Lets the trail reach the end of the log. Its last leaves come from a peer that has them. */
+  /** Extends the trail to the end of the log, with the last leaves from a peer that has them. */
   reach(tree: KnownTree): void {
     if (this.size >= tree.treeSize || this.#stopped) return
     this.#beginning ??= this.#begin(tree)
@@ -90,7 +90,7 @@ export class KeptTrail implements GroupEndpoint {
     const { group, files, answers, logger } = this.#options
     for (const [peer, { treeSize }] of answers()) {
       if (treeSize < tree.treeSize || this.#stopped) continue
-      // An earlier end of the log stands in the same files.
+      // A shorter trail of this log uses the same files.
       const earlier = this.#store
       this.#store = undefined
       await earlier?.close()

@@ -5,18 +5,18 @@ import { type Wal, type WalGroupContents } from '@cipherlog/storage'
 /** Term of the entry after which the log of a group begins. Nobody votes in it. */
 export const firstTerm = 1
 
-/** In place of the order after which a replica has left its group: no later one exists. */
+/** The order number of a replica that must never return to its group: no later order exists. */
 export const noLaterOrder = Number.MAX_SAFE_INTEGER
 
 /**
- * Deletes all entries. Term and vote stay for ever, so that the replica does not vote twice in a term if it comes back. Its
- * log is then empty as that of any new replica, so it is sent the state first.
+ * Deletes all entries. Term and vote stay forever, so that the replica does not vote twice in a term if it comes back.
+ * Its log is then empty like that of any new replica, so it is sent a snapshot first.
  */
 export async function emptyLog(wal: Pick<Wal, 'append'>, group: Uint8Array, log: WalGroupContents): Promise<void> {
   const { hardState, baseIndex, refs, doubt } = log
   if (hardState === undefined || doubt !== undefined || (baseIndex === 0 && refs.length === 0)) return
   const fencingTerm = hardState.term
-  // The group's members have the committed entries. The log gives them up before it drops them.
+  // The group's members have the committed entries. The commit index is reset before the entries are dropped.
   await wal.append({ group, hardState: { ...hardState, commit: 0 }, entries: [], fencingTerm })
   await wal.append({ group, snapshot: { index: 0, term: 0, time: 0 }, entries: [], fencingTerm })
 }

@@ -1,6 +1,6 @@
 /**
- * The root log and the groups of a node, joined: which of them run here (running-groups.ts), what their leaders do for each
- * other, and the orders that operators give.
+ * The root log and the groups of a node together: which of them run here (running-groups.ts), the work that their
+ * leaders do for each other, and the orders that operators give.
  */
 import { RefusedError, toHex } from '@cipherlog/core'
 import { type OrderedChange } from '@cipherlog/format'
@@ -15,7 +15,7 @@ import { RetentionSweeps } from '../erase/retention-sweeps.ts'
 import { LogLength, type LogLengthOptions } from '../snapshots/log-length.ts'
 import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './running-groups.ts'
 
-/** Frames between nodes that are for no member of a group. */
+/** The frames between nodes that are not addressed to a member of a group. */
 export type NodeFrame = CheckpointFrame | GroupFrame
 
 export interface NodeGroupsOptions
@@ -46,7 +46,7 @@ export class NodeGroups {
     return this.#options.root
   }
 
-  /** The root log's member first, then the others as they were opened. */
+  /** The member of the root log, and then the others in the order in which their logs began. */
   get members(): readonly GroupMember[] {
     return this.#running.members
   }
@@ -61,7 +61,7 @@ export class NodeGroups {
     return this.#running.trailOf(group)
   }
 
-  /** Has the root log record the newest checkpoint of a group within seconds. @param group - its id in hex. */
+  /** Asks the root log to record the newest checkpoint of a group within seconds. @param group - its id in hex. */
   recordSoon(group: string): void {
     this.#recorder.request(group)
   }
@@ -121,7 +121,7 @@ export class NodeGroups {
     this.#sweep()
   }
 
-  /** Drops what falls out of namespaces, in each log that runs here. */
+  /** Drops expired bodies in each log that runs here. */
   #sweep(): void {
     const members = new Set(this.members)
     for (const member of members) {
@@ -141,7 +141,10 @@ export class NodeGroups {
     return this.#running.openAll()
   }
 
-  /** A routing key near the middle of a group's keys. Undefined if it has no replica here, or its keys cannot be divided. */
+  /**
+   * A routing key near the middle of a group's keys. Undefined if the group has no replica here, or its keys cannot be
+   * divided.
+   */
   async middleOf(group: Uint8Array): Promise<Uint8Array | undefined> {
     return (await this.find(toHex(group))?.ledger.splitPoint())?.at
   }
@@ -161,7 +164,7 @@ export class NodeGroups {
   }
 
   /**
-   * Orders a group to exchange a node. Resolves once the root log has the order.
+   * Orders a group to add, remove or replace a node. Resolves once the root log has the order.
    * @param change - peer ids, 16 bytes each: at least one.
    * @returns the number of the order.
    * @throws as {@link NodeGroups.split}
@@ -172,7 +175,7 @@ export class NodeGroups {
 
   /**
    * Orders two neighbours to become one group. They have the same members. Resolves once the root log has the order.
-   * @param right - its range begins where that of `left` ends.
+   * @param right - the group whose range begins where that of `left` ends.
    * @returns the number of the order.
    * @throws as {@link NodeGroups.split}
    */
@@ -188,15 +191,15 @@ export class NodeGroups {
     return number
   }
 
-  /** Ends everything at once, after a fault in one of them. */
+  /** Stops all members at once, after a fault in one of them. */
   halt(): void {
     this.#running.halt()
   }
 
-  /** Stops all members but the root log's. Resolves when no write is under way. */
+  /** Stops all members but the root log's. Resolves when no write is in progress. */
   async stop(): Promise<void> {
     await this.#logLength.idle()
-    // An erasure may wait its turn behind a fetch from a peer, which ends with the member. Closing a trail waits for both.
+    // An erasure may be queued behind a fetch from a peer, which ends with the member. Closing a trail waits for both.
     for (const sweep of this.#sweeps.values()) void sweep.stop()
     await this.#running.stop(() => this.#recorder.idle())
   }

@@ -1,7 +1,7 @@
 /**
  * The trails on this node: those of the logs that run here, and those of logs without a replica here.
  *
- * Invariant: a trail is deleted only after a quorum of each group that needs it has said that theirs is whole.
+ * Invariant: a trail is deleted only after a quorum of each group that needs it has reported a complete copy.
  */
 import { equalBytes, toHex, type Clock } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
@@ -16,7 +16,7 @@ import { endOf } from '../read/log-end.ts'
 import { trailBefore } from '../read/trails-before.ts'
 import { type OlderTrails } from '../repair/older-trails.ts'
 
-/** Time until this node looks again which trails are missing here, and which nobody needs from here any more. */
+/** The time between two checks for trails that are missing here or no longer needed. */
 const lookMs = 1_000
 
 export interface NodeTrailsOptions
@@ -32,7 +32,10 @@ export interface NodeTrailsOptions
   readonly entries: () => readonly GroupEntry[]
   /** The other nodes of the cluster. */
   readonly nodes: () => readonly string[]
-  /** False if the log may not be written, and until all groups are open: a replica could look as if it had left. */
+  /**
+   * False if the write-ahead log is read-only, and until all groups are open: until then a replica could look as if it
+   * had left.
+   */
   readonly canPurge: () => boolean
   readonly wal: Pick<Wal, 'purge'>
   readonly clock: Pick<Clock, 'monotonic'>
@@ -40,13 +43,13 @@ export interface NodeTrailsOptions
 
 export class NodeTrails {
   readonly #options: NodeTrailsOptions
-  /** By the id of the group in hex. */
+  /** The trails without a replica, by the id of the group in hex. */
   readonly #kept = new Map<string, { readonly trail: KeptTrail; readonly leave: () => void }>()
-  /** The logs before a group in the directory: groups by generation. They never change. */
+  /** The predecessors of each group in the directory, by generation. They never change. */
   readonly #lineages = new Map<string, ReadonlyMap<number, string>>()
   readonly #views = new WeakMap<GroupMember, TrailStore>()
   readonly #rootsBefore = new WeakMap<TrailStore, TrailStore>()
-  /** Removes what groups have erased in the logs before them. */
+  /** Removes the bodies that groups have erased from their predecessors. */
   readonly earlier: EarlierLogs
   readonly leftEntries: LeftEntries
   #lookAt = 0
@@ -70,8 +73,9 @@ export class NodeTrails {
   }
 
   /**
-   * The replica of the log that has held data under a generation. No two such logs have the same one. A restored root log holds no
-   * data and counts its generations by itself, so a group may have its number: the directory decides.
+   * The replica of the log that held data under a generation. No two such logs have the same generation. A restored
+   * root log holds no data and counts its own generations, so a group may have the same number. The directory then
+   * decides.
    */
   #replicaOf(generation: number): GroupMember | undefined {
     const { running, entries } = this.#options
@@ -82,7 +86,7 @@ export class NodeTrails {
     )
   }
 
-  /** The trail of that log. */
+  /** The trail of the log that held data under a generation. */
   #ofGeneration(generation: number): TrailStore | undefined {
     const { running, entries } = this.#options
     const member = this.#replicaOf(generation)
@@ -97,7 +101,7 @@ export class NodeTrails {
     await this.#keptOf(group).open()
   }
 
-  /** Closes a trail: its log gets a replica here again. */
+  /** Closes a trail, because its log gets a replica here again. */
   async release(group: Uint8Array): Promise<void> {
     await this.#removing
     const kept = this.#kept.get(toHex(group))
@@ -121,7 +125,7 @@ export class NodeTrails {
     return kept !== undefined && kept.size > 0 ? kept : undefined
   }
 
-  /** The trails of the logs before a group. */
+  /** The trails of a group's predecessors. */
   before(group: Uint8Array): OlderTrails {
     const trailOf = (generation: number): TrailStore | undefined => {
       const log = this.#lineageOf(group).get(generation)
@@ -143,8 +147,8 @@ export class NodeTrails {
   }
 
   /**
-   * The root log of a generation that a restore has ended. It had handed its data over before that, and the directory says
-   * where.
+   * The root log of a generation that a restore has ended. It had handed its data over before that, and the directory
+   * says at which size.
    */
   #rootBefore(generation: number): TrailStore | undefined {
     const [root] = this.#options.running()
@@ -172,11 +176,11 @@ export class NodeTrails {
     const { running, entries } = this.#options
     const logs = [
       ...entries(),
-      // The directory gets a group right after it has begun.
+      // A group enters the directory right after it has begun.
       ...running().map(({ ledger }) => ({
         group: ledger.group,
         generation: ledger.generation,
-        // A restored root log also names groups that go on from others.
+        // A restored root log also names successors of other logs.
         successors: endOf(ledger) === undefined ? [] : ledger.successors.map((next) => next.group),
       })),
     ]
@@ -199,7 +203,7 @@ export class NodeTrails {
 
   /**
    * Begins the trails that are missing here, and deletes those that only others need. No log may be opened meanwhile.
-   * @param joining - groups whose replica takes its state and trail from others now, by their ids in hex.
+   * @param joining - the groups whose state and trail are being fetched, by their ids in hex.
    */
   look(joining: { has(group: string): boolean }): void {
     const { running, entries, questions, nodes, clock } = this.#options
@@ -223,7 +227,9 @@ export class NodeTrails {
     }
   }
 
-  /** Whether each group that goes on from a log, or is that log, has the trail on a quorum of its members. */
+  /**
+   * Whether a log and each of its successors, as far as they still serve, have its trail on a quorum of their members.
+   */
   #isElsewhere(log: GroupEntry): boolean {
     const { entries, questions } = this.#options
     const name = toHex(log.group)

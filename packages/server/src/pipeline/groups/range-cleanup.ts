@@ -1,16 +1,18 @@
 /**
- * Puts the state of a log in order, in the background. It takes over what it still reads from the state of another group.
- * It deletes the data of others: a successor begins with a copy of all that the log before it had, and the root log keeps what
- * it has handed over. And it deletes what the log time has made void, such as values that have expired.
+ * Cleans up the state of a log, in the background:
+ * - It copies the values that the log still reads from the state of another group, after a merge.
+ * - It deletes the data outside the log's key range. A successor begins with a copy of its predecessor's whole state,
+ *   and the root log keeps the data that it has handed over.
+ * - It deletes the records that have expired by the log time.
  */
 import { equalBytes, sleep, toHex, type Logger, type TimedClock } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { type StateStore } from '@cipherlog/storage'
 
-/** Keys that are deleted at once. They stay in memory until the state is written next. */
+/** The number of keys that are deleted in one step. They stay in memory until the state is written next. */
 const keysMax = 1_000
-/** Time between two deletions, so that clients notice nothing. */
+/** The pause between two steps, so that clients are not slowed down. */
 const pauseMs = 100
 
 export interface StateCleanupOptions {
@@ -19,11 +21,11 @@ export interface StateCleanupOptions {
   /** Writes the state soon. */
   readonly persist: () => void
   readonly clock: TimedClock
-  /** The log stops, or a snapshot takes the place of this state. */
+  /** Whether the log is stopping, or a snapshot is replacing this state. */
   readonly stopped: () => boolean
 }
 
-/** Resolves with the number of deleted keys, once there are no others or the log has stopped. */
+/** Resolves with the number of deleted keys, once none is left to delete or the log has stopped. */
 export async function cleanUpState({ ledger, state, persist, clock, stopped }: StateCleanupOptions): Promise<number> {
   let deleted = 0
   const rest = async (): Promise<void> => {
@@ -53,14 +55,14 @@ export async function cleanUpState({ ledger, state, persist, clock, stopped }: S
 /** A log whose state may hold data of other groups. */
 interface CleanedLog {
   readonly ledger: Pick<Ledger, 'group' | 'hasEnded'>
-  /** Entry up to which the newest snapshot reaches; 0 if there is none. */
+  /** The index of the newest snapshot; 0 if there is none. */
   readonly snapshotIndex: number
   /** Resolves with the number of deleted keys. */
   cleanUpState(): Promise<number>
   fail(error: unknown): void
 }
 
-/** Notes of groups whose state has no data of others, for ever. Looking for them reads all keys. */
+/** Permanent markers for the groups whose state has no data of other groups. They save a scan of all keys. */
 export interface CleanupMarkers {
   has(group: Uint8Array): Promise<boolean>
   /** Durable when it resolves. */
@@ -69,19 +71,19 @@ export interface CleanupMarkers {
 
 export interface RangeCleanupOptions {
   readonly logger: Logger
-  /** Default: each run looks again. */
+  /** Without markers, each run scans again. */
   readonly markers: CleanupMarkers | undefined
-  /** The node stops, so a log may not have been read to its end. */
+  /** Whether the node is stopping. A scan may then have ended early. */
   readonly stopped: () => boolean
 }
 
 /**
- * Does this for the states of a node's logs, one after the other: once in each run, and after each snapshot, which has left out
- * what the log time has made void.
+ * Cleans up the states of a node's logs, one after the other: once in each run, and after each snapshot, which leaves
+ * out the expired records.
  */
 export class RangeCleanup<Log extends CleanedLog> {
   readonly #options: RangeCleanupOptions
-  /** What there was to do then. */
+  /** For each log, its snapshot index and whether it had ended at the last cleanup. */
   readonly #cleaned = new WeakMap<Log, string>()
   #isWorking = false
 
@@ -95,7 +97,8 @@ export class RangeCleanup<Log extends CleanedLog> {
     for (const log of logs) {
       const { snapshotIndex, ledger } = log
       const { group, hasEnded } = ledger
-      // A group makes a snapshot when it begins, and its replica goes when it has ended. The root log goes on without its data.
+      // A group takes a snapshot when it begins, and its replica leaves when it has ended. The root log continues
+      // without its data.
       if ((hasEnded || snapshotIndex === 0) && !equalBytes(group, group0)) continue
       const [cleaned, due] = [this.#cleaned.get(log), `${snapshotIndex} ${hasEnded}`]
       if (cleaned === due || mayBegin(log)) continue
@@ -116,7 +119,7 @@ export class RangeCleanup<Log extends CleanedLog> {
     if (isFirst && (await markers?.has(group)) === true) return
     const keys = await log.cleanUpState()
     if (keys > 0) logger.info({ group: toHex(group), keys }, 'void data and those of other groups were deleted')
-    // Deletions are durable only with the next batch. So the next run looks once more.
+    // Deletions are durable only with the next batch. So the next run scans once more.
     else if (isFirst && !stopped()) await markers?.add(group)
   }
 }

@@ -1,7 +1,7 @@
 /**
- * The logs of which this node has a replica: the root log, and each group in which the directory gives the node a part. It
- * begins the successors of ended logs from a copy of their state, takes other groups from their members (group-steps.ts), and
- * leaves those that have other members in its place or have ended (ended-group.ts).
+ * The logs of which this node has a replica: the root log, and each group of which the directory makes the node a
+ * member. The node begins the successors of ended logs from a copy of their state, and joins other groups
+ * (group-steps.ts). It leaves the groups that have replaced it or have ended (ended-group.ts).
  */
 import { emptyBytes, equalBytes, errorCode, fromHex, Semaphore, toHex, type Clock, type Logger } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
@@ -19,11 +19,11 @@ import { type TrailStore, type Wal } from '@cipherlog/storage'
 import { type TrailPiece, type TrailRequest } from '../repair/trail-exchange.ts'
 import { RangeCleanup } from './range-cleanup.ts'
 
-/** Time until the node looks again whether it has still its part in each group. */
+/** The time between two checks whether the node is still a member of each group. */
 const lookMs = 1_000
-/** Groups that are begun or opened side by side. Each waits for its disk most of the time. */
+/** Groups that are begun or opened concurrently. Each waits for its disk most of the time. */
 const opensAtOnceMax = 8
-/** Of a group that sleeps, only every so many ticks count. Its members look for work of other kinds then. */
+/** The member of a sleeping group gets only one tick in this many, for its work other than Raft. */
 const ticksAsleep = 10
 
 export type GroupFrame = GroupQuestion | GroupAnswer | TrailRequest | TrailPiece | ErasureFrame
@@ -45,14 +45,14 @@ export interface RunningGroupsOptions {
 
 export class RunningGroups {
   readonly #options: RunningGroupsOptions
-  /** The root log's comes first, then the others by generation. */
+  /** The member of the root log, and then the others by generation. */
   #members: ReadonlyMap<string, GroupMember> = new Map()
   readonly #joining = new Map<string, JoiningMember>()
-  /** Groups whose state has come from the others, and that can be opened. */
+  /** The groups whose state has been fetched, so that they can be opened. */
   readonly #joined = new Set<Uint8Array>()
   readonly #left = new Map<string, number>()
   readonly #lacking = new Set<string>()
-  /** Ends the frames to a member. */
+  /** For each member, the function that removes it from the router. */
   readonly #routes = new Map<string, () => void>()
   readonly #questions: GroupQuestions
   readonly #trails: NodeTrails
@@ -60,7 +60,7 @@ export class RunningGroups {
   #work: Promise<void> | undefined
   #isKnown = false
   #looked = { changes: '', until: 0 }
-  /** Ticks since the root log had this size. */
+  /** The size of the root log, and the ticks since it changed. */
   #ticks = { treeSize: 0, sinceNews: 0 }
   #stopped = false
 
@@ -68,9 +68,7 @@ export class RunningGroups {
     this.#options = options
     const { selfId, stores, router, connected, send, wal, clock, logger, onFatal } = options
     this.#questions = new GroupQuestions({ connected, send, clock })
-    this.#cleanup = new RangeCleanup({ logger, markers: stores.cleanupMarkers,
-      stopped: () => this.#stopped,
-    })
+    this.#cleanup = new RangeCleanup({ logger, markers: stores.cleanupMarkers, stopped: () => this.#stopped })
     this.#trails = new NodeTrails({
       selfId,
       files: stores.trails,
@@ -132,7 +130,7 @@ export class RunningGroups {
     this.#routes.set(toHex(group), this.#options.router.add(group, member))
   }
 
-  /** Advances the timers of all members, and begins, takes and leaves groups. */
+  /** Advances the timers of all members, and begins, joins and leaves groups. */
   tick(): void {
     this.#tickMembers()
     if (this.#stopped) return
@@ -144,7 +142,10 @@ export class RunningGroups {
     if (this.#work === undefined && this.#isDue()) void this.openAll()
   }
 
-  /** A node may have hundreds of groups that sleep. News of the root log wake them all, because they may be about each. */
+  /**
+   * A node may have hundreds of sleeping groups. A new leaf of the root log may concern any of them, so all get full
+   * ticks for a while.
+   */
   #tickMembers(): void {
     const { treeSize } = this.#options.root.ledger
     if (treeSize !== this.#ticks.treeSize) this.#ticks = { treeSize, sinceNews: 0 }
@@ -166,7 +167,7 @@ export class RunningGroups {
     return ledger.successors.some((successor) => mayBegin(view, successor))
   }
 
-  /** A change of the directory or the end of a log counts at once. */
+  /** Whether a check is due. A change of the directory or the end of a log makes it due at once. */
   #isDue(): boolean {
     const { root, clock } = this.#options
     let changes = `${root.ledger.treeSize}`
@@ -177,7 +178,7 @@ export class RunningGroups {
     return true
   }
 
-  /** Opens the groups that are here, and does what is due. A fault goes to `onFatal`. */
+  /** Opens the groups that are here, and begins, joins or leaves groups as needed. A fault goes to `onFatal`. */
   openAll(): Promise<void> {
     this.#work ??= this.#openAll()
       .catch((error: unknown) => {
@@ -207,7 +208,7 @@ export class RunningGroups {
     }
   }
 
-  /** Begins the groups that can begin, side by side: writers wait for both halves of one that was split. */
+  /** Begins the groups that can begin, concurrently: writers wait for both halves of one that was split. */
   #beginAll(): Promise<void>[] {
     const beginning = new Map<string, Promise<void>>()
     while (beginning.size < opensAtOnceMax) {
@@ -219,7 +220,7 @@ export class RunningGroups {
     return [...beginning.values()]
   }
 
-  /** Opens what earlier runs have left here. */
+  /** Opens the groups and trails from earlier runs. */
   async #openKnown(): Promise<void> {
     const { whole, lacking, left } = await this.#options.stores.known()
     for (const group of lacking) this.#lacking.add(toHex(group))
@@ -253,7 +254,7 @@ export class RunningGroups {
     await this.#open(successor.group)
   }
 
-  /** Takes the state of a group from its members. */
+  /** Fetches the state of a group from its members. */
   async #join({ group, members }: GroupEntry): Promise<void> {
     const { stores, router, root, onFatal } = this.#options
     const name = toHex(group)
@@ -275,17 +276,18 @@ export class RunningGroups {
     goOn().catch(onFatal)
   }
 
-  /** Leaves the groups that the directory gives to other nodes, once their members have this one no more. */
+  /** Leaves the groups that the directory gives to other nodes, once their members have removed this node. */
   async #leaveMoved(): Promise<void> {
     const { root } = this.#options
     for (const name of [...this.#members.keys(), ...this.#joining.keys()].slice(1)) {
-      // The note names the newest order that the directory shows. An open batch can have a later one that brings the node back.
+      // The marker names the newest order that the directory shows. An open batch can have a later one that brings the
+      // node back.
       if (root.ledger.openLeaves > 0) return
       const view = this.#view
       const group = fromHex(name)
       const entry = view.entries.find((each) => equalBytes(each.group, group))
       if (entry === undefined) continue
-      // Operators have begun the group anew: no order has ended it.
+      // No order has ended the group, so operators have replaced it after its loss.
       const isLost = entry.successors !== undefined && entry.order === undefined
       const member = this.#members.get(name)
       if (member !== undefined && this.#mayLeave(view, member, entry)) {
@@ -297,7 +299,7 @@ export class RunningGroups {
       if (joining !== undefined) await this.#leave(group, joining)
       else if (member !== undefined && (isLost || this.#isRemoved(member, entry))) {
         await this.#leave(group, member)
-        // Only its members learn what a group erases in its own log, so this cannot wait for an erasure.
+        // Only members learn what a group erases in its own log, so the purge cannot wait for an erasure.
         await this.#trails.leftEntries.purge()
       }
     }
@@ -319,8 +321,8 @@ export class RunningGroups {
   }
 
   /**
-   * While the configuration is joint, the group may still need this replica. Members say when it is not. A replica in doubt
-   * first finds out how it may have voted.
+   * While the configuration is joint, the group may still need this replica. The members report when it is removed. A
+   * recovering replica first finds out how it may have voted.
    */
   #isRemoved(member: GroupMember, { group, members }: GroupEntry): boolean {
     const peers = members.members.map(({ peerId }) => toHex(peerId))
@@ -343,7 +345,7 @@ export class RunningGroups {
       this.#members = new Map([...this.#members].filter(([other]) => other !== name))
       for (const known of [this.#routes, this.#joining, this.#lacking]) known.delete(name)
       await member.stop()
-      // First, because nobody can read the trail until then.
+      // This comes first, because the trail cannot be read until then.
       await this.#trails.keep(group)
       await stores.clear(group)
     })
@@ -351,7 +353,7 @@ export class RunningGroups {
   }
 
   receiveErasure(from: string, frame: ErasureFrame): void {
-    // Until all that is here is open, a trail could look as if it were missing.
+    // Until all groups are open, a trail could look as if it were missing.
     if (this.#isKnown) this.#trails.earlier.receive(from, frame)
   }
 
@@ -366,7 +368,7 @@ export class RunningGroups {
     if (answer !== undefined) this.#options.send(from, { type: 'groupAnswer', group: frame.group, ...answer })
   }
 
-  /** What this node has of a group. */
+  /** Describes the trail and the membership that this node has for a group. */
   #answer(from: string, group: Uint8Array): Omit<GroupAnswer, 'type' | 'group'> | undefined {
     const member = this.#members.get(toHex(group))
     if (member === undefined) {
@@ -380,15 +382,15 @@ export class RunningGroups {
     return { trailFrom: member.trail.trailFrom, treeSize, ...(hasPart ? {} : { removedAt: commitIndex }) }
   }
 
-  /** Ends everything at once, after a fault in one of them. */
+  /** Stops all members at once, after a fault in one of them. */
   halt(): void {
     this.#stopped = true
     for (const member of this.#members.values()) member.halt()
   }
 
   /**
-   * Stops all members but the root log's. Resolves when no write is under way. A group reads the trail of the log before
-   * it, so it stops first.
+   * Stops all members but the root log's. Resolves when no write is in progress. A group reads the trail of its
+   * predecessor, so it stops first.
    * @param idle - resolves when nobody else reads their trails.
    */
   async stop(idle: () => Promise<void>): Promise<void> {
@@ -401,7 +403,7 @@ export class RunningGroups {
   }
 }
 
-/** Waits for all work, also if a part of it fails: then nothing goes on behind the error. */
+/** Waits for all promises even if one rejects, so that no work continues after the error is thrown. */
 async function allOf(works: readonly Promise<void>[]): Promise<void> {
   for (const result of await Promise.allSettled(works)) if (result.status === 'rejected') throw result.reason
 }

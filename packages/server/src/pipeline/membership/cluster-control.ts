@@ -19,7 +19,7 @@ const pollMs = 20
 export interface ClusterControlOptions {
   readonly selfId: string
   readonly replicator: Replicator
-  /** The present ledger. */
+  /** The current ledger. */
   readonly ledger: () => Ledger
   readonly status: () => NodeStatus
   /** First leaf of a replica's trail, this one's own included; undefined: not known. */
@@ -74,7 +74,7 @@ export class ClusterControl implements ClusterApi {
     }
   }
 
-  /** The configuration once the change is over. */
+  /** Resolves with the configuration once the change is complete. */
   async #settled(index: number, { transition, changes }: Omit<RequestedChange, 'force'>): Promise<Configuration> {
     const { replicator, clock } = this.#options
     const staysJoint = transition === 'jointExplicit' && changes.length > 0

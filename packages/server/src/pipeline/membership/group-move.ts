@@ -1,17 +1,16 @@
 /**
- * Exchanges a node of a group, as an order of the root log asks: the group's leader adds the coming node as a learner,
- * and enters a joint configuration once that node has caught up. The joint configuration stays until the directory has
- * the new members.
+ * Moves a group on an order of the root log. The group's leader adds the new node as a learner, and enters a joint
+ * configuration once that node has caught up. The joint configuration stays until the directory has the new members.
  *
- * Invariant: the group says no only while no joint configuration stands in its log.
+ * Invariant: the group refuses the order only while its log has no joint configuration.
  */
 import { toHex, type Clock } from '@cipherlog/core'
 import { type OrderedChange } from '@cipherlog/format'
 import { type MembershipChange, type ReplicaAddress, type Replicator, type ReplicatorStatus } from '../../replicator.ts'
 
-/** Time for the coming node to catch up. After it the group says no, and another node can come. */
+/** The time for the new node to catch up. After it the group refuses the order, and another node can be chosen. */
 const comingMsMax = 10 * 60_000
-/** Entries that the coming node may lack when it begins to vote. It gets them right away. */
+/** The number of entries that the new node may lack when it begins to vote. It gets them right away. */
 const lagMax = 1000
 
 export interface MoveOrder {
@@ -21,14 +20,14 @@ export interface MoveOrder {
 
 export interface GroupMoveOptions {
   readonly replicator: Pick<Replicator, 'status' | 'leadingSince' | 'proposeChange'>
-  /** The addresses that the root log has of a node. */
+  /** The addresses of a node in the root log. */
   readonly addressOf: (peerId: string) => ReplicaAddress | undefined
   readonly clock: Pick<Clock, 'monotonic'>
 }
 
 export class GroupMove {
   readonly #options: GroupMoveOptions
-  /** The order that this replica saw last, and when it saw it first as leader. */
+  /** The newest order that this replica has seen as leader, and when it first saw it. */
   #begun: { readonly order: number; readonly at: number } | undefined
 
   constructor(options: GroupMoveOptions) {
@@ -47,7 +46,7 @@ export class GroupMove {
     const { voters, learners, votersOutgoing } = replicator.status().configuration
     if (votersOutgoing.length > 0) {
       if ((comes === undefined || voters.includes(comes)) && (goes === undefined || !voters.includes(goes))) return true
-      // It belongs to the move before this one, which the directory has.
+      // The joint configuration belongs to the previous move, which the directory has recorded.
       await this.#change('auto', [])
       return undefined
     }
@@ -65,16 +64,16 @@ export class GroupMove {
     return undefined
   }
 
-  /** Whether exactly the present members take part. @param members - their peer ids. */
+  /** Whether exactly the current members take part. @param members - their peer ids. */
   isFinished(members: readonly string[]): boolean {
     const { learners, votersOutgoing } = this.#options.replicator.status().configuration
     return votersOutgoing.length === 0 && learners.every((peer) => members.includes(peer))
   }
 
   /**
-   * Leaves the joint configuration, or removes the learner of a move that the group has refused. To be called while no
-   * order is open and the directory has the present members.
-   * @param members - peer ids of the present members.
+   * Leaves the joint configuration, or removes the learner of a move that the group has refused. Must be called while
+   * no order is open and the directory has the current members.
+   * @param members - peer ids of the current members.
    */
   async finish(members: readonly string[]): Promise<void> {
     if (!this.#isCurrent) return

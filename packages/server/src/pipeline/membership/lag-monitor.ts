@@ -1,14 +1,14 @@
 /**
- * Watches whether the replicas keep up with the log. The leader knows how much of it each other member has stored. What
- * this replica has applied, it knows itself.
+ * Monitors whether the replicas keep up with the log. The leader knows how much of it each other member has stored, and
+ * each replica knows how much it has applied.
  */
 import { type NodeStatus } from '../../node-api.ts'
 import { replicaName, type Problem } from '../../problem.ts'
 
 const lookMs = 2_000
-/** A replica is behind if it lacks what was committed so long ago. */
+/** A replica is behind if it lacks entries that were committed this long ago. */
 const lateMs = 60_000
-/** With more entries to apply, a replica sends clients elsewhere at once. */
+/** With more entries than this to apply, a replica reports at once that it is not ready. */
 const unappliedMax = 10_000
 
 export interface LagMonitorOptions {
@@ -18,7 +18,7 @@ export interface LagMonitorOptions {
 
 export class LagMonitor {
   readonly #options: LagMonitorOptions
-  /** What was committed when, the oldest first. The first one is older than {@link lateMs} if there is such. */
+  /** Samples of the commit index, the oldest first. Only the first one can be older than {@link lateMs}. */
   #commits: readonly { readonly at: number; readonly index: number }[] = []
   #found: readonly Problem[] = []
 
@@ -60,7 +60,7 @@ function ownLag(
   ]
 }
 
-/** Replicas that do not answer at all are named elsewhere. */
+/** Replicas that do not answer at all are reported by another check. */
 function lagOfOthers({ peerId: self, commitIndex, peers }: ReturnType<LagMonitorOptions['status']>, lateIndex: number) {
   return peers.flatMap(({ peerId, apiAddress, connected, learner, matchIndex }): Problem[] => {
     if (peerId === self || !connected || matchIndex === undefined || matchIndex >= lateIndex) return []

@@ -87,7 +87,7 @@ export class Members {
     return peers
   }
 
-  /** A change of membership is in force. */
+  /** Called when a change of membership has taken effect. */
   configured(configuration: Configuration, index: number, named: readonly ReplicaAddress[]): void {
     this.learn(named)
     if (isMember(configuration, this.selfId)) {
@@ -97,7 +97,7 @@ export class Members {
     this.#options.logger.info({ index, ...configuration }, 'membership')
   }
 
-  /** A member says that, as of entry `index`, this replica has no part in the group. */
+  /** A peer reports that this replica is not a member as of entry `index`. */
   notMember(index: number): void {
     const { replicator, logger } = this.#options
     if (!this.#wasMember || index <= replicator.status().commitIndex || this.#removedAt !== undefined) return

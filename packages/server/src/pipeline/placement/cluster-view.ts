@@ -1,7 +1,7 @@
 /**
- * The cluster as the placement driver sees it: the directory and the lists of the root log, with what the nodes have
- * reported. Reports come from nodes that may be faulty. The driver keeps their numbers within limits, and what belongs
- * together, such as members and orders, comes from the log.
+ * The cluster as the placement driver sees it: the directory and the lists of the root log, with the reports of the
+ * nodes. Reports come from nodes that may be faulty. The driver keeps their numbers within limits, and takes everything
+ * that must be consistent, such as members and orders, from the log.
  */
 import { equalBytes, toHex } from '@cipherlog/core'
 import { type GroupEntry, type OrderedChange } from '@cipherlog/format'
@@ -24,7 +24,7 @@ export interface ViewSource {
   /** When the driver began. */
   readonly since: number
   readonly nowMs: number
-  /** What an ordinary node can do, in processor cores. */
+  /** The capacity of an ordinary node, in processor cores. */
   readonly nodeCores: number
   readonly memory: Memory | undefined
 }
@@ -51,16 +51,16 @@ function nodesOf({ registry, entries, reports, since, nodeCores }: ViewSource): 
   )
   return [...listed, ...replicas].map((node) => {
     const { at = since, report } = reports.get(node.id) ?? {}
-    // A node that takes a group, or leaves it, has work with it and is no member.
+    // A node that joins or leaves a group has load from it without being a member.
     const ofGroups = (report?.groups ?? []).filter(({ group }) => membersOf.get(toHex(group))?.has(node.id))
     const other = (report?.load ?? 0) - ofGroups.reduce((sum, { load }) => sum + load, 0)
     return { ...node, seenMs: at, freeBytes: report?.freeBytes ?? 0, otherLoad: Math.max(0, other) / 1000 / nodeCores }
   })
 }
 
-/** What a node has to do for all its groups, and beside them. */
+/** The load of a node, from its groups and from other work. */
 export interface NodeUse {
-  /** A share of what an ordinary node can do. */
+  /** A fraction of an ordinary node's capacity. */
   readonly load: number
   readonly groups: number
   readonly leads: number
@@ -91,7 +91,7 @@ function groupView(entry: GroupEntry, source: ViewSource): GroupView {
     const found = source.reports.get(node)?.report.groups.find((each) => equalBytes(each.group, group))
     return found === undefined ? [] : [{ ...found, node }]
   })
-  // After an election two members may say that they lead. The one of the newer term is right.
+  // After an election two members may claim to lead. The one with the newer term is right.
   const [leader] = reports.filter(({ leads }) => leads !== undefined).sort((a, b) => b.leads! - a.leads!)
   const followers = reports.filter((report) => report !== leader)
   const sum = followers.reduce((total, { load }) => total + load, 0)

@@ -3,7 +3,7 @@ import { placementDefaults, type PlacementSettings } from '@cipherlog/placement'
 import { type GroupSettings } from '@cipherlog/registry'
 
 export interface Limits extends PlacementSettings {
-  /** What an ordinary node can do, in processor cores. */
+  /** The capacity of an ordinary node, in processor cores. */
   readonly nodeCores: number
   /** Time between two reports of a node, and between two plans. */
   readonly reportMs: number
@@ -19,7 +19,7 @@ export function limitsOf({ membersMin, zonesMin, placement = {} }: GroupSettings
     ...all,
     membersMin,
     zonesMin,
-    // A node that counts as lost is away first.
+    // A node counts as away before it counts as lost.
     awayMs: Math.min(all.awayMs, all.lostMs / 2),
     nodeCores: nodeMillicores / 1000,
     reportMs,

@@ -1,20 +1,21 @@
 /**
- * How much a node does, and what part of it each group takes.
+ * Measures the load of a node, and the share of each group in it.
  *
- * The processor time of the process is exact, but nothing says for which group it was spent. So it is shared out by the
- * work that was counted for each group. What the counted work does not explain belongs to no group.
+ * The processor time of the process is exact, but it is not known for which group it was spent. So it is divided in
+ * proportion to the work that was counted for each group. Time that the counted work does not explain belongs to no
+ * group.
  */
 import { type Clock } from '@cipherlog/core'
 
 /**
- * About how much processor time a node needs for an entry of a log, a command in it, and a request of a client. How long
- * something took says less, because others use the processor too. Leaders get most requests, so leading a group costs
- * more than following it.
+ * The approximate processor time for an entry of a log, a command in it, and a request of a client. Elapsed time is a
+ * worse measure, because other work uses the processor too. Leaders get most requests, so leading a group costs more
+ * than following it.
  */
 const entryMs = 2
 const commandMs = 0.03
 const requestMs = 1.2
-/** Entries may cost so much more, such as on a slow machine. What is beyond that belongs to no group. */
+/** Work may cost up to this multiple of the estimate, as on a slow machine. Time beyond that belongs to no group. */
 const dearerMax = 3
 
 export interface NodeLoadOptions {
@@ -23,7 +24,7 @@ export interface NodeLoadOptions {
   readonly cpuMs: () => number
 }
 
-/** In processor cores: 1 is one core that never rests. */
+/** Load in processor cores: 1 is one fully busy core. */
 export interface MeasuredLoad {
   readonly all: number
   readonly ofGroup: (group: string) => number
@@ -47,12 +48,16 @@ export class NodeLoad {
     this.#samples = [this.#sample()]
   }
 
-  /** An entry of the log of a group was applied. @param group - its id in hex. @param proofMs - for checking proofs. */
+  /**
+   * Counts an applied entry of a group.
+   * @param group - its id in hex.
+   * @param proofMs - the time for checking its proofs.
+   */
   applied(group: string, commands: number, proofMs: number): void {
     this.#count(group, entryMs + commands * commandMs + proofMs)
   }
 
-  /** A client has asked a group for something. */
+  /** Counts a client's request to a group. */
   asked(group: string): void {
     this.#count(group, requestMs)
   }
@@ -61,7 +66,7 @@ export class NodeLoad {
     this.#work.set(group, (this.#work.get(group) ?? 0) + ms)
   }
 
-  /** The load since the last call that is at least `windowMs` ago, or since the start. To be called regularly. */
+  /** The load since the last call that is at least `windowMs` ago, or since the start. Must be called regularly. */
   measure(windowMs: number): MeasuredLoad {
     const now = this.#sample()
     const from = this.#samples.findLastIndex(({ at }) => now.at - at >= windowMs)

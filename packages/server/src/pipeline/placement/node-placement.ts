@@ -1,6 +1,6 @@
 /**
  * This node's part in placement: it reports to the leader of the root log, runs the driver while it is that leader
- * itself, and hands over the lead of a group when the driver asks.
+ * itself, and transfers the leadership of a group when the driver asks.
  */
 import { errorCode, fromHex, toHex, type Clock, type Logger } from '@cipherlog/core'
 import { type PeerHeader } from '@cipherlog/format/peer-frame'
@@ -48,12 +48,12 @@ export class NodePlacement {
     })
   }
 
-  /** What the driver saw and planned last. Undefined if this node does not run it. */
+  /** The newest view and plan of the driver. Undefined if this node does not run it. */
   get placement(): Placement | undefined {
     return this.#driver.placement
   }
 
-  /** To be called often. */
+  /** Must be called often. */
   tick(): void {
     const { groups, clock } = this.#options
     const settings = groups.root.ledger.registry.groups
@@ -93,7 +93,7 @@ export class NodePlacement {
     try {
       await groups.find(toHex(group))?.cluster.transferLeadership(toHex(to))
     } catch (error) {
-      // The driver sees in the next reports who leads.
+      // The next reports tell the driver which member leads.
       if (errorCode(error) === undefined) onFatal(error)
       else logger.info({ err: error, group: toHex(group), to: toHex(to) }, 'a group keeps its leader')
     }

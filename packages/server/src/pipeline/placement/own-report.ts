@@ -1,4 +1,7 @@
-/** What this node reports to the leader of the root log: its load and its disk, and what each of its groups costs. */
+/**
+ * The report of this node to the leader of the root log: its load, its free disk space, and the cost of each of its
+ * groups.
+ */
 import { errorCode, toHex, type Clock, type Logger } from '@cipherlog/core'
 import { type GroupReport } from '@cipherlog/format/peer-frame'
 import { type SplitPoint } from '@cipherlog/machine'
@@ -7,9 +10,14 @@ import { type NodeReport } from './cluster-view.ts'
 import { type Limits } from './limits.ts'
 import { type NodeLoad } from './node-load.ts'
 
-/** A place to split a group is looked for once the group has this part of what makes the driver split it. */
+/**
+ * The leader searches for a split point once the group reaches this fraction of the load or size at which it is split.
+ */
 const nearSplit = 0.75
-/** Looking for the place reads all keys of the group. So much longer the leader waits before it does that again. */
+/**
+ * The search for a split point reads all keys of the group. The leader waits this many times as long before it searches
+ * again.
+ */
 const restFactor = 100
 
 export interface DiskUse {
@@ -30,7 +38,7 @@ export interface OwnReportOptions {
 
 interface Looked {
   readonly middle: SplitPoint | undefined
-  /** From then on the leader looks again. */
+  /** The time after which the leader searches again. */
   readonly until: number
 }
 
@@ -61,13 +69,13 @@ export class OwnReport {
         const leading = { ...report, leads: replicator.status().term }
         const middle = part < nearSplit ? undefined : this.#middle(member)
         if (middle === undefined) return leading
-        // What both halves would get, such as sessions, is no reason to split.
+        // Data that both halves would get, such as sessions, are no reason to split.
         return { ...leading, stateBytes: Math.min(stateBytes, middle.bytes), splitAt: middle.at }
       })
     return { type: 'nodeReport', freeBytes: disk.freeBytes, load: millicores(measured.all), groups }
   }
 
-  /** Where this leader would split a group, as it was found last. */
+  /** The split point that the last search found. */
   #middle(member: GroupMember): SplitPoint | undefined {
     const { clock } = this.#options
     const known = this.#looked.get(member)

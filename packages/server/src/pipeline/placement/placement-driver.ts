@@ -1,6 +1,6 @@
 /**
  * Runs the placement driver at the leader of the root log: it collects the reports of the nodes, asks for a plan every
- * few seconds, and carries it out. Any other replica does nothing here, and a new leader begins with nothing.
+ * few seconds, and carries it out. Any other replica does nothing here, and a new leader begins without reports.
  */
 import { errorCode, type Clock, type Logger } from '@cipherlog/core'
 import { plan, type ClusterView, type Order, type Plan, type Transfer } from '@cipherlog/placement'
@@ -8,7 +8,7 @@ import { type GroupMember } from '../group-member.ts'
 import { clusterView, type NodeReport, type ReceivedReport } from './cluster-view.ts'
 import { limitsOf } from './limits.ts'
 
-/** What the driver saw last, and what it did then. */
+/** The newest view of the driver, and its plan for that view. */
 export interface Placement {
   readonly view: ClusterView
   readonly plan: Plan
@@ -25,7 +25,7 @@ export interface PlacementDriverOptions {
   readonly logger: Logger
   readonly onFatal: (error: unknown) => void
   readonly observer: {
-    /** Called after each plan; with undefined when this replica leads the root log no longer. */
+    /** Called after each plan; with undefined when this replica no longer leads the root log. */
     planned(placement: Placement | undefined): void
     ordered(kind: Order['kind'] | 'transfer'): void
   }
@@ -53,7 +53,7 @@ export class PlacementDriver {
     if (this.#since !== undefined) this.#reports.set(node, { at: this.#options.clock.monotonic(), report })
   }
 
-  /** To be called often. */
+  /** Must be called often. */
   tick(): void {
     const { root, clock, observer } = this.#options
     const { registry, directory } = root.ledger

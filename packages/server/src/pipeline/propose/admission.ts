@@ -14,11 +14,11 @@ export type Admitted =
   | {
       readonly outcome: 'admitted'
       readonly payload: Uint8Array
-      /** What was found out about the proposal, for when it is applied here. */
+      /** The decoded proposal, which is reused when it is applied here. */
       readonly admitted?: AdmittedProposal
     }
 
-/** Takes on work for an authenticated owner. @throws RefusedError `ERR_BUSY` */
+/** Reserves work for an authenticated owner. @throws RefusedError `ERR_BUSY` */
 export type Reserve = (work: Pick<Admission, 'owner' | 'costMs'>) => void
 
 /** The facts about the cluster and this replica that admission needs. */

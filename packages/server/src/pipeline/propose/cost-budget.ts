@@ -26,7 +26,7 @@ export class CostBudget {
     this.#monotonic = monotonic
   }
 
-  /** Milliseconds that are held. */
+  /** The milliseconds of work that are reserved. */
   get total(): number {
     return this.#total
   }
@@ -68,7 +68,7 @@ export class CostBudget {
   }
 }
 
-/** The writer should wait and resend the same bytes. @param unappliedMs - work that is under way. */
+/** The writer should wait and resend the same bytes. @param unappliedMs - work that is in progress. */
 export function busy(unappliedMs: number): RefusedError {
   const retryAfterMs = Math.min(retryAfterMsMax, Math.max(retryAfterMsMin, Math.ceil(unappliedMs)))
   return new RefusedError(

@@ -3,14 +3,14 @@
  * every `batchIntervalMs`. Otherwise one follows every `idleMarkMs` if there are new leaves. A mark has no content that
  * replicas must check: only its position counts.
  *
- * A batch costs each replica signatures and synced writes, however few leaves it has. So the groups that a node leads take
- * turns with the marks that nobody waits for.
+ * A batch costs each replica signatures and synced writes, however few leaves it has. So the groups that a node leads
+ * close their idle batches one at a time.
  */
 import { encode, every, type TimedClock } from '@cipherlog/core'
 import { entryKinds, mark, markReasons } from '@cipherlog/format'
 import { type Replicator } from '../../replicator.ts'
 
-/** A group that takes turns still closes its new leaves after this many times `idleMarkMs`. */
+/** A group closes its new leaves after at most this many times `idleMarkMs`, however many other groups are due. */
 const turnsMax = 10
 
 /** The marks of all groups of a node. */
@@ -23,14 +23,14 @@ export interface MarksOptions {
   readonly idleMarkMs: number
   /** Leaves since the last batch record. */
   readonly openLeaves: () => number
-  /** Default: this log takes no turns. */
+  /** Default: this log does not wait for other logs. */
   readonly ofNode?: MarksOfNode | undefined
 }
 
 export class Marks {
   readonly #options: MarksOptions
   readonly #ofNode: MarksOfNode
-  /** Turns of others since the last mark of this log. */
+  /** The idle intervals that this log has waited since its last mark. */
   #turns = 0
   #lastMark = -Infinity
   #wanted = false

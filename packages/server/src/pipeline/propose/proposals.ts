@@ -35,18 +35,18 @@ export class PendingProposals {
     this.#clock = clock
   }
 
-  /** How many wait. */
+  /** The number of waiting callers. */
   get size(): number {
     return this.#size
   }
 
-  /** Waits for a copy that is under way; undefined if there is none. */
+  /** Waits for a copy that is in progress; undefined if there is none. */
   join(digest: Uint8Array, waitMsMax: number): Promise<ApplyOutcome> | undefined {
     const pending = this.#pending.get(toHex(digest))
     return pending === undefined ? undefined : this.#wait(pending, waitMsMax)
   }
 
-  /** A copy that its caller will propose now. There must be none under way. */
+  /** Registers a copy that the caller will propose now. No other copy may be in progress. */
   start(
     digest: Uint8Array,
     waitMsMax: number,

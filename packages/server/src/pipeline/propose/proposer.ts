@@ -41,9 +41,7 @@ export interface ProposerOptions {
   readonly answerKey: Uint8Array
   readonly pendingProposalsMax: number
   readonly unappliedCostMsMax: number
-  /**
-   * The newest rules that every voter claims to support. Default: the rules in force, so that they cannot be raised.
-   */
+  /** The newest rules that every voter claims to support. Default: the active rules, so that they cannot be raised. */
   readonly votersSupport?: (() => number) | undefined
   /** The checks of the leader before it appends. Replicas repeat them, in case the leader is faulty. */
   readonly admit?: typeof admit | undefined
@@ -96,7 +94,8 @@ export class Proposer {
       return this.answer(outcome.answer, outcome.outcome === 'duplicate')
     } catch (error) {
       if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
-      // The command is applied, but the token does not sign that. Another leader can answer when the client resends it.
+      // The command is applied, but the token cannot sign the answer. Another leader can answer when the client resends
+      // it.
       const { replicator } = this.#options
       if (replicator.status().configuration.voters.length > 1) replicator.stepDown()
       throw new ProposalOutcomeUnknownError()
@@ -214,7 +213,7 @@ export class Proposer {
 
   /**
    * The result of applying a proposal, signed by this replica.
-   * @param origin - of the log that has the leaf; default: this one.
+   * @param origin - the origin of the log that has the leaf; default: this one.
    */
   answer(
     { leaf, digest, verdicts }: StoredAnswer,

@@ -1,8 +1,8 @@
 /**
- * Asks one witness to sign a checkpoint (https://c2sp.org/tlog-witness). The witness wants a proof that the tree extends
- * the one that it signed last. If this replica has a wrong idea of that, the answer says which one it was.
+ * Asks one witness to sign a checkpoint (https://c2sp.org/tlog-witness). The witness wants a proof that the tree
+ * extends the one that it signed last. If this replica assumes the wrong size, the answer names the right one.
  *
- * Nothing that a witness answers is believed but its signature, which is verified.
+ * Only the signature in an answer is trusted, after it has been verified.
  */
 import { CipherlogError } from '@cipherlog/core'
 import { consistencyProof, rootFromTiles, type ReadTile } from '@cipherlog/merkle/tree'
@@ -18,7 +18,7 @@ import { TrailDamagedError } from '@cipherlog/storage'
 import { lineOf, type WitnessLine } from './witness-lines.ts'
 
 export interface WitnessAnswer {
-  /** Of HTTP. */
+  /** The HTTP status code. */
   readonly status: number
   readonly body: string
 }
@@ -28,7 +28,7 @@ export type SendToWitness = (url: string, request: string) => Promise<WitnessAns
 
 export interface OutsideWitness {
   readonly key: VerifierKey
-  /** Where it takes checkpoints: its submission prefix. */
+  /** The submission prefix of the witness. */
   readonly url: string
 }
 
@@ -85,7 +85,10 @@ const refusals: Readonly<Record<number, string>> = {
   429: 'wants fewer requests',
 }
 
-/** Verified, so that damaged tiles are not taken for a fault of the witness. @throws TrailDamagedError */
+/**
+ * The proof is verified, so that damaged tiles are not mistaken for a fault of the witness.
+ * @throws TrailDamagedError
+ */
 async function extensionProof(
   size1: number,
   { size: size2, rootHash: root2 }: Checkpoint,

@@ -54,7 +54,8 @@ export const sizesPerPeerMax = 256
 /** Roots kept for one peer and size. The second proves that the peer lies, and a third would prove no more. */
 const rootsPerSizeMax = 2
 /**
- * A signature whose time is further ahead of this clock is replaced by the next one, even if that has an earlier time.
+ * A kept signature whose time is further ahead of this clock is replaced by the next one, even if that has an earlier
+ * time.
  */
 const aheadSecondsMax = 60
 
@@ -148,12 +149,15 @@ export class Cosignatures {
     )
   }
 
-  /** A peer has signed another root than this replica, or two of them. @param notes - prove it to anybody. */
+  /**
+   * Records that a peer has signed another root than this replica, or two roots.
+   * @param notes - evidence that anyone can verify.
+   */
   accuse(peerId: string, size: number, notes: readonly string[]): void {
     if (!this.#otherRoots.has(peerId)) this.#otherRoots.set(peerId, { size, notes })
   }
 
-  /** The peers that signed another root, until they are cosigners no more. */
+  /** The peers that signed another root, until they are no longer cosigners. */
   problems(): readonly Problem[] {
     const cosigners = new Set(
       this.#setsFor(Infinity).flatMap(({ members }) => members.map((each) => toHex(each.peerId))),
@@ -170,7 +174,7 @@ export class Cosignatures {
       }))
   }
 
-  /** Forgets all sizes below. */
+  /** Forgets all sizes below `size`. */
   forgetBelow(size: number): void {
     for (const sizes of this.#byPeer.values()) for (const old of sizes.keys()) if (old < size) sizes.delete(old)
   }

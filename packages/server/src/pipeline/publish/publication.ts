@@ -41,7 +41,9 @@ export interface PublicationOptions {
   /** Undefined if this log is the root log itself. */
   readonly root?: Pick<RootLog, 'policyChain'> | undefined
   readonly clock: Pick<Clock, 'monotonic'>
-  /** @param durationMs - since its batch was closed. Undefined if the batch is from an earlier run, or too old. */
+  /**
+   * @param durationMs - the time since its batch was closed. Undefined if the batch is from an earlier run, or too old.
+   */
   readonly onPublished: (size: number, durationMs: number | undefined) => void
 }
 
@@ -50,8 +52,8 @@ export class Publication {
   /** The checkpoint that was published when this replica started. */
   readonly resumedAt: string | undefined
   /**
-   * Checkpoints of transition sizes, which the policy chain contains, and that of the newest backup's cut. Other replicas
-   * ask for them.
+   * Checkpoints of transition sizes, which the policy chain contains, and that of the newest backup point. Other
+   * replicas ask for them.
    */
   readonly #transitions: Map<number, string>
   /** When batches were closed, by tree size. */
@@ -70,7 +72,7 @@ export class Publication {
     return this.#transitions.get(size)
   }
 
-  /** The policy chain says who signs for the root log, also for a group. */
+  /** A group serves the policy chain of the root log, which names the signers of that log. */
   policyChain(): Uint8Array {
     return (
       this.#options.root?.policyChain() ??

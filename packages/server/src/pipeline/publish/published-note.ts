@@ -1,5 +1,5 @@
 /**
- * A checkpoint that another replica published, taken over unchanged. A new replica needs it for transition sizes, whose
+ * A checkpoint that another replica published, adopted unchanged. A new replica needs it for transition sizes, whose
  * signers may be gone. The note carries the signatures of its quorums, so its sender need not be trusted.
  *
  * Invariant: only verified lines of the note are kept, one for each key.

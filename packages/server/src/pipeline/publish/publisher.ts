@@ -3,10 +3,10 @@
  * publishes a checkpoint once a quorum has signed it (docs/reference/protocol.md "Batches and checkpoints").
  *
  * Invariants:
- * - A key signs only one root per origin and size, for ever. Size and root are durable before the signature is sent
+ * - A key signs only one root per origin and size, forever. Size and root are durable before the signature is sent
  *   ({@link SignedHead}), and sizes are signed in increasing order. If the log does not contain the size and root that
  *   were signed last, nothing is signed.
- * - A size is published only after it is in the database, so that a crash never cuts back the files of a checkpoint.
+ * - A size is published only after it is in the database, so that a crash never truncates the files of a checkpoint.
  * - No larger size is signed or published before a transition size is published. After a crash of all replicas it can
  *   therefore still be signed.
  * - A replica stops if its own root differs from one that a quorum signed.
@@ -117,10 +117,10 @@ interface Published {
   mayComplete: boolean
 }
 
-/** How this replica's own signing goes. */
+/** The state of this replica's own signing. */
 interface Signing {
   signedAt: number
-  /** Why the token with its keys has not signed at the last attempt. */
+  /** The error of the hardware token at the last attempt to sign. */
   tokenError: Error | undefined
   /** The token is not asked again before the next tick. */
   isPaused: boolean
@@ -200,7 +200,10 @@ export class Publisher {
     }
   }
 
-  /** A batch record of the own ledger, in order. @throws InvariantViolation if the log is not the one signed before. */
+  /**
+   * Takes the next batch record of this replica's ledger.
+   * @throws InvariantViolation if the log is not the one that was signed before.
+   */
   closed(tree: ClosedTree): void {
     if (this.#halted) return
     const { size, rootHash, transition } = tree
@@ -320,8 +323,8 @@ export class Publisher {
   }
 
   /**
-   * To be called about every 500 ms. It repeats signatures and asks for missing ones while a size waits for its quorum,
-   * and renews the signature of an unchanged size.
+   * Must be called about every 500 ms. It repeats signatures and asks for missing ones while a size waits for its
+   * quorum, and renews the signature of an unchanged size.
    */
   tick(): void {
     if (this.#halted) return
@@ -337,7 +340,8 @@ export class Publisher {
     }
     if (this.#hasNews && clock.monotonic() - this.#signing.signedAt >= completeMs) {
       this.#hasNews = false
-      // They are worth another write only if no larger size comes, because that has them too.
+      // Late signatures are worth another write only if no larger size follows, because its checkpoint would have them
+      // too.
       this.#published.mayComplete = true
       this.#work()
     }
@@ -367,7 +371,7 @@ export class Publisher {
     this.#waiting.reached(Infinity)
   }
 
-  /** Resolves when no signature or publication is under way. */
+  /** Resolves when no signature or publication is in progress. */
   async idle(): Promise<void> {
     while (this.#working !== undefined) await this.#working
   }
@@ -423,7 +427,10 @@ export class Publisher {
     return true
   }
 
-  /** Signs the size and root in the signed head. False if it has not: the signatures of the others still make checkpoints. */
+  /**
+   * Signs the size and root in the signed head. Returns false if it could not. The signatures of the others still make
+   * checkpoints.
+   */
   #sign({ size, rootHash, supersededAt }: Own): boolean {
     if (this.#halted || this.#signing.isPaused) return false
     const { self, clock, signedHead } = this.#options
@@ -505,7 +512,7 @@ export class Publisher {
       for (const old of [...this.#own.keys()]) if (old < size) this.#own.delete(old)
       this.#signatures.forgetBelow(size)
       this.#takenOver = undefined
-      // A new replica may have to take over several of them.
+      // A new replica may have to adopt the checkpoints of several transitions.
       const due = this.#transitionDue()
       if (due !== undefined) this.#ask(due.size)
       this.#waiting.reached(size)

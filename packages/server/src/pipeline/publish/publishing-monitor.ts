@@ -1,8 +1,8 @@
 /**
- * Watches whether the published tree keeps up with the log, and keeps copies of the notes of transition sizes.
+ * Monitors whether the published tree keeps up with the log, and keeps copies of the notes of transition sizes.
  *
  * No larger size can be published before a transition size, and its signers do not sign it again. A replica that lost
- * its trail takes its checkpoint from a peer. If no replica had it any more, publishing would stop for ever. So a copy
+ * its trail takes its checkpoint from a peer. If no replica had it any more, publishing would stop forever. So a copy
  * of each such note is kept beside the trail, and used when it is needed.
  */
 import { toHex } from '@cipherlog/core'
@@ -57,7 +57,7 @@ export class PublishingMonitor {
     this.#keep()
   }
 
-  /** One if the published tree has been behind for long. That is no reason to send clients elsewhere. */
+  /** Reports a problem if the published tree has been behind for long. The replica stays ready for clients. */
   problems(): readonly Problem[] {
     const behindMs = this.#behindSince === undefined ? 0 : this.#options.monotonic() - this.#behindSince
     if (behindMs < behindMsMax) return []
@@ -73,7 +73,7 @@ export class PublishingMonitor {
     ]
   }
 
-  /** To be called once the replica has stopped. Resolves when its notes are written. */
+  /** Must be called once the replica has stopped. Resolves when its notes are written. */
   async idle(): Promise<void> {
     await this.#keeping
     this.#publishedSize = this.#options.replica().status().publishedSize
@@ -92,7 +92,7 @@ export class PublishingMonitor {
     this.#keepNotes()
   }
 
-  /** Transition sizes, and where the newest backup cuts the log. */
+  /** The transition sizes and the newest backup point. */
   get #sizes(): readonly number[] {
     const { signers, backupPoint } = this.#options.ledger()
     return [...signers.sets.map(({ transitionSize }) => transitionSize), backupPoint?.size].filter(isSet)
@@ -112,7 +112,7 @@ export class PublishingMonitor {
       })
   }
 
-  /** Writes the notes of these sizes. That of an earlier backup's cut goes. */
+  /** Writes the notes of these sizes, and drops that of an earlier backup point. */
   async #write(origin: string, sizes: readonly number[]): Promise<void> {
     const { trail, joinNotes, replica } = this.#options
     const before = joinNotes.read()

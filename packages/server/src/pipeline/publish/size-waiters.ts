@@ -1,4 +1,4 @@
-/** Callers that wait until a checkpoint of some size is there. */
+/** Lets callers wait until there is a checkpoint of a given size. */
 import { type TimedClock } from '@cipherlog/core'
 
 export class SizeWaiters {
@@ -26,7 +26,7 @@ export class SizeWaiters {
     })
   }
 
-  /** @param size - of the new checkpoint; `Infinity` ends all waiting. */
+  /** @param size - the size of the new checkpoint; `Infinity` ends all waiting. */
   reached(size: number): void {
     for (const waiter of [...this.#waiting]) if (waiter.size <= size) waiter.resolve()
   }

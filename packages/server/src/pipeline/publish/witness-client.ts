@@ -1,11 +1,11 @@
 /**
  * Collects signatures of outside witnesses for the newest published checkpoint (https://c2sp.org/tlog-witness).
  *
- * The leader asks the witnesses, all at once, and the other replicas copy its result. If they get none for a while, they
- * ask too. Commits, checkpoints and receipts do not wait for any of this.
+ * The leader asks the witnesses, all at once, and the other replicas copy its result. If they get none for a while,
+ * they ask too. Commits, checkpoints and receipts do not wait for any of this.
  *
  * Invariants:
- * - A note is put out only with the lines of as many witnesses as the settings demand, all verified.
+ * - A note is published only with the lines of as many witnesses as the settings demand, all verified.
  * - A checkpoint from another replica counts only if this replica has its tree.
  */
 import { CipherlogError, errorCode, equalBytes, type Logger, type TimedClock } from '@cipherlog/core'
@@ -22,11 +22,11 @@ import { type WitnessedCheckpoint } from './witnessed-checkpoint.ts'
 
 export interface WitnessSettings {
   readonly witnesses: readonly OutsideWitness[]
-  /** Number of witnesses that must sign a checkpoint before it is put out. */
+  /** Number of witnesses that must sign a checkpoint before it is published as witnessed. */
   readonly required: number
 }
 
-/** The log, as the present replica object has it. */
+/** The log, as the current replica object has it. */
 export interface WitnessedLog extends CosigningNames {
   readonly trail: Pick<TrailStore, 'checkpoint' | 'readTile'>
   readonly setsFor: (size: number) => readonly CosignerSet[]
@@ -50,27 +50,27 @@ export interface WitnessClientOptions {
 const roundMsMin = 1_000
 /** An unchanged checkpoint is signed again after this time. Clients accept signatures that are ten minutes old. */
 const renewMs = 120_000
-/** Time between two looks at the leader's result. */
+/** The time between two checks of the leader's result. */
 const copyMs = 250
 /** Time after which a replica that gets no result from the leader asks the witnesses itself. */
 const takeOverMs = 15_000
 /** Pause after a failed attempt. It doubles with each further one. */
 const pauseMsMin = 1_000
 const pauseMsMax = 15_000
-/** Failures in a row after which somebody should look. */
+/** The number of consecutive failures after which a problem is reported. */
 const failuresMax = 3
 
-/** Errors that pass: of a witness, of a peer, or because another replica object takes over. */
+/** Transient errors: those of a witness or a peer, and those while the replica object is being replaced. */
 const passing = new Set(['ERR_WITNESS', 'ERR_UNAVAILABLE', 'ERR_TRAIL_NOT_HERE', 'ERR_STORAGE_CLOSED'])
 
-/** What this replica knows of a witness. */
+/** The state of this replica's contact with a witness. */
 interface Contact {
   /** Size that it signed last, as far as this replica knows. */
   size: number
   isBusy: boolean
   failures: number
   retryAt: number
-  /** Why it does not sign. */
+  /** The reason why the witness does not sign. */
   problem: CipherlogError | undefined
 }
 
@@ -88,12 +88,12 @@ export class WitnessClient {
   readonly #contacts = new Map<string, Contact>()
   #round: Round | undefined
   #lookedAt = -Infinity
-  /** Since when a newer checkpoint is published than witnessed. */
+  /** Since when the published checkpoint has been ahead of the witnessed one. */
   #behindSince: number | undefined
   #copying = false
-  /** The published note whose signatures were taken over last. */
+  /** The published note whose signatures were last copied into the witnessed one. */
   #renewedBy: string | undefined
-  /** Notes are put out one after the other. */
+  /** Witnessed notes are written one after the other. */
   #putting: Promise<void> = Promise.resolve()
   #isStopped = false
 
@@ -101,7 +101,7 @@ export class WitnessClient {
     this.#options = options
   }
 
-  /** To be called about every 100 ms. */
+  /** Must be called about every 100 ms. */
   tick(): void {
     const { settings, log, leader, clock } = this.#options
     const { witnesses } = settings()
@@ -122,7 +122,7 @@ export class WitnessClient {
     }
   }
 
-  /** What keeps witnesses from signing, as far as this replica asks them. */
+  /** The reasons why witnesses do not sign, as far as this replica asks them. */
   problems(): readonly Problem[] {
     return this.#options.settings().witnesses.flatMap(({ key }): Problem[] => {
       const problem = this.#contacts.get(key.name)?.problem
@@ -154,7 +154,7 @@ export class WitnessClient {
     }
   }
 
-  /** The present round goes on until enough witnesses have signed, or none is left that could. */
+  /** The current round continues until enough witnesses have signed, or none is left that could. */
   #roundOf(note: string, now: number): Round {
     const { text } = parseNote(note)
     const round = this.#round
@@ -201,7 +201,7 @@ export class WitnessClient {
     }
   }
 
-  /** The note of a round, once enough witnesses have signed it and nothing newer is out. */
+  /** The note of a round, once enough witnesses have signed it and no newer note is witnessed. */
   #noteOf({ note, text, checkpoint, lines }: Round): string | undefined {
     const { settings, log } = this.#options
     const { trail, witnessed } = log()
@@ -213,7 +213,10 @@ export class WitnessClient {
 
   // Keeping
 
-  /** Replicas sign an unchanged checkpoint again and again, so that clients see how old it is. */
+  /**
+   * Replicas sign an unchanged checkpoint regularly, so that clients see its age. The witnessed note gets those new
+   * signatures too.
+   */
   #renewReplicas(published: string): void {
     if (published === this.#renewedBy) return
     this.#renewedBy = published
@@ -224,7 +227,7 @@ export class WitnessClient {
     this.#put(() => (witnessed.note === note ? renewed : undefined)).catch((error: unknown) => this.#isPassing(error))
   }
 
-  /** The witnesses' lines in the note that is out. */
+  /** The lines of witnesses in the current witnessed note. */
   #linesOut(): WitnessLines {
     const { settings, log } = this.#options
     const { note } = log().witnessed
@@ -238,7 +241,7 @@ export class WitnessClient {
     return clock.now() - (times[settings().required - 1] ?? 0) * 1000
   }
 
-  /** Takes over the result of the leader. */
+  /** Copies the witnessed checkpoint of the leader. */
   async #copy(leader: string): Promise<void> {
     if (this.#copying) return
     this.#copying = true
@@ -291,7 +294,7 @@ export class WitnessClient {
     return put
   }
 
-  /** Other errors stop the node. */
+  /** Whether an error is transient. Any other error stops the node. */
   #isPassing(error: unknown): error is CipherlogError {
     if (error instanceof CipherlogError && passing.has(errorCode(error)!)) return true
     if (!this.#isStopped) this.#options.onFatal(error)

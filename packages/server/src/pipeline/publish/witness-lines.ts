@@ -20,7 +20,7 @@ export interface WitnessLine {
 export type WitnessLines = ReadonlyMap<string, WitnessLine>
 
 /**
- * The valid line of a key among `lines`. Lines of other keys are passed over: a witness may sign with several.
+ * The valid line of a key among `lines`. Lines of other keys are skipped: a witness may sign with several.
  * @throws CipherlogError `ERR_VERIFY_NOTE_SIGNATURE` if its line is bad; undefined if there is none.
  */
 export function lineOf(text: string, lines: readonly NoteSignature[], key: VerifierKey): WitnessLine | undefined {

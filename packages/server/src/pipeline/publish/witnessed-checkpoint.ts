@@ -36,7 +36,7 @@ export class WitnessedCheckpoint {
     return this.#size >= size
   }
 
-  /** Durable when it resolves. @param note - with the lines of replicas and witnesses. */
+  /** Durable when it resolves. @param note - a checkpoint with the lines of replicas and witnesses. */
   async put(note: string): Promise<void> {
     await this.#trail.publishWitnessed(note)
     this.#size = sizeOf(note)

@@ -1,11 +1,11 @@
 /**
- * Bounds the processor time that a faulty peer costs. It may send any number of things whose signatures do not verify, and each
- * takes as long to check as a right one.
+ * Bounds the processor time that a faulty peer costs. It may send any number of messages whose signatures do not
+ * verify, and each takes as long to check as a valid one.
  */
 import { type Clock } from '@cipherlog/core'
 
 const windowMs = 1_000
-/** Of one peer in a window. Honest peers are wrong now and then, when they have an older state. */
+/** The limit for one peer in one window. An honest peer with an older state sends a wrong signature now and then. */
 const wrongMax = 16
 
 export class WrongSignatures {
@@ -17,7 +17,7 @@ export class WrongSignatures {
     this.#clock = clock
   }
 
-  /** Whether nothing that this peer sends is checked now. */
+  /** Whether the peer has reached its limit, so that its messages are dropped unchecked. */
   areTooMany(peer: string): boolean {
     const window = this.#windows.get(peer)
     if (window === undefined) return false

@@ -1,19 +1,19 @@
 /**
- * Logs that have ended and go on in the present one: those of the generations before a restore, and those before a group.
- * Each is read up to one checkpoint, which proves all its leaves.
+ * The predecessors of the current log: the generations before a restore, and the logs before a group. Each is read up
+ * to one checkpoint, which proves all its leaves.
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
 import { type TrailStore } from '@cipherlog/storage'
 import { type OlderTrails } from '../repair/older-trails.ts'
 
-/** Others may come later. */
+/** The trails of predecessors. More may be added later. */
 export type TrailsByGeneration = Pick<OlderTrails, 'get' | 'keys' | 'areWhole' | 'forget'>
 
 export interface EndedLog {
   readonly generation: number
   readonly trail: TrailStore
-  /** Of its end, or of a later tree. */
+  /** The checkpoint of its end, or of a later tree. */
   readonly note: string
   readonly checkpoint: Checkpoint
 }
@@ -43,7 +43,7 @@ export class EndedLogs {
     return log
   }
 
-  /** Origin of the newest log of a group before this one. @throws CipherlogError `ERR_TRAIL_NOT_HERE` */
+  /** The origin of the newest predecessor with this group id. @throws CipherlogError `ERR_TRAIL_NOT_HERE` */
   originOf(group: Uint8Array): string {
     const name = `/${toHex(group)}/`
     const origins = this.generations.map((generation) => this.of(generation).checkpoint.origin)

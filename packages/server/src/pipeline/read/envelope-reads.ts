@@ -5,7 +5,7 @@ import { type Ledger } from '@cipherlog/machine'
 import { type EnvelopesRequest, type ListedEnvelope, type ListedEnvelopes } from '../../node-api.ts'
 import { type ReadPermission } from './read-permission.ts'
 
-/** Wraps after which a page ends. An envelope has up to 64 of them, 1.2 KB each. */
+/** A page ends after this many bytes of wrapped keys. An envelope has up to 64 of them, 1.2 KB each. */
 const pageBytesMax = 1_048_576
 
 export async function listEnvelopes(

@@ -1,6 +1,6 @@
 /**
- * A trail whose missing leaves come from other nodes when they are read. Its own files follow in the background, which may
- * take long, and nobody has to wait for them.
+ * A trail whose missing leaves come from other nodes when they are read. The backfill of its own files may take long,
+ * and readers do not wait for it.
  */
 import { errorCode } from '@cipherlog/core'
 import { parseTilePath, tileWidthMax } from '@cipherlog/merkle/verify'
@@ -13,13 +13,13 @@ export interface TrailHolders {
   peers(): readonly string[]
   /** First leaf of a peer's trail, as the peer claims; undefined: it has none, or has not said so. */
   trailFromOf(peer: string): number | undefined
-  /** @param generation - of an older trail; default: the present one. */
+  /** @param generation - the generation of an older trail; default: the current one. */
   source(peer: string, generation?: number): TrailSource
 }
 
-/** @param trail - every read goes to the present one. */
+/** @param trail - returns the current trail, which every read uses. */
 export function fetchedTrail(trail: () => TrailStore, holders: TrailHolders): TrailStore {
-  /** Reads again once the leaf was fetched. Without it the caller gets the error of the first read. */
+  /** Fetches a missing leaf and reads again. If no peer has the leaf, the caller gets the error of the first read. */
   async function here<T>(leaf: number, read: () => Promise<T>): Promise<T> {
     try {
       return await read()

@@ -1,6 +1,6 @@
 /**
- * Receipts of commands in groups (docs/reference/formats/receipt.md): the group's checkpoint, with the root log's attestation about who signs
- * it.
+ * Receipts of commands in groups (docs/reference/formats/receipt.md): the group's checkpoint, with the root log's
+ * attestation of its signers.
  */
 import { CipherlogError, decode, encode, equalBytes } from '@cipherlog/core'
 import { cosignerSet, groupEntry, groupReceipt, type CosignerSet } from '@cipherlog/format'
@@ -9,12 +9,13 @@ import { type RootLog } from '../root/root-log.ts'
 
 export interface ProvenRecord {
   readonly leafRecord: Uint8Array
-  /** Under a checkpoint of the group. */
+  /** The inclusion proof under a checkpoint of the group. */
   readonly tlogProof: string
 }
 
 /**
- * @param setsFor - those who sign a size, each set of which a reader may know. Of a group that has ended, they are settled.
+ * @param setsFor - the cosigner sets that sign a size. The directory must name one of them. Omitted for an ended group,
+ *   whose signers no longer change.
  * @throws CipherlogError `ERR_NOT_PUBLISHED` while the root log names other members, during a move.
  */
 export async function groupReceiptOf(

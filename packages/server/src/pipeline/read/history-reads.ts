@@ -1,9 +1,9 @@
 /**
- * Finds the commands that wrote or deleted one key, the newest first. The state has only the position of the newest value,
- * so older ones are searched for in the signed bundles of the trail, where the key stands as it is. This keeps nothing
- * for keys that nobody asks about.
+ * Finds the commands that wrote or deleted one key, the newest first. The state has only the position of the newest
+ * value, so older ones are searched for in the signed bundles of the trail, where the key appears verbatim. So no index
+ * has to be kept.
  *
- * A search ends after a short time. Its answer says where the next request goes on.
+ * A search ends after a short time. Its answer says where the next request continues.
  */
 import { CborWriter, decode, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
 import { commandBundle, leafRecord, readCalls, signedCommandBundle, storedValue, verdicts } from '@cipherlog/format'
@@ -67,7 +67,10 @@ export class HistoryReads {
     return { appliedLeafCount, values: found, next: undefined }
   }
 
-  /** Commands from the newest to the oldest, and after each and each pack the position before which the search goes on. */
+  /**
+   * Yields the commands from the newest to the oldest. After each command and each pack it yields the position before
+   * which the search continues.
+   */
   async *#search(
     { namespace, key, before }: Pick<HistoryRequest, 'namespace' | 'key' | 'before'>,
     known: ReadonlySet<number>,
@@ -103,7 +106,7 @@ export class HistoryReads {
     }
   }
 
-  /** Nothing stands between the newest value and a later position, so the search begins at the value. */
+  /** The key has no command after its newest value, so the search begins there. */
   #start(namespace: string, key: Uint8Array, before: CommandPlace | undefined): CommandPlace {
     const { ledger } = this.#options
     const { generation, leaf, command } = before ?? { generation: ledger.generation, leaf: Infinity, command: 0 }
@@ -116,7 +119,7 @@ export class HistoryReads {
     return isLater ? { generation: written, leaf: newest.leaf, command: newest.command + 1 } : start
   }
 
-  /** Number of leaves. A log from before a restore ends with the checkpoint from which the next one goes on. */
+  /** Number of leaves. A log from before a restore ends with the checkpoint from which its successor begins. */
   #sizeOf(generation: number): number {
     const { ledger, ended, leaves } = this.#options
     return generation === ledger.generation ? leaves.tree(generation).trail.size : ended.of(generation).checkpoint.size
@@ -129,7 +132,7 @@ export class HistoryReads {
   }
 }
 
-/** A key as it stands in a command head. Short keys would be found in many places without what is around them. */
+/** A key as it is encoded in a command head. Without the field number and length, short keys would match too often. */
 function encodedKey(key: Uint8Array): Uint8Array {
   const writer = new CborWriter()
   writer.uint(keyField)
@@ -137,7 +140,9 @@ function encodedKey(key: Uint8Array): Uint8Array {
   return writer.finish()
 }
 
-/** Applied commands of a leaf that wrote the key, the last first. Those that were erased or have fallen out are left out. */
+/**
+ * Applied commands of a leaf that wrote the key, the last first. Those that were erased or have expired are left out.
+ */
 function commandsOf(
   ledger: Pick<Ledger, 'erasures' | 'retention'>,
   leaf: ValueLeaf,

@@ -1,9 +1,9 @@
-/** Where a log ended whose data went on in others. */
+/** The end of a log that has handed its data over to successors. */
 import { decode, RefusedError } from '@cipherlog/core'
 import { successorStart } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 
-/** Leaves of the log at its end. Undefined while it serves data. The root log has more leaves after its end. */
+/** The size of the log at its end; undefined while it serves data. The root log has more leaves after its end. */
 export function endOf({
   hasEnded,
   successors,

@@ -18,8 +18,8 @@ import { type SignedReader } from '../../node-api.ts'
 export type ReadAsked = Omit<ReadRequest, 'version' | 'cluster' | 'client' | 'time' | 'replica'>
 
 /**
- * The sender of a request; `client` is undefined for a stranger. For a client, every entry that was acknowledged before
- * the request is applied.
+ * The sender of a request; `client` is undefined for an anonymous reader. For a client, every entry that was
+ * acknowledged before the request is applied.
  */
 export interface Asker {
   readonly client: Uint8Array | undefined
@@ -33,7 +33,7 @@ const operation = 'read'
 export interface ReadPermissionOptions {
   readonly ledger: Pick<Ledger, 'registry' | 'logTime' | 'reads'>
   readonly clock: Pick<Clock, 'now'>
-  /** This replica, 16 bytes. */
+  /** The peer id of this replica, 16 bytes. */
   readonly self: Uint8Array
   /** Resolves once every entry that was acknowledged before the call is applied here. */
   readonly caughtUp: () => Promise<void>
@@ -94,7 +94,7 @@ export class ReadPermission {
     asked: ReadAsked & { readonly namespace: string; readonly linearizable: boolean },
   ): Promise<void> {
     const asker = await this.identify(reader, asked)
-    // For a client, the log has caught up already.
+    // For a client, `identify` has already waited for the log.
     if (asked.linearizable && asker.client === undefined) await this.#options.caughtUp()
     this.require(asker, asked.namespace)
   }
@@ -158,7 +158,7 @@ export class ReadPermission {
 
   /**
    * Commands of a bundle whose contents the asker may not read.
-   * @param asked - the requested namespace. Of other namespaces only public contents are handed out. Undefined: all
+   * @param asked - the requested namespace. From other namespaces only public contents are returned. Undefined: all
    *   were requested.
    */
   withheld(asker: Asker, heads: readonly CommandHead[], asked?: string): number[] {

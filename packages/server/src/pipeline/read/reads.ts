@@ -81,7 +81,7 @@ const nothing = new Uint8Array(0)
 
 export interface ReadsOptions {
   readonly ledger: Ledger
-  /** This replica, 16 bytes. */
+  /** The peer id of this replica, 16 bytes. */
   readonly self: Uint8Array
   readonly trail: TrailStore
   readonly clock: Clock
@@ -90,7 +90,7 @@ export interface ReadsOptions {
   readonly stopped: () => boolean
   readonly lastClosed: () => ClosedBatch | undefined
   readonly policyChain: () => Uint8Array
-  /** The trails of the logs before this one. */
+  /** The trails of this log's predecessors. */
   readonly olderTrails: TrailsByGeneration
   /** The ledgers of all logs on this node. */
   readonly ledgersOfNode?: (() => readonly Ledger[]) | undefined
@@ -115,9 +115,9 @@ export class Reads {
   readonly #semaphore = new Semaphore(readsAtOnceMax)
   readonly #ended: EndedLogs
   readonly #permission: ReadPermission
-  /** Many values at once. */
+  /** Reads many values at once. */
   readonly many: ValueReads
-  /** All values that a key has had. */
+  /** Reads the older values of a key. */
   readonly older: HistoryReads
 
   constructor(options: ReadsOptions, proofs: ProofSource) {
@@ -138,7 +138,7 @@ export class Reads {
     return this.#ended.generations
   }
 
-  /** The log of a generation that has ended; undefined for the present one. @throws `ERR_TRAIL_NOT_HERE` */
+  /** The log of a generation that has ended; undefined for the current one. @throws `ERR_TRAIL_NOT_HERE` */
   #endedLog(generation: number | undefined): EndedLog | undefined {
     return generation === undefined || generation === this.#options.ledger.generation
       ? undefined
@@ -183,12 +183,15 @@ export class Reads {
     }
   }
 
-  /** Origin of an ended log that this one goes on from. @throws CipherlogError `ERR_TRAIL_NOT_HERE` */
+  /** The origin of a predecessor. @throws CipherlogError `ERR_TRAIL_NOT_HERE` */
   endedOrigin(group: Uint8Array): string {
     return this.#ended.originOf(group)
   }
 
-  /** @throws CipherlogError `ERR_NOT_PUBLISHED`; `ERR_UNAVAILABLE` while the trail does not reach it again. */
+  /**
+   * The newest published checkpoint.
+   * @throws CipherlogError `ERR_NOT_PUBLISHED`; `ERR_UNAVAILABLE` while the trail is shorter than its tree.
+   */
   #published(): { readonly note: string; readonly checkpoint: Checkpoint } {
     const { trail } = this.#options
     const { note: noteNow } = this.#proofs
@@ -237,7 +240,7 @@ export class Reads {
   }
 
   /**
-   * The policy chain contains the group start that goes on from the checkpoint. The receipt therefore shows that the
+   * The policy chain contains the group start that continues from the checkpoint. The receipt therefore shows that the
    * restore kept the leaf.
    */
   async #receiptOfEnded(ended: EndedLog, leaf: number): Promise<Uint8Array> {
@@ -278,7 +281,7 @@ export class Reads {
       if (head.wraps === undefined || head.args === undefined) continue
       const stored = this.#options.ledger.reads.envelope(labelledHash(labels.envelopeId, head.args))
       if (stored === undefined) continue
-      // Others may have taken their position.
+      // A rewrap may have replaced them.
       const isHere = !withheld.includes(command) && stored.wraps.length === head.wraps.bytes
       parts.push(isHere ? stored.wraps : new Uint8Array(head.wraps.bytes))
     }
@@ -310,7 +313,7 @@ export class Reads {
     return { appliedLeafCount, value }
   }
 
-  /** A value from a generation before a restore, proven by the checkpoint from which the next generation goes on. */
+  /** A value from a generation before a restore, proven by the checkpoint from which the next generation begins. */
   async #writtenBefore(generation: number, position: ValuePosition): Promise<StoredValue> {
     const ended = this.#ended.of(generation)
     return this.#semaphore.take(async () => {
@@ -390,7 +393,7 @@ export class Reads {
   }
 
   /**
-   * The leaves of the present generation, until the reader leaves; or those of an ended generation, up to its last. The
+   * The leaves of the current generation, until the reader leaves; or those of an ended generation, up to its last. The
    * last leaf is sent whatever namespace was requested, so that a reader knows that none is missing.
    */
   async *watch(query: WatchQuery, signal: AbortSignal): AsyncGenerator<WatchedLeaf> {
@@ -426,7 +429,8 @@ export class Reads {
   }
 
   /**
-   * The leaves from `fromLeaf` to `lastLeaf`, as far as there are any when a quorum has confirmed what was acknowledged.
+   * The leaves from `fromLeaf` to `lastLeaf`, as far as they exist once this replica has applied all acknowledged
+   * entries.
    */
   async *#range(
     trail: TrailStore,
@@ -498,8 +502,8 @@ export class Reads {
   }
 
   /**
-   * The bodies of a bundle's commands in order, with zeros for withheld ones. Those that have fallen out of their namespace
-   * are withheld too. Empty if all are.
+   * The bodies of a bundle's commands in order, with zeros for withheld ones. Expired bodies are withheld too. Empty if
+   * all are.
    */
   async #bodies(
     trail: TrailStore,
@@ -538,7 +542,7 @@ export class Reads {
   }
 }
 
-/** Both lists, each number once. */
+/** The sorted union of two lists. */
 function joined(a: readonly number[], b: readonly number[]): readonly number[] {
   return b.length === 0 ? a : [...new Set([...a, ...b])].sort((x, y) => x - y)
 }
@@ -546,7 +550,7 @@ function joined(a: readonly number[], b: readonly number[]): readonly number[] {
 interface ValuePosition {
   readonly leaf: number
   readonly command: number
-  /** The value is gone. The command shows that no older one counts. */
+  /** Set if the value is gone. The command proves that no older value counts. */
   readonly removed: boolean | undefined
 }
 
@@ -570,7 +574,7 @@ async function written(
   return { leaf, command, ciphertext, record, signed }
 }
 
-/** Of a leaf record or a batch record. */
+/** The group of a leaf record or a batch record. */
 function groupOf(record: Uint8Array): Uint8Array {
   const isBatchRecord = record[2] === leafKinds.batchRecord
   return (isBatchRecord ? decode(batchRecord, record) : decode(leafRecord, record)).group

@@ -1,6 +1,6 @@
 /**
- * What outside witnesses have seen of a group: the checkpoint that the root log has recorded, once they have signed the
- * root log with that record. That takes a minute, or seconds if somebody waits for it.
+ * The witnessed checkpoint of a group: the one that the root log has recorded, once outside witnesses have signed the
+ * root log with that record. That takes a minute, or seconds if a client waits for it.
  */
 import { decode, equalBytes, sleep, type TimedClock } from '@cipherlog/core'
 import { groupEntry, type Seen } from '@cipherlog/format'
@@ -20,7 +20,7 @@ export interface RecordedCheckpointOptions {
 export class RecordedCheckpoint {
   readonly #options: RecordedCheckpointOptions
   #seen: { readonly attestation: RootAttestation; readonly size: number; readonly note: string } | undefined
-  /** One for all who wait. */
+  /** The lookup in progress, which all waiting callers share. */
   #looking: Promise<void> | undefined
   /** Size of the recorded checkpoint whose note was not in the root log's newest leaves. Later leaves do not have it either. */
   #missing: number | undefined
@@ -45,7 +45,7 @@ export class RecordedCheckpoint {
     return { ...root, attestation }
   }
 
-  /** As for published checkpoints. */
+  /** Resolves to true once a checkpoint of at least `size` is witnessed; to false after `waitMs` or an abort. */
   async published(size: number, waitMs: number, signal?: AbortSignal): Promise<boolean> {
     const { root, group, clock } = this.#options
     const end = clock.monotonic() + waitMs

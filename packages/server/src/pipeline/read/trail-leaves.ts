@@ -1,6 +1,6 @@
 /**
- * Reads leaves of the own trail to hand them out. Readers would refuse a leaf that the disk has damaged, and where only
- * the leader answers no other replica could help. So the damage is detected here, and the replica stops.
+ * Reads leaves of this replica's trail for clients. Readers would refuse a leaf that the disk has damaged, and where
+ * only the leader answers no other replica could help. So the damage is detected here, and the replica stops.
  *
  * All functions throw a {@link TrailDamagedError} or a `DecodeError` for damage.
  */
@@ -28,8 +28,8 @@ export async function readLeaf(trail: TrailStore, index: number): Promise<TrailL
 type LedgerOfBodies = Pick<Ledger, 'retention' | 'generation' | 'hasEnded'>
 
 /**
- * Whether other logs may have erased or dropped bodies of a bundle, which this ledger cannot know. All groups that go on from
- * an ended log share its trail.
+ * Whether other logs may have erased or dropped bodies of a bundle, which this ledger cannot know. All successors of an
+ * ended log share its trail.
  */
 function isShared(ledger: LedgerOfBodies, { generation }: CommandBundle): boolean {
   return generation !== ledger.generation || ledger.hasEnded
@@ -55,7 +55,7 @@ export function erasedIn(
   return [...new Set([...own, ...later.flatMap(({ erasures }) => erasures.of(leaf, bundle))])].sort((a, b) => a - b)
 }
 
-/** Commands whose bodies are gone from this disk, because they fell out of their namespace or another log has erased them. */
+/** Commands whose bodies are gone from this disk, because they have expired or another log has erased them. */
 export function droppedIn(ledger: LedgerOfBodies, leaf: number, bundle: CommandBundle, body: Uint8Array): number[] {
   const zeroed = zeroedInLeaf(bundle, body)
   return isShared(ledger, bundle) ? zeroed : zeroed.filter((command) => ledger.retention.mayLack(leaf, bundle, command))
@@ -63,7 +63,7 @@ export function droppedIn(ledger: LedgerOfBodies, leaf: number, bundle: CommandB
 
 /**
  * Runs `read`, which checks the body of a command. The body may have been erased since the command was found: then the
- * reader has to look again.
+ * reader has to ask again.
  * @throws CipherlogError `ERR_UNAVAILABLE`; the errors of `read`.
  */
 export function unlessErased<T>(
@@ -85,7 +85,7 @@ export function unlessErased<T>(
     return read()
   } catch (error) {
     const isGone = ledger.erasures.of(leaf, bundle).includes(command) || ledger.retention.mayLack(leaf, bundle, command)
-    // Another group may have carried out the erasure of a subject that this one is still to get.
+    // Another group may already have erased a subject whose erasure has not reached this group yet.
     if (!(error instanceof DecodeError) || !(isGone || (isShared(ledger, bundle) && isZeroed()))) throw error
     throw new CipherlogError('ERR_UNAVAILABLE', 'The value was erased or replaced while it was read; ask again.')
   }
@@ -106,7 +106,7 @@ export function unlessArchived<T>(trail: Pick<TrailStore, 'isArchived'>, leaf: n
   }
 }
 
-/** Tiles of each trail that stay in memory for proofs. They reach over 65,536 leaves, and take 4 MiB. */
+/** The number of tiles of each trail that stay in memory for proofs. They cover 65,536 leaves, and take 4 MiB. */
 const proofTilesMax = 256
 const proofsOf = new WeakMap<TrailStore, InclusionProofs>()
 

@@ -1,18 +1,18 @@
 /**
- * The trail of a log that has ended, for the logs after it. The ended log may replace its trail by that of a snapshot, so
- * each read goes to the present one.
+ * The trail of an ended log, as its successors read it. The ended log may replace its trail by that of a snapshot, so
+ * each read goes to the current one.
  */
 import { type TrailStore } from '@cipherlog/storage'
 import { endOf } from './log-end.ts'
 
 /**
- * Leaves after the end belong to no reader of the earlier log: only the root log has some.
- * @param end - number of leaves; default: where the ledger ended.
+ * Hides the leaves after the end, which only the root log has.
+ * @param end - returns the number of leaves; default: the size at which the ledger ended.
  */
 export function trailBefore(
   log: {
     readonly ledger: Parameters<typeof endOf>[0]
-    /** The present trail. */
+    /** The current trail. */
     readonly wholeTrail: TrailStore
   },
   end = (): number => endOf(log.ledger) ?? 0,

@@ -2,7 +2,8 @@
  * Leaves with values, as they are read for clients. Those that were read last stay in memory: values that were written
  * together are mostly read together, and files cost more than all the rest of a read.
  *
- * Invariant: a ciphertext that is handed out has the digest in its head, and the bundle that in its leaf record.
+ * Invariant: a ciphertext that is returned has the digest in its head, and its bundle has the digest in the leaf
+ * record.
  */
 import { DecodeError, equalBytes, type Semaphore } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
@@ -15,7 +16,7 @@ import { type Publisher } from '../publish/publisher.ts'
 import { type EndedLogs } from './ended-logs.ts'
 import { proveLeaf, readLeaf, unlessArchived, unlessErased } from './trail-leaves.ts'
 
-/** Of all leaves in memory. */
+/** The size limit of all cached leaves. */
 const bytesMax = 64 * 1024 * 1024
 /** A larger leaf is not kept: its values are large, and reading them costs more than finding them. */
 const leafBytesMax = 1024 * 1024
@@ -28,9 +29,9 @@ export class ValueLeaf {
   readonly index: number
   readonly record: Uint8Array
   readonly signed: Uint8Array
-  /** By command; undefined: it has none. */
+  /** The ciphertext of each command; undefined for a command without one. */
   readonly #ciphertexts: readonly (Uint8Array | undefined)[]
-  /** Of the ciphertexts, one after the other. */
+  /** The digests of the ciphertexts, one after the other. */
   readonly #digests: Uint8Array
   readonly #isChecked: boolean[] = []
 
@@ -82,7 +83,7 @@ export class ValueLeaf {
     return ciphertext
   }
 
-  /** Whether the ciphertext is all zeros: the command was erased, or has fallen out of its namespace. */
+  /** Whether the ciphertext is all zeros: the command was erased, or has expired. */
   isGone(command: number): boolean {
     return this.#ciphertexts[command]?.every((byte) => byte === 0) === true
   }
@@ -118,7 +119,7 @@ interface KeptLeaf {
 
 export class ValueLeaves {
   readonly #options: ValueLeavesOptions
-  /** The one that was read last comes last. */
+  /** The cached leaves, the most recently read one last. */
   readonly #kept = new Map<string, KeptLeaf>()
   #bytes = 0
 
@@ -152,7 +153,7 @@ export class ValueLeaves {
     return { trail, generation, published }
   }
 
-  /** A leaf as it is sent. @param isKnown - the client has it. */
+  /** A leaf as it is sent. @param isKnown - whether the client already has it. */
   async prove({ trail, generation, published }: ProvingTree, leaf: ValueLeaf, isKnown: boolean): Promise<ProvenLeaf> {
     const { index, record, signed } = leaf
     if (isKnown) return { generation, leaf: index, record: nothing, signed: nothing, proof: undefined }
@@ -176,7 +177,7 @@ export class ValueLeaves {
     this.#kept.set(name, entry)
     leaf.then(
       ({ bytes }) => this.#count(name, entry, bytes),
-      // Whoever reads it has the error, and the next one reads it again.
+      // The current readers get the error, and the next one tries again.
       () => this.#kept.delete(name),
     )
     return leaf

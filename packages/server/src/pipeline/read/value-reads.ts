@@ -28,16 +28,16 @@ export interface ValueReadsOptions {
   readonly clock: Clock
 }
 
-/** Values whose leaves are read while the first of them is answered: files are slow, and are read side by side. */
+/** The number of values whose leaves are read ahead. Files are slow, so they are read concurrently. */
 const aheadMax = 16
 
-/** A command on the log. */
+/** The position of a command in the log. */
 interface Position {
   readonly leaf: number
   readonly command: number
   /** Absent: 0. */
   readonly generation?: number | undefined
-  /** The value is gone. The command shows that no older one counts. */
+  /** Set if the value is gone. The command proves that no older value counts. */
   readonly removed?: boolean | undefined
 }
 
@@ -89,7 +89,7 @@ export class ValueReads {
 
   /**
    * The commands at the first of these positions: as many as fit `bytesMax`, and at least one.
-   * @param known - leaves of the present generation that the client has.
+   * @param known - leaves of the current generation that the client has.
    */
   async #commands(
     positions: readonly (Position | undefined)[],
@@ -109,7 +109,7 @@ export class ValueReads {
     for (const [i, position] of positions.entries()) {
       for (; ahead < i + aheadMax && ahead < positions.length; ahead++) {
         const next = positions[ahead]
-        // Its own turn meets the same error.
+        // An error of this prefetch is raised again when the leaf is read below.
         if (next !== undefined) leaves.read(treeOf(next), next.leaf).catch(() => undefined)
       }
       if (position === undefined) {

@@ -1,6 +1,6 @@
 /**
- * Answers for clients whose trust policy asks for outside witnesses. They are the usual ones, but proven under the newest
- * checkpoint that witnesses have signed, for which these clients wait. Others never do.
+ * Answers for clients whose trust policy asks for outside witnesses. They are the usual ones, but proven under the
+ * newest checkpoint that witnesses have signed, and only these clients wait for it.
  */
 import { CipherlogError, errorCode, type TimedClock } from '@cipherlog/core'
 import { type GroupNode } from '@cipherlog/api'
@@ -17,7 +17,7 @@ export interface WitnessedReadsOptions extends Pick<ProofSource, 'root'> {
 
 export class WitnessedReads {
   readonly checkpoint: WitnessedCheckpoint
-  /** In a group only receipts differ: the root log vouches for the rest. */
+  /** In a group only receipts differ: the root log attests the rest. */
   readonly answers: ProvenAnswers
 
   constructor(log: ReadsOptions & { readonly clock: TimedClock }, { root, guarded, nodes }: WitnessedReadsOptions) {
@@ -44,7 +44,7 @@ export class WitnessedReads {
   }
 }
 
-/** Replicas may have published what a client waits for, and witnesses have not signed it. */
+/** Blames the witnesses, because the replicas may already have published what the client waits for. */
 function notWitnessed(error: unknown): never {
   if (errorCode(error) !== 'ERR_NOT_PUBLISHED') throw error
   throw new CipherlogError(

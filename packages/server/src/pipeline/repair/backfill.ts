@@ -1,5 +1,5 @@
 /**
- * Fetches missing parts of trails from other replicas: the leaves before the snapshot that the present trail began
+ * Fetches missing parts of trails from other replicas: the leaves before the snapshot that the current trail began
  * with, and the whole trails of generations before a restore. It fetches one part at a time, and asks one peer after
  * the other.
  */
@@ -7,24 +7,24 @@ import { errorCode, type Logger } from '@cipherlog/core'
 import { type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { type OlderTrails, type OlderTree } from './older-trails.ts'
 
-/** Ticks between attempts to fill the trail from another peer, after one has failed. */
+/** Ticks between attempts to backfill the trail from another peer, after one has failed. */
 const retryTicks = 10
 /** Ticks before all peers are asked again for an older trail that none of them had. */
 const olderRetryTicks = 600
 
 export interface BackfillOptions {
-  /** The present trail. It changes when a snapshot is installed. */
+  /** The current trail. It changes when a snapshot is installed. */
   readonly trail: () => TrailStore
   readonly olderTrails: OlderTrails | undefined
-  /** Generations before the present one. */
+  /** Generations before the current one. */
   readonly olderTrees: () => readonly OlderTree[]
   /** The peers that can be asked now. */
   readonly peers: () => readonly string[]
   /** First leaf of a peer's trail, as the peer claims. */
   readonly trailFromOf: (peer: string) => number | undefined
-  /** @param generation - of an older trail; default: the present one. */
+  /** @param generation - the generation of an older trail; default: the current one. */
   readonly source: (peer: string, generation?: number) => TrailSource
-  /** The trail begins earlier than before. */
+  /** Called when the trail begins earlier than before. */
   readonly onFilled: (trailFrom: number) => void
   readonly onFatal: (error: unknown) => void
   readonly logger: Logger
@@ -57,7 +57,7 @@ export class Backfill {
     this.#stopped = true
   }
 
-  /** Resolves when no write to the present trail is under way. None follows, so the trail may be closed. */
+  /** Resolves when no write to the current trail is in progress. None follows, so the trail may be closed. */
   async idle(): Promise<void> {
     this.#left = this.#options.trail()
     await this.#working
@@ -94,13 +94,13 @@ export class Backfill {
     )
   }
 
-  /** A trail of an earlier generation that this disk has lost. */
+  /** Fetches a trail of an earlier generation that this disk has lost. */
   #older(): Promise<void> | undefined {
     const { olderTrails, olderTrees, peers, source, logger } = this.#options
     if (olderTrails === undefined || this.#olderPause > 0) return undefined
     const missing = olderTrees().find(({ generation }) => !olderTrails.has(generation))
     if (missing === undefined) {
-      // Only a restore adds older trails, and it creates the replicas anew.
+      // Only a restore adds older trails, and it creates new replicas.
       this.#olderPause = Infinity
       return undefined
     }

@@ -16,7 +16,7 @@ export interface DoubtReply {
   readonly bodies: readonly Uint8Array[]
 }
 
-/** @param asker - the replica in doubt. */
+/** @param asker - the recovering replica. */
 export async function answerDoubt(
   asker: string,
   { group, nonce, fromIndex, anyLog }: DoubtQuestion,
@@ -25,7 +25,8 @@ export async function answerDoubt(
 ): Promise<DoubtReply | undefined> {
   const leads = await replicator.isConfirmedLeader()
   const inDoubt = replicator.isRecovering
-  // All values are of one moment. A leader that is deposed while it reads payloads still led when its log had this end.
+  // All values are read at one moment. A leader that is deposed while it reads payloads still led when its log had this
+  // end.
   const { term: currentTerm, lastIndex, compactedIndex } = replicator.status()
   const possible = replicator.possibleConfigurations()
   // During a change of membership the asker may be the only voter, before it or after it. Then no other replica has the
@@ -58,7 +59,7 @@ export async function answerDoubt(
 
 /**
  * The replicas that the asker has to ask. During a change of membership these are all voters before and after it, as a
- * joint configuration. Waiting until the change is in force could take for ever, since it may need the asker's vote.
+ * joint configuration. Waiting until the change takes effect could take forever, since it may need the asker's vote.
  */
 function coverOf(possible: readonly Configuration[]): Configuration {
   const [before, after = before] = possible.slice(-2) as [Configuration, Configuration?]

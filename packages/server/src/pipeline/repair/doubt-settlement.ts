@@ -1,6 +1,6 @@
 /**
- * Makes a replica certain again whose disk lost entries or votes. The replica takes over the log of a confirmed leader,
- * or the longest log of all others, and a term above every vote that it may have given. docs/reference/formats/wal.md "Doubt"
+ * Recovers a replica whose disk lost entries or votes. The replica copies the log of a confirmed leader, or the longest
+ * log of all others, and a term above every vote that it may have given. docs/reference/formats/wal.md "Doubt"
  * describes the procedure and its reasons.
  *
  * Invariant: the replica gives no vote and acknowledges no entry until `run` resolves. After a crash the entries
@@ -36,7 +36,7 @@ export interface DoubtSettlementOptions {
   /** Members that can be asked now, as far as they are known. */
   readonly peers: () => readonly string[]
   readonly ask: (to: string, question: DoubtQuestion) => void
-  /** Fetches the snapshot, and installs it unless the state is ahead of it; false: it cannot be had now. */
+  /** Fetches the snapshot, and installs it unless the state is ahead of it; false: it is not available now. */
   readonly install: (meta: PeerSnapshotMeta, from: string) => Promise<boolean>
   /** Uniform in [0, 1). */
   readonly random: () => number
@@ -95,7 +95,7 @@ export class DoubtSettlement {
     this.#stopped = true
   }
 
-  /** To be called at a steady rate. */
+  /** Must be called at a steady rate. */
   tick(): void {
     if (this.#stopped || ++this.#ticks < retryTicks) return
     this.#ticks = 0
@@ -162,7 +162,7 @@ export class DoubtSettlement {
     return best?.peer
   }
 
-  /** Takes over a part of another log, and settles if no entry is missing. True: the next entries can be requested. */
+  /** Copies a part of another log, and settles if no entry is missing. True: the next entries can be requested. */
   async #proceed(from: string, answer: DoubtAnswer, payloads: readonly Uint8Array[]): Promise<boolean> {
     const { currentTerm, leads, log } = answer
     let more = false

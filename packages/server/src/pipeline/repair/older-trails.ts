@@ -1,7 +1,7 @@
 /**
- * The trails of logs before the present one: of generations before a restore, and of those that a group goes on from. They
- * prove everything that was written then. Of a restored log, the policy chain says which trails must exist: each group start
- * names the size and root of the log that it goes on from.
+ * The trails of a log's predecessors: the generations before a restore, and the logs before a group. They prove
+ * everything that was written then. For a restored log, the policy chain says which trails must exist: each group start
+ * names the size and root of its predecessor.
  */
 import { decode } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
@@ -13,7 +13,7 @@ export interface OlderTree extends KnownTree {
   readonly generation: number
 }
 
-/** By generation. More may come later. */
+/** The trails by generation. More may be added later. */
 export interface OlderTrails extends Pick<ReadonlyMap<number, TrailStore>, 'get' | 'has'> {
   keys(): Iterable<number>
   /**
@@ -21,13 +21,13 @@ export interface OlderTrails extends Pick<ReadonlyMap<number, TrailStore>, 'get'
    * @throws `ERR_TRAIL_BACKFILL`, `ERR_SNAPSHOT_TRAIL`, `ERR_UNAVAILABLE`: ask another replica. `ERR_STORAGE_FAILED`.
    */
   bring(tree: OlderTree, source: TrailSource): Promise<void>
-  /** Of a group: whether the trails of all logs before it are here. */
+  /** For a group: whether the trails of all its predecessors are complete here. */
   readonly areWhole?: () => boolean
-  /** Of a group: as {@link EarlierLogs.forget}. */
+  /** For a group: as {@link EarlierLogs.forget}. */
   readonly forget?: (erasures: EarlierErasures) => Promise<boolean>
 }
 
-/** The trees of older generations that `registry` goes on from, oldest first. */
+/** The trees of the generations before that of `registry`, oldest first. */
 export function olderTreesOf(registry: Pick<Registry, 'policyChain'>): OlderTree[] {
   const trees: OlderTree[] = []
   let generation = 0
@@ -35,7 +35,7 @@ export function olderTreesOf(registry: Pick<Registry, 'policyChain'>): OlderTree
     policyChain,
     registry.policyChain(() => undefined),
   )[1]) {
-    // Every other link has a transition checkpoint.
+    // A link that is not a group start has a transition checkpoint.
     if (transitionCheckpoint !== undefined) continue
     const { start } = openGroupStart(event)
     trees.push({ generation, ...start.end })

@@ -1,6 +1,6 @@
 /**
  * Fetches payloads that are damaged on this disk from peers, by (index, term, digest). The digest decides the bytes, so
- * any peer may answer, and a wrong answer is dropped. A lost log can lack ten thousands of payloads, so several
+ * any peer may answer, and a wrong answer is dropped. A lost log can lack tens of thousands of payloads, so several
  * requests are sent at once, each for other entries, and each answer is written with one sync.
  *
  * Invariant: a payload is written only if it has the length and SHA-256 of its entry.
@@ -19,7 +19,7 @@ const requestBytesMax = 4 * 1024 * 1024
 /** Ticks between two log lines about the progress. */
 const progressTicks = 100
 
-/** Names one entry for ever. */
+/** Identifies one entry uniquely. */
 export interface EntryName {
   readonly index: number
   readonly term: number
@@ -72,7 +72,7 @@ export class PayloadRepair {
     return waiting
   }
 
-  /** To be called at a steady rate. */
+  /** Must be called at a steady rate. */
   tick(): void {
     // Entries that the log gave up are not missing any more.
     if (this.#waiting.length > 0) this.#wake(this.#holes())

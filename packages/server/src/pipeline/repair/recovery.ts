@@ -1,6 +1,7 @@
 /**
  * Brings a replica with an unreliable log back into the group. The replica takes no part until the others have sent the
- * entries and terms that it lacks. It also answers other replicas in the same state. There are three causes:
+ * entries and terms that it lacks. This module also answers other recovering replicas, and exchanges damaged payloads.
+ * A recovery has one of three causes:
  * - Its disk lost records (doubt-settlement.ts).
  * - The payload of a change of membership is damaged.
  * - Another payload is damaged, and no peer can send it, because a snapshot has replaced the entry on all of them.
@@ -28,14 +29,14 @@ type RecoveryFrame = Extract<
 export interface RecoveryOptions {
   readonly selfId: string
   readonly stores: MemberStores
-  /** The present ledger. */
+  /** The current ledger. */
   readonly ledger: () => Ledger
   readonly replicator: RaftReplicator
   readonly repair: PayloadRepair
   /** Members that can be asked now. */
   readonly peers: () => readonly string[]
   readonly send: (to: string, header: RecoveryFrame, bodies: readonly Uint8Array[]) => void
-  /** Fetches a snapshot, and installs it unless the state is ahead of it; false: it cannot be had now. */
+  /** Fetches a snapshot, and installs it unless the state is ahead of it; false: it is not available now. */
   readonly install: (meta: PeerSnapshotMeta, from: string) => Promise<boolean>
   /** Uniform in [0, 1). */
   readonly random: () => number
@@ -43,7 +44,7 @@ export interface RecoveryOptions {
   readonly onFatal: (error: unknown) => void
 }
 
-/** Peers have compacted the entry that rejoining needs. */
+/** Peers have compacted the entry that the recovery needs. */
 class PayloadGone extends Error {
   readonly index: number
   constructor(index: number) {
@@ -56,9 +57,9 @@ export class Recovery {
   readonly #options: RecoveryOptions
   readonly #lostEntries: LostEntries
   #settlement: DoubtSettlement | undefined
-  /** The payload that rejoining waits for. */
+  /** The payload that the recovery waits for. */
   #awaited: { readonly index: number; readonly gone: () => void } | undefined
-  /** Last entry up to which each peer has no payloads to send, as it claims. */
+  /** For each peer, the index up to which it claims to have no payloads to send. */
   readonly #without = new Map<string, number>()
   #stopped = false
 
@@ -132,7 +133,7 @@ export class Recovery {
     const { commitIndex, configuration, leaderId } = replicator.status()
     const needed = stores.wal.holes(group).find(({ index }) => index > appliedIndex && index <= commitIndex)
     if (needed === undefined || !isGone(needed.index) || replicator.isInstalling) return
-    // This replica has forgotten no vote. It stays while the group may need its vote.
+    // This replica has forgotten no vote, so it keeps taking part while the group may need its vote.
     const others = new Set(peers().filter((peer) => peer !== selfId))
     const isSpare = [configuration.voters, configuration.votersOutgoing].every(
       (voters) => voters.length === 0 || 2 * voters.filter((voter) => others.has(voter)).length > voters.length,

@@ -20,13 +20,13 @@ export interface TrailExchangeOptions {
   readonly group: Uint8Array
   /**
    * Undefined while a snapshot replaces the trail, or if there is none.
-   * @param generation - a generation before a restore; undefined: the present one.
+   * @param generation - a generation before a restore; undefined: the current one.
    */
   readonly trail: (generation?: number) => Pick<TrailStore, 'file'> | undefined
   /** @returns false if it was not sent. */
   readonly send: (to: string, header: TrailRequest | TrailPiece, body: readonly Uint8Array[]) => boolean
   readonly logger: Logger
-  /** What was erased in this log and those before it. */
+  /** The commands that were erased in this log and its predecessors. */
   readonly erased?: ErasedCommands
 }
 
@@ -50,7 +50,7 @@ export class TrailExchange {
 
   /**
    * The trail of a peer. Reads fail with `ERR_UNAVAILABLE` if the peer does not answer.
-   * @param generation - one before a restore; default: the present one.
+   * @param generation - a generation before a restore; default: the current one.
    */
   source(peer: string, generation?: number): TrailSource {
     return {

@@ -1,10 +1,10 @@
 /**
- * Records in the root log how far the groups have come: once a minute for each that has grown, and at once if a group has
- * answered an order. The directory then shows the answer, and clients believe it. If somebody waits for a group's record, the
- * node that was asked sends the checkpoint to the leader, which records it within seconds.
+ * Records the checkpoints of groups in the root log: once a minute for each group that has grown, and at once if a
+ * group has answered an order. The directory then shows the answer, and clients rely on it. If a client waits for a
+ * group's record, the node that it asked sends the checkpoint to the leader, which records it within seconds.
  *
- * The leader of the root log reads the trail of a group that runs in its own node. If that has no news, or there is none,
- * it asks the group's members in turn: its own replica may be gone, or lag behind.
+ * The leader of the root log reads the trail of a group that runs on its own node. If that has no newer checkpoint, or
+ * there is none, it asks the group's members one after the other, because its own replica may be gone or lag behind.
  */
 import { CipherlogError, errorCode, toHex, type Clock, type Logger } from '@cipherlog/core'
 import { type GroupCheckpoint, type GroupEntry } from '@cipherlog/format'
@@ -20,7 +20,7 @@ import { WrongSignatures } from '../publish/wrong-signatures.ts'
 const recordMs = 60_000
 /** Time until the next try after a failure, and until the next member is asked. */
 const retryMs = 500
-/** Least time between two records of a group for which somebody waits. */
+/** The shortest time between two records of a group for which a client waits. */
 const requestMs = 1_000
 /** Groups in one entry of the root log. */
 const groupsMax = 64
@@ -60,14 +60,14 @@ export class CheckpointRecorder {
   #retryAt = 0
   /** Numbers of the groups whose newest checkpoint is to be recorded, whether they have answered an order or not. */
   readonly #due = new Set<number>()
-  /** By the number of the group: when a member was asked, and the members that are asked next. */
+  /** By the number of the group: when a member was last asked, and the members to ask next. */
   readonly #asked = new Map<number, { readonly at: number; readonly next: readonly string[] }>()
-  /** What members have answered, by the number of the group. */
+  /** The checkpoints that members have sent, by the number of the group. */
   readonly #answers = new Map<number, GroupCheckpoint>()
   #readsForPeers = 0
   /** The groups, in hex, whose newest checkpoint is to be recorded soon, because a client waits for it. */
   readonly #requested = new Set<string>()
-  /** When wishes were last passed on, and when one for a group was last taken, by its number. */
+  /** When requests were last forwarded to the leader, and when a checkpoint was last accepted for each group. */
   #requestedAt = -Infinity
   readonly #takenAt = new Map<number, number>()
   readonly #wrong: WrongSignatures
@@ -77,7 +77,7 @@ export class CheckpointRecorder {
     this.#wrong = new WrongSignatures(options.clock)
   }
 
-  /** Has the newest checkpoint of a group recorded within seconds. @param group - its id in hex. */
+  /** Asks for the newest checkpoint of a group to be recorded within seconds. @param group - its id in hex. */
   request(group: string): void {
     this.#requested.add(group)
   }
@@ -109,7 +109,7 @@ export class CheckpointRecorder {
     if (news.length === 0) return
     this.#recording = this.#record(news)
       .catch((error: unknown) => {
-        // A group may have published more meanwhile, or this replica may lead no longer.
+        // A group may have published more meanwhile, or this replica may no longer lead.
         logger.debug({ err: error }, 'the checkpoints of groups are not recorded yet')
         this.#retryAt = clock.monotonic() + retryMs
       })
@@ -119,7 +119,7 @@ export class CheckpointRecorder {
       })
   }
 
-  /** Sends the newest checkpoints of groups for which somebody waits to the leader, which may be this node. */
+  /** Sends the newest checkpoints of the requested groups to the leader, which may be this node. */
   #passOn(now: number): void {
     const { root, find, logger } = this.#options
     this.#requestedAt = now
@@ -150,7 +150,7 @@ export class CheckpointRecorder {
     const checkpoints = read.filter((each) => each !== undefined)
     if (checkpoints.length === 0) return
     const proposal = checkpointsProposal({ version: 1, checkpoints })
-    // Writers may wait for the groups that go on from an ended one. They are in the directory once the batch is closed.
+    // Writers may wait for the successors of an ended group. They are in the directory once the batch is closed.
     await this.#options.root.replica.propose({ ...proposal, receipt: true })
     for (const [i, { entry }] of news.entries()) if (read[i] !== undefined) this.#due.delete(entry.number)
   }
@@ -179,7 +179,7 @@ export class CheckpointRecorder {
     return undefined
   }
 
-  /** What the root log wants to know of a group now. */
+  /** The checkpoints that the root log needs from a group now. */
   #questions({ number, recorded, order, successors }: GroupEntry): CheckpointQuestion[] {
     if (successors !== undefined) return []
     const treeSize = recorded?.treeSize ?? 0
@@ -187,7 +187,10 @@ export class CheckpointRecorder {
     return this.#due.has(number) ? [...answer, { treeSize }] : answer
   }
 
-  /** Asks the next member, if the last one had its time. Who has no news is silent. */
+  /**
+   * Asks the next member, once the last one has had time to answer. A member without a newer checkpoint does not
+   * answer.
+   */
   #ask({ number, group, members: { members } }: GroupEntry, questions: readonly CheckpointQuestion[]): void {
     const { selfId, connected, send, clock } = this.#options
     const now = clock.monotonic()
@@ -196,7 +199,7 @@ export class CheckpointRecorder {
     const others = members.map(({ peerId }) => toHex(peerId)).filter((peer) => peer !== selfId && connected(peer))
     const [peer, ...next] = asked?.next ?? others
     if (peer === undefined) {
-      // Nobody has news, so the group has not grown. If it has an order, the next tick begins anew.
+      // No member has a newer checkpoint, so the group has not grown. If it has an order, the next tick asks again.
       this.#due.delete(number)
       this.#asked.delete(number)
       return
@@ -205,7 +208,7 @@ export class CheckpointRecorder {
     for (const question of questions) send(peer, { type: 'checkpointQuestion', group, ...question })
   }
 
-  /** A frame of another node: a question to a member of this one, or the answer to a question of this one. */
+  /** Handles a frame of another node: a question to a member on this node, or an answer to this node. */
   receive(from: string, frame: CheckpointFrame): void {
     if (frame.type === 'checkpointAnswer') this.#take(from, frame.checkpoint)
     else void this.#answer(from, frame)
@@ -227,7 +230,7 @@ export class CheckpointRecorder {
     }
   }
 
-  /** One wrong answer would have the whole entry refused, so each is checked by itself. */
+  /** One wrong answer would get the whole entry refused, so each is checked separately. */
   #take(from: string, checkpoint: GroupCheckpoint): void {
     const { root, logger, clock } = this.#options
     const entry = root.ledger.directory?.present(checkpoint.group)
@@ -258,17 +261,17 @@ export class CheckpointRecorder {
 }
 
 interface CheckpointQuestion {
-  /** Leaves that the root log has recorded. */
+  /** The tree size that the root log has recorded. */
   readonly treeSize: number
   /** Only a checkpoint that covers the answer to this order is wanted. */
   readonly order?: number | undefined
 }
 
 /**
- * The published checkpoint of a group if it is what the root log wants, else undefined.
+ * The published checkpoint of a group if it answers the question, else undefined.
  *
- * Without the order the root log could not record the answer later, because it takes larger trees only. So a checkpoint
- * that covers a new answer is given for that order alone.
+ * Without the order the root log could not record the answer later, because it accepts only larger trees. So a
+ * checkpoint that covers a new answer is returned for that order alone.
  */
 function newestCheckpoint(
   { trail, ledger }: Pick<GroupMember, 'trail' | 'ledger'>,

@@ -1,6 +1,7 @@
 /**
- * What the groups of a node need from the root log: its newest published attestation, and its key events. The member of the root
- * log in the same process answers. A node without one could ask others, because each answer proves itself.
+ * The view that the groups of a node have of the root log: its newest published attestation, and its key events. The
+ * member of the root log in the same process answers. A node without one could ask others, because each answer proves
+ * itself.
  */
 import { CipherlogError, decode, equalBytes, toHex, utf8 } from '@cipherlog/core'
 import {
@@ -26,10 +27,10 @@ const packLeaves = 256
 /** Packs that are searched for a group's checkpoint. Waiting clients cause the search, so it must not grow with the log. */
 const searchedPacksMax = 8
 
-/** The answers of a replica of the root log that say what it has published. */
+/** The calls with which a replica of the root log proves what it has published. */
 type ProvenRoot = Required<Pick<ProvenAnswers, 'checkpoint' | 'groups'>>
 
-/** The root log at its newest published checkpoint. */
+/** The signed statement of the root log about its key events and its directory, at a published checkpoint. */
 export interface RootAttestation {
   /** The last leaf of the checkpoint. */
   readonly batchRecord: Uint8Array
@@ -49,7 +50,7 @@ export interface RootAttestation {
 export interface RootLog {
   /** Number of the newest key event, published or not. */
   readonly registryNumber: number
-  /** The addresses that the root log has of a node. */
+  /** The addresses of a node in the root log. */
   addressOf(peerId: string): ReplicaAddress | undefined
   /** Number of the order that waits for the group's answer, as the directory says. */
   orderOf(group: Uint8Array): number | undefined
@@ -65,7 +66,7 @@ export interface RootLog {
   attestation(group: Uint8Array): Promise<RootAttestation>
   /** The attestation at the newest checkpoint that outside witnesses have signed. @throws as {@link RootLog.attestation} */
   witnessedAttestation(group: Uint8Array): Promise<RootAttestation>
-  /** Has the newest checkpoint of a group recorded within seconds instead of a minute. */
+  /** Asks for the newest checkpoint of a group to be recorded within seconds instead of a minute. */
   recordSoon(group: Uint8Array): void
   /**
    * The note of a group's checkpoint that the root log has recorded; undefined if it is not among the newest leaves here. A group
@@ -73,7 +74,8 @@ export interface RootLog {
    */
   recordedNote(group: Uint8Array, recorded: Seen): Promise<string | undefined>
   /**
-   * The attestation at the newest backup, if that comes behind the key events that a group has. The group then has a cut for it.
+   * The attestation at the newest backup, if that is newer than the key events that a group has. Syncing it gives the
+   * group its backup point.
    * @param known - number of the newest of these events.
    * @throws as {@link RootLog.attestation}
    */
@@ -130,7 +132,7 @@ export function rootLogOf(
     },
     hasNeighbourAnswered(group) {
       const neighbour = neighbourOf(group)
-      // The order is gone if it has said no.
+      // If the neighbour has refused, the order is gone.
       return neighbour === undefined || neighbour.endedAt !== undefined
     },
     isLeftCopying(group) {
@@ -145,7 +147,7 @@ export function rootLogOf(
     keyEvents: (from, count) => member.replica.keyEvents(from, count),
     backupAttestation: (known) => backupAttestation(member, known),
     attestation: (group) => attestationFrom(member.replica, group),
-    // The root log has all of them.
+    // The witnessed answers of the root log include both calls.
     witnessedAttestation: (group) => attestationFrom(member.replica.witnessedReads.answers as ProvenRoot, group),
     recordSoon: (group) => groups.recordSoon(toHex(group)),
     recordedNote: (group, recorded) =>
@@ -186,7 +188,7 @@ export async function backupAttestation(
   const { backupPoint, signers } = ledger
   if (backupPoint === undefined || known >= backupPoint.event) return undefined
   const { checkpoint: newest, policyChain } = await replica.checkpoint()
-  // A replica that joined later lacks the checkpoint of the cut. The newest one proves the same leaf.
+  // A replica that joined later lacks the checkpoint of the backup point. The newest one proves the same leaf.
   const note = replica.backupPointNote() ?? newest
   const checkpoint = parseCheckpoint(parseNote(note).text)
   if (checkpoint.size < backupPoint.size) {

@@ -1,7 +1,8 @@
 /**
- * Lets a group follow the root log, and answer its orders: its leader appends `registry` entries. One comes at once when
- * there are new key events, and others while clients write, so that the group knows the root log as of less than a minute
- * ago. Without the root log it soon takes no more commands, so that nobody whose rights have ended goes on for long.
+ * Syncs a group with the root log, and answers its orders. The group's leader appends a `registry` entry at once when
+ * there are new key events, and regularly while clients write, so that the group's view of the root log is less than a
+ * minute old. Without the root log the group soon refuses commands, so that a revoked client cannot keep writing for
+ * long.
  */
 import { decode, equalBytes, RefusedError, sleep, toHex, type Logger, type TimedClock } from '@cipherlog/core'
 import { entryKinds, groupEntry } from '@cipherlog/format'
@@ -18,18 +19,18 @@ import { type GroupMove } from '../membership/group-move.ts'
 import { admit } from '../propose/admission.ts'
 import { type RootLog } from './root-log.ts'
 
-/** Age of the newest attestation at which the next one is due while clients write. The root log is signed anew as often. */
+/** While clients write, an attestation of this age is renewed. The root log is signed again at the same interval. */
 const renewMs = 20_000
-/** Age at which a command waits for the next attestation. A group that has not heard for a minute may refuse it. */
+/** If the root attestation is older than this, commands wait for a new one. At 60 s the ledger may refuse them. */
 const staleMs = 45_000
-/** Longest wait of a command. The ledger then decides about it. */
+/** The longest time that a command waits for an attestation. The ledger then decides about it. */
 const staleWaitMsMax = 5_000
 /** Entries that the group makes without a client. */
 const ownKinds: readonly number[] = [entryKinds.registry, entryKinds.handOver, entryKinds.members]
 /** Time until the next try after a failure, or while a key event is not published yet. */
 const retryMs = 500
 const pollMs = 50
-/** Longest time for which a merge is put off because the left group still copies values. */
+/** Longest time for which a merge is postponed because the left group still copies values. */
 const copyingMsMax = 10 * 60_000
 
 export interface RootSyncOptions {
@@ -54,11 +55,11 @@ export class RootSync {
   /** The newest log time, and the last moment at which this replica did not know it yet. */
   #newest = { logTime: 0, since: 0 }
   #lookedAt: number
-  /** The newest order that this leader has told. */
+  /** The newest order that this leader has synced. */
   #toldOrder = 0
-  /** The entry of the directory that this leader told last. */
+  /** The entry of the directory that this leader synced last. */
   #toldEntry: Uint8Array = new Uint8Array(0)
-  /** The merge that this leader saw last, and when it saw it first. */
+  /** The newest merge that this leader has seen, and when it first saw it. */
   #merge = { order: 0, since: 0 }
 
   constructor(options: RootSyncOptions) {
@@ -66,13 +67,13 @@ export class RootSync {
     this.#lookedAt = options.clock.monotonic()
   }
 
-  /** As `admit`. In a group that has not heard from the root log for long, a command waits for that. */
+  /** As `admit`, but a command first waits for a new attestation if the current one is stale. */
   readonly admit: typeof admit = async (ledger, verifier, proposal, reserve, context) => {
     const { clock } = this.#options
     if (!ownKinds.includes(proposal.kind)) {
       this.#isWritten = true
       const deadline = clock.monotonic() + staleWaitMsMax
-      // A group that has ended hears nothing any more, and refuses at once.
+      // An ended group gets no more attestations, and refuses at once.
       while (this.#age > staleMs && !this.#options.ledger().hasEnded && clock.monotonic() < deadline) {
         // After a pause, the first attestation may still have the signatures from before it. Then another one is due.
         this.#isWritten = true
@@ -90,9 +91,10 @@ export class RootSync {
   }
 
   /**
-   * A client may have read in a group that follows a newer key event, such as a backup. Its bundle names that event, and waits
-   * here until this group follows it too. If the root log has no such event, the client soon tries again, or names a wrong one.
-   * @returns whether that was the reason of the refusal, and is none any more.
+   * A client may have read from a group that has synced a newer key event, such as a backup. Its bundle names that
+   * event, and waits here until this group has synced it too. If the root log on this node has no such event, the
+   * bundle does not wait: the client retries soon, or has named a wrong event.
+   * @returns whether that was the reason for the refusal, and the event is now synced.
    */
   async #follows({ code, details }: RefusedError): Promise<boolean> {
     const { registry: named } = details
@@ -126,7 +128,7 @@ export class RootSync {
     if (this.#telling !== undefined || clock.monotonic() < this.#retryAt || !isLeader()) return
     this.#telling = this.#next(age)
       ?.catch((error: unknown) => {
-        // The root log may not have published it yet, or this replica may lead no longer.
+        // The root log may not have published it yet, or this replica may no longer lead.
         logger.debug({ err: error }, 'the group has not heard from the root log')
         this.#retryAt = clock.monotonic() + retryMs
       })
@@ -135,7 +137,7 @@ export class RootSync {
       })
   }
 
-  /** Begins what is due now. @param age - of the newest attestation. */
+  /** Starts the step that is due now. @param age - the age of the newest attestation. */
   #next(age: number): Promise<void> | undefined {
     const { ledger, root, move } = this.#options
     const { registry, group, hasEnded, signers, role } = ledger()
@@ -148,7 +150,7 @@ export class RootSync {
       if (isDue || age > staleMs) return this.#tell()
       if (waitsForNeighbour) return root.hasNeighbourAnswered(group) ? this.#tell() : undefined
       if (this.#isTooEarly(openOrder)) return undefined
-      // Nobody leaves a joint configuration behind the end of a group, and the node that went would wait for that for ever.
+      // An ended group cannot leave a joint configuration, and the removed node would wait for that forever.
       const mustFinish = openOrder.change.type !== 'move' && !move.isFinished(members)
       return mustFinish ? move.finish(members) : this.#answer(openOrder)
     }
@@ -160,8 +162,8 @@ export class RootSync {
   }
 
   /**
-   * The successor of a merge would first have to finish what the left group still copies, and nobody would serve meanwhile.
-   * So the right group, which ends first, serves until that is done.
+   * The successor of a merge would first have to finish the left group's copying, and no group would serve meanwhile.
+   * So the right group, which ends first, keeps serving until the copying is done.
    */
   #isTooEarly({ number, change }: NonNullable<LogRole['openOrder']>): boolean {
     const { ledger, root, clock } = this.#options
@@ -170,7 +172,7 @@ export class RootSync {
     return root.isLeftCopying(ledger().group) && clock.monotonic() < this.#merge.since + copyingMsMax
   }
 
-  /** A group answers only while it hears from the root log, which must record the answer. */
+  /** A group answers only while it is in sync with the root log, which must record the answer. */
   async #answer({ number: order, change }: NonNullable<LogRole['openOrder']>): Promise<void> {
     const { propose, move, clock } = this.#options
     const accepted = change.type === 'move' ? await move.prepare({ number: order, change }) : true

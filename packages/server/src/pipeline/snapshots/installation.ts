@@ -77,7 +77,7 @@ export function coreStart({ snapshots }: MemberStores, contents: WalGroupContent
   return { confState: confStateOf(members.map(({ peerId }) => toHex(peerId))), confIndex, snapshot: undefined }
 }
 
-/** The entry after which a log begins. That of a group has one, so that a replica without its state is sent that. */
+/** The index after which a log begins. For a group it is 1, so that a replica without its state is sent a snapshot. */
 const firstIndexOf = ({ group }: Pick<Ledger, 'group'>): number => (equalBytes(group, group0) ? 0 : 1)
 
 function snapshotLost({ baseIndex }: WalGroupContents): CipherlogError {
@@ -166,7 +166,7 @@ async function openState(
 ): Promise<OpenedState> {
   const found = await Ledger.open(state, ledgerOptions)
   if (found !== undefined) return { state, ledger: found, created: undefined }
-  // After a restore the log goes on from the state in the backup.
+  // After a restore the log continues from the state in the backup.
   const isRestored =
     [...(olderTrails?.keys() ?? [])].length > 0 || snapshots.list().some(({ manifest }) => manifest.generation > 0)
   if (contents.baseIndex === 0 && !isRestored) {
@@ -193,7 +193,7 @@ async function stateOf(
 }
 
 /**
- * Opens the trail that belongs to `ledger`. Its files may be missing or cut off, by damage or by a crash during an
+ * Opens the trail that belongs to `ledger`. Its files may be missing or truncated, by damage or by a crash during an
  * installation. State and trail are then recreated from the newest snapshot in the log, or else from the genesis. The
  * log is applied from there, and peers send the earlier leaves.
  * @throws as `stores.trail.open`; `ERR_TRAIL_SHORT` if the log reaches back to neither.
@@ -210,7 +210,7 @@ async function openTrail(
   } catch (error) {
     const { appliedIndex } = ledger
     if (errorCode(error) !== 'ERR_TRAIL_SHORT') throw error
-    // After a restore a log does not go on from the genesis.
+    // After a restore a log does not continue from the genesis.
     const fromGenesis = baseIndex === 0 && ledger.generation === 0
     // No other replica has the leaves before a snapshot.
     const isAlone = ledger.signers.sets.at(-1)!.set.members.length === 1

@@ -1,25 +1,25 @@
 /**
- * Keeps the write-ahead log of a node near its limit. All groups of the node share this log, and only its beginning can be
- * removed: up to the first entry that a group still needs. A group needs the entries after its newest snapshot.
+ * Keeps the write-ahead log of a node near its limit. All groups of the node share this log, and only its beginning can
+ * be removed: up to the first entry that a group still needs. A group needs the entries after its newest snapshot.
  *
  * - If the groups need half of the limit, the one that needs most gets a snapshot.
- * - If little of the beginning is needed, that little is written again at the end.
+ * - If only a few entries at the beginning are needed, they are rewritten at the end.
  *
- * A snapshot costs as much as the state. So the limit is at least the size of all states, and the log costs less than twice
- * what is written into it.
+ * A snapshot costs as much as the state. So the limit is at least the size of all states, and the log costs less than
+ * twice what is written into it.
  */
 import { type Clock } from '@cipherlog/core'
 import { type Wal } from '@cipherlog/storage'
 import { type OwnSnapshots } from './own-snapshots.ts'
 
-/** Time until this node looks again how long its log is. */
+/** The time between two checks of the log's size. */
 const lookMs = 1_000
-/** Part of the limit that is written again to remove the first segment. */
+/** The largest fraction of the limit that is rewritten to remove the first segment. */
 const renewedShareMax = 1 / 16
 
 export interface LogLengthOptions {
   readonly wal: Pick<Wal, 'bytes' | 'bytesAbove' | 'holders' | 'renew'>
-  /** Bytes that the log should have at most. Can change. */
+  /** The size limit of the log. It can change while the node runs. */
   readonly bytesMax: () => number
   readonly members: () => readonly LogUser[]
   readonly clock: Pick<Clock, 'monotonic'>
@@ -71,12 +71,12 @@ export class LogLength {
         if (await ownSnapshots.request()) break
     }
     if (wal.bytes <= limit) return
-    // Entries kept for lagging peers go first, also those of groups that nobody writes to.
+    // Entries that are kept for lagging peers are removed first, including those of idle groups.
     for (const { ownSnapshots } of logs) await ownSnapshots.compact()
     while (wal.bytes > limit && (await this.#renewFirst(limit * renewedShareMax))) continue
   }
 
-  /** Lets the first segment go, if the groups that hold it need at most `bytesMax` of the log. */
+  /** Frees the first segment, if the groups that hold it need at most `bytesMax` of the log. */
   async #renewFirst(bytesMax: number): Promise<boolean> {
     const { wal } = this.#options
     const holders = wal.holders()

@@ -34,17 +34,17 @@ import { SnapshotQueue } from './snapshot-queue.ts'
  * it.
  */
 const transitionMsMax = 60_000
-/** Time after a wish for a snapshot in which further wishes have no effect. */
+/** After a request for a snapshot, further requests have no effect for this time. */
 const requestMs = 5_000
 /**
- * A snapshot carries the leaves of the last tile as well. It waits for a new tile while these have more than this part of
- * the log that it lets go.
+ * A snapshot also contains the leaves of the last tile. It waits for a new tile while their size exceeds this fraction
+ * of the log that the snapshot would free.
  */
 const edgeShareMax = 1 / 4
-/** A smaller edge never waits. */
+/** A snapshot never waits if those leaves are smaller than this. */
 const edgeBytesMin = 1024 * 1024
 
-/** A follower's wish for a snapshot, to the leader. */
+/** The frame with which a follower requests a snapshot from the leader. */
 export type SnapshotWish = Extract<PeerHeader, { readonly type: 'snapshotWish' }>
 
 export interface OwnSnapshotsOptions {
@@ -53,7 +53,7 @@ export interface OwnSnapshotsOptions {
   readonly stores: Pick<MemberStores, 'snapshots' | 'wal'>
   /** Whether the cosigners named in a tree of this size have taken over. Decided after `waitMs` at the latest. */
   readonly transitionPublished: (treeSize: number, waitMs: number) => Promise<boolean>
-  /** Log that is kept for lagging peers although a snapshot covers it. */
+  /** How much of the log is kept for lagging peers although a snapshot covers it. */
   readonly retention: WalRetention
   readonly snapshotPauses?: SnapshotPauses | undefined
   readonly send: (to: string, header: SnapshotReply | SnapshotWish, bodies: readonly Uint8Array[]) => void
@@ -116,9 +116,9 @@ export class OwnSnapshots {
   }
 
   /**
-   * Lets every replica of the log take a snapshot now. A follower asks the leader for it.
-   * @param isNeeded - whatever it costs.
-   * @returns false if there can be none now.
+   * Makes every replica of the log take a snapshot now. A follower asks the leader for it.
+   * @param isNeeded - take it whatever it costs.
+   * @returns false if no snapshot is possible now.
    */
   async request(isNeeded = false): Promise<boolean> {
     const { applied, replicator, clock, send } = this.#options
@@ -135,7 +135,7 @@ export class OwnSnapshots {
     return true
   }
 
-  /** Of the leaves that a snapshot would carry, as far as they are on the disk. */
+  /** The size of the leaves that a snapshot would contain, as far as they are on the disk. */
   async #edgeBytes(): Promise<number> {
     const { trail } = this.#options.applied()
     const tile = trailFromOf(trail.size) / tileWidthMax
@@ -155,8 +155,8 @@ export class OwnSnapshots {
   }
 
   /**
-   * The log of a restored cluster, or of a group, goes on from a state that no entry contains. Until there is a snapshot,
-   * a replica that lost its trail or state could not start again. So the first batch record makes one.
+   * The log of a restored cluster, or of a group, begins with a state that no entry contains. Until there is a
+   * snapshot, a replica that lost its trail or state could not start again. So the first batch record makes one.
    */
   #lacksBeginning(): boolean {
     const { applied, stores } = this.#options
@@ -170,7 +170,8 @@ export class OwnSnapshots {
     if (replicator.isRecovering || ledger.appliedIndex < replicator.status().compactedIndex) return
     // A consistent view: entries that are applied while it is read do not change it.
     const taken = ledger.snapshot(closed)
-    // The first batch of a restored cluster stands before all entries, and a snapshot names one. The next batch makes it.
+    // The first batch of a restored cluster comes before all entries, but a snapshot must name an entry. So the next
+    // batch takes it.
     if (taken.index === 0) return void release(taken.pairs)
     this.#queue.add({
       taken,
@@ -226,7 +227,7 @@ export class OwnSnapshots {
     void this.compact()
   }
 
-  /** The snapshot of a peer, as of `index`, took the place of the state. */
+  /** Called when a peer's snapshot at `index` has replaced the state. */
   async installed(index: number): Promise<void> {
     this.#persistedIndex = index
     const snapshot = this.#options.stores.snapshots.list().find(({ manifest }) => manifest.index === index)

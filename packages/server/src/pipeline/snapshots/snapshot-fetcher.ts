@@ -33,7 +33,7 @@ const requestsMax = 4
 export type SnapshotProblem = 'digest' | 'manifest' | 'chunk' | 'content'
 
 export interface SnapshotFetcherOptions {
-  /** This replica. If it is a voter, it cannot name a digest for the snapshot itself. */
+  /** The peer id of this replica. Even as a voter it cannot name a digest for the snapshot itself. */
   readonly selfId: string
   readonly cluster: Uint8Array
   readonly group: Uint8Array
@@ -75,7 +75,7 @@ interface Fetch {
   /** Ticks since the last progress. */
   idleTicks: number
   queryTicks: number
-  /** Since the fetch began. */
+  /** Ticks since the fetch began. */
   ticks: number
   /** Disk operations, one after the other. */
   work: Promise<void>
@@ -103,7 +103,7 @@ export class SnapshotFetcher {
   }
 
   /**
-   * Resolves to true once the snapshot is complete and valid, and to false if it cannot be had. Only one snapshot is
+   * Resolves to true once the snapshot is complete and valid, and to false if it is not available. Only one snapshot is
    * fetched at a time: others are refused.
    */
   fetch(offer: OfferedSnapshot, from: string): Promise<boolean> {
@@ -183,7 +183,7 @@ export class SnapshotFetcher {
     this.#advance()
   }
 
-  /** Whether a majority of the other voters, of both configurations if they are joint, named the same snapshot. */
+  /** Chooses the digest that a majority of the other voters has named, in both configurations if they are joint. */
   #choose(fetch: Fetch): void {
     if (fetch.chosen !== undefined) return
     for (const digest of fetch.answers.values()) {
@@ -218,7 +218,7 @@ export class SnapshotFetcher {
     fetch.chosen = offer.digest
   }
 
-  /** Does what can be done next. */
+  /** Takes the next step of the fetch. */
   #advance(): void {
     const fetch = this.#fetch
     if (fetch === undefined) return

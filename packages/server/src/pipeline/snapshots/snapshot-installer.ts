@@ -23,18 +23,18 @@ export interface SnapshotInstallerOptions extends Omit<SnapshotFetcherOptions, '
   readonly ledgerOptions: LedgerOptions
   readonly members: Members
   readonly applied: () => AppliedState
-  /** Resolves when the present state is no longer read or written. */
+  /** Resolves when the current state is no longer read or written. */
   readonly leave: () => Promise<void>
   /** State and trail are now those of the snapshot, but the log is not yet. */
   readonly enter: (next: AppliedState, index: number) => void
-  /** The log goes on from the snapshot. */
+  /** Called when the log continues from the snapshot. */
   readonly begin: (index: number) => Promise<void>
   /** The trail of another member. */
   readonly trailOf: (peer: string) => TrailSource
   readonly logger: Logger
 }
 
-/** A checked snapshot, with the state that was created from it. It is not in force yet. */
+/** A checked snapshot, with the state that was created from it. It is not active yet. */
 interface Prepared {
   readonly snapshot: StoredSnapshot
   readonly replacement: StateReplacement
@@ -92,9 +92,9 @@ export class SnapshotInstaller implements SnapshotReceiver {
   }
 
   /**
-   * Installs a snapshot for a replica whose log is in doubt and will go on after it. A state that is ahead of the
-   * snapshot is kept.
-   * @returns false if the snapshot cannot be had.
+   * Installs a snapshot for a replica whose log is in doubt and will continue after the snapshot. A state that is ahead
+   * of the snapshot is kept.
+   * @returns false if the snapshot is not available.
    */
   async installInDoubt({ index, digest, confState }: PeerSnapshotMeta, from: string): Promise<boolean> {
     const offer = { index, digest, configuration: fromStoredConfState(confState) }
@@ -183,7 +183,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
     this.#fetcher.stop()
   }
 
-  /** Resolves when no installation is under way, and prepared files are removed from the disk. */
+  /** Resolves when no installation is in progress, and prepared files are removed from the disk. */
   async ended(): Promise<void> {
     await Promise.allSettled([this.#installing, this.#beginning])
     await this.#forgetPrepared()

@@ -1,4 +1,4 @@
-/** Streams of a snapshot's pairs: joins or closes them. */
+/** Joins or closes streams of a snapshot's pairs. */
 import { type SnapshotPair } from '@cipherlog/format'
 
 /** Closes an iteration that is not needed. Its first step acquires resources that only its end releases. */

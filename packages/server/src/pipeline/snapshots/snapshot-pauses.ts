@@ -1,6 +1,7 @@
 /**
- * Pauses a node's large snapshots while one of its logs is split, merged or handed over. Writers wait for the successor,
- * whose beginning is hundreds of small steps on the disk. Beside a snapshot, each step waits for a batch of its pairs.
+ * Pauses a node's large snapshots while one of its logs is split, merged or handed over. Writers wait for the
+ * successor, whose start takes hundreds of small disk operations. While a snapshot is written, each of them waits for a
+ * batch of the snapshot's pairs.
  *
  * Invariant: a snapshot pauses for {@link pausedMsMax} at most, however many groups change.
  */
@@ -12,12 +13,12 @@ export const pauseMs = 5_000
 export const pausedMsMax = 30_000
 /** A node that stops waits for one step of a pause. */
 const stepMs = 50
-/** Pairs between two looks at the clock. A snapshot with fewer holds nobody up. */
+/** The number of pairs between two checks for a pause. A smaller snapshot delays no writer. */
 export const pairsAtOnce = 256
 
 type WatchedLog = Pick<LogRole, 'hasEnded' | 'openOrder'>
 
-/** One for all logs of a node. */
+/** All logs of a node share one instance. */
 export class SnapshotPauses {
   readonly #clock: TimedClock
   readonly #changes = new WeakMap<WatchedLog, string>()
@@ -27,7 +28,7 @@ export class SnapshotPauses {
     this.#clock = clock
   }
 
-  /** Called for each log at each tick. Its order begins a pause, and so does its end. */
+  /** Called for each log at each tick. A new order of the log starts a pause, and so does its end. */
   watch(log: WatchedLog): void {
     const [before, change] = [this.#changes.get(log), changeOf(log)]
     if (change === before) return
@@ -46,7 +47,7 @@ export class SnapshotPauses {
   }
 }
 
-/** A move is none: it needs the snapshot, and no writer waits during it. */
+/** A move does not count as a change: it needs the snapshot, and no writer waits during it. */
 function changeOf({ hasEnded, openOrder }: WatchedLog): string {
   if (hasEnded) return 'end'
   return openOrder === undefined || openOrder.change.type === 'move' ? 'none' : `order ${openOrder.number}`

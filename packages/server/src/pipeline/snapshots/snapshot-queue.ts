@@ -13,7 +13,7 @@ export class SnapshotQueue<Due> {
     this.#options = options
   }
 
-  /** One is being written. */
+  /** Whether a snapshot is being written. */
   get isBusy(): boolean {
     return this.#writing !== undefined
   }
@@ -23,7 +23,7 @@ export class SnapshotQueue<Due> {
     this.#writing ??= this.#write().catch(this.#options.onError)
   }
 
-  /** Resolves when the present write has ended. Waiting snapshots are dropped. */
+  /** Resolves when the current write has ended. Waiting snapshots are dropped. */
   async end(): Promise<void> {
     this.#due = []
     await this.#writing

@@ -1,4 +1,4 @@
-/** The data of groups on the disk of a simulated replica. */
+/** The stores of groups on the disk of a simulated replica. */
 import { CipherlogError, fromHex, toHex, utf8ToString } from '@cipherlog/core'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import {
@@ -20,7 +20,7 @@ import { type SimulatedProcess } from './scheduler.ts'
 import { type SimulatedDisk } from './simulated-disk.ts'
 
 export interface GroupStoresWorld {
-  /** Of the replica. */
+  /** The name of the replica. */
   readonly name: string
   /** Its peer id. */
   readonly self: Uint8Array
@@ -30,7 +30,7 @@ export interface GroupStoresWorld {
   readonly contents: WalContents
   readonly checkers: Checkers
   readonly counts: Counts
-  /** @param folder - of the group. */
+  /** @param folder - the folder of the group. */
   readonly optionsOf: (
     group: Uint8Array,
     folder: SimulatedDisk,

@@ -1,6 +1,6 @@
 /**
- * One replica of a simulated cluster. Core, WAL, ledger, trail, publisher and pipeline are real and joined as in a
- * node's host. Disk, network and clock are simulated. The disk outlives the process.
+ * One replica of a simulated cluster. Core, WAL, ledger, trail, publisher and pipeline are real, and assembled by the
+ * same `NodePipeline` as in a node. Disk, network and clock are simulated. The disk outlives the process.
  */
 import { concatBytes, errorCode, every, silentLogger, toHex, type TimedClock } from '@cipherlog/core'
 import { group0, type NodeKeys } from '@cipherlog/format'
@@ -68,7 +68,7 @@ export interface ReplicaWorld {
   readonly onStopped: (replica: SimulatedReplica, error: unknown) => void
   /** The replica takes no part until it has asked the others, because its log may have lost acknowledged entries. */
   readonly onDoubt: (replica: SimulatedReplica) => void
-  /** The replica's trail ends before its state, so it is made anew. No installation was under way. */
+  /** The replica's trail ends before its state, so it is rebuilt. No installation was in progress. */
   readonly onTrailShort: (replica: SimulatedReplica) => void
 }
 
@@ -87,7 +87,7 @@ const raftConfig = {
 }
 /** Small, so that there are many segments and compaction can drop some. */
 const segmentBytes = 16 * 1024
-/** Entries kept for lagging replicas. There are few, so that these replicas need snapshots. */
+/** The size limit of the log. Few entries are kept for lagging replicas, so that these replicas need snapshots. */
 const logBytesMax = 64 * 1024
 const retainedEntriesMax = 10
 const retainedBytesMax = 8 * 1024
@@ -109,11 +109,11 @@ interface Running {
   readonly member: GroupMember
   readonly groups: NodeGroups
   readonly router: GroupRouter
-  /** Newest rules that each peer has said it knows. */
+  /** The newest rules that each peer has claimed to support. */
   readonly rulesHeard: Map<string, number>
 }
 
-/** What the members of one process share. */
+/** The parts that the members of one process share. */
 interface Shared {
   readonly process: SimulatedProcess
   readonly clock: TimedClock
@@ -123,7 +123,7 @@ interface Shared {
   readonly fatal: (error: unknown) => void
 }
 
-/** What a member has for itself. */
+/** The parts that belong to one member. */
 interface MemberSource {
   readonly group: Uint8Array
   readonly folder: SimulatedDisk
@@ -173,7 +173,7 @@ export class SimulatedReplica {
     return this.#process?.alive === true ? this.#process : undefined
   }
 
-  /** Whether it runs and takes no part. */
+  /** Whether it is running and recovering, so that it takes no part. */
   get isRecovering(): boolean {
     return this.running?.member.replicator.isRecovering === true
   }
@@ -208,7 +208,7 @@ export class SimulatedReplica {
     })
   }
 
-  /** Starts after a while, unless it has. */
+  /** Starts after a delay, unless it is running by then. */
   startAfter(delayMs: number): void {
     this.#world.scheduler.after(delayMs, undefined, `start ${this.name}`, () => {
       if (this.isUp || this.lost) return
@@ -248,7 +248,7 @@ export class SimulatedReplica {
     checkers.opened(this.id, contents)
     const clock = scheduler.clockOf(process, () => this.clockErrorMs)
     const fatal = (error: unknown): void => {
-      // The process finishes this turn and then exits.
+      // The process finishes this tick of the event loop and then exits.
       scheduler.after(0, undefined, 'exit', () => this.#stopped(process, error))
     }
     const shared: Shared = { process, clock, wal, contents, rulesHeard: new Map(), fatal }
@@ -365,7 +365,7 @@ export class SimulatedReplica {
     }
   }
 
-  /** Reports a trail that is too short although no installation was under way. */
+  /** Reports a trail that is too short although no installation was in progress. */
   async #openTrail(treeSize: number, files: MemoryDisk, folder: SimulatedDisk): Promise<TrailStore> {
     try {
       const trail = await openMemoryTrail(treeSize, files)
@@ -411,7 +411,7 @@ export class SimulatedReplica {
     })
   }
 
-  /** Reports the entries that are handed out to be applied. */
+  /** Reports the entries that are returned to be applied. */
   #watchApplied(replicator: RaftReplicator, group: Uint8Array): void {
     const { checkers, poison } = this.#world
     const { raft } = checkers.of(group)
