@@ -6,7 +6,7 @@ import { type LoadFnOutput } from 'node:module'
 
 export const olderRulesVersion = 1
 
-const rules = new URL('rules.ts', import.meta.resolve('@cipherlog/registry')).href
+const rules = new URL('model/rules.ts', import.meta.resolve('@cipherlog/registry')).href
 const declaration = /^export const rulesVersionMax = \d+$/gm
 
 /**
