@@ -2,7 +2,7 @@
  * A connected log: the entry point of the SDK.
  *
  * Invariant: from `connect` on, keys, grants and cosigners come from a registry that was proven under the trust policy.
- * Answers of replicas are verified or marked as claimed.
+ * Every answer of a replica is either verified or marked as a claim.
  */
 import { findTracing } from '@cipherlog/api/tracing'
 import {
@@ -70,85 +70,98 @@ import { SentCommands } from './write/sent-commands.ts'
 import { Writer } from './write/writer.ts'
 
 const readMsMaxDefault = 15_000
-/** Time to wait for the answer to a question about health. */
+/** Time to wait for the answer to a health check. */
 const answerMsMax = 5_000
 
-/** Only a `kv` handle has options. A cell is an option of each call. */
+/** Only a `kv` handle has options. For the other handles, the cell is an option of each call. */
 type NoOptions = Readonly<Record<string, never>>
 
+/** Options of {@link Cipherlog.connect}. */
 export interface ConnectOptions {
-  /** Replicas, `https://host:port`; one is enough to find the others. */
+  /** Addresses of replicas, as `https://host:port`. One is enough to discover the others. */
   readonly endpoints: readonly string[]
-  /** The trust that the client begins with; `decodeTrustPolicy` reads the bytes of its file. */
+  /** The client's root of trust. `decodeTrustPolicy` reads it from the bytes of its file. */
   readonly trustPolicy: TrustPolicy
-  /** The writer; default: the only client of this cluster in the keyring. Without one, the log can only be read. */
+  /**
+   * The client that signs writes. Default: the only client of this cluster in the keyring. Without an identity, the log
+   * is read-only.
+   */
   readonly identity?: Identity | undefined
-  /** Default: an empty one in memory. */
+  /** The keys that open values and blind names. Default: an empty keyring in memory. */
   readonly keyring?: Keyring | undefined
   /**
-   * Storage for verified checkpoints and positions, so that this client never accepts an older state; default: in
-   * memory. `fileMemory(path)` outlives the process.
+   * Stores verified checkpoints and positions, so that this client never accepts an older state. Default: `inMemory()`.
+   * `fileMemory(path)` survives a restart.
    */
   readonly memory?: ClientMemory | undefined
   /**
-   * Largest age of a quorum's newest cosignatures when something is sealed, in milliseconds; default 60,000. If the trust
-   * policy asks for outside witnesses, ten minutes are accepted, so that a short failure of theirs stops nobody.
+   * The maximum age of a quorum's newest cosignatures when a write is sealed, in milliseconds. Default: 60,000. If the
+   * trust policy requires outside witnesses, ten minutes are accepted, so that a short outage of theirs does not block
+   * writes.
    */
   readonly registryMaxAgeMs?: number | undefined
-  /** Time for which the same bytes are sent again until the log answers, in milliseconds; default 60,000. */
+  /** How long a write is retried with the same bytes until the log answers, in milliseconds. Default: 60,000. */
   readonly proposeMsMax?: number | undefined
-  /** Time for which a read tries one replica after another, in milliseconds; default 15,000. */
+  /** How long a read is retried on one replica after another, in milliseconds. Default: 15,000. */
   readonly readMsMax?: number | undefined
-  /** Time for connecting, in milliseconds. Calls have their own. */
+  /** The timeout for connecting, in milliseconds. It does not apply to later calls. */
   readonly timeoutMs?: number | undefined
-  /** Ends connecting when it aborts. */
+  /** Cancels connecting. */
   readonly signal?: AbortSignal | undefined
   /**
-   * How replicas are authenticated; default `{ kind: 'pinned' }`: by the TLS keys that operators listed on the log. `{
-   * kind: 'ca' }` is for clusters with certificates of a CA. Verification never depends on this. It only decides
-   * whether an eavesdropper sees names of namespaces, sizes and times.
+   * How replicas are authenticated. The default, `{ kind: 'pinned' }`, accepts the TLS keys that operators have listed
+   * on the log. Use `{ kind: 'ca' }` for clusters with certificates from a CA. Verification never depends on this
+   * option. It only decides whether an eavesdropper can see names of namespaces, sizes and times.
    */
   readonly tls?: TlsTrust | undefined
-  /** Called when the cluster is lost, found again, or led by another replica, as far as calls notice it. */
+  /**
+   * Called when the connection to the cluster is lost or restored, or the leader changes. An idle client notices none
+   * of this.
+   */
   readonly onConnection?: ((event: ConnectionEvent) => void) | undefined
   /**
-   * Called when a key under which this client may write is due to be replaced, each hour until it is, and as soon as the log
-   * takes nothing more under it. An application that is an operator and a reader can replace it: `operator.rotateDueKeys(…)`.
+   * Called when a key that this client may write under is due for rotation, then every hour until it is rotated, and
+   * when the log stops accepting writes under it. An application that is both operator and reader can call
+   * `operator.rotateDueKeys(…)`.
    */
   readonly onKeyDue?: ((key: KeyAge) => void) | undefined
-  /** Makes the proofs of counters; default: one thread of `@cipherlog/prover`, from the first `add` to `close`. */
+  /**
+   * Creates the proofs for counters. Default: one thread of `@cipherlog/prover`, which runs from the first `add` until
+   * `close`.
+   */
   readonly prover?: AmountProver | undefined
-  /** Another transport than HTTP/2 over TLS. */
+  /** Replaces the default transport, HTTP/2 over TLS. */
   readonly dial?: Dial | undefined
-  /** Default: the clock of this machine. A clock without `after` gets the timers of this machine. */
+  /** Default: the system clock. A clock without `after` uses the system's timers. */
   readonly clock?: (Clock & Partial<TimedClock>) | undefined
   readonly random?: Random | undefined
 }
 
-/** Options of {@link Cipherlog.open}. Each replaces a value from the folder. */
+/** Options of {@link Cipherlog.open}. Each overrides the value from the folder. */
 export interface OpenOptions extends Partial<Omit<ConnectOptions, 'trustPolicy' | 'keyring' | 'identity'>> {
-  /** Opens the keyring; default: `CIPHERLOG_PASSPHRASE` of the environment. */
+  /** The passphrase of the keyring. Default: the environment variable `CIPHERLOG_PASSPHRASE`. */
   readonly passphrase?: string | undefined
 }
 
 /** The state of the log as the client knows it. */
 export interface LogStatus {
   readonly origin: string
-  /** Proven and remembered. */
+  /** The newest state that this client has verified. */
   readonly proven: {
     readonly treeSize: number
     readonly rootHash: Uint8Array
-    /** Newest key event. */
+    /** The number of the newest key event. */
     readonly registryNumber: number
-    /** By the quorum's clocks, milliseconds. */
+    /** When the checkpoint was cosigned, by the quorum's clocks, in milliseconds since 1970. */
     readonly cosignedAt: number
-    /** Newest log time known, milliseconds. */
+    /** The newest known log time, in milliseconds since 1970. */
     readonly logTime: number
   }
-  /** Status of each known endpoint, by its own unverified account. Undefined: it does not answer. */
+  /** The status that each known endpoint reports, unverified. It is undefined if the endpoint does not answer. */
   readonly replicas: readonly { readonly endpoint: string; readonly status: ReplicaStatus | undefined }[]
 }
 
+/** A connection to a cluster. Create one with {@link Cipherlog.open} or {@link Cipherlog.connect}. */
 export class Cipherlog {
   /** The name of the root log, as it appears in checkpoints and positions. */
   readonly origin: string
@@ -160,7 +173,7 @@ export class Cipherlog {
   readonly random: Random
   /** As {@link ConnectOptions.proposeMsMax}. */
   readonly proposeMsMax: number
-  /** Bundles by hand, for tests and tools: see {@link LowLevel}. */
+  /** Builds and sends single bundles, for tests and tools: see {@link LowLevel}. */
   readonly lowLevel: LowLevel
   readonly keyring: Keyring
   readonly identity: Identity | undefined
@@ -243,12 +256,12 @@ export class Cipherlog {
   }
 
   /**
-   * Connects to the cluster of a folder that `cipherlog up`, `init` or `clients add` has made. The folder holds
-   * addresses, trust policy and keyring. This process keeps its verified checkpoints there too, in
+   * Connects to the cluster in a folder that `cipherlog up`, `init` or `clients add` has created. The folder holds the
+   * addresses, the trust policy and the keyring. This process stores its verified checkpoints there too, in
    * `application.memory`.
-   * @param folder - default: `CIPHERLOG_DIR` of the environment, else `.cipherlog`
-   * @throws CipherlogError `ERR_DIRECTORY` if there is no cluster in the folder; `ERR_PASSPHRASE` if it is missing or
-   *   wrong; `ERR_FILE`, `ERR_KEYRING_FILE`, `ERR_KEY_MISSING`; as {@link Cipherlog.connect}
+   * @param folder - default: the environment variable `CIPHERLOG_DIR`, or else `.cipherlog`.
+   * @throws CipherlogError `ERR_DIRECTORY` if there is no cluster in the folder; `ERR_PASSPHRASE` if the passphrase is
+   *   missing or wrong; `ERR_FILE`, `ERR_KEYRING_FILE`, `ERR_KEY_MISSING`; otherwise as {@link Cipherlog.connect}.
    */
   static async open(folder?: string, options: OpenOptions = {}): Promise<Cipherlog> {
     if (folder !== undefined) checkArgument('the folder', folder, 'string')
@@ -262,10 +275,11 @@ export class Cipherlog {
   }
 
   /**
-   * Connects, and proves the registry before it returns. If no quorum has signed lately, it waits for `timeoutMs` or `readMsMax`.
+   * Connects to a cluster and proves its registry. If no quorum has signed recently, the call waits for one for up to
+   * `timeoutMs`, or else `readMsMax`.
    * @throws TypeError, RangeError on invalid options.
-   * @throws PolicyError `ERR_KEY_UNPROVEN`, `ERR_POLICY_*`; VerificationError `ERR_VERIFY_*`: the endpoints serve
-   *   another log than the trust policy names, or serve it incorrectly.
+   * @throws PolicyError `ERR_KEY_UNPROVEN`, `ERR_POLICY_*`; VerificationError `ERR_VERIFY_*`: the endpoints serve a
+   *   different log from the one in the trust policy, or serve it incorrectly.
    * @throws CipherlogError `ERR_UNAVAILABLE` if no endpoint can be reached; `ERR_TIMEOUT`, `ERR_ABORTED`.
    */
   static async connect(options: ConnectOptions): Promise<Cipherlog> {
@@ -301,7 +315,7 @@ export class Cipherlog {
     }
   }
 
-  /** A namespace whose machine is `kv`. `kv<Customer>('customers')` takes and gives values of that type. */
+  /** Returns a handle for a `kv` namespace. `kv<Customer>('customers')` accepts and returns values of that type. */
   kv<T = Value>(namespace: string, options: KvOptions = {}): Kv<T> {
     checkArgument('the namespace', namespace, 'string')
     checkOptions('kv', options, optionKinds.kv)
@@ -310,12 +324,12 @@ export class Cipherlog {
 
   /**
    * Writes several names at once: all writes are applied, or none.
-   * @param writes - from `toPut` and `toDelete` of handles with the same namespace and partition, 1 to 256, each with a name
-   *   of its own.
-   * @param options.idempotencyKey - one for all of them, as for `put`.
+   * @param writes - 1 to 256 results of `toPut` and `toDelete`, with different names, from handles with the same
+   *   namespace and partition.
+   * @param options.idempotencyKey - one key for the whole call, as for `put`.
    * @returns one result for each write, in their order.
-   * @throws TypeError, RangeError if one log could not decide about them, before anything is sent.
-   * @throws RejectedError whose `details.write` names the write that failed; else as `put`.
+   * @throws TypeError, RangeError if the writes cannot be applied together. Nothing is sent then.
+   * @throws RejectedError whose `details.write` names the write that failed; otherwise as {@link Kv.put}.
    */
   async atomic(writes: readonly AtomicWrite[], options: WriteOptions = {}): Promise<Done[]> {
     checkArgument('the writes of atomic()', writes, 'Array')
@@ -324,10 +338,11 @@ export class Cipherlog {
   }
 
   /**
-   * Erases a subject: everything that was written with `{ subject }`, in every namespace with sealed values, and the keys that
-   * open it. As {@link Kv.erase}, it does not reach copies elsewhere. Needs the right `erase` in all of these namespaces.
-   * @returns once it holds in every log, so that later writes under the subject stay: one result for each log and keyset. Under
-   *   rules 3 that takes a published checkpoint.
+   * Erases a subject: everything that was written with `{ subject }`, in every namespace with sealed values, and the
+   * keys that open it. Like {@link Kv.erase}, it does not reach copies outside the cluster. Requires the `erase` right
+   * in all of these namespaces.
+   * @returns one result for each log and keyset, once the erasure has taken effect in every log. Later writes under the
+   *   subject are kept. Under rules 3, the call waits for a published checkpoint.
    * @throws PolicyError `ERR_POLICY_GRANT`, `ERR_POLICY_RULES`; RejectedError; CommandOutcomeUnknownError.
    */
   async eraseSubject(subject: string, options: CallOptions = {}): Promise<Done[]> {
@@ -337,8 +352,8 @@ export class Cipherlog {
   }
 
   /**
-   * How far the replicas are with removing erased records from their disks.
-   * @param erased - what `erase` or `eraseSubject` returned, or its positions.
+   * Reports each replica's progress in removing erased records from its disk.
+   * @param erased - the result of `erase` or `eraseSubject`, or its positions.
    */
   async erasureStatus(erased: Erased, options: CallOptions = {}): Promise<ErasureStatus> {
     checkArgument('the erasure', erased, 'string', 'object')
@@ -347,8 +362,8 @@ export class Cipherlog {
   }
 
   /**
-   * Waits until every replica has signed that erased records are gone from its disk. A replica that is down keeps them until
-   * it runs again. So give a `timeoutMs`, and ask again later.
+   * Waits until every replica has signed a statement that the erased records are gone from its disk. A replica that is
+   * down keeps them until it runs again, so pass a `timeoutMs` and retry later.
    * @throws CipherlogError `ERR_TIMEOUT`, `ERR_ABORTED`.
    */
   async untilErased(erased: Erased, options: ErasureOptions = {}): Promise<ErasureStatus> {
@@ -357,21 +372,21 @@ export class Cipherlog {
     return untilErased(this.#log, positionsOf(erased), options)
   }
 
-  /** A namespace whose machine is `log`. */
+  /** Returns a handle for a `log` namespace. */
   log<T = Value>(namespace: string, options: NoOptions = {}): AppendLog<T> {
     checkArgument('the namespace', namespace, 'string')
     checkOptions('log', options, optionKinds.none)
     return new AppendLog<T>(namespace, this.#writer)
   }
 
-  /** A namespace whose machine is `counter`. */
+  /** Returns a handle for a `counter` namespace. */
   counter(namespace: string, options: NoOptions = {}): Counter {
     checkArgument('the namespace', namespace, 'string')
     checkOptions('counter', options, optionKinds.none)
     return new Counter(namespace, this.#cells)
   }
 
-  /** A namespace whose machine is `vector`. */
+  /** Returns a handle for a `vector` namespace. */
   vector(namespace: string, options: NoOptions = {}): Vector {
     checkArgument('the namespace', namespace, 'string')
     checkOptions('vector', options, optionKinds.none)
@@ -379,15 +394,17 @@ export class Cipherlog {
   }
 
   /**
-   * Moves the sums of a keyset to its key in use, without opening them. A sum is then one number again, and nobody needs the
-   * older keys to read it. Run it after a rotation, when the grace period is over: contributions that still come under an
-   * older key stay under it. A run that was stopped goes on where it was. It takes about 4 ms of this thread for each sum.
+   * Moves the sums of a keyset to its active key version without opening them. Each sum is then a single number again,
+   * and the older keys are no longer needed to read it. Run it after a rotation, once the grace period is over, because
+   * contributions that still arrive under an older key stay under that key. An interrupted run continues where it
+   * stopped. Each sum takes about 4 ms on the calling thread.
    *
-   * Amounts are proven to stay the same. For vectors two readers say so: one calls {@link Cipherlog.makeKeySwitches}, and
-   * another one calls this with the result, which compares each sum under both keys first.
-   * @param keyset - 16 bytes; of suite `elgamal-bjj`, `bfv-4096` or `bfv-8192`.
+   * For amounts, a proof shows that the sums are unchanged. For vectors, two readers attest it: one calls
+   * {@link Cipherlog.makeKeySwitches}, and the other passes the result to this method, which first compares each sum
+   * under both keys.
+   * @param keyset - the id of a keyset, 16 bytes, of suite `elgamal-bjj`, `bfv-4096` or `bfv-8192`.
    * @throws PolicyError `ERR_POLICY_GRANT` if the client may not `rekey` in a namespace of the keyset, `ERR_POLICY_REKEY`;
-   *   CipherlogError `ERR_KEY_MISSING` if the keyring lacks one of the keys, `ERR_REKEY_DIFFERS`; else as
+   *   CipherlogError `ERR_KEY_MISSING` if the keyring lacks one of the keys, `ERR_REKEY_DIFFERS`; otherwise as
    *   {@link Counter.read}.
    */
   async rekey(keyset: Uint8Array, options: RekeyOptions = {}): Promise<Rekeyed> {
@@ -397,9 +414,9 @@ export class Cipherlog {
   }
 
   /**
-   * Key-switching keys from the older keys of a keyset of vectors to the one in use, for another reader, who gives them to
-   * {@link Cipherlog.rekey}. They are no secret: they will stand on the log. But readers of the key in use can compute the
-   * older ones from them.
+   * Creates key-switching keys from the older versions of a vector keyset to the active one. Another reader passes them
+   * to {@link Cipherlog.rekey}. They are not secret, and will be stored on the log. However, readers of the active key
+   * can compute the older keys from them.
    */
   async makeKeySwitches(keyset: Uint8Array, options: CallOptions = {}): Promise<Uint8Array> {
     checkArgument('the keyset', keyset, 'Uint8Array')
@@ -408,8 +425,8 @@ export class Cipherlog {
   }
 
   /**
-   * The sums that need a key version to be read: it must not be destroyed before there is none. Each is proven, and that
-   * none is missing is what the replicas say.
+   * Lists the sums that can only be read with a given key version. Do not destroy the version until the list is empty.
+   * Each sum is proven, but the completeness of the list is only the replicas' claim.
    */
   async sumsUnder(keyset: Uint8Array, keyEpoch: number, options: CallOptions = {}): Promise<LeftSlice[]> {
     checkArgument('the keyset', keyset, 'Uint8Array')
@@ -419,10 +436,10 @@ export class Cipherlog {
   }
 
   /**
-   * Commands in log order from a leaf on, and then new ones, until the iteration is ended or `signal` aborts. If a
-   * replica is lost, it continues with another.
-   * @param options.caughtUp - also gives one {@link CaughtUp} among the entries, as soon as each command that was
-   *   acknowledged before this call has been given.
+   * Yields commands in log order, first the existing ones and then new ones as they arrive, until the caller stops
+   * iterating or `signal` aborts. If a replica fails, the watch continues on another.
+   * @param options.caughtUp - also yields one {@link CaughtUp} among the entries, as soon as every command that was
+   *   acknowledged before this call has been yielded.
    */
   watch(options: WatchOptions & { readonly caughtUp: true }): AsyncGenerator<WatchEntry | CaughtUp>
   watch(options?: WatchOptions): AsyncGenerator<WatchEntry>
@@ -432,11 +449,12 @@ export class Cipherlog {
   }
 
   /**
-   * Entries for a consumer that goes on where it stopped, also in another process. Its place is stored on the log. Each
-   * entry is given at least once, and counts as done when the next one is asked for.
-   * @param name - of the consumer. One process at a time uses it: if another one starts under the same name, that one
-   *   goes on, and this iteration ends with `ERR_CONSUMER_TAKEN`. For about a second both may be given the same entries.
-   * @param options.offsets - a `kv` namespace for the places of consumers. The log must follow rules 3.
+   * Yields entries to a named consumer that resumes where it stopped, even in another process. Its offset is stored on
+   * the log. Each entry is delivered at least once, and counts as processed when the next one is requested.
+   * @param name - the name of the consumer, for one process at a time. If another process starts under the same name,
+   *   it takes over, and this iteration fails with `ERR_CONSUMER_TAKEN`. For about a second, both may receive the same
+   *   entries.
+   * @param options.offsets - the `kv` namespace that stores the offsets of consumers. Requires rules 3.
    */
   consume(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
     checkArgument('the name of the consumer', name, 'string')
@@ -447,8 +465,8 @@ export class Cipherlog {
   }
 
   /**
-   * A page of the log, from its beginning or, `backwards`, from its end. Each command that was acknowledged before the
-   * call is there.
+   * Reads one page of the log, from its beginning or, with `backwards`, from its end. The read sees every command that
+   * was acknowledged before the call.
    * @throws RangeError, TypeError on invalid options; PolicyError `ERR_POLICY_NAMESPACE`; CipherlogError
    *   `ERR_UNAVAILABLE` if no replica answers in time.
    */
@@ -459,10 +477,11 @@ export class Cipherlog {
   }
 
   /**
-   * Sends a command without a known outcome again, from the `bytes` of its {@link CommandOutcomeUnknownError}. Another
-   * process can do this too. The command is applied once, however often it is sent.
+   * Resends a command whose outcome is unknown, from the `bytes` of its {@link CommandOutcomeUnknownError}. This works
+   * in another process too. The command is applied at most once, however often it is sent.
    * @throws RejectedError; RefusedError if the command was not applied and never will be: write it again.
-   * @throws CommandOutcomeUnknownError if no replica answers this time either; DecodeError on other bytes.
+   * @throws CommandOutcomeUnknownError if no replica answers this time either; DecodeError if the bytes are not those
+   *   of a sent command.
    */
   async resume(bytes: Uint8Array, options: CallOptions = {}): Promise<Done> {
     checkArgument('the bytes of the command', bytes, 'Uint8Array')
@@ -471,8 +490,8 @@ export class Cipherlog {
   }
 
   /**
-   * As {@link Cipherlog.resume}, but changes nothing. Undefined if no replica that answers has applied the command so
-   * far.
+   * Looks up the outcome of a command, as {@link Cipherlog.resume} does, but without sending it. Returns undefined if
+   * no replica that answers has applied the command so far.
    */
   async lookUp(bytes: Uint8Array, options: CallOptions = {}): Promise<Done | undefined> {
     checkArgument('the bytes of the command', bytes, 'Uint8Array')
@@ -481,12 +500,13 @@ export class Cipherlog {
   }
 
   /**
-   * Replaces the key with which this client signs. Its id, grants and sessions stay, and writes go on meanwhile. The keyring is
-   * saved before the log hears of the new key. If the call fails or the process ends, call it again. Needs rules 3.
+   * Replaces the signing key of this client. Its id, grants and sessions stay the same, and writes continue meanwhile.
+   * The keyring is saved before the new key is sent to the log. If the call fails or the process ends, call it again.
+   * Requires rules 3.
    *
-   * The keys with which the client reads stay as they are. If somebody else has the keyring, have an operator revoke the
-   * client.
-   * @returns the event; undefined if a change that an earlier call began is in force.
+   * The keys with which the client reads do not change. If the keyring has been stolen, have an operator revoke the
+   * client instead.
+   * @returns the event, or undefined if the change that an earlier call began has already taken effect.
    * @throws CipherlogError `ERR_KEY_MISSING` if the client's key is not in the keyring; RefusedError
    *   `ERR_REGISTRY_SIGNATURES` if several operators have to sign, `ERR_REGISTRY_KEY_STATE` within an hour of the last change.
    */
@@ -497,12 +517,14 @@ export class Cipherlog {
   }
 
   /**
-   * Encrypts the content keys of a keyset for the readers of its present key version. Once another reader has confirmed that, by
-   * the same call, replicas hand them out to no former reader, and old key versions are needed no more. Former readers keep what
-   * they have copied. A call goes on where the last one has stopped. Needs rules 3.
-   * @param keyset - 16 bytes, of values.
-   * @throws CipherlogError `ERR_KEY_MISSING` if this keyring is no reader of the keyset; PolicyError `ERR_POLICY_GRANT` if no
-   *   grant allows the operation `envelope`; RangeError on another keyset, or if each of its readers has a key of their own.
+   * Encrypts the content keys of a keyset for the readers of its active key version. Once another reader has confirmed
+   * the result with the same call, replicas no longer serve these keys to former readers, and old key versions are no
+   * longer needed. Former readers keep whatever they have copied. An interrupted call continues where it stopped.
+   * Requires rules 3.
+   * @param keyset - the id of a keyset for values, 16 bytes.
+   * @throws CipherlogError `ERR_KEY_MISSING` if this keyring is not a reader of the keyset; PolicyError
+   *   `ERR_POLICY_GRANT` if no grant allows the operation `envelope`; RangeError if the keyset is not for values, or if
+   *   each of its readers has a key of their own.
    */
   async rewrap(keyset: Uint8Array, options: RewrapOptions = {}): Promise<Rewrapped> {
     checkArgument('the keyset', keyset, 'Uint8Array')
@@ -511,8 +533,8 @@ export class Cipherlog {
   }
 
   /**
-   * The number of content keys that replicas hand out for each key version of a keyset: the oldest for which a key is encrypted.
-   * A version without any is not needed to read values.
+   * Counts the content keys of a keyset by key version. Each counts for the oldest version that replicas still serve it
+   * for. A version without any content key is not needed to read values.
    */
   async envelopesUnder(keyset: Uint8Array, options: CallOptions = {}): Promise<Map<number, number>> {
     checkArgument('the keyset', keyset, 'Uint8Array')
@@ -532,11 +554,11 @@ export class Cipherlog {
   }
 
   /**
-   * Whether this client can work now, for health checks: the registry is proven lately, a replica answers and knows who
-   * leads, each group has a majority, and the identity, if there is one, may write.
+   * A health check. It succeeds if the registry was proven recently, a replica answers and knows the leader, every
+   * group has a majority, and the identity, if there is one, may write.
    * @param options.timeoutMs - default 5,000.
-   * @throws the reason, if it cannot: CipherlogError `ERR_UNAVAILABLE`, `ERR_TIMEOUT`; PolicyError `ERR_KEY_UNPROVEN`,
-   *   `ERR_POLICY_CLIENT`, `ERR_POLICY_REVOKED`, …
+   * @throws the reason why the client is not ready: CipherlogError `ERR_UNAVAILABLE`, `ERR_TIMEOUT`; PolicyError
+   *   `ERR_KEY_UNPROVEN`, `ERR_POLICY_CLIENT`, `ERR_POLICY_REVOKED`, …
    */
   async ready(options: CallOptions = {}): Promise<void> {
     checkOptions('ready', options, optionKinds.call)
@@ -556,7 +578,7 @@ export class Cipherlog {
   }
 
   /**
-   * The proven state, and the unverified status of every known endpoint.
+   * Returns the proven state, and the unverified status of every known endpoint.
    * @param options.timeoutMs - time for each replica to answer; default 5,000.
    * @throws CipherlogError `ERR_ABORTED`
    */

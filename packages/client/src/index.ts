@@ -1,4 +1,4 @@
-/** The SDK: writers and readers of a log whose servers can't read. Operators: `@cipherlog/client/operator`. */
+/** The SDK, for writing and reading a log whose servers cannot read it. Operators use `cipherlog/operator`. */
 export { Cipherlog, type ConnectOptions, type LogStatus, type OpenOptions } from './cipherlog.ts'
 export { type GetOptions, type Kv, type KvOptions, type PutOptions } from './values/kv.ts'
 export { type UpdateOptions } from './write/update-options.ts'

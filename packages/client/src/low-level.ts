@@ -21,10 +21,10 @@ export { type SealedBundle, type SealedCommand } from './write/session.ts'
 /** The log's answer to a bundle, with any verdicts. */
 export interface BundleAnswer {
   readonly leaf: number
-  /** One for each command: 0 is applied. */
+  /** One verdict for each command. 0 means applied. */
   readonly verdicts: readonly number[]
   readonly verdictNames: readonly string[]
-  /** The log had these bytes before, and this is the first answer. */
+  /** The log had already received these bytes, and repeats its first answer. */
   readonly duplicate: boolean
   /** CBOR [applied, signature]. */
   readonly signedAnswer: Uint8Array
@@ -36,6 +36,7 @@ export interface LowLevelOptions {
   readonly writer: Writer
 }
 
+/** Seals, changes and sends single bundles, for tests and tools. Applications do not need it. */
 export class LowLevel {
   readonly #options: LowLevelOptions
   #session: ClientSession | undefined
@@ -46,7 +47,7 @@ export class LowLevel {
     this.#options = options
   }
 
-  /** Seals a put, after the command of its envelope if there is none on the log yet. */
+  /** Seals a put. If its key envelope is not on the log yet, the command for the envelope comes first. */
   async sealPut(namespace: string, name: string, value: Value): Promise<SealedCommand[]> {
     const stored = checkedName(name)
     const content = this.#options.writer.encode(stored, value)
@@ -54,7 +55,7 @@ export class LowLevel {
     return this.#options.writer.sealOnly({ namespace, machine: 'kv', op: 'put', key }, content)
   }
 
-  /** Seals an append, after the command of its envelope if there is none on the log yet. */
+  /** Seals an append. If its key envelope is not on the log yet, the command for the envelope comes first. */
   async sealAppend(namespace: string, value: Value): Promise<SealedCommand[]> {
     return this.#options.writer.sealOnly(
       { namespace, machine: 'log', op: 'append' },
@@ -62,13 +63,13 @@ export class LowLevel {
     )
   }
 
-  /** The command with other bodies. Its head names their digests. */
+  /** Returns the command with different bodies, and with their digests in its head. */
   replaceBodies({ head }: SealedCommand, bodies: CommandBodies): SealedCommand {
     const { ciphertext: _ciphertext, proof: _proof, wraps: _wraps, ...start }: CommandHead = head
     return withBodies(start, bodies)
   }
 
-  /** Signs commands as the next bundle of a session of its own, which it opens if needed. Sends no bundle. */
+  /** Signs commands as the next bundle of a separate session, which is opened if necessary. The bundle is not sent. */
   async sealBundle(
     commands: readonly SealedCommand[],
     options: { readonly atomic?: boolean } = {},
@@ -81,13 +82,14 @@ export class LowLevel {
   }
 
   /**
-   * Sends a bundle until it is answered. The same bytes get the first answer again.
+   * Sends a bundle until it is answered. Sending the same bytes again returns the first answer.
    * @throws RefusedError and others if the bundle is refused. It then has no effect.
    */
   async proposeBundle({ signed, body, heads }: SealedBundle): Promise<BundleAnswer> {
     const proposal = { kind: entryKinds.commandBundle, signed, body, receipt: false }
     const answer = await deliver(proposal, heads.length, this.#sessionOptions())
-    // The bytes may have been sent twice. Then a repeated answer may still be the first one that arrives here.
+    // Retries may have sent the bytes twice, so an answer marked as a duplicate can still be the first one to arrive
+    // here.
     const isNew = this.#sealed.has(signed) || !answer.duplicate
     if (isNew && this.#session !== undefined) {
       this.#session.nextSequence += heads.length
@@ -98,7 +100,7 @@ export class LowLevel {
   }
 
   /**
-   * Erases names and subjects that are known only as the log shows them, such as those that a restore has brought back.
+   * Erases names and subjects that are known only in blinded form, such as those that a restore has brought back.
    * @throws as `kv.erase` and `log.eraseSubject`.
    */
   eraseBlinded(erasures: BlindedErasures, options: CallOptions = {}): Promise<Done[]> {

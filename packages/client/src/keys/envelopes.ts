@@ -1,7 +1,7 @@
 /**
- * Key sessions (docs/reference/protocol.md "Envelopes"): one content key for each keyset and epoch. It is encrypted for every
- * reader, and its envelope is put on the log before its first use. This file also finds the content key of an envelope
- * by its id.
+ * Key sessions (docs/reference/protocol.md "Envelopes"): one content key for each keyset and epoch. It is encrypted for
+ * every reader, and its envelope is put on the log before its first use. This file also finds the content key of an
+ * envelope by its id.
  *
  * Invariants: a content key enters the keyring only once its envelope is applied. A key from a wrap must fit the
  * envelope's commitment, so that all readers open the same plaintexts. An envelope with a subject is put on one log only:
@@ -40,7 +40,7 @@ import { type SealedCommand } from '../write/session.ts'
 
 /** 64 wraps of 1.2 KB. */
 const wrapsBytesMax = 131_072
-/** Largest number of opened envelopes in memory: 32 bytes each and an id. */
+/** The maximum number of opened envelopes in memory: 32 bytes each and an id. */
 const openedMax = 4096
 /** Subjects whose content keys stay in memory. Another one gets a new envelope when it is written again. */
 const subjectsMax = 1024
@@ -50,23 +50,23 @@ export interface ContentKey {
   /** Envelope id, 32 bytes. */
   readonly envelope: Uint8Array
   readonly key: Uint8Array
-  /** Hidden subject; undefined: none. */
+  /** The blinded subject, if there is one. */
   readonly subject: Uint8Array | undefined
   /** With a subject: the only log that gets the envelope. */
   readonly log?: OpenLog | undefined
-  /** The envelope may not be on the log: nothing more is sealed under the key. */
+  /** Set when the envelope may not be on the log. Nothing more is sealed under the key then. */
   isForgotten?: boolean
   /**
-   * The command that puts the envelope on the log; undefined if it is there or under way. The caller must hand it in
-   * before any command that names the envelope, and must not await anything in between.
+   * The command that puts the envelope on the log. Undefined if the envelope is already there or in flight. The caller
+   * must enqueue it before any command that names the envelope, and must not await anything in between.
    */
   takeCommand(): SealedCommand | undefined
 }
 
-/** The content key of an envelope, and the hidden subject that the envelope names. */
+/** The content key of an envelope, and the blinded subject that the envelope names. */
 export type OpenedEnvelope = Pick<ContentKey, 'key' | 'subject'>
 
-/** A hidden subject, and the log that serves the write. */
+/** A blinded subject, and the log that serves the write. */
 interface SubjectInLog {
   readonly subject: Uint8Array
   readonly log: OpenLog
@@ -84,7 +84,7 @@ export class Envelopes {
   readonly #options: EnvelopesOptions
   /** Content keys for sealing, by keyset and epoch. */
   readonly #current = new Map<string, Promise<ContentKey>>()
-  /** Those of subjects. The one that was used last comes last. */
+  /** Content keys of subjects, least recently used first. */
   readonly #ofSubjects = new Map<string, Promise<ContentKey>>()
   /** Content keys by hex of the envelope id. The oldest is removed first. */
   readonly #opened = new Map<string, Promise<OpenedEnvelope>>()
@@ -128,8 +128,8 @@ export class Envelopes {
   }
 
   /**
-   * The envelope is on the log, so its key is kept for later processes. That of a subject is not: the log should be the only
-   * place that has it.
+   * Records that the envelope is on the log, and keeps its key for later processes. The key of a subject is not stored,
+   * because the log should have the only copy.
    */
   applied(keyset: Uint8Array, keyEpoch: number, { envelope, key, subject }: ContentKey): void {
     if (subject !== undefined) {
@@ -158,7 +158,7 @@ export class Envelopes {
 
   /**
    * The content key of an envelope, for a reader or its writer.
-   * @param replicas - of a log with a command that names it.
+   * @param replicas - the replicas of a log with a command that names the envelope.
    * @throws CipherlogError `ERR_KEY_MISSING` if no wrap is for a key of this keyring; `ERR_NOT_FOUND`.
    * @throws VerificationError `ERR_VERIFY_ENVELOPE` if a replica returns another envelope, `ERR_VERIFY_COMMIT` if its
    *   writer encrypted different keys for different readers.
@@ -189,13 +189,13 @@ export class Envelopes {
     return opened
   }
 
-  /** @param name - hex of the envelope's id. */
+  /** @param name - the envelope's id in hex. */
   #keep(name: string, contentKey: Promise<OpenedEnvelope>): void {
     this.#opened.set(name, contentKey)
     if (this.#opened.size > openedMax) this.#opened.delete(this.#opened.keys().next().value!)
   }
 
-  /** An entry does not name its client. But the envelope's id is the hash of a fixed part, which does. */
+  /** A keyring entry does not name its client, but the envelope's id is the hash of a fixed part that does. */
   #fromKeyring(client: Uint8Array, { keyset, keyEpoch }: ActiveVersion): ContentKey | undefined {
     const { keyring, cluster } = this.#options
     const found = keyring
@@ -273,7 +273,9 @@ export class Envelopes {
     })
   }
 
-  /** From the keyring, or from a share on the log if another reader has rotated the key. */
+  /**
+   * The secret of a key version: from the keyring, or from a share on the log if another reader has rotated the key.
+   */
   async #secretOf(keyset: Uint8Array, keyEpoch: number): Promise<Uint8Array | undefined> {
     const { keyring, cluster, view } = this.#options
     const known = keyring.keyVersion(cluster, keyset, keyEpoch)

@@ -11,12 +11,16 @@ import { identityMissing } from '../model/errors.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type Keyring } from './keyring.ts'
 
+/** A client that can sign: its id on the log and its signing key. */
 export interface Identity {
-  /** 16 bytes, as an operator registered it. */
+  /** The client's id, 16 bytes, as an operator registered it. */
   readonly client: Uint8Array
   /** Ed25519 seed, 32 bytes. */
   readonly secretKey: Uint8Array
-  /** The key that may have replaced `secretKey` on the log: a change was begun, and nobody has seen its end. */
+  /**
+   * The key that may have replaced `secretKey` on the log. It is set while a key change has begun and is not yet
+   * confirmed.
+   */
   readonly nextSecretKey?: Uint8Array | undefined
 }
 
@@ -54,7 +58,7 @@ export class LiveIdentity implements Identity {
   #secretKey: Uint8Array
   #nextSecretKey: Uint8Array | undefined
 
-  /** @param keyring - learns when the next key is in force. */
+  /** @param keyring - is updated when the next key takes effect. */
   constructor({ client, secretKey, nextSecretKey }: Identity, keyring: Keyring, cluster: Uint8Array) {
     this.client = client
     this.#secretKey = secretKey
@@ -78,7 +82,7 @@ export class LiveIdentity implements Identity {
     this.#nextSecretKey = nextSecretKey
   }
 
-  /** Whether it has the secret of the key that the registry names, and signs with that from now on. */
+  /** Switches to the next key if the registry names it. Returns whether this identity has the secret of `publicKey`. */
   follow(publicKey: Uint8Array): boolean {
     const next = this.#nextSecretKey
     if (next !== undefined && equalBytes(publicKey, publicKeyFor(next))) {
@@ -90,8 +94,8 @@ export class LiveIdentity implements Identity {
   }
 
   /**
-   * Looks for the key that the registry names in the keyring's file, which another process may have changed. It is a former one
-   * if the log was restored from a backup that is older than the change.
+   * Looks for the key that the registry names in the keyring's file, which another process may have changed. It is a
+   * former key if the log was restored from a backup older than the key change.
    */
   async findKey(publicKey: Uint8Array): Promise<boolean> {
     if (!this.#isOfKeyring) return false
@@ -152,9 +156,9 @@ export function checkNotRevoked(client: Uint8Array, { registry, laterEvents }: L
 }
 
 /**
- * Looks for the key in force, after a replica has refused a signature. The replica may know of a change that is proven only a
- * moment later, so the caller tries again for a while.
- * @throws as {@link checkMayWrite}, if the key in force is not here.
+ * Looks for the client's current key after a replica has refused a signature. The replica may know of a change that is
+ * proven only a moment later, so the caller retries for a while.
+ * @throws as {@link checkMayWrite}, if this client does not have the current key.
  */
 export async function findPresentKey(identity: Identity, view: LogView): Promise<void> {
   await view.refresh()

@@ -1,6 +1,6 @@
 /**
- * Seals the secrets of shared key versions for the members of a keyset. Each share is sealed to a
- * member's X-Wing key and stands in the key event (docs/reference/formats/key-event.md, `shares`).
+ * Seals the secrets of shared key versions for the members of a keyset. Each share is sealed to a member's X-Wing key
+ * and is stored in the key event (docs/reference/formats/key-event.md, `shares`).
  *
  * The HPKE `info` binds a share to cluster, keyset, epoch and public part, so it cannot be used elsewhere.
  */
@@ -13,7 +13,7 @@ import { keyVersionDigest, type Registry } from '@cipherlog/registry'
 import { keyMissing } from '../model/errors.ts'
 import { type Keyring } from './keyring.ts'
 
-/** States of versions with which readers open nothing. */
+/** The states in which readers do not use a version. */
 const keyEndNames: Readonly<Record<number, string>> = { [keyEnds.retired]: 'retired', [keyEnds.destroyed]: 'destroyed' }
 
 const shareLabel = utf8('cipherlog/v1/share-info')
@@ -35,13 +35,13 @@ export function sealShare(
   return sealToReader({ publicKey: kemKey, info: shareInfo(shared, kemKey), plaintext: secret, random })
 }
 
-/** Secrets that are those of the shares on the log. */
+/** Secrets that are known to match their shares on the log. */
 const asShared = new WeakSet<Uint8Array>()
 
 /**
  * The secret of a key version. If the keyring lacks it, it is opened from a share for one of the keyring's readers and
- * added to the keyring (call `save` to keep it). So is one that differs from the share: it belongs to a version of the same
- * number in a log that a restore has ended.
+ * added to the keyring (call `save` to keep it). A secret that differs from the share is replaced too: it belongs to a
+ * version with the same number in a log that a restore has ended.
  * @throws CipherlogError `ERR_KEY_MISSING`, also for a version that is retired or destroyed.
  */
 export async function secretOfVersion(

@@ -1,8 +1,8 @@
 /**
  * The secrets of a person or an application: signing keys, name keys, decryption keys (docs/reference/formats/keyring.md).
  *
- * A keyring lives in memory, or in a file by {@link file://./node/keyring-file.ts}. Invariant: no two entries have the
- * same purpose, so a lookup finds at most one.
+ * A keyring lives in memory, or in a file through {@link file://../node/keyring-file.ts}. Invariant: no two entries
+ * have the same purpose, so a lookup finds at most one.
  */
 import { decode, encode, equalBytes, systemRandom, toHex, type Random } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
@@ -35,7 +35,7 @@ export interface KeyringOptions {
   readonly save?: SaveKeyring
   /** {@link Keyring.reload} calls it. */
   readonly load?: LoadKeyring
-  /** New signing keys are made there. */
+  /** The token in which new signing keys are created. */
   readonly token?: KeyToken
   /** {@link Keyring.exclusively} calls it. Without it, no other process shares the stored keyring. */
   readonly lock?: LockKeyring
@@ -43,6 +43,7 @@ export interface KeyringOptions {
 
 type LockKeyring = <T>(purpose: 'save' | 'rotate', work: () => Promise<T>) => Promise<T>
 
+/** The secrets of a person or an application: signing keys, name keys and decryption keys. */
 export class Keyring {
   readonly label: string
   readonly #save: SaveKeyring | undefined
@@ -51,7 +52,7 @@ export class Keyring {
   readonly #lock: LockKeyring | undefined
   /** Entries by their purpose, oldest first. */
   readonly #entries = new Map<string, KeyringEntry>()
-  /** The last result of {@link Keyring.nameKeys}, because every command needs it. */
+  /** The cached result of {@link Keyring.nameKeys}, because every command needs it. */
   #nameKeys: { readonly cluster: Uint8Array; readonly keys: readonly Entry<'nameKey'>[] } | undefined
   /** Number of changes to the entries, and number of saved ones. */
   #changes = 0
@@ -87,17 +88,17 @@ export class Keyring {
     })
   }
 
-  /** A new Ed25519 key, for an entry: in the token of this keyring, if there is one, else a seed. */
+  /** Creates an Ed25519 key for an entry: in this keyring's token if there is one, and otherwise as a seed. */
   newSigningKey(random: Random = systemRandom): Uint8Array {
     return this.#token?.hasEd25519 === true ? this.#token.newSigningKey() : generateSigningKey(random).secretKey
   }
 
-  /** CBOR with every secret in clear text, for a file that is sealed under a passphrase. */
+  /** Encodes the keyring as CBOR with every secret in plaintext. Seal the result before you store it. */
   toBytes(): Uint8Array {
     return encode(keyringContent, { version: 1, entries: [...this.entries], label: this.label })
   }
 
-  /** Saves the keyring, with what another process has saved meanwhile. Does nothing for a keyring in memory. */
+  /** Saves the keyring, merged with what other processes have saved meanwhile. Does nothing for a keyring in memory. */
   save(): Promise<void> {
     return this.exclusively('save', async () => {
       if (this.#load !== undefined) await this.reload()
@@ -109,20 +110,20 @@ export class Keyring {
 
   /**
    * Runs `work` while no other process that shares the stored keyring works for the same purpose. The SDK calls it.
-   * @throws CipherlogError `ERR_LOCKED` if another one has worked for a minute.
+   * @throws CipherlogError `ERR_LOCKED` if another process holds the lock for a minute.
    */
   exclusively<T>(purpose: 'save' | 'rotate', work: () => Promise<T>): Promise<T> {
     return this.#lock === undefined ? work() : this.#lock(purpose, work)
   }
 
   /**
-   * Takes over what another process has added to the stored keyring, and the keys of writers that it has replaced.
-   * Content keys are left out, because one that was removed here may be on no log.
+   * Loads the entries that other processes have added to the stored keyring, and the client keys that they have
+   * replaced. Content keys are skipped, because one that was removed here may not be on any log.
    */
   reload(): Promise<void> {
     // A load that finds no change must not return before an earlier one has added what it found.
     const reloaded = this.#reloading.then(() => this.#reload())
-    // The caller gets the error. The next reload starts anew.
+    // The caller gets the error. The next reload is not affected by it.
     this.#reloading = reloaded.catch(() => undefined)
     return reloaded
   }
@@ -136,7 +137,7 @@ export class Keyring {
     }
   }
 
-  /** Whether entries have changed since it was opened or last saved. */
+  /** Whether entries have changed since the keyring was opened or last saved. */
   get unsaved(): boolean {
     return this.#saved < this.#changes
   }
@@ -145,7 +146,10 @@ export class Keyring {
     return [...this.#entries.values()]
   }
 
-  /** Adds a secret. It replaces one for the same purpose. @throws RangeError above 4,096 entries. */
+  /**
+   * Adds a secret, replacing any entry with the same purpose.
+   * @throws RangeError above 4,096 entries.
+   */
   add(entry: KeyringEntry): void {
     const purpose = purposeOf(entry)
     if (!this.#entries.has(purpose) && this.#entries.size >= keyringEntriesMax) {
@@ -173,7 +177,7 @@ export class Keyring {
     return { client: id, secretKey, ...(next === undefined ? {} : { nextSecretKey: next }) }
   }
 
-  /** The key with which a writer wants to replace its present one. */
+  /** The new key of a client whose key change has begun. */
   nextClientKey(cluster: Uint8Array, client: Uint8Array): Uint8Array | undefined {
     return this.of('nextClient', cluster).find((entry) => equalBytes(entry.client, client))?.secretKey
   }
@@ -186,7 +190,9 @@ export class Keyring {
       .map(({ secretKey }) => secretKey)
   }
 
-  /** Sets the present key of a writer aside, once the log has taken the next one. */
+  /**
+   * Makes the next key of a client its current one, once the log has accepted it. The old key is kept as a former key.
+   */
   replaceClientKey(cluster: Uint8Array, client: Uint8Array): void {
     const secretKey = this.nextClientKey(cluster, client)
     if (secretKey === undefined) return
@@ -209,7 +215,7 @@ export class Keyring {
     return this.#nameKeys.keys
   }
 
-  /** Name keys that the log knows, the newest first: the one from the beginning, and those that events have named. */
+  /** The name keys in use, newest first: the original one, and those that key events have introduced. */
   usedNameKeys(cluster: Uint8Array): readonly Entry<'nameKey'>[] {
     const keys = this.nameKeys(cluster)
     const first = keys.find(({ later }) => later !== true)
@@ -222,8 +228,8 @@ export class Keyring {
   }
 
   /**
-   * Adds a name key, one version above the last. Every writer and reader of the cluster needs it. Once a cluster is in use,
-   * `Operator.replaceNameKey` replaces it.
+   * Adds a name key, one version above the last. Every writer and reader of the cluster needs it. Once a cluster is in
+   * use, call `Operator.replaceNameKey` instead.
    */
   addNameKey(cluster: Uint8Array, random: Random = systemRandom): Entry<'nameKey'> {
     const version = (this.nameKey(cluster)?.version ?? 0) + 1

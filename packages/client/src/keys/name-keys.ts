@@ -1,6 +1,6 @@
 /**
- * Gives a keyring the name keys of its cluster. The key event that replaces one has it for each reader, sealed to the reader's
- * X-Wing key. All other clients get it with an invitation.
+ * Adds the name keys of a cluster to a keyring. The key event that replaces a name key contains the new one for each
+ * reader, sealed to the reader's X-Wing key. All other clients get it with an invitation.
  */
 import { CipherlogError, encode, equalBytes, utf8, type Random } from '@cipherlog/core'
 import { blindName, generateReaderKey, openFromSender, readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
@@ -17,7 +17,10 @@ interface NameKey {
   readonly key: Uint8Array
 }
 
-/** Equal for equal keys. It hides the empty name in the namespace with the empty name, which nothing else does. */
+/**
+ * A check value that is equal for equal keys. It blinds the empty name in the unnamed namespace, which has no other
+ * use.
+ */
 export function checkOfNameKey({ cluster, version, key }: NameKey): Uint8Array {
   return blindName({ nameKey: key, nameKeyVersion: version, cluster, namespace: '', name: '' })
 }
@@ -46,7 +49,7 @@ export async function learnNameKeys(
   for (const event of nameKeys) {
     const known = keyring.nameKeys(cluster).find(({ version }) => version === event.version)
     if (known !== undefined && isRight(known.key, event)) {
-      // Somebody has handed it over as if it were the first one.
+      // The key was imported as if it were the original one.
       if (known.later !== true) keyring.add({ ...known, later: true })
       continue
     }
@@ -62,7 +65,10 @@ export async function learnNameKeys(
   }
 }
 
-/** Undefined for a share that its maker has sealed wrongly. The key is then missing, and whoever needs it is told so. */
+/**
+ * Returns undefined for a share that was sealed incorrectly. The key is then missing, and a call that needs it reports
+ * that.
+ */
 async function open(
   secretKey: Uint8Array,
   info: Uint8Array,

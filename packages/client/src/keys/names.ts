@@ -1,8 +1,9 @@
 /**
- * Stored keys of names (docs/reference/protocol.md "Name keys"): hidden under the name key in force, or in an ordered namespace the names
- * themselves.
+ * Maps names to stored keys (docs/reference/protocol.md "Name keys"). A name is blinded with the current name key. In
+ * an ordered namespace, the stored key is the name itself.
  *
- * Invariant: what an earlier name key hides never changes. So the newest key under which a name was written says what it has.
+ * Invariant: entries under an earlier name key never change. So the value of a name is found under the newest key that
+ * it was written with.
  */
 import { CipherlogError, equalBytes, utf8 } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'
@@ -31,29 +32,29 @@ export interface NameScope {
 
 /** A stored key of a name. */
 export interface StoredName {
-  /** Of the name key. */
+  /** The version of the name key. */
   readonly version: number
   readonly key: Uint8Array
 }
 
-/** Bytes that all stored keys of a partition begin with. */
+/** The length of the prefix that all stored keys of a partition share. */
 const partitionBytes = 16
 
 export class Names {
   readonly #options: NamesOptions
-  /** The right name key for each event that names one, because every command needs it. */
+  /** The verified name key for each event that introduces one, cached because every command needs it. */
   readonly #right = new WeakMap<ReplaceNameKey, Entry<'nameKey'>>()
 
   constructor(options: NamesOptions) {
     this.#options = options
   }
 
-  /** Whether names are clear there, as far as this client knows. */
+  /** Whether a namespace stores its names in plaintext, as far as this client knows. */
   isOrdered(namespace: string): boolean {
     return this.#options.view.current.registry.namespace(namespace)?.ordered === true
   }
 
-  /** Versions of the name key that may hide something in a namespace. */
+  /** The versions of the name key that names in a namespace may be blinded with. */
   versionsOf(namespace: string): NameKeyVersions {
     const { keyring, cluster, view } = this.#options
     const known = view.current.registry.nameKeysOf(namespace)
@@ -63,7 +64,7 @@ export class Names {
     return { first: version, current: version }
   }
 
-  /** Whether an earlier name key may hide some names. */
+  /** Whether some names may be blinded with an earlier name key. */
   areSeveral(namespace: string): boolean {
     if (this.isOrdered(namespace)) return false
     const { first, current } = this.versionsOf(namespace)
@@ -72,7 +73,7 @@ export class Names {
 
   /**
    * The stored key of a name in exactly this form: 33 bytes, or 49 in a partition; in an ordered namespace the name.
-   * @param version - of the name key; default: the one in force.
+   * @param version - the version of the name key; default: the current one.
    * @throws CipherlogError `ERR_KEY_MISSING` without the name key.
    * @throws RangeError, TypeError if an ordered namespace cannot have the name.
    */
@@ -80,7 +81,7 @@ export class Names {
     if (this.isOrdered(namespace)) return clearKey(namespace, name, partition)
     const { first, current } = this.versionsOf(namespace)
     const nameKey = this.nameKey(version ?? current)
-    // All names of a partition stand together, so that one log decides about them.
+    // All names of a partition share a prefix, so that they are in the same log.
     const partitionKey = partition === undefined ? undefined : this.nameKey(first).key
     const { cluster } = this.#options
     return blindName({
@@ -89,7 +90,7 @@ export class Names {
     })
   }
 
-  /** The stored keys that a name may have, the one in force first. */
+  /** The stored keys that a name may have, the current one first. */
   keysOf({ namespace, partition }: NameScope, name: string): StoredName[] {
     const { first, current } = this.versionsOf(namespace)
     const length = this.isOrdered(namespace) ? 1 : current - first + 1
@@ -108,8 +109,8 @@ export class Names {
   }
 
   /**
-   * What the stored keys of a namespace or of one of its partitions begin with, in order. Keys of partitions may begin with it
-   * by chance.
+   * The prefixes of the stored keys of a namespace or partition, in order. Keys of other partitions may have such a
+   * prefix by chance.
    */
   prefixesOf({ namespace, partition }: NameScope): Uint8Array[] {
     if (this.isOrdered(namespace)) return [new Uint8Array(0)]

@@ -1,9 +1,8 @@
 /**
- * Requests to read, signed by the client's key where a replica asks for that: contents of a namespace that is not public
- * are for clients with a grant for the operation `read` (docs/reference/formats/read-request.md).
+ * Signs read requests with the client's key where a replica requires it. The contents of a namespace that is not public
+ * are served only to clients with a `read` grant (docs/reference/formats/read-request.md).
  *
- * Nobody who reads has to think of it: every connection of a log handle is wrapped here. What is public is asked for
- * without a signature, so that it can be read without a quorum and with a wrong clock.
+ * Public data is requested without a signature, so that it can be read without a quorum and with a wrong clock.
  */
 import { encode, PolicyError, sleep, type TimedClock } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
@@ -13,12 +12,12 @@ import { type SignRead } from '../transport/connection.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
 import { canSignAs, findPresentKey, findsKeyOf, type Identity } from './identity.ts'
 
-/** What the request itself says. */
+/** The fields of a read request that depend on the call. */
 export type ReadAsked = Omit<ReadRequest, 'version' | 'cluster' | 'client' | 'time' | 'replica'>
 
 /** A change of the client's key is proven within about this time after replicas know it. */
 const provenMs = 250
-/** How often a request is signed, if replicas refuse the signature. */
+/** The maximum number of attempts if replicas refuse the signature. */
 const attemptsMax = 5
 
 export interface ReadSignerOptions {
@@ -34,7 +33,7 @@ export class ReadSigner {
     this.#options = options
   }
 
-  /** Signs as late as possible: for the replica that answers, at the time when it is asked. */
+  /** Signs as late as possible, so that the signature names the actual replica and the time of sending. */
   sign(asked: ReadAsked): SignRead {
     const { identity, view, clock } = this.#options
     const { client, secretKey } = identity
@@ -48,8 +47,9 @@ export class ReadSigner {
   }
 
   /**
-   * A client that the log does not know, or not under this key, reads as a stranger. It may have been added a moment ago:
-   * then the registry is proven anew first. Another process may have changed its key: then the keyring is read again.
+   * A client that the log does not know, or knows under another key, reads anonymously. The registry is refreshed
+   * first, because the client may have been added a moment ago. The keyring is reloaded too, because another process
+   * may have changed the key.
    */
   async isRegistered(): Promise<boolean> {
     if (this.#isKnown()) return true
@@ -64,12 +64,12 @@ export class ReadSigner {
     return known !== undefined && canSignAs(identity, known)
   }
 
-  /** Undefined if no namespace was named, or none that is known here. */
+  /** The read policy of a namespace. Undefined if no namespace is given, or if this client does not know it. */
   policyOf(namespace: string | undefined): number | undefined {
     return namespace === undefined ? undefined : this.#options.view.current.registry.namespace(namespace)?.readPolicy
   }
 
-  /** Asks with a signature where one is needed, as far as the registry is known here, or where the replica says so. */
+  /** Signs the request if the known registry requires that, or if the replica refuses it unsigned. */
   async ask<T>(
     asked: ReadAsked,
     namespace: string | undefined,
@@ -95,7 +95,7 @@ export class ReadSigner {
     }
   }
 
-  /** The same for a stream. A replica checks the signature before it sends anything. */
+  /** Opens a signed stream. A replica checks the signature before it sends anything. */
   async *follow<T>(asked: ReadAsked, open: (sign: SignRead) => AsyncIterable<T>): AsyncGenerator<T> {
     for (let attempt = 1; ; attempt++) {
       try {

@@ -18,7 +18,7 @@ import { type SealedCommand } from '../write/session.ts'
 /** The head without the fields that are known only after the content is sealed. */
 export type HeadStart = Omit<CommandHead, 'ciphertext' | 'proof' | 'wraps'>
 
-/** The fields of a head that name place, keyset and envelope. */
+/** The fields of a head that name the target, the keyset and the envelope. */
 export function startHead(parts: {
   readonly namespace: NamespaceDefinition
   readonly op: string
@@ -45,7 +45,7 @@ export function startHead(parts: {
   }
 }
 
-/** H: ciphertext and proof of the command are bound to it, 32 bytes. */
+/** The context H, 32 bytes, to which the ciphertext and the proof of a command are bound. */
 export function contextOf(cluster: Uint8Array, client: Uint8Array, head: HeadStart): Uint8Array {
   return withEncoding(commandContext, { cluster, client, ...head }, (bytes) => labelledHash(labels.context, bytes))
 }

@@ -1,4 +1,6 @@
-/** Counters that are counted in many places at a time. Each writer counts alone, and a merge takes the newest of each. */
+/**
+ * Counters that many writers change concurrently. Each writer has its own count, and a merge takes the newest of each.
+ */
 import { type Mergeable } from './mergeable.ts'
 import { advanced, joinClocks, renamed, type VectorClock } from './vector-clock.ts'
 
@@ -7,7 +9,9 @@ export type Tally = VectorClock
 
 export interface TallyType extends Mergeable<Tally> {
   value(state: Tally): number
-  /** @param writer - a name that no other copy uses: of a device or a process, not of a person with two of them. */
+  /**
+   * @param writer - a name that no other copy uses. Name a device or a process, not a person, who may have two of them.
+   */
   increment(state: Tally, writer: string, by?: number): Tally
 }
 

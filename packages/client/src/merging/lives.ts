@@ -9,7 +9,7 @@
 import { type Mergeable } from './mergeable.ts'
 
 const separator = '\0'
-/** Ends the names of other lives while a change runs. */
+/** The suffix that marks the writers of other lives while a change runs. */
 const otherLife = `${separator}-`
 
 /** The name under which the clock of a map counts the removals of an entry. */

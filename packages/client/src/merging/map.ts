@@ -1,6 +1,6 @@
 /**
- * Names that can be added, changed and removed. An entry that was removed in one copy and changed in another at the same
- * time stays: nobody loses what others did not know of.
+ * A map whose entries can be added, changed and removed. If one copy removes an entry while another changes it
+ * concurrently, the entry stays, so a removal never loses a change that it has not seen.
  *
  * An entry holds one version for each writer whose change no later one has seen. A version has a dot, the number of the
  * change that wrote it. A copy whose clock contains the dot but which lacks the version has replaced or removed it, so
@@ -93,6 +93,6 @@ function surviving<State>(
 const mapValues = <T>(record: Readonly<Record<string, T>>, change: (value: T) => T): Record<string, T> =>
   Object.fromEntries(Object.entries(record).map(([name, value]) => [name, change(value)]))
 
-/** Names may be those of what every object has. */
+/** Looks up own properties only, because a name may be one like `constructor`. */
 const own = <T>(record: Readonly<Record<string, T>>, name: string): T | undefined =>
   Object.hasOwn(record, name) ? record[name] : undefined

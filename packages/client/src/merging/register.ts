@@ -1,6 +1,6 @@
 /**
- * A value of which the last change wins. The time of a change is that of its writer's clock, but always later than the
- * change before it. So a clock that is behind never loses a change to an older one that its writer had seen.
+ * A last-writer-wins register. The time of a change comes from its writer's clock, but is always later than the
+ * previous change. So a slow clock never loses a change to an older one that its writer had seen.
  */
 import { systemClock } from '@cipherlog/core'
 import { type Mergeable } from './mergeable.ts'
@@ -26,7 +26,7 @@ export interface RegisterType extends Mergeable<Register<never>> {
   conflict(a: Register<unknown>, b: Register<unknown>): boolean
 }
 
-/** A value of which the last change wins. */
+/** A last-writer-wins register. */
 export const register: RegisterType = {
   empty: { clock: {} },
   merge: (a, b) => ({ ...(isLater(a.last, b.last) ? a : b), clock: joinClocks(a.clock, b.clock) }),

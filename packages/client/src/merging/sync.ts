@@ -7,11 +7,12 @@ import { type UpdateOptions } from '../write/update-options.ts'
 import { type Mergeable } from './mergeable.ts'
 
 /**
- * Merges a copy into the value of a name, and gives what both contain. The log keeps it for the other writers, who merge
- * it into theirs. If others write at the same time, it merges again. Writers that only read give the empty state.
- * @param type - of the copy, such as `merging.set`.
+ * Merges a local copy into the value of a name, and returns the merged state. The log keeps it for the other writers,
+ * who merge it into their own copies. If others write concurrently, the merge is retried. To read only, pass the empty
+ * state.
+ * @param type - the type of the copy, such as `merging.set`.
  * @param options - as for `Kv.update`: the value keeps its subject and its expiry unless others are given.
- * @throws as `Kv.get` and `Kv.put`. Then the copy is not on the log, and can be given again.
+ * @throws as `Kv.get` and `Kv.put`. The copy is then not on the log, and can be passed again.
  */
 export async function sync<State>(
   values: Kv<State>,

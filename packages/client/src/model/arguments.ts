@@ -1,7 +1,7 @@
 /**
- * Checks the arguments of public methods, for callers without a compiler. An option that is misspelt or of the wrong type would
- * otherwise be ignored, and the call would do something else than its caller believes. The ranges of values are checked where
- * they are used.
+ * Checks the arguments of public methods, for callers without a compiler. An option that is misspelt or of the wrong
+ * type would otherwise be ignored, and the call would not do what its caller expects. The ranges of values are checked
+ * where they are used.
  */
 import { nearest } from '@cipherlog/core'
 import { kindOf } from './realm.ts'
@@ -20,7 +20,7 @@ const descriptions = {
 
 export type Kind = keyof typeof descriptions
 
-/** The allowed types of each option of `T`, besides undefined. The compiler demands an entry for every option. */
+/** The allowed types of each option of `T`, besides undefined. The compiler demands an entry forevery option. */
 export type OptionKinds<T> = { readonly [Name in keyof T]-?: readonly Kind[] }
 
 /**

@@ -25,8 +25,8 @@ import { isBytes, isDate, isPlain, kindOf } from './realm.ts'
 import { composed, nameBytesMax } from './unicode-forms.ts'
 
 /**
- * Values that can be sealed. Objects are plain, and their names are strings. A field that is `undefined` is left out. For
- * an `interface` of your own name the type at the handle, as in `log.kv<Customer>('customers')`.
+ * A value that can be sealed. Objects must be plain, with string keys. A field that is `undefined` is omitted. To store
+ * your own `interface`, name the type on the handle, as in `log.kv<Customer>('customers')`.
  */
 export type Value =
   | null
@@ -39,19 +39,19 @@ export type Value =
   | readonly Value[]
   | { readonly [name: string]: Value }
 
-/** Nesting of arrays and objects. */
+/** The maximum nesting depth of arrays and objects. */
 export const depthMax = 64
 /** CBOR integers have 64 bits. */
 const integerMax = 2n ** 64n - 1n
 /** ECMAScript's last date. */
 const dateMsMax = 8.64e15
 
-/** First rules whose readers know the tags. */
+/** The first rules version whose readers know the tags. */
 const tagsSince = 3
 
 /**
- * @param rulesVersion - of the log.
- * @throws TypeError or RangeError if a value cannot be sealed; the message names the place in it.
+ * @param rulesVersion - the rules version of the log.
+ * @throws TypeError or RangeError if a value cannot be sealed; the message names the path within the value.
  */
 export function encodeContent(name: string, value: Value, rulesVersion: number, partition?: string): Uint8Array {
   const checked = checkedValue(value, 'value', 0, rulesVersion >= tagsSince ? tagged : untagged)
@@ -60,12 +60,12 @@ export function encodeContent(name: string, value: Value, rulesVersion: number, 
   return new Uint8Array(encode(content, { cde: true, collapseBigInts: true }))
 }
 
-/** Contents up to this size are pieces of one array: an array for each costs more than writing it. */
+/** Contents up to this size share one array, because allocating an array for each costs more than encoding it. */
 const pieceBytesMax = 4096
 const writer = new CborWriter(2 * pieceBytesMax)
 let pieces = new Uint8Array(0)
 
-/** Does the same for strings and bytes, the most frequent values, in a tenth of the time. */
+/** A fast path for strings and bytes, the most frequent values. It takes a tenth of the time. */
 function encodeString(name: string, value: string | Uint8Array, partition: string | undefined): Uint8Array {
   const length = name.length + value.length + (partition?.length ?? 0)
   // A writer that was made for a large value is not kept.
@@ -151,7 +151,7 @@ export function checkedCellName(name: string): string {
 }
 
 /**
- * @param bodiesBytesMax - largest sum of a bundle's bodies, from the genesis.
+ * @param bodiesBytesMax - the limit on the total size of a bundle's bodies, from the genesis.
  * @throws RangeError if `content` does not fit once it is padded and sealed.
  */
 export function checkFits({ length }: Uint8Array, bodiesBytesMax: number): void {
@@ -170,7 +170,7 @@ export function checkFits({ length }: Uint8Array, bodiesBytesMax: number): void 
 /** Salt, tag, and length with content, padded. */
 const sealedBytes = (contentBytes: number): number => 48 + padme(4 + contentBytes)
 
-/** What becomes of a value that CBOR has no type for, on its way in or out. Undefined: it is refused. */
+/** Converts a value that CBOR has no type for, when encoding or decoding. Returns undefined to refuse it. */
 type Convert = (value: bigint | object, path: string) => unknown
 
 const tagged: Convert = (value, path) => {
@@ -183,7 +183,7 @@ const untag: Convert = (value) => {
   return value instanceof Tag ? (dateOf(value) ?? bigintOf(value)) : undefined
 }
 
-/** A copy that holds nothing but what {@link Value} allows, its bytes plain. */
+/** Returns a copy that contains only what {@link Value} allows, with plain `Uint8Array`s for bytes. */
 function checkedValue(value: Value, path: string, depth: number, convert: Convert): unknown {
   if (depth > depthMax) throw new RangeError(`${path} is nested deeper than ${depthMax}`)
   switch (typeof value) {
@@ -228,7 +228,7 @@ function checkedObject(
   const fields: [string, unknown][] = []
   for (const [name, item] of Object.entries(value)) {
     if (!name.isWellFormed()) throw new TypeError(`${path} has a name with a lone surrogate`)
-    // Database drivers give such fields for columns without a value. Reading a field that is not there gives the same.
+    // Database drivers return such fields for empty columns. Reading a missing field gives undefined too.
     if (item !== undefined) fields.push([name, checkedValue(item, `${path}.${name}`, depth + 1, convert)])
   }
   return Object.fromEntries(fields)
@@ -262,11 +262,11 @@ function tagOfDate(value: Date, path: string): Tag {
 function dateOf({ tag, contents }: Tag): Date | undefined {
   if (tag !== 1 || typeof contents !== 'number') return undefined
   const ms = Math.round(contents * 1000)
-  // One spelling only, and nothing finer than a Date.
+  // Only one encoding is accepted, with no more precision than a Date has.
   return Math.abs(ms) <= dateMsMax && ms / 1000 === contents && !Object.is(contents, -0) ? new Date(ms) : undefined
 }
 
-/** Names the class of an object, and a value to seal instead. */
+/** Describes an object that cannot be sealed, and suggests a replacement. */
 function insteadOf(value: object, path: string): string {
   if (isDate(value)) {
     return `a Date, which the log's rules do not know; write ${path}.toISOString(), or have an operator raise the rules`

@@ -1,26 +1,29 @@
 /**
- * Deadlines and signals of calls. A call that ends early leaves no doubt about a write: either its command was not sent,
- * or the error holds the bytes that were.
+ * Timeouts and cancellation of calls. When a write ends early, either its command was not sent, or the error holds the
+ * bytes that were sent.
  */
 import { CipherlogError, errorCode, type TimedClock } from '@cipherlog/core'
 
-/** Options of each call. If a call ends early whose write was sent, the error is {@link CommandOutcomeUnknownError}. */
+/**
+ * Options that every call accepts. If a write ends early after it was sent, the error is
+ * {@link CommandOutcomeUnknownError}.
+ */
 export interface CallOptions {
   /**
-   * Time for the whole call, in milliseconds; in an iteration, time to wait for each entry. When it is over, the error is
-   * `ERR_TIMEOUT`. Default: what the log was connected with.
+   * The timeout of the whole call, in milliseconds. In an iteration, it applies to the wait for each entry. When it
+   * expires, the error is `ERR_TIMEOUT`. Default: the `readMsMax` or `proposeMsMax` that the log was connected with.
    */
   readonly timeoutMs?: number | undefined
-  /** Ends the call when it aborts. The error is `ERR_ABORTED`, with the signal's reason as `cause`. */
+  /** Cancels the call. The error is `ERR_ABORTED`, with the signal's reason as its `cause`. */
   readonly signal?: AbortSignal | undefined
 }
 
-/** The limits of one call. */
+/** Ends one call when its timeout expires or its caller's signal aborts. */
 export class Deadline {
   readonly #ended = new AbortController()
   /**
-   * Parts of the work that end by themselves when the signal aborts, and know a better reason: they may have sent
-   * something.
+   * Parts of the work that stop on their own when the signal aborts. They report a more precise error, because they may
+   * already have sent something.
    */
   readonly selfCancelling = new Set<object>()
 
@@ -35,7 +38,7 @@ export class Deadline {
 }
 
 /**
- * Does `work` within the limits of a call.
+ * Runs `work` under the timeout and the signal of a call.
  * @throws CipherlogError `ERR_TIMEOUT`, `ERR_ABORTED` when it has to end; RangeError on an invalid time.
  */
 export function withDeadline<T>(
@@ -76,8 +79,8 @@ async function limited<T>(
 }
 
 /**
- * Does work that ends by itself when `signal` aborts, and keeps its error.
- * @throws CipherlogError `ERR_TIMEOUT` if the time was over.
+ * Runs work that stops on its own when `signal` aborts, and reports that work's error.
+ * @throws CipherlogError `ERR_TIMEOUT` if the timeout expired.
  */
 export async function cancellable<T>(
   limits: Deadline | undefined,
@@ -96,10 +99,10 @@ export async function cancellable<T>(
 }
 
 /**
- * Iterates within the limits of a call.
- * @param start - its signal aborts when nobody waits for entries any more.
+ * Iterates under the timeout and the signal of a call.
+ * @param start - starts the iteration. Its signal aborts when the caller no longer waits for entries.
  * @param how.endsQuietly - the iteration ends without an error when the caller's signal aborts.
- * @param how.endMsMax - time to finish in after a limit was reached.
+ * @param how.endMsMax - the time allowed for cleaning up after a timeout or an abort.
  * @throws as {@link withDeadline}.
  */
 export async function* eachWithDeadline<T>(
@@ -126,7 +129,7 @@ export async function* eachWithDeadline<T>(
     left.abort()
     const finish = (msMax: number | undefined) =>
       withDeadline(clock, { timeoutMs: msMax }, () => entries.return(undefined))
-    // The entry that it waits for may never come. The caller knows why the iteration ended.
+    // The pending entry may never arrive. The caller already knows why the iteration ended.
     if (isWaiting) await finish(endMsMax).catch(() => undefined)
     else await finish(timeoutMs)
   }

@@ -9,8 +9,8 @@ import { verdictName, type Verdict } from '@cipherlog/format'
 export const logEnded = 'ERR_GROUP_ENDED'
 
 /**
- * The command stands on the log and will never have an effect: `ERR_REJECTED_<VERDICT>`, such as
- * `ERR_REJECTED_REVOKED`. Sending it again would make a new command.
+ * The command is recorded on the log, but was rejected and will never have an effect. The code is
+ * `ERR_REJECTED_<VERDICT>`, such as `ERR_REJECTED_REVOKED`. Writing it again creates a new command.
  */
 export class RejectedError extends CipherlogError {
   override readonly name = 'RejectedError'
@@ -19,8 +19,8 @@ export class RejectedError extends CipherlogError {
   readonly position: string
 
   /**
-   * @param first - position of the earlier command with the same idempotency key and other content.
-   * @param write - of several writes that belong together, the one that failed.
+   * @param first - the position of the earlier command with the same idempotency key and different content.
+   * @param write - the write that failed, in an atomic call.
    */
   constructor(verdict: Verdict, position: string, first?: string, write?: FailedWrite) {
     const name = verdictName(verdict)
@@ -38,9 +38,9 @@ export class RejectedError extends CipherlogError {
   }
 }
 
-/** Of the writes of an atomic call. */
+/** The write that made an atomic call fail. */
 export interface FailedWrite {
-  /** Its number among them, from 0. */
+  /** Its index among the writes of the call, from 0. */
   readonly index: number
   readonly op: string
   readonly name: string

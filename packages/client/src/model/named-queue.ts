@@ -1,7 +1,7 @@
-/** Runs work that has the same name one after the other, and work with different names side by side. */
+/** Runs tasks with the same name one after the other, and tasks with different names concurrently. */
 
 export class NamedQueue {
-  /** By name: resolves when the work that was queued last lets the next begin. */
+  /** For each name, a promise that resolves when the last queued task lets the next one begin. */
   readonly #last = new Map<string, Promise<void>>()
 
   /** @param work - begins at once if nothing is queued. It may call `release` to let the next begin before it ends. */

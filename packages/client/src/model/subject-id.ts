@@ -4,7 +4,7 @@
  */
 import { fromHex, toHex } from '@cipherlog/core'
 
-/** @param blinded - the subject as an envelope names it. */
+/** @param blinded - the blinded subject, as it appears in an envelope. */
 export function subjectIdOf(cluster: Uint8Array, blinded: Uint8Array): string {
   return `${toHex(cluster)}.${toHex(blinded)}`
 }

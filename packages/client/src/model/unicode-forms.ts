@@ -16,10 +16,7 @@ export function composed(name: string): string {
   return form === name || fits(form) ? form : name
 }
 
-/**
- * The forms under which a name may be stored. There is one, unless the name was given in another form than the composed
- * one.
- */
+/** The forms under which a name may be stored: the composed form, and the form as given if that differs. */
 export function readableForms(name: string): string[] {
   return [...new Set([composed(name), name])]
 }

@@ -1,4 +1,6 @@
-/** Tells a value that cannot be opened from a read that has failed. Only the first may be reported and passed over. */
+/**
+ * Distinguishes a value that cannot be opened from a read that has failed. Only the former may be reported and skipped.
+ */
 import { CipherlogError, DecodeError } from '@cipherlog/core'
 
 const codes: ReadonlySet<string> = new Set([

@@ -16,8 +16,8 @@ const fileBytesMax = 16 * 1024 * 1024
 const answerMsMax = 120_000
 
 /**
- * @param addresses - of replicas, asked one after the other.
- * @param sha256 - of the file, as the registry has it.
+ * @param addresses - the addresses of replicas, which are asked one after the other.
+ * @param sha256 - the hash of the file, from the registry.
  * @throws CipherlogError `ERR_CEREMONY_MISSING` if no replica has the file.
  */
 export async function ceremonyFile(addresses: readonly string[], sha256: Uint8Array): Promise<Uint8Array> {
@@ -48,7 +48,7 @@ export async function ceremonyFile(addresses: readonly string[], sha256: Uint8Ar
 }
 
 /**
- * Hands the file to a replica.
+ * Uploads the file to a replica.
  * @throws CipherlogError `ERR_NOT_FOUND` if its log does not name the file (yet); `ERR_UNAVAILABLE` if it does not take it.
  */
 export async function giveCeremonyFile(address: string, file: Uint8Array): Promise<void> {

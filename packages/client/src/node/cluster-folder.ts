@@ -19,8 +19,8 @@ export { clusterAt } from './cluster-at.ts'
 export { replaceFile } from './file-memory.ts'
 
 /**
- * Memory of applications. Several may run at a time. The commands have a file of their own, which one process at a time
- * may write.
+ * The file with the trusted state of applications, several of which may run at a time. The command line has a file of
+ * its own, which only one process at a time may write.
  */
 const applicationMemory = 'application.memory'
 
@@ -66,7 +66,7 @@ export async function openFolder(
   return { ...(await openProfile(profile, passphrase)), memory: memoryOf(profile) }
 }
 
-/** A memory that begins with that of the commands. */
+/** The memory of applications, which starts from the state that the command line has verified. */
 function memoryOf({ directory, memoryFile }: Profile): ClientMemory {
   const path = join(directory, applicationMemory)
   const own = fileMemory(path)

@@ -1,5 +1,6 @@
 /**
- * A client's memory in one file, which is replaced as a whole. After a crash it is the old or the new one. Node only.
+ * Stores a client's trusted state in one file, which is replaced atomically. After a crash the file is either the old
+ * or the new one. Node only.
  */
 import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
@@ -8,12 +9,12 @@ import { group0 } from '@cipherlog/format'
 import { trustedStateBytesMax, type ClientMemory } from '../verify/trusted-state.ts'
 
 const originsMax = 64
-/** The last save of this process. Several clients may save to the same file, so they take turns. */
+/** The last save of this process. Several clients may save to the same file, so saves are serialised. */
 let writing: Promise<void> = Promise.resolve()
 const memoryFile = array(tuple(text(256), bytes(1, trustedStateBytesMax)), originsMax)
 
 /**
- * A memory for a client.
+ * A {@link ClientMemory} in a file, which survives restarts.
  * @param path - created by the first save, with mode 0600, because it shows which keys were written and read.
  *   Several processes and threads may save to it. The last save wins as a whole.
  * @param temporary - written first and then renamed; default: a new name for each save.
@@ -31,7 +32,7 @@ export function fileMemory(path: string, temporary?: string): ClientMemory {
         if (all.size > originsMax) all.delete(originToForget([...all.keys()]))
         await replaceFile(path, encode(memoryFile, [...all]), temporary)
       })
-      // The caller of a failed save gets its error. The next save starts anew.
+      // The caller of a failed save gets its error. The next save is not affected by it.
       writing = next.catch(() => undefined)
       return next
     },

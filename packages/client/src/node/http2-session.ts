@@ -1,10 +1,10 @@
 /**
  * An HTTP/2 connection to one replica under TLS. It stays open and is reopened when it is lost.
  *
- * Replicas have self-signed certificates. The raw Ed25519 key in them counts, which operators listed on the log. So by
- * default only such certificates are requested (TLS 1.3, signature algorithm ed25519), and the key is compared before
- * the first byte of HTTP is sent. With a CA instead, Node's usual verification applies, for clusters whose operators
- * have configured certificates of their own.
+ * Replicas have self-signed certificates, and are authenticated by the raw Ed25519 key in them, which operators have
+ * listed on the log. So by default only such certificates are requested (TLS 1.3, signature algorithm ed25519), and the
+ * key is compared before the first byte of HTTP is sent. For clusters whose operators have configured certificates from
+ * a CA, Node's usual verification applies instead.
  */
 import {
   connect as connectHttp2,
@@ -26,7 +26,7 @@ const windowBytes = 4_194_304
 
 /** How a replica's certificate is checked. */
 export type TlsTrust =
-  /** Self-signed Ed25519, the key listed in the cosigner set. */
+  /** A self-signed Ed25519 certificate whose key is listed in the cosigner set. */
   | { readonly kind: 'pinned' }
   /** A certificate chain, verified by the given PEM roots or by Node's. */
   | { readonly kind: 'ca'; readonly ca?: string | string[] | undefined }

@@ -21,15 +21,15 @@ export interface KeyringFileOptions {
    */
   readonly logN?: number | undefined
   /**
-   * Names hardware or a key service that keeps the signing keys, as a PKCS #11 URI; default: `CIPHERLOG_TOKEN` of the
-   * environment. New ones are made there. The other keys stay in the file. If the token lacks Ed25519, as most TPMs do, it
-   * seals the file instead, which then opens with passphrase and token together.
+   * The PKCS #11 URI of a hardware token or key service that keeps the signing keys. Default: the environment variable
+   * `CIPHERLOG_TOKEN`. New signing keys are created there, and the other keys stay in the file. If the token lacks
+   * Ed25519, as most TPMs do, it seals the file instead, which then needs both the passphrase and the token to open.
    */
   readonly token?: string | undefined
 }
 
 /**
- * A new keyring, which {@link Keyring.save} writes to `path` (mode 0600).
+ * Creates a keyring file at `path` (mode 0600), which {@link Keyring.save} updates.
  * @throws CipherlogError `ERR_KEYRING_FILE` if there is a file already.
  */
 export async function createKeyringFile(
@@ -52,8 +52,8 @@ export async function createKeyringFile(
 }
 
 /**
- * The keyring of a file.
- * @throws CipherlogError `ERR_KEYRING_FILE` if it can't be read, `ERR_PASSPHRASE`, `ERR_TOKEN`; DecodeError if it is no keyring.
+ * Opens a keyring file.
+ * @throws CipherlogError `ERR_KEYRING_FILE` if it cannot be read, `ERR_PASSPHRASE`, `ERR_TOKEN`; DecodeError if it is no keyring.
  */
 export async function openKeyringFile(path: string, options: KeyringFileOptions): Promise<Keyring> {
   const token = await tokenOf(options)
@@ -74,7 +74,9 @@ class KeyringFile {
   readonly #token: Token | undefined
   /** Size and time of the file when it was last read or written here. */
   #known = ''
-  /** Of the file. A save with the default instead would weaken a keyring that was made with a higher cost. */
+  /**
+   * The file's scrypt cost. Saving with the default instead would weaken a keyring that was created with a higher cost.
+   */
   #logN: number | undefined
   #last: Promise<void> = Promise.resolve()
 
@@ -133,7 +135,7 @@ class KeyringFile {
       await replaceFile(this.#path, this.#token?.hasEd25519 === false ? this.#token.seal(sealed) : sealed, temporary)
       this.#known = await this.#stamp()
     })
-    // The caller of a failed save gets its error. The next save starts anew.
+    // The caller of a failed save gets its error. The next save is not affected by it.
     this.#last = next.catch(() => undefined)
     return next
   }

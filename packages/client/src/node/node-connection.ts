@@ -69,7 +69,7 @@ class NodeConnection implements Connection {
   readonly #session: Http2Session
   readonly #client: Client<typeof CipherlogService>
   readonly #abort = new AbortController()
-  /** Of every call. They name the log that is asked about. */
+  /** The headers of every call. They name the log that the call is about. */
   readonly #headers: Readonly<Record<string, string>>
   /** The same connection for other logs, by hex of the group. */
   readonly #groups = new Map<string, NodeConnection>()
@@ -330,7 +330,7 @@ class NodeConnection implements Connection {
     signal: AbortSignal,
     open: (options: CallOptions) => Promise<AsyncIterable<WatchResponse>>,
   ): AsyncGenerator<WatchedLeaf> {
-    // A reader that leaves early ends the stream. The library would go on with it.
+    // A reader that stops early must end the stream, which the library would keep open.
     const left = new AbortController()
     const either = AbortSignal.any([signal, this.#abort.signal, left.signal])
     try {

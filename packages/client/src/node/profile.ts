@@ -36,7 +36,7 @@ export interface Profile {
   readonly memoryFile: string
   /** 16 bytes. */
   readonly client: Uint8Array
-  /** Names hardware or a key service that keeps the signing keys, as a PKCS #11 URI. */
+  /** The PKCS #11 URI of a hardware token or key service that keeps the signing keys. */
   readonly token?: string | undefined
   /**
    * For endpoints behind a proxy that ends TLS: a file with the PEM certificates of a CA, or `system` for the CAs that Node

@@ -31,7 +31,7 @@ export class ProposeStream {
   readonly #waiters = new Map<bigint, Waiter>()
   readonly #reader = new EnvelopeReader(answerBytesMax)
   #stream: ClientHttp2Stream | undefined
-  /** Proposals that the stream does not have yet. Those of the same moment leave together. */
+  /** Proposals that are not written to the stream yet. Those of the same tick are written together. */
   #outbox: Uint8Array[] = []
   #nextTag = 1n
   #ended = false

@@ -1,8 +1,9 @@
 /**
  * A client replaces its signing key. Its id, grants, sessions and reader keys stay.
  *
- * Invariant: the new key is in the keyring's file before the log hears of it, and the present one stays there until the
- * new one is seen to be in force. So a crash at any point loses no key, and a further call ends what the first began.
+ * Invariant: the new key is in the keyring's file before it is sent to the log, and the current key stays there until
+ * the new one is proven to be in effect. So a crash at any point loses no key, and another call finishes what the first
+ * began.
  */
 import { errorCode } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
@@ -14,12 +15,12 @@ import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing } from '../model/errors.ts'
 import { Operator, type AppliedEvent } from './operator.ts'
 
-/** Largest number of times that the event is built, if operators are faster. */
+/** The maximum number of attempts if other events take the event's number first. */
 const attemptsMax = 5
 
 /**
- * Makes the next key, and the operation by which the present one names it. Undefined: the change that an earlier call began
- * is in force already.
+ * Creates the next signing key, and the operation with which the current key names it. Returns undefined if the change
+ * that an earlier call began has already taken effect.
  */
 export async function nextClientKey(log: Cipherlog): Promise<KeyOperation | undefined> {
   const { identity, keyring, cluster, random, view } = log

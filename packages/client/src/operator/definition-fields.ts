@@ -1,4 +1,7 @@
-/** Fields of definitions and options, for `checkOptions`. A misspelt one would be left out of the event, and its default would hold. */
+/**
+ * Fields of definitions and options, for `checkOptions`. A misspelt field would otherwise be silently replaced by its
+ * default.
+ */
 import type { NamespaceDefinition } from '@cipherlog/format'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import type { OptionKinds } from '../model/arguments.ts'

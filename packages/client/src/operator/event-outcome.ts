@@ -3,14 +3,14 @@ import { ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { type CallOptions } from '../model/deadline.ts'
 
 /**
- * An operator's call ended after it had sent an event, so the event may be in force. `cause` says why the call ended. A
- * call that sends several events has not sent those after this one.
+ * An operator's call ended after it had sent an event, so the event may have been applied. `cause` says why the call
+ * ended. If the call consists of several events, those after this one were not sent.
  */
 export class EventOutcomeUnknownError extends ProposalOutcomeUnknownError {
   /** The signed event, or the signed quarantine. `Operator.propose` takes an event in another process too. */
   readonly signed: Uint8Array
   /**
-   * Sends exactly these bytes again. If they are on the log already, they are a duplicate and get the first answer.
+   * Resends exactly these bytes. If they are already on the log, the result is the first answer.
    * @throws RefusedError if they have no effect and never will; as the call that ended.
    */
   readonly resend: (options?: CallOptions) => Promise<{ readonly leaf: number }>

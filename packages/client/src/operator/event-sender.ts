@@ -27,9 +27,12 @@ import { type AppliedEvent, type SubmitOptions, type WaitOptions } from './opera
 import { prepareQuarantine, type PausedEntry } from './quarantine.ts'
 import { EventDraft } from './signing-requests.ts'
 
-/** A request travels to several people. The log knows what their signatures have seen for 30 days. */
+/**
+ * The default validity of a draft, which may travel to several people. The log remembers the checkpoints that events
+ * name for 30 days.
+ */
 const draftMs = 7 * 86_400_000
-/** Largest number of times that an event is built, if other operators are faster. */
+/** The maximum number of attempts if other operators take the event's number first. */
 const attemptsMax = 3
 
 /** What an operator signed, and the kind of its log entry. */

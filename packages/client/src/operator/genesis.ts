@@ -66,7 +66,7 @@ export interface CreatedGenesis {
   /** CBOR [genesis, possessions]: the file with which every replica starts. */
   readonly signedGenesis: Uint8Array
   readonly genesis: Genesis
-  /** SHA-256 of the genesis, 32 bytes: identifies the cluster. */
+  /** The id of the cluster: the SHA-256 of the genesis, 32 bytes. */
   readonly cluster: Uint8Array
   /** Pins the genesis and has no outside witnesses. Add them, if there are any, before you pass the policy on. */
   readonly trustPolicy: TrustPolicy

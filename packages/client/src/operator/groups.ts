@@ -1,7 +1,7 @@
 /**
- * Many logs in one cluster: switches them on, and says what groups there are. From the switch on the root log keeps key
- * events and the directory alone, and refuses data. So clients of versions that know one log only get an error, and never
- * a wrong "absent".
+ * Enables many logs in a cluster, and lists its groups. Once they are enabled, the root log keeps only key events and
+ * the directory, and refuses data. So a client whose software supports only one log gets an error, and never a false
+ * "absent".
  */
 import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import { type GroupEntry, type KeyOperation, type PlacementLimits } from '@cipherlog/format'
@@ -14,15 +14,15 @@ import { type AppliedEvent, type Operator } from './operator.ts'
 /** Time for each replica to answer. */
 const answerMsMax = 5_000
 
-/** How a cluster with many logs is run. What a later call leaves out stays as it is. */
+/** The settings of a cluster with many logs. A later call keeps the settings that it omits. */
 export interface GroupsOptions {
-  /** Least number of members of a group, 1 to 7; default: 3, or as many as the root log has. */
+  /** The minimum number of members of a group, 1 to 7. Default: 3, or the size of the root log if that is smaller. */
   readonly membersMin?: number | undefined
-  /** Least number of zones in which they are, 1 to 7; default 1. */
+  /** The minimum number of zones that a group's members are in, 1 to 7. Default: 1. */
   readonly zonesMin?: number | undefined
   /**
-   * How long a group goes on without news of the root log, in milliseconds, 60,000 to 86,400,000; default 60,000. A
-   * revoked client may write for as long where the news do not arrive.
+   * How long a group keeps working without contact to the root log, in milliseconds, 60,000 to 86,400,000. Default:
+   * 60,000. A revoked client can keep writing for this long to a group that has lost contact.
    */
   readonly registryAgeMsMax?: number | undefined
 }
@@ -32,14 +32,17 @@ export interface GroupInfo {
   /** 32 hex digits. */
   readonly group: string
   readonly generation: number
-  /** Namespace ‖ 00 ‖ stored key: the first place, and the first behind the last; undefined: there is no end. */
+  /**
+   * The first routing key of the range, as namespace ‖ 00 ‖ stored key. `to` is exclusive, and undefined if the range
+   * has no end.
+   */
   readonly from: Uint8Array
   readonly to: Uint8Array | undefined
-  /** Peer ids of those who sign for it. */
+  /** The peer ids of the nodes that sign for it. */
   readonly members: readonly string[]
-  /** Groups that have its data now. Empty while it serves. */
+  /** The groups that have taken over its data. Empty while it is serving. */
   readonly successors: readonly string[]
-  /** By the unverified account of a member; undefined if none answers, or if the group has ended. */
+  /** The leader, as one member claims. Undefined if no member answers, or if the group has ended. */
   readonly leaderId: string | undefined
   readonly treeSize: number | undefined
 }
@@ -80,7 +83,7 @@ export async function setPlacement(
 }
 
 /**
- * A replica that knows one log only could not go on with its data.
+ * Requires every replica to support groups. One that does not could no longer serve its data.
  * @throws CipherlogError `ERR_UNIMPLEMENTED` that names the replicas.
  */
 async function requireSupport({ view, replicas }: Cipherlog): Promise<void> {

@@ -1,6 +1,7 @@
 /**
- * Lines that two people send each other when one joins a cluster (docs/reference/formats/invitation.md). The request holds public
- * keys only. The invitation is sealed to the reader key of the request, so any channel will do that nobody can write to.
+ * The text lines that two people exchange when one joins a cluster (docs/reference/formats/invitation.md). The request
+ * holds only public keys. The invitation is sealed to the reader key of the request, so the channel must be authentic
+ * but need not be secret.
  *
  * Chat programs and mail wrap lines, quote them and add invisible characters. Everything that is not base64 is ignored.
  */
@@ -33,16 +34,16 @@ import { type Keyring } from '../keys/keyring.ts'
 import { memberOf, readerOf } from './reader-keys.ts'
 
 const requestPrefix = 'cipherlog-request:'
-/** The prefix where it comes again, in a line from which everything but base64 was removed. */
+/** The second prefix, as it appears once everything but base64 has been removed from the line. */
 const signaturesMark = 'cipherlogrequest'
 const invitationPrefix = 'cipherlog-invitation:'
-/** A keyring with every key that an invitation can bring. */
+/** Enough for a keyring with every key that an invitation can bring. */
 const lineBytesMax = 60 * 1024 * 1024
 const invitationLabel = utf8('cipherlog/v1/invitation-info')
 
 /**
- * The line with which the holder of a keyring asks to join a cluster. Makes the keys if the keyring has none for it;
- * the caller saves it.
+ * Returns the line with which the holder of a keyring asks to join a cluster. Creates the keys if the keyring has none
+ * for that cluster. The caller must save the keyring.
  */
 export async function requestToJoin(
   keyring: Keyring,

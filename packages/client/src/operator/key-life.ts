@@ -1,6 +1,6 @@
 /**
- * The life of key versions, for those who run a cluster: which versions are due to be replaced by rule, and what becomes of
- * old ones (docs/reference/protocol.md "Key versions").
+ * The life cycle of key versions: rotates those that are due, and destroys old ones (docs/reference/protocol.md "Key
+ * versions").
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
@@ -88,7 +88,7 @@ function keyNeeded(keyset: Uint8Array, keyEpoch: number, why: string): Cipherlog
   return new CipherlogError('ERR_KEY_NEEDED', message, { details: { keyset, keyEpoch } })
 }
 
-/** Whether a reader of the version in use is here, who can endorse the next one. */
+/** Whether one of these keyrings is a reader of the current version, and so can endorse the next one. */
 function canReplace(entry: KeysetEntry, readers: readonly Keyring[], cluster: Uint8Array): boolean {
   return localReaders(readers, cluster, entry.members).some(({ member }) => entry.readers.has(member))
 }

@@ -55,7 +55,7 @@ export async function rotateKey(
 ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent }> {
   const { keyset, readers, graceMs } = options
   let keyEpoch = 0
-  // Made again if another operator was faster, who may have added a reader.
+  // Called again if another operator was faster, because that operator may have added a reader.
   const addNext = async () => {
     const operation = await nextVersion(events, options)
     ;({ keyEpoch } = operation)
@@ -135,8 +135,8 @@ function endorserOf(entry: KeysetEntry, readers: readonly LocalReader[]): LocalR
 }
 
 /**
- * The readers that a new version must name because the list before it does not: somebody has joined, or was revoked.
- * Who rotates the key stays. Undefined if that list holds.
+ * The readers that a new version must list because the previous list is out of date: a reader has joined or was
+ * revoked. A reader who performs the rotation always stays. Undefined if the previous list still holds.
  */
 function stayingMembers(
   entry: KeysetEntry,

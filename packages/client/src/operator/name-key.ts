@@ -1,4 +1,4 @@
-/** Replaces the name key, so that those who have left recognise no name that is written from now on. */
+/** Replaces the name key, so that former clients cannot recognise names that are written from now on. */
 import { equalBytes, toHex } from '@cipherlog/core'
 import { readerKeyId } from '@cipherlog/crypto/seal'
 import { nameKeySharesMax } from '@cipherlog/format/name-key'
@@ -9,13 +9,13 @@ import { checkOfNameKey, sealNameKey } from '../keys/name-keys.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 import { memberOf } from './reader-keys.ts'
 
-/** What {@link Operator.replaceNameKey} did. */
+/** The result of {@link Operator.replaceNameKey}. */
 export interface ReplacedNameKey {
   readonly version: number
   readonly event: AppliedEvent
   /**
-   * Clients for whom the log has no X-Wing key, 16 bytes each. They need an invitation, or a copy of the key, before they can write
-   * or read new names.
+   * The ids, 16 bytes each, of the clients that have no X-Wing key on the log. They need an invitation or a copy of the
+   * new key before they can write or read new names.
    */
   readonly withoutKey: readonly Uint8Array[]
 }
@@ -24,12 +24,12 @@ export interface ReplacedNameKey {
 export async function replaceNameKey(operator: Pick<Operator, 'submit'>, log: Cipherlog): Promise<ReplacedNameKey> {
   const { cluster, keyring, random, view, identity } = log
   const { registry } = await view.refresh()
-  // The keyring may have later keys, whose events a restore has lost. Counted from these, the names under the first key would be
-  // out of reach.
+  // The keyring may have later keys whose events a restore has lost. Counting from those would make the names under the
+  // first key unreachable.
   const first = keyring.nameKeys(cluster).find(({ later }) => later !== true)
   const last = registry.nameKeys.at(-1)?.version ?? first?.version
   if (last === undefined) throw keyMissing('the present name key of this cluster')
-  // This keyring opens its own share, too. So the key is in no other place before the log has it.
+  // This keyring gets the key from its own share too, so the key is stored nowhere before the log has it.
   const own = await memberOf(keyring, cluster, random)
   await keyring.save()
   const kemKeys = new Map([own.kemKey, ...kemKeysOf(registry)].map((kemKey) => [toHex(readerKeyId(kemKey)), kemKey]))

@@ -9,17 +9,17 @@ import { type AppliedEvent, type Operator } from './operator.ts'
 export interface NodeInfo {
   /** 32 hex digits. */
   readonly peerId: string
-  /** Nodes of one zone may fail together. Undefined: operators have named none. */
+  /** Nodes in one zone may fail together. Undefined if operators have set no zone. */
   readonly zone: string | undefined
   /** Whether it signs for the root log. Other nodes follow the root log, and can be members of groups. */
   readonly isCosigner: boolean
-  /** It gets no further group for ever, and leaves those that it has. */
+  /** Whether it is permanently retired: it joins no more groups, and leaves those that it is in. */
   readonly isRetired: boolean
   /** The groups that it is a member of: 32 hex digits each. */
   readonly groups: readonly string[]
 }
 
-/** A node that is to be a member of groups, and no replica of the root log that votes. */
+/** A node that can be a member of groups, but does not vote in the root log. */
 export interface NewNode {
   readonly member: CosignerMember
   /** Proof of possession of its answer key for this cluster, 64 bytes. */

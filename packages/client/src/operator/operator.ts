@@ -1,6 +1,5 @@
 /**
- * The key operator. It builds key events on the proven end of the chain, signs and proposes them, and waits until every
- * client can prove them.
+ * The operator's API. {@link file://./event-sender.ts} signs and sends its events.
  *
  * Operators hold no decryption key. If operators work on different machines, `build` returns the bytes that each signs
  * with `operatorSignature`, and `propose` takes the result of `assembleKeyEvent` (both in `@cipherlog/registry`).
@@ -43,8 +42,8 @@ export interface AppliedEvent {
   /** SHA-256 of the event without signatures. */
   readonly digest: Uint8Array
   /**
-   * Groups in which the event was not in force yet when the call ended, 32 hex digits each. Too few of their nodes may run, or
-   * they do not reach the root log.
+   * The groups that had not synced the event when the call ended, as 32 hex digits each. Too few of their nodes may be
+   * running, or they cannot reach the root log.
    */
   readonly openGroups?: readonly string[]
 }
@@ -55,25 +54,28 @@ export interface OperatorOptions {
 }
 
 export interface SubmitOptions extends WaitOptions {
-  /** The keys of the recovery set sign, in place of those of the operators. */
+  /** If true, the recovery set signs instead of the operators. */
   readonly byRecovery?: boolean
 }
 
 export interface WaitOptions extends CallOptions {
   /**
-   * Wait until a published checkpoint covers the event, so that every client can prove it, and until it is in force in all
-   * groups; default true.
+   * If true, the call waits until a published checkpoint covers the event, so that every client can prove it, and until
+   * all groups have synced it. Default: true.
    */
   readonly published?: boolean
-  /** False: does not wait for the groups, because another event comes at once whose caller does. */
+  /** If false, the call does not wait for the groups. Use it when another event follows at once and waits for them. */
   readonly inGroups?: boolean
-  /** In a cluster with many logs, called for each group: as soon as the event is in force there, or when the wait is over. */
+  /**
+   * In a cluster with many logs, called for each group as soon as it has synced the event, or when the wait times out.
+   */
   readonly onGroup?: ((group: FollowingGroup) => void) | undefined
 }
 
 /**
- * Each call takes `timeoutMs` and `signal`. If it ends after it has sent an event, the error is
- * {@link EventOutcomeUnknownError}: the event may be in force, and `resend()` finds out.
+ * Manages the clients, keys, namespaces and nodes of a cluster by signing key events. Every call accepts `timeoutMs`
+ * and `signal`. If a call ends early after it has sent an event, the error is {@link EventOutcomeUnknownError}: the
+ * event may have been applied, and `resend()` finds out.
  */
 export class Operator {
   readonly #log: Cipherlog
@@ -102,7 +104,7 @@ export class Operator {
     return hasLimits(options) ? this.#within(options, work) : work(this)
   }
 
-  /** The bytes of the next key event, for the operators to sign. Proves the registry anew first. */
+  /** Refreshes the registry, and returns the bytes of the next key event for the operators to sign. */
   build(operation: KeyOperation, options: CallOptions = {}): Promise<Uint8Array> {
     return withDeadline(this.#log.clock, options, async () => {
       await this.#log.view.refresh()
@@ -111,8 +113,8 @@ export class Operator {
   }
 
   /**
-   * Proposes a signed event, and waits until a published checkpoint covers it and all groups follow it.
-   * @param options.published - false: waits only until it is applied.
+   * Proposes a signed event, and waits until a published checkpoint covers it and all groups have synced it.
+   * @param options.published - if false, waits only until the event is applied.
    * @throws RefusedError `ERR_REGISTRY_*`; if the proven registry shows the fault, before anything is sent.
    */
   async propose(signed: Uint8Array, options: WaitOptions = {}): Promise<AppliedEvent> {
@@ -120,9 +122,9 @@ export class Operator {
   }
 
   /**
-   * Builds, signs and proposes an event, and waits for it. As many operators sign as must. Built again if another
-   * operator was faster.
-   * @param operation - or a function that makes it, called again for the newest registry.
+   * Builds, signs and proposes an event, and waits as {@link Operator.propose} does. The required number of operator
+   * keys sign it. If another operator was faster, the event is built again.
+   * @param operation - the operation, or a function that returns it and is called again on each attempt.
    * @throws CipherlogError `ERR_KEY_MISSING` with too few operator keys; as {@link Operator.propose}.
    */
   async submit(
@@ -148,10 +150,10 @@ export class Operator {
   }
 
   /**
-   * Adds a client that made its own keys, and makes the line with which it joins (`cipherlog join`). The client gets the
-   * keys of all keysets that its grants allow it to read: what was written before, and what comes after rotations. Under
-   * rules 1 and 2 it needs another invitation after each rotation. Called again with the same request, it gives the
-   * client what it lacks now.
+   * Adds a client that has created its own keys, and returns the invitation with which it joins (`cipherlog join`). The
+   * client gets the keys of all keysets that its grants allow it to read, for existing data and across later rotations.
+   * Under rules 1 and 2 it needs a new invitation after each rotation. Repeating the call with the same request gives
+   * the client whatever it lacks.
    * @param request - the line from the client.
    * @throws CipherlogError `ERR_INVITATION` if the request is incomplete, for another cluster, or names keys of others.
    */
@@ -161,8 +163,8 @@ export class Operator {
   }
 
   /**
-   * Takes from a client the right to read what is written from now on: replaces the key of each keyset that it can open.
-   * What was written before stays readable for it.
+   * Stops a client from reading what is written from now on, by rotating the key of each keyset that it can open. The
+   * client can still read what was written before.
    * @param options.graceMs - as for `rotateKey`; default 0, so that it reads nothing new.
    */
   async removeReader(
@@ -183,22 +185,24 @@ export class Operator {
   }
 
   /**
-   * Revokes a client for ever: nothing that it signs is applied after this event's leaf. In a cluster with many logs each group
-   * follows a moment later.
-   * @param options.onGroup - called for each group, as soon as the client has ended there.
-   * @returns with `openGroups` if some did not follow in time. They take commands of the client for a minute more at most,
-   *   or for the `registryAgeMsMax` of the cluster.
+   * Revokes a client permanently: nothing that it signs is applied after this event's leaf. In a cluster with many
+   * logs, each group syncs the revocation a moment later.
+   * @param options.onGroup - called for each group as soon as the revocation has taken effect there.
+   * @returns the event, with `openGroups` if some groups did not sync it in time. These accept the client's commands
+   *   for at most another minute, or the cluster's `registryAgeMsMax`.
    */
   revokeClient(client: Uint8Array, reason: string, options: WaitOptions = {}): Promise<AppliedEvent> {
     return this.submit({ type: 'revokeClient', client, reason }, options)
   }
 
   /**
-   * Creates a keyset with its first version and activates it. The keyrings of its readers must be here.
-   * @param options.readers - each receives its secrets and is saved before anything is sent.
-   * @param options.members - rules 3: further readers, whose keyrings are elsewhere. They get the key as a share.
+   * Creates a keyset and activates its first key version.
+   * @param options.readers - the keyrings of its readers. Each receives its secrets and is saved before anything is
+   *   sent.
+   * @param options.members - further readers, whose keyrings are elsewhere. They get the key as a share. Requires rules
+   *   3.
    * @param options.readyMin - number of readers that must have checked a version before use; default 1.
-   * @returns its id, 16 bytes.
+   * @returns the keyset's id, 16 bytes, and the event that activated it.
    */
   async createKeyset(
     options: CallOptions & {
@@ -219,10 +223,11 @@ export class Operator {
    * In an hpke-xwing keyset whose readers were all named when it was created, only `readers` can read the new version. A
    * reader that is left out cannot read anything that is written from now on. All other readers of a keyset stay, except
    * for revoked clients.
-   * @param options.members - rules 3: the readers from now on, in place of the present ones. Their keyrings can be
-   *   elsewhere.
+   * @param options.members - the new list of readers, which replaces the current one. Their keyrings can be elsewhere.
+   *   Requires rules 3.
    * @param options.graceMs - log time during which commands sealed under the old version are still applied.
-   * @throws CipherlogError `ERR_KEY_MISSING` if no reader of the current version is here to endorse.
+   * @throws CipherlogError `ERR_KEY_MISSING` if none of `readers` reads the current version and so can endorse the
+   *   next.
    */
   async rotateKey(
     options: CallOptions & {
@@ -259,10 +264,11 @@ export class Operator {
   }
 
   /**
-   * Says when the versions of a keyset are due to be replaced. Nothing replaces them by itself: call {@link rotateDueKeys} from
-   * time to time. Needs rules 3.
-   * @param rules - a version is due at an age (1 second to a year), or after so many entries or bytes. Commands under a version
-   *   that nobody has replaced are rejected that much later. Without anything there are no rules.
+   * Sets when the versions of a keyset are due for rotation. Nothing rotates them automatically, so call
+   * {@link rotateDueKeys} regularly. Requires rules 3.
+   * @param rules - the `rotateAfter…` fields make a version due at an age (1 second to a year), or after a number of
+   *   entries or bytes. The `endAfter…` fields say how much later commands under an unrotated version are rejected. An
+   *   empty object removes the rules.
    */
   async setKeyRules(
     keyset: Uint8Array,
@@ -274,9 +280,9 @@ export class Operator {
   }
 
   /**
-   * Replaces every key that is due by the rules of its keyset. Applications and timers can call it as often as they like.
+   * Rotates every key that is due under the rules of its keyset. It is safe to call at any frequency.
    * @param options.readers - keyrings of readers, as for {@link rotateKey}.
-   * @returns `left`: what is due, but has none of these readers.
+   * @returns the rotated keys, and in `left` those that are due but have none of these readers.
    */
   rotateDueKeys(
     options: CallOptions & { readonly readers: readonly Keyring[]; readonly graceMs: number },
@@ -285,8 +291,8 @@ export class Operator {
   }
 
   /**
-   * Ends the use of an old version for reading, too, or takes that back. Needs rules 3.
-   * @param to - `retired`: readers open nothing with it, and keep its secret.
+   * Retires an old key version, so that readers no longer use it, or reverses that. Requires rules 3.
+   * @param to - `retired`: readers open nothing with the version, but keep its secret. `decryptOnly` reverses that.
    */
   retireKeyVersion(
     keyset: Uint8Array,
@@ -298,8 +304,8 @@ export class Operator {
   }
 
   /**
-   * Destroys a retired version for ever: says so on the log, and removes its secret from these keyrings. Each reader of the keyset
-   * does this with its own keyring; copies of keyrings keep the secret.
+   * Destroys a retired key version permanently: records that on the log, and removes its secret from these keyrings.
+   * Every reader of the keyset must do this with its own keyring. Copies of keyrings keep the secret.
    * @returns the event; undefined if the version was destroyed before.
    * @throws CipherlogError `ERR_KEY_NEEDED` if something can only be opened with it; RefusedError `ERR_REGISTRY_KEY_STATE`.
    */
@@ -314,15 +320,15 @@ export class Operator {
   }
 
   /**
-   * Replaces the name key, so that former readers and writers recognise no name that is written from now on, and no later change of
-   * an older one. All readers on the log get the new key with the event. Needs rules 3.
+   * Replaces the name key, so that former readers and writers cannot recognise names that are written from now on, or
+   * later changes to older names. All readers on the log get the new key with the event. Requires rules 3.
    * @throws RefusedError `ERR_REGISTRY_*`; CipherlogError `ERR_KEY_MISSING` without the present name key.
    */
   replaceNameKey(options: CallOptions = {}): Promise<ReplacedNameKey> {
     return this.#within(options, (operator) => replaceNameKey(operator, this.#log))
   }
 
-  /** Creates a namespace, for ever. By default anyone can read its ciphertext (`readPolicy`). */
+  /** Creates a namespace, which cannot be removed again. By default anyone can read its ciphertext (`readPolicy`). */
   async createNamespace(
     definition: Omit<NamespaceDefinition, 'readPolicy'> & { readonly readPolicy?: number },
     options: CallOptions = {},
@@ -332,9 +338,9 @@ export class Operator {
   }
 
   /**
-   * Says what a namespace keeps from now on. What has fallen out never comes back.
-   * @param keepMs - values that were replaced or deleted, and records of a log, stay this long. 0: only the newest value of each
-   *   name is kept. Undefined: everything is.
+   * Sets the retention of a namespace from now on. Records that have expired never come back.
+   * @param keepMs - how long replaced or deleted values, and the records of a log, are kept. 0 keeps only the newest
+   *   value of each name. Undefined keeps everything.
    */
   setRetention(namespace: string, keepMs: number | undefined, options: CallOptions = {}): Promise<AppliedEvent> {
     const retention = keepMs === undefined ? {} : { keepMs }
@@ -344,8 +350,8 @@ export class Operator {
   /**
    * Replaces the cosigner set. If its quorum needs a replica that does not run yet, the event is published only when
    * that replica signs. Then do not wait (`published: false`), and start the replica.
-   * @param options.answerPossession - of members whose answer key is new to the log, as for a genesis. The proofs of
-   *   the others are on the log.
+   * @param options.answerPossession - returns the proof of possession for each member whose answer key is new to the
+   *   log, as for a genesis. The proofs of the other members are on the log.
    * @throws CipherlogError `ERR_REGISTRY_POSSESSION` if one is missing.
    */
   async cosignerSet(
@@ -363,7 +369,7 @@ export class Operator {
   }
 
   /**
-   * Replaces operators, sets how many of them must sign, or makes a recovery set. Needs rules 3.
+   * Replaces operators, sets how many of them must sign, or makes a recovery set. Requires rules 3.
    * @throws CipherlogError `ERR_INVITATION` if a line is no request of this cluster; RefusedError `ERR_REGISTRY_*`.
    */
   async setOperators(change: NewOperatorsOptions, options: CallOptions = {}): Promise<AppliedEvent> {
@@ -376,9 +382,10 @@ export class Operator {
   }
 
   /**
-   * Replaces operators who have lost their keys, by the keys of the recovery set. The first call announces the new ones.
-   * The same call makes them operators once the delay of the recovery set has passed, unless the operators have refused.
-   * @returns the event, and from which log time on the second call can be made.
+   * Replaces operators who have lost their keys, using the keys of the recovery set. The first call announces the new
+   * operators. Repeating the call after the recovery set's delay installs them, unless the current operators have
+   * refused.
+   * @returns the event, and the log time from which the second call can be made.
    */
   recoverOperators(
     change: NewOperatorsOptions,
@@ -394,8 +401,8 @@ export class Operator {
 
   /**
    * Prepares key events that operators on other machines sign, and sends nothing. Send them with {@link submitSigned}.
-   * @param work - gets an operator whose calls return before there is a leaf.
-   * @param options.validMs - time until which the log takes the events; default: a week.
+   * @param work - receives an operator whose calls return without sending, so their results have no leaf.
+   * @param options.validMs - how long the log will accept the events; default: a week.
    * @returns a text for `signRequest`.
    */
   async draft(
@@ -407,17 +414,18 @@ export class Operator {
 
   /**
    * Sends the events of a request that enough operators have signed.
-   * @param requests - copies of one request, each with the signatures of some.
-   * @throws as {@link Operator.propose}; `ERR_REGISTRY_NUMBER` if another event was sent since: make the request anew.
+   * @param requests - copies of one request, each signed by some of the operators.
+   * @throws as {@link Operator.propose}; `ERR_REGISTRY_NUMBER` if another event was sent since: create a new request.
    */
   async submitSigned(requests: readonly string[], options: WaitOptions = {}): Promise<AppliedEvent[]> {
     return this.#limited(options, (operator) => operator.#events.proposeAll(signedEvents(requests), options))
   }
 
   /**
-   * Lets the cluster have many logs, for ever, or changes how they are run. The present log hands its data over to a group
-   * and keeps key events only. Clients of versions that do not know groups are refused from then on. Needs rules 3.
-   * @throws CipherlogError `ERR_UNIMPLEMENTED` if a replica has not said that it can run groups; RefusedError
+   * Enables many logs in the cluster, which cannot be undone, or changes their settings. The existing log hands its
+   * data over to a group and keeps only key events. Clients whose software does not support groups are refused from
+   * then on. Requires rules 3.
+   * @throws CipherlogError `ERR_UNIMPLEMENTED` if a replica has not confirmed that it supports groups; RefusedError
    *   `ERR_REGISTRY_*`.
    */
   async enableGroups(options: GroupsOptions & CallOptions = {}): Promise<AppliedEvent> {
@@ -426,8 +434,8 @@ export class Operator {
   }
 
   /**
-   * Changes settings of the placement driver, which splits, moves and merges groups by itself. They hold whoever leads the
-   * cluster. Settings that `limits` leaves out stay as they are.
+   * Changes settings of the placement driver, which splits, moves and merges groups automatically. They apply whichever
+   * node leads the cluster. Settings that `limits` omits are kept.
    * @param limits - such as `{ paused: true }`.
    * @throws CipherlogError `ERR_REGISTRY_UNKNOWN` in a cluster with one log.
    */
@@ -437,7 +445,7 @@ export class Operator {
 
   /**
    * Lists a node for groups, in a cluster with many logs. It does not sign for the root log. To take part it also has to
-   * be added as a learner. Needs rules 3.
+   * be added as a learner. Requires rules 3.
    * @throws RefusedError `ERR_REGISTRY_*`.
    */
   addNode(node: NewNode, options: CallOptions = {}): Promise<AppliedEvent> {
@@ -445,8 +453,9 @@ export class Operator {
   }
 
   /**
-   * Says in which zone a node is. Groups are spread over zones, because the nodes of one may fail together.
-   * @param peerId - 16 bytes. @param zone - at most 64 characters; public.
+   * Sets the zone of a node. Groups are spread over zones, because the nodes in one zone may fail together.
+   * @param peerId - 16 bytes.
+   * @param zone - at most 64 characters; public.
    * @throws CipherlogError `ERR_REGISTRY_UNKNOWN` if there is no such node; RefusedError `ERR_REGISTRY_*`.
    */
   setZone(peerId: Uint8Array, zone: string, options: CallOptions = {}): Promise<AppliedEvent> {
@@ -454,7 +463,7 @@ export class Operator {
   }
 
   /**
-   * Takes all groups from a node, and gives it none any more, for ever.
+   * Retires a node permanently: it leaves all its groups and joins no new ones.
    * @param peerId - 16 bytes.
    * @throws RefusedError `ERR_REGISTRY_*`.
    */
@@ -463,8 +472,8 @@ export class Operator {
   }
 
   /**
-   * Sets aside a log entry at which replicas stop. All replicas then reject it and continue. Index, digest and group come
-   * from a paused replica, which nothing verifies, so examine the entry first.
+   * Quarantines a log entry at which replicas stop. All replicas then reject it and continue. Index, digest and group
+   * are the unverified claim of a paused replica, so examine the entry first.
    * @throws CipherlogError `ERR_QUARANTINE_LATE` if a published checkpoint covers the entry already.
    * @throws RefusedError `ERR_QUARANTINE_*`.
    */

@@ -14,7 +14,7 @@ import { decodeLine } from './invitation.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 
 const prefix = 'cipherlog-operator:'
-/** Places for operator keys in a keyring. */
+/** The number of slots for operator keys in a keyring. */
 const operatorKeysMax = 16
 
 /**
@@ -45,7 +45,7 @@ export interface NewOperatorsOptions {
   readonly add?: readonly string[]
   /** Public keys of operators who leave. */
   readonly remove?: readonly Uint8Array[]
-  /** A new recovery set. Default: the present one, if there is one. */
+  /** A new recovery set. Default: the current one, if there is one. */
   readonly recovery?: {
     readonly threshold: number
     /** How long the operators can refuse, in milliseconds of log time. */

@@ -1,16 +1,19 @@
-/** Prepares a quarantine, by which operators set aside an entry of any log (docs/internals/architecture.md "Quarantine"). */
+/**
+ * Prepares a quarantine, with which operators make replicas reject an entry of any log (docs/internals/architecture.md
+ * "Quarantine").
+ */
 import { CipherlogError, RefusedError, toHex } from '@cipherlog/core'
 import { buildQuarantine } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { newestBatchRecord } from '../verify/stored-command.ts'
 
-/** An entry before which replicas have paused, as their status and their finding `applying-paused` name it. */
+/** An entry at which replicas have paused, as their status and the finding `applying-paused` report it. */
 export interface PausedEntry {
   readonly index: number
   /** 32 bytes. */
   readonly digest: Uint8Array
-  /** In a cluster with many logs, the group in whose log it stands: 32 hex digits. Default: the root log. */
+  /** In a cluster with many logs, the group whose log contains the entry, as 32 hex digits. Default: the root log. */
   readonly group?: string | undefined
 }
 

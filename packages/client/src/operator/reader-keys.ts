@@ -13,7 +13,7 @@ import type { Cipherlog } from '../cipherlog.ts'
 import { type Entry, type Keyring } from '../keys/keyring.ts'
 import { sealShare } from '../keys/key-shares.ts'
 
-/** A reader whose keyring is here, and its index among the members of a keyset. */
+/** A reader whose keyring is available in this process, and its index among the members of a keyset. */
 export interface LocalReader {
   readonly keyring: Keyring
   readonly member: number
@@ -87,9 +87,9 @@ export async function makeKeyVersion(input: {
   readonly suite: Suite
   readonly members: readonly KeysetMember[]
   readonly readers: readonly LocalReader[]
-  /** Rules 3: one secret in suite 1 too, and the version names its members anew. */
+  /** Whether suite 1 uses one shared secret too, and the version lists its members. Requires rules 3. */
   readonly shared?: boolean
-  /** Rules 3: names of cells can be sealed to a BFV key. */
+  /** Whether names of cells can be sealed to a BFV key. Requires rules 3. */
   readonly cellNames?: boolean
   readonly random: Random
 }): Promise<KeyVersion> {

@@ -1,5 +1,5 @@
 /**
- * Who may read: gives a client the keys of the keysets that its grants allow it to read, and takes them from it for
+ * Adds clients, gives them the keys of the keysets that their grants allow them to read, and removes readers from
  * everything that is written later (docs/reference/protocol.md "Keysets").
  */
 import { CipherlogError, encode, equalBytes, errorCode, toHex } from '@cipherlog/core'
@@ -24,13 +24,13 @@ export const readersMax: Readonly<Record<Suite, number>> = { 1: 64, 2: 64, 3: 50
 
 export interface InviteOptions {
   readonly grants: readonly Grant[]
-  /** For people; public. */
+  /** A public label for people. */
   readonly label?: string
   /** Whether the client gets the keys of what its grants allow it to read; default true. */
   readonly reads?: boolean
 }
 
-/** What {@link Operator.invite} did. */
+/** The result of {@link Operator.invite}. */
 export interface Invited {
   /** 16 bytes; the client chose it. */
   readonly client: Uint8Array
@@ -47,8 +47,9 @@ export interface Invited {
 export interface LackingKeyset {
   readonly keyset: Uint8Array
   /**
-   * `notReader`: the inviting keyring does not read it itself; another reader can invite the client again. `full`: the
-   * shares of another reader would not fit into the event of the next key, as with large BFV keys.
+   * `notReader`: the inviting keyring cannot read the keyset itself, so another reader must invite the client again.
+   * `full`: one more reader's share would not fit into the event of the next key version, as happens with large BFV
+   * keys.
    */
   readonly why: 'notReader' | 'full'
 }
@@ -59,7 +60,7 @@ export interface RotatedKeyset {
   readonly keyEpoch: number
 }
 
-/** What {@link Operator.removeReader} did. */
+/** The result of {@link Operator.removeReader}. */
 export interface RemovedReader {
   readonly rotated: readonly RotatedKeyset[]
   /** Keysets whose key another of their readers must replace, because this keyring does not read them. */
@@ -82,7 +83,7 @@ function readableKeysets(registry: Registry, grants: readonly Grant[]): KeysetEn
   return registry.keysets().filter(({ id }) => readable.some(({ keyset }) => equalBytes(keyset, id)))
 }
 
-/** Readers among the clients who are to open a new namespace, because a grant lets them read it. */
+/** The clients that should be readers of a new namespace, because a grant lets them read it. */
 export function readersFor(registry: Registry, namespace: string): KeysetMember[] {
   return registry.clients().flatMap(({ reader, grants, revoked }) => {
     const reads = grants.some(

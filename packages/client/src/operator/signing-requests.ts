@@ -61,7 +61,7 @@ export interface OpenedSigningRequest {
   /** Name of the cluster, as the request says. */
   readonly name: string
   readonly events: readonly KeyEvent[]
-  /** How many have signed, and how many must. */
+  /** The number of operators who have signed. `threshold` is the number who must. */
   readonly signed: number
   readonly threshold: number
 }
@@ -79,7 +79,8 @@ export function openSigningRequest(text: string): OpenedSigningRequest {
 }
 
 /**
- * Adds the signatures of all keys in the keyring that may sign. Look at the events first: a signature holds for ever.
+ * Adds the signatures of all keys in the keyring that may sign. Review the events first, because a signature cannot be
+ * withdrawn.
  * @returns the request with the signatures.
  * @throws CipherlogError `ERR_KEY_MISSING` if the keyring has no such key.
  */

@@ -1,6 +1,6 @@
 /**
- * What was stored under a name before: all its values and deletions, or the value at a position. Replicas search their
- * logs for it. Each version is proven. That none is left out is what the replica says.
+ * Reads the history of a name: all its values and deletions, or the value at a position. Replicas search their logs for
+ * it. Each version is proven, but that none is missing is only the replica's claim.
  */
 import { equalBytes, VerificationError } from '@cipherlog/core'
 import { valuesMax, type CommandPlace, type KeyHistory } from '@cipherlog/api'
@@ -29,22 +29,23 @@ import {
 
 export interface HistoryOptions extends CallOptions {
   /**
-   * Only versions up to this position, which counts too: `position` of anything that was read or written. A position in
-   * a group that never had the name is compared by log time, so the answer is as exact as the clocks of the two leaders.
+   * Returns only versions up to and including this position, which can be the `position` of any read or write. A
+   * position in a group that never had the name is compared by log time, so the result is as exact as the clocks of the
+   * two leaders.
    */
   readonly until?: string | undefined
-  /** Largest number of versions; default: all. */
+  /** The maximum number of versions. Default: all. */
   readonly limit?: number | undefined
 }
 
 /** A value that a name had, or its deletion. */
 export interface Version<T = Value> extends Omit<Read<T>, 'value' | 'newest'> {
   readonly op: 'put' | 'delete'
-  /** Undefined after a deletion, and with a `problem`. */
+  /** Undefined for a deletion, and if there is a `problem`. */
   readonly value: T | undefined
-  /** Milliseconds. */
+  /** The log time of the command, in milliseconds since 1970. */
   readonly logTime: number
-  /** Why it was not opened: an error code, such as `ERR_KEY_MISSING`. */
+  /** The error code that explains why the value was not opened, such as `ERR_KEY_MISSING`. */
   readonly problem: string | undefined
 }
 
@@ -101,7 +102,7 @@ export async function valueAt(
 }
 
 interface FoundCommand {
-  /** Of the log that has the key. */
+  /** The reader of the log that has the key. */
   readonly reader: Reader
   /** The form of the name under which it is stored. */
   readonly name: string
@@ -120,7 +121,10 @@ async function openVersion(
   return content
 }
 
-/** Earlier versions of the SDK stored some names in another form. A name has one history. */
+/**
+ * Merges the commands under all Unicode forms of a name into one history. Earlier versions of the SDK stored names as
+ * given.
+ */
 async function* commandsOf(
   context: ReadContext,
   scope: ListScope,
@@ -165,13 +169,13 @@ async function* searchAll(
   return undefined
 }
 
-/** Commands in one answer where the later ones have to be passed over. */
+/** The minimum page size when the newest commands have to be skipped. */
 const passedOverMin = 32
 
 /**
- * The commands of a key up to a position. The logs that served the key follow each other, so a position in one of them is
- * exact. A log that never served it ran beside them, and only log time relates the two. At equal times the generation decides,
- * which is right wherever one log succeeds the other.
+ * The commands of a key up to a position. The logs that served the key succeed each other, so a position in one of them
+ * is exact. A log that never served it ran in parallel with them, and only log time relates the two. At equal times the
+ * generation decides, which is correct wherever one log succeeds the other.
  */
 async function* searchUntil(
   context: ReadContext,
@@ -208,7 +212,7 @@ async function* search(
 
 interface Page {
   readonly found: readonly FoundCommand[]
-  /** The place before which the search goes on. */
+  /** The position before which the search continues. */
   readonly next: CommandPlace | undefined
 }
 
@@ -267,7 +271,7 @@ function isBefore(a: CommandPlace, b: CommandPlace): boolean {
   return (a.generation - b.generation || a.leaf - b.leaf || a.command - b.command) < 0
 }
 
-/** @throws VerificationError unless each place lies before the last one. Otherwise a search could go on for ever. */
+/** @throws VerificationError unless the positions are in descending order. Otherwise a search might never end. */
 function checkOrder(positions: readonly CommandPlace[]): void {
   if (positions.some((at, i) => i > 0 && !isBefore(at, positions[i - 1]!))) throw outOfOrder()
 }

@@ -1,7 +1,7 @@
 /**
- * Lists a kv namespace. Each value is proven. That none is left out is what the replica says, and nothing proves it.
+ * Lists a kv namespace. Each value is proven, but that none is missing is only the replica's claim.
  *
- * Replicas give pages in order of stored key. They cannot read hidden names, so the names are opened and compared here.
+ * Replicas return pages in order of stored key. They cannot read blinded names, so names are opened and compared here.
  */
 import { CipherlogError, compareBytes, fromHex, toHex, utf8, VerificationError } from '@cipherlog/core'
 import { valuesMax } from '@cipherlog/api'
@@ -23,24 +23,26 @@ export interface ListOptions extends CallOptions {
    * By default a list has only the names that `get` of the same handle finds.
    */
   readonly allPartitions?: boolean | undefined
-  /** Only names that start with this text. Hidden names are compared here, after all values were fetched. */
+  /**
+   * Only names that start with this text. Blinded names are filtered in the client, so all values are still fetched.
+   */
   readonly prefix?: string | undefined
-  /** Ordered namespaces only: names from this one on, in order of their bytes in UTF-8. */
+  /** In ordered namespaces only: the first name to include. Names are ordered by their UTF-8 bytes. */
   readonly from?: string | undefined
-  /** Ordered namespaces only: names before this one. */
+  /** In ordered namespaces only: the first name to exclude. */
   readonly to?: string | undefined
   /**
-   * Begins behind an entry: its `cursor`, or the `next` of a page. It may be stored, and stays valid whatever is
+   * Starts after an entry: its `cursor`, or the `next` of a page. A cursor can be stored, and stays valid whatever is
    * written or deleted meanwhile.
    */
   readonly after?: string | undefined
-  /** Largest number of entries; default: all. */
+  /** The maximum number of entries. Default: all. */
   readonly limit?: number | undefined
-  /** Default true: a quorum confirms before each page that no newer value was acknowledged. */
+  /** If true, a quorum confirms before each page that no newer value has been acknowledged. Default: true. */
   readonly linearizable?: boolean | undefined
   /**
-   * Called for a value that cannot be opened, such as one without a key in this keyring. The list then goes on. Without
-   * it, the list ends there with the error.
+   * Called for a value that cannot be opened, such as one whose key is not in this keyring. The list then continues.
+   * Without this callback, the list fails at that value.
    */
   readonly onProblem?: ((problem: UnreadableValue) => void) | undefined
 }
@@ -48,15 +50,15 @@ export interface ListOptions extends CallOptions {
 /** A name with its newest value. */
 export interface Listed<T = Value> extends Read<T> {
   readonly name: string
-  /** Only if the name is in a partition. */
+  /** Present only if the name is in a partition. */
   readonly partition?: string
-  /** The place in the list, for `after`. */
+  /** Pass this as `after` to continue the list after this entry. */
   readonly cursor: string
 }
 
 export interface ListPage<T = Value> {
   readonly entries: readonly Listed<T>[]
-  /** For `after`; undefined at the end of the list. */
+  /** Pass this as `after` to get the next page. Undefined at the end of the list. */
   readonly next: string | undefined
 }
 
@@ -77,8 +79,8 @@ export interface ListScope {
 }
 
 /**
- * The names in order of stored key. What is there all the time comes exactly once: where the first name key hides it that has a
- * value, with its newest value.
+ * Yields the names in order of stored key. A name that exists throughout the listing appears exactly once, with its
+ * newest value, at its stored key under the earliest name key that has a value.
  */
 export async function* listNames(
   context: ReadContext,
@@ -98,10 +100,10 @@ export async function* listNames(
   if (!isOrdered && (options.from ?? options.to) !== undefined) {
     throw new RangeError(`names of ${scope.namespace} have no order; from and to are for ordered namespaces`)
   }
-  // Servers can compare clear names.
+  // Servers can compare plaintext names.
   const prefixes = () => (isOrdered ? [utf8(wanted)] : allPartitions ? [new Uint8Array(0)] : names.prefixesOf(scope))
   const after = slice.after === undefined ? new Uint8Array(0) : keyOfCursor(slice.after)
-  // An answer may show that the name key was replaced. Then there are more.
+  // An answer may reveal that the name key was replaced, which adds a prefix.
   for (let i = 0, all = prefixes(); i < all.length; i++, all = prefixes()) {
     const prefix = all[i]!
     if (compareBytes(after.subarray(0, prefix.length), prefix) > 0) continue
@@ -133,7 +135,7 @@ async function* listUnder(
     const max = wanted === '' || isOrdered ? Math.min(left, valuesMax) : valuesMax
     const query = { namespace: scope.namespace, prefix, after: last, max, linearizable }
     const page = context.view.logs.unlessEnded(() => readPage(context, query))
-    // Nobody may wait for it any more.
+    // The caller may stop before it awaits this page.
     page.catch(() => undefined)
     return page
   }
@@ -146,7 +148,7 @@ async function* listUnder(
     const { reader, puts } = page
     const next =
       end !== undefined && page.next !== undefined && compareBytes(page.next, end) >= 0 ? undefined : page.next
-    // The next page is on its way while this one is opened, unless this one may be enough.
+    // The next page is prefetched while this one is opened, unless this one may be enough.
     reading = next !== undefined && puts.length < left ? pageAfter(next, left - puts.length) : undefined
     const openOne = async (put: ProvenPut) => {
       const entry = await openEntry(reader, scope, put, { allPartitions, onProblem })
@@ -155,7 +157,7 @@ async function* listUnder(
         ? newestOf(context, { ...scope, partition: entry.partition }, { put, entry }, { linearizable, onProblem })
         : entry
     }
-    // Each entry is a question more, and all go together.
+    // With several name keys each entry needs another request, so all are sent together.
     const opened = context.reader.names.areSeveral(scope.namespace) ? await Promise.all(puts.map(openOne)) : undefined
     for (const [i, put] of puts.entries()) {
       if (end !== undefined && compareBytes(put.head.key!, end) >= 0) return
@@ -169,8 +171,8 @@ async function* listUnder(
 }
 
 /**
- * The entry with the newest value of its name. Undefined if that is gone, or if an earlier name key hides a value too: the name is
- * listed there.
+ * The entry with the newest value of its name. Undefined if that value is gone, or if the name also has a value under
+ * an earlier name key and is therefore listed there.
  */
 async function newestOf(
   { reader }: ReadContext,
@@ -201,7 +203,7 @@ export async function pageOf<T extends { readonly cursor: string }>(
 }
 
 interface Page {
-  /** Of the log that has the values. */
+  /** The reader of the log that has the values. */
   readonly reader: Reader
   readonly puts: readonly ProvenPut[]
   readonly next: Uint8Array | undefined
@@ -224,7 +226,7 @@ async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
       const known = trusted.position(namespace, head.key!)
       if (known !== undefined && (origin !== trusted.origin || isBefore({ leaf, command }, known)))
         throw behind(namespace)
-      // Otherwise a replica could repeat entries for ever.
+      // Otherwise a replica could repeat entries forever.
       if (compareBytes(head.key!, last) <= 0) throw outOfOrder()
       last = head.key!
     }
@@ -234,7 +236,9 @@ async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
   })
 }
 
-/** Undefined if the value is erased or of another partition, or if it cannot be opened and `onProblem` takes that. */
+/**
+ * Returns undefined if the value is erased, belongs to another partition, or cannot be opened and went to `onProblem`.
+ */
 async function openEntry(
   reader: Reader,
   { namespace, partition }: ListScope,
@@ -272,7 +276,7 @@ export function keyOfCursor(cursor: string): Uint8Array {
   }
 }
 
-/** The replica has no such call. Another one may be newer. */
+/** The error for a replica that does not support a call. Another replica may run newer software. */
 export function notKnown(what: string): CipherlogError {
   return new CipherlogError('ERR_UNIMPLEMENTED', `The replica's version cannot ${what}; upgrade the cluster.`)
 }

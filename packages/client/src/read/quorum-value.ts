@@ -1,7 +1,7 @@
 /**
- * The newest value of a key by the word of several replicas. What is absent cannot be proven, so a replica that has no value
- * shows the command that removed it. Then the newest command counts, and one replica can neither hide a value nor bring a
- * deleted one back.
+ * Reads the newest value of a key from several replicas. Absence cannot be proven, so a replica without a value shows
+ * the command that removed it. The newest command wins, so a single replica can neither hide a value nor bring back a
+ * deleted one.
  */
 import { decode, equalBytes, errorCode } from '@cipherlog/core'
 import { commandArguments, expiryTime } from '@cipherlog/format'
@@ -15,11 +15,11 @@ interface KeyOf {
   readonly key: Uint8Array
 }
 
-/** Largest difference that is believed between the clocks of this machine and of the log. */
+/** The largest accepted difference between this machine's clock and log time. */
 const clockErrorMsMax = 60_000
 
 /**
- * @param prove - the value that one replica has.
+ * @param prove - fetches and proves the value that one replica has.
  * @throws as {@link quorumRead}.
  */
 export async function newestValue(
@@ -40,14 +40,14 @@ export async function newestValue(
     if (a.last === undefined || b.last === undefined) return a.last === undefined ? b : a
     const [ofA, ofB] = [positionOf(a.last), positionOf(b.last)]
     const difference = ofB[0] - ofA[0] || ofB[1] - ofA[1] || ofB[2] - ofA[2]
-    // Of one command, a replica may know already that it has expired.
+    // For the same command, prefer a replica that already knows that it has expired.
     return difference > 0 || (difference === 0 && (b.put === undefined || isGone(b.put))) ? b : a
   })
   const { last } = newest
   const isOlder = (answer: (typeof answers)[number]): boolean =>
     answer.last?.leaf !== last?.leaf || answer.last?.command !== last?.command
   if (which === 'all' && last?.origin === view.trusted.origin && answers.some(isOlder)) {
-    // Those that have an older state are asked until they have this one.
+    // Replicas with an older state are asked again until they have this one.
     view.trusted.record(wanted.namespace, wanted.key, last)
     await ask()
   }
@@ -74,7 +74,7 @@ async function removalOf(
     if (endsAt > reader.context.replicas.clock.now() + clockErrorMsMax) throw anotherCommand()
     return last
   } catch (error) {
-    // The replica's version knows no histories. It can only say that there is no value.
+    // The replica's software does not support histories. It can only claim that there is no value.
     if (errorCode(error) === 'ERR_UNIMPLEMENTED') return undefined
     throw error
   }

@@ -31,7 +31,7 @@ export interface ReaderOptions {
   readonly envelopes: Envelopes
 }
 
-/** What reads of many values need. */
+/** The context of reads that return many values. */
 export interface ReadContext {
   readonly view: LogView
   readonly replicas: Replicas
@@ -41,17 +41,17 @@ export interface ReadContext {
 /** A value and the proven facts about it. */
 export interface Read<T = Value> {
   readonly value: T
-  /** Position of the command that wrote it. Proven. */
+  /** The proven position of the command that wrote the value, as `origin#leaf.command`. */
   readonly position: string
   readonly leaf: number
   readonly command: number
-  /** The client that wrote it, 16 bytes. Its signature proves that. */
+  /** The id of the client that wrote the value, 16 bytes. Its signature proves that. */
   readonly client: Uint8Array
-  /** The replica claims that there is no newer value. Nothing proves that. */
+  /** That there is no newer value is the replica's claim, and is not proven. */
   readonly newest: 'claimed'
-  /** Size of the checkpoint that proves it. */
+  /** The tree size of the checkpoint that proves the value. */
   readonly treeSize: number
-  /** Log time from which on the name is absent, in milliseconds; undefined if the value does not expire. */
+  /** The log time at which the value expires, in milliseconds since 1970. Undefined if it does not expire. */
   readonly expiresAt?: number
   /**
    * Identifies the subject under which the value was written; undefined if it has none. The log does not store the text of a
@@ -68,16 +68,16 @@ interface HowAsked {
   readonly replicas: ReplicasAsked
 }
 
-/** A value that a client put, before it is opened. Without ciphertext, it is the command after which a name has no value. */
+/** A proven put that is not opened yet. Without ciphertext, it is the command that left the name without a value. */
 export interface ProvenPut {
-  /** Its `key` is there. */
+  /** Its `key` is always present. */
   readonly head: CommandHead
   readonly client: Uint8Array
   readonly leaf: number
   readonly command: number
   readonly ciphertext: Uint8Array
   readonly treeSize: number
-  /** Of the log in which it stands. */
+  /** The origin of the log that contains it. */
   readonly origin: string
   readonly logTime: number
 }
@@ -85,7 +85,7 @@ export interface ProvenPut {
 /** The newest command of a name. */
 export interface NewestCommand {
   readonly put: ProvenPut
-  /** Of the name key that hides the name there. */
+  /** The version of the name key that the command was stored under. */
   readonly version: number
   /** The form of the name under which it is stored. */
   readonly name: string
@@ -115,7 +115,10 @@ export class Reader {
     })
   }
 
-  /** Whether names may stand there in another form than the composed one. Earlier versions, which wrote them, knew neither partitions nor ordered namespaces. */
+  /**
+   * Whether names may be stored in a form other than NFC. The SDK versions that wrote such names had neither partitions
+   * nor ordered namespaces.
+   */
   hasOlderForms({ namespace, partition }: NameScope) {
     return partition === undefined && !this.names.isOrdered(namespace)
   }
@@ -147,8 +150,8 @@ export class Reader {
   }
 
   /**
-   * The newest value of a name that a replica knows, with a proof that it was written. The name is returned as it was
-   * given.
+   * The newest value of a name that a replica knows, with a proof that it was written. `name` is passed as the caller
+   * gave it, not normalised.
    */
   async read(scope: NameScope, name: string, asked: HowAsked): Promise<Read | undefined> {
     for (let erased: ProvenPut | undefined; ;) {
@@ -182,7 +185,7 @@ export class Reader {
     }, undefined)
   }
 
-  /** The newest command of a name in exactly this form under each name key that has one, the key in force first. */
+  /** The newest command of exactly this form of a name under each name key that has one, the current key first. */
   async newestUnderEach(scope: NameScope, name: string, asked: HowAsked): Promise<NewestCommand[]> {
     const { namespace } = scope
     const found = await Promise.all(
@@ -194,7 +197,9 @@ export class Reader {
     return found.flat()
   }
 
-  /** Reads again if an answer has shown that the name key was replaced: new names then stand elsewhere. */
+  /**
+   * Reads again if an answer reveals that the name key was replaced, because newer writes then have other stored keys.
+   */
   async underNameKey<T>(namespace: string, read: () => Promise<T>): Promise<T> {
     for (;;) {
       const { current } = this.names.versionsOf(namespace)
@@ -267,7 +272,7 @@ export class Reader {
     return subject === undefined ? content : { ...content, subjectId: subjectIdOf(cluster, subject) }
   }
 
-  /** Undefined if the subject of the value was erased after a replica had handed the value out. */
+  /** Returns undefined if the value's subject was erased after a replica had returned the value. */
   async openUnlessErased({ client, head, ciphertext }: ProvenPut): Promise<OpenedContent | undefined> {
     try {
       return await this.open(client, head, ciphertext)
@@ -277,7 +282,7 @@ export class Reader {
     }
   }
 
-  /** This log may have ended since it gave the command. The log that serves the key now has its envelopes. */
+  /** This log may have ended since it returned the command. The log that now serves the key has its envelopes. */
   async #openEnvelope({ namespace, key }: CommandHead, id: Uint8Array): Promise<OpenedEnvelope> {
     const { envelopes, replicas, view } = this.#options
     try {
@@ -353,7 +358,7 @@ export function wrongName({ client, leaf, command }: ProvenPut): VerificationErr
   )
 }
 
-/** Compares generations first, because each counts leaves anew. */
+/** Compares generations first, because each generation numbers its leaves from 0. */
 function isNewer(view: LogView, a: ProvenPut, b: ProvenPut): boolean {
   const generationOf = ({ origin }: ProvenPut): number => view.logs.named(origin)!.generation
   return (generationOf(a) - generationOf(b) || a.leaf - b.leaf || a.command - b.command) > 0

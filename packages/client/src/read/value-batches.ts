@@ -1,8 +1,8 @@
 /**
  * Sends reads that are made at the same time in one request. Callers need not know of each other.
  *
- * Reads of one namespace wait while {@link requestsAtOnceMax} requests are under way, and then go together. So each
- * request takes as many as there are, and a single read never waits.
+ * Reads of one namespace wait while {@link requestsAtOnceMax} requests are in flight, and are then sent together. So
+ * batches grow with the load, and a single read never waits.
  */
 import { CipherlogError, Semaphore, toHex } from '@cipherlog/core'
 import { valuesMax } from '@cipherlog/api'
@@ -10,11 +10,11 @@ import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { type LeafVerifier } from '../verify/leaf-verifier.ts'
 import { type Connection, type ProvenCommand, type StoredValue } from '../transport/connection.ts'
 
-/** Requests of one namespace under way to one replica. With two, client and replica work at the same time. */
+/** Requests in flight for one namespace and replica. With two, client and replica work at the same time. */
 const requestsAtOnceMax = 2
 /**
- * Reads under way to a replica that answers one key at a time. If it had hundreds, it would answer none for seconds, and
- * readers would take it for frozen.
+ * Reads in flight to a replica that answers one key at a time. With hundreds it would answer none for seconds, and
+ * readers would consider it frozen.
  */
 const singleReadsMax = 16
 
@@ -35,7 +35,7 @@ export interface ValueBatchesOptions {
   readonly leafOf: (namespace: string, key: Uint8Array) => number | undefined
 }
 
-/** Everybody who waits for the value of one key. */
+/** The shared answer for all callers that wait for one key. */
 interface Waiting {
   readonly key: Uint8Array
   readonly answer: PromiseWithResolvers<NewestValue>
@@ -50,14 +50,14 @@ interface Batch {
 export class ValueBatches {
   readonly #options: ValueBatchesOptions
   readonly #batches = new WeakMap<Connection, Map<string, Batch>>()
-  /** Replicas of versions that answer one key at a time. */
+  /** Replicas whose software answers one key at a time. */
   readonly #single = new WeakMap<Connection, Semaphore>()
 
   constructor(options: ValueBatchesOptions) {
     this.#options = options
   }
 
-  /** The newest value of a key, as the replica says. Nothing in it is verified. */
+  /** The newest value of a key, as the replica claims. Nothing in it is verified. */
   value(connection: Connection, query: ValueQuery): Promise<NewestValue> {
     if (connection.values === undefined || this.#single.has(connection)) return this.#readOne(connection, query)
     const { namespace, key, linearizable } = query
@@ -82,7 +82,7 @@ export class ValueBatches {
 
   async #run(connection: Connection, batch: Batch, query: Omit<ValueQuery, 'key'>): Promise<void> {
     batch.requests++
-    // Reads that are made in the same turn come first.
+    // Lets the reads of the same tick join the batch.
     await Promise.resolve()
     while (batch.waiting.size > 0) {
       const taken = [...batch.waiting].slice(0, valuesMax)
@@ -102,7 +102,7 @@ export class ValueBatches {
     return semaphore.take(() => readOne(connection, query))
   }
 
-  /** Never rejects: those who wait have the errors. */
+  /** Never rejects. Errors go to the waiting callers. */
   async #ask(connection: Connection, waiting: readonly Waiting[], query: Omit<ValueQuery, 'key'>): Promise<void> {
     const { verifier, leafOf } = this.#options
     try {

@@ -1,6 +1,6 @@
 /**
- * Lists the cells of a namespace. That none is missing is what the replica says. Names are compared with the stored keys,
- * so neither a replica nor another writer can give a cell a wrong one. Sums are proven as in a single read.
+ * Lists the cells of a namespace. That none is missing is only the replica's claim. Names are compared with the stored
+ * keys, so neither a replica nor another writer can give a cell a wrong name. Sums are proven as in a single read.
  */
 import { valuesMax } from '@cipherlog/api'
 import { CipherlogError, compareBytes, decode, toHex, VerificationError } from '@cipherlog/core'
@@ -17,39 +17,39 @@ import { type CellNames, type GivenNames } from './cell-names.ts'
 import { readCell } from './cell-proof.ts'
 
 export interface CellListOptions extends CallOptions {
-  /** Only names that start with this text. They are compared here, after all were fetched. */
+  /** Only names that start with this text. Names are filtered in the client, so all are still fetched. */
   readonly prefix?: string | undefined
   /**
-   * Begins behind an entry: its `cursor`, or the `next` of a page. It may be stored, and stays valid whatever is written
-   * meanwhile.
+   * Starts after an entry: its `cursor`, or the `next` of a page. A cursor can be stored, and stays valid whatever is
+   * written meanwhile.
    */
   readonly after?: string | undefined
-  /** Largest number of entries; default: all. */
+  /** The maximum number of entries. Default: all. */
   readonly limit?: number | undefined
   /** Also reads and opens each sum. */
   readonly values?: boolean | undefined
   /**
-   * Called for a sum that cannot be opened, such as one without a key in this keyring. The list then goes on. Without it,
-   * the list ends there with the error.
+   * Called for a sum that cannot be opened, such as one whose key is not in this keyring. The list then continues.
+   * Without this callback, the list fails at that sum.
    */
   readonly onProblem?: ((problem: UnreadableSum) => void) | undefined
 }
 
 export interface ListedCell {
   /**
-   * Empty for the namespace's own cell. If no name can be read, this is the stored key in hex: only older versions have added
-   * to the cell, or this keyring lacks the key to its sum.
+   * The name of the cell, which is empty for the namespace's default cell. If the name cannot be read, this is the
+   * stored key in hex: either only older releases have added to the cell, or this keyring lacks the key to its sum.
    */
   readonly name: string
-  /** True if `name` is a stored key. `read` does not know such a cell. */
+  /** True if `name` is a stored key. `read` cannot find such a cell. */
   readonly unnamed?: true
-  /** The place in the list, for `after`. */
+  /** Pass this as `after` to continue the list after this entry. */
   readonly cursor: string
 }
 
 export interface CellPage<T = ListedCell> {
   readonly entries: readonly T[]
-  /** For `after`; undefined at the end of the list. */
+  /** Pass this as `after` to get the next page. Undefined at the end of the list. */
   readonly next: string | undefined
 }
 
@@ -78,8 +78,8 @@ interface NamedCell {
 
 /**
  * The cells in order of stored key.
- * @param read - the sum under several stored keys of one name. Without it, each cell is listed by itself, also where several have
- *   one name.
+ * @param read - reads the sum over several stored keys of one name. Without it, every cell is listed separately, even
+ *   if several have the same name.
  */
 export async function* listCells<Sum extends object>(
   context: CellListContext,
@@ -120,7 +120,7 @@ export async function* listCells<Sum extends object>(
   }
 }
 
-/** Whether no earlier name key hides a cell of the same name: it is listed there. */
+/** Whether the name has no cell under an earlier name key. If it has one, it is listed there. */
 async function isFirstOf({ view }: CellListContext, namespace: string, { keys, entry }: NamedCell): Promise<boolean> {
   const at = keys.findIndex((key) => toHex(key) === entry.cursor)
   const earlier = keys.slice(at + 1).map((key) => readCell({ view }, { namespace, key }))
@@ -143,7 +143,7 @@ async function readPage(context: CellListContext, query: CellsQuery): Promise<Pa
     const { cells, more, appliedLeafCount } = await connection.cells(query)
     let last = query.after
     for (const { key } of cells) {
-      // Otherwise a replica could repeat cells for ever.
+      // Otherwise a replica could repeat cells forever.
       if (compareBytes(key, last) <= 0) throw outOfOrder()
       last = key
     }

@@ -22,7 +22,7 @@ import { type Done } from '../write/done.ts'
 import { type WriteTarget, type SealContext } from '../write/seal-context.ts'
 import { type Writer } from '../write/writer.ts'
 
-/** Cells whose names are not sent again. */
+/** The number of cells that are remembered as named, so that their names are not sent again. */
 const givenMax = 65_536
 /** Agreements in memory. A client has one for each key version, and computing it takes 2 ms. */
 const agreementsMax = 4096
@@ -45,7 +45,10 @@ type Agreement = CellNameAgreement | undefined
 export class CellNames {
   readonly #options: CellNamesOptions
   readonly #given = new RecentKeys(givenMax)
-  /** With readers, by their public key; and with writers, by key version and ephemeral key. The oldest goes first. */
+  /**
+   * Agreements with readers by their public key, and with writers by key version and ephemeral key. The oldest is
+   * evicted first.
+   */
   readonly #agreements = new Map<string, Promise<Agreement>>()
 
   constructor(options: CellNamesOptions) {
@@ -71,7 +74,7 @@ export class CellNames {
     return done
   }
 
-  /** A name for the readers of the key in use. Undefined for BFV keys from before there were names. */
+  /** Seals a name for the readers of the active key. Undefined for BFV keys that predate cell names. */
   async sealed(sealContext: SealContext, key: Uint8Array, name: string): Promise<SealedCellName | undefined> {
     const agreement = await this.#withReaders(sealContext)
     if (agreement === undefined) return undefined
@@ -86,7 +89,9 @@ export class CellNames {
     return this.#agreement(toHex(readers), () => agreeWithReaders(readers, identity.secretKey))
   }
 
-  /** The name of a listed cell; undefined if none that it was given is right, or can be opened with this keyring. */
+  /**
+   * The name of a listed cell. Undefined if none of its sealed names both opens with this keyring and matches its key.
+   */
   async nameOf(namespace: NamespaceDefinition, { key, names }: GivenNames): Promise<string | undefined> {
     const isRight = (name: string): boolean =>
       this.#options.reader.names.isKeyOf({ namespace: namespace.name }, name, key)

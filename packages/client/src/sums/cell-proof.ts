@@ -32,7 +32,7 @@ const batchRecordBytesMax = 1024
 /** A cell as of a batch record under a cosigned checkpoint. */
 export interface CellState {
   readonly cell: StoredCell
-  /** That has it. */
+  /** The log that has the cell. */
   readonly log: LogView
   /** The batch record's leaf. */
   readonly batchLeaf: number
@@ -158,7 +158,7 @@ export async function secretsOfSlices(
 ): Promise<Uint8Array[]> {
   let { registry } = log.current
   const newest = slices.at(-1)?.keyEpoch ?? 0
-  // The cell, and its last key version, may be newer than the view.
+  // The cell and its last key version may be newer than the view.
   if (newest > (registry.keyset(keyset)?.versions.size ?? 0)) registry = (await log.past(batchLeaf)).registry
   const secrets: Uint8Array[] = []
   for (const { keyEpoch } of slices) secrets.push(await secretOfVersion(keyring, registry, keyset, keyEpoch))

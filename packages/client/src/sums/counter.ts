@@ -48,14 +48,15 @@ export interface CounterReading {
   readonly value: bigint
   /** Number of contributions. */
   readonly count: number
-  /** `origin#leaf` of the batch record that proves the sum. */
+  /** The position, `origin#leaf`, of the batch record that proves the sum. */
   readonly position: string
-  /** Size of the checkpoint that proves it. */
+  /** The tree size of the checkpoint that proves the sum. */
   readonly treeSize: number
   /** Log time of the batch record, milliseconds. */
   readonly logTime: number
 }
 
+/** A handle for a `counter` namespace, which holds encrypted sums of amounts that only its readers can open. */
 export class Counter {
   readonly namespace: string
   readonly #context: CellsContext
@@ -66,17 +67,18 @@ export class Counter {
   }
 
   /**
-   * Adds an amount, or takes one back if it is negative: a refund, a credit. The proof takes 0.4 to 1 s.
+   * Adds an amount. A negative amount subtracts, as for a refund or a credit. The proof takes 0.4 to 1 s.
    * @param amount - 0 to 2^32 − 1, or −2^31 to −1; for a namespace with amounts of 16 bits 0 to 2^16 − 1, or −2^15 to −1.
    *   Negative amounts need rules 3, and a grant to `adjust`.
-   * @param options.cell - 0 to 1,024 bytes of UTF-8, hidden from servers; default the namespace's own cell.
-   * @param options.hideSign - default false: servers see whether an amount may be negative. If true for all amounts, they
-   *   cannot tell which ones are. Such an amount is below 2^31.
+   * @param options.cell - the name of the sum, 0 to 1,024 bytes of UTF-8, blinded for servers; default: the namespace's
+   *   default cell.
+   * @param options.hideSign - by default, servers see whether an amount may be negative. If this is true for all
+   *   amounts, they cannot tell which ones are. Such an amount must be below 2^31.
    * @param options.onProgress - called with the progress of the proof.
-   * @param options.idempotencyKey - makes adding it again harmless, for eight days: see {@link WriteOptions}.
-   * @param options.signal - stops proving too: `ERR_PROVE_ABORTED`.
+   * @param options.idempotencyKey - makes it safe to repeat the call for eight days: see {@link WriteOptions}.
+   * @param options.signal - also stops the proof, with `ERR_PROVE_ABORTED`.
    * @throws RangeError outside the range, before anything is encrypted.
-   * @throws CipherlogError `ERR_PROVER_MISSING`, `ERR_PROVE_*`; else as `Kv.put`.
+   * @throws CipherlogError `ERR_PROVER_MISSING`, `ERR_PROVE_*`; otherwise as `Kv.put`.
    */
   async add(
     amount: bigint,
@@ -114,7 +116,7 @@ export class Counter {
     })
   }
 
-  /** Encrypts and proves without sending. */
+  /** Encrypts and proves an amount without sending it. */
   async sealAdd(amount: bigint, options: { readonly cell?: string } = {}): Promise<SealedCommand> {
     checkOptions('sealAdd', options, optionKinds.sealAmount)
     const { reader, writer } = this.#context
@@ -124,11 +126,12 @@ export class Counter {
   }
 
   /**
-   * The sum. It is verified against a cosigned checkpoint and then opened here, by a search. A sum up to 2^35 takes 0.1 s of
-   * processor time, and one up to 2^54, which four million of the largest amounts make, 2 s on average. Larger ones take
-   * minutes (docs/reference/performance.md "Opening a sum"). Undefined if the replica knows no such cell.
-   * @param options.onProgress - called with the chance that the sum would have been found by now in the range that is
-   *   searched, 0 to 1.
+   * Reads a sum, verifies it against a cosigned checkpoint, and opens it by a search in this process. A sum up to 2^35
+   * takes 0.1 s of CPU time. A sum up to 2^54, the total of four million of the largest amounts, takes 2 s on average.
+   * Larger sums take minutes (docs/reference/performance.md "Opening a sum"). Returns undefined if the replica knows no
+   * such cell.
+   * @param options.onProgress - called with the probability, 0 to 1, that the sum would have been found by now if it is
+   *   in the range being searched.
    * @throws CipherlogError `ERR_KEY_MISSING` if the keyring lacks the key of a slice; `ERR_OPEN_OUT_OF_RANGE`;
    *   `ERR_REPLICA_BEHIND`; VerificationError `ERR_VERIFY_*`.
    */
@@ -140,7 +143,7 @@ export class Counter {
     checkedCellName(cell)
     return readWithDeadline(this.#context.replicas, options, (signal) => {
       const progress = (fraction: number): void => {
-        // Ends the search too, which would go on for minutes.
+        // An abort also ends the search, which could take minutes.
         signal?.throwIfAborted()
         onProgress?.(fraction)
       }
@@ -150,8 +153,8 @@ export class Counter {
   }
 
   /**
-   * The total of several cells, each read and proven as by {@link Counter.read}. A cell to which nothing was added counts
-   * as 0. Position and time are those of the oldest reading. Undefined if there is none of the cells.
+   * Returns the total of several cells, each read and proven as by {@link Counter.read}. A cell without contributions
+   * counts as 0. Position and time are those of the oldest reading. Returns undefined if none of the cells exists.
    */
   async total(cells: readonly string[], options: CallOptions = {}): Promise<CounterReading | undefined> {
     checkArgument('the cells of total()', cells, 'Array')
@@ -165,12 +168,12 @@ export class Counter {
   }
 
   /**
-   * The cells to which something was added, in an order that has no meaning and does not change. What is there all the time
-   * comes exactly once, whatever is written meanwhile. That none is missing is what one replica says.
-   * @param options.values - also reads each sum, as {@link Counter.read} does. It does not add up what earlier versions
-   *   stored under another form of a name.
-   * @throws RangeError on invalid options; CipherlogError `ERR_UNIMPLEMENTED` if every replica is of an older version; else
-   *   as {@link Counter.read}.
+   * Yields the cells that have contributions, in an arbitrary but stable order. A cell that exists throughout the
+   * iteration appears exactly once, whatever is written meanwhile. That none is missing is only one replica's claim.
+   * @param options.values - also reads each sum, as {@link Counter.read} does. It does not add in what earlier releases
+   *   stored under another Unicode form of a name.
+   * @throws RangeError on invalid options; CipherlogError `ERR_UNIMPLEMENTED` if every replica runs older software;
+   *   otherwise as {@link Counter.read}.
    */
   list(options: CellListOptions & { readonly values: true }): AsyncGenerator<ListedCell & CounterReading>
   list(options?: CellListOptions): AsyncGenerator<ListedCell>
@@ -181,7 +184,7 @@ export class Counter {
     )
   }
 
-  /** One page of {@link Counter.list}, of 256 entries if `limit` does not say otherwise. */
+  /** Returns one page of {@link Counter.list}. `limit` defaults to 256. */
   page(options: CellListOptions & { readonly values: true }): Promise<CellPage<ListedCell & CounterReading>>
   page(options?: CellListOptions): Promise<CellPage>
   async page(options: CellListOptions = {}): Promise<CellPage> {
@@ -191,7 +194,7 @@ export class Counter {
     )
   }
 
-  /** @param left - ends searches too, which would go on for minutes. */
+  /** @param left - also ends searches, which could take minutes. */
   #list(options: CellListOptions, slice: ListSlice, left: AbortSignal | undefined): AsyncGenerator<ListedCell> {
     const { namespace } = this
     const read = (key: Uint8Array) => this.#readKey(key, () => left?.throwIfAborted())
@@ -237,7 +240,7 @@ export class Counter {
     const { circuit = '' } = namespace
     const bits = rangeBits(circuit)
     checkAmount(amount, op, bits, ` of ${this.namespace}`)
-    // The circuit proves a range from 0. Replicas subtract what is added here.
+    // The circuit proves a range that starts at 0. Replicas subtract the shift that is added here.
     const shifted = op === 'adjust' ? amount + 2n ** BigInt(bits - 1) : amount
     const publicKey = active.version.publicKey!
     const accepted = registry.circuit(circuit)
@@ -261,7 +264,7 @@ export class Counter {
       context: contextOf(registry.cluster, identity.client, head),
       verificationKey: accepted?.verificationKey,
     } as const
-    // A development cluster has the keys of this release.
+    // A development cluster has no ceremony, and uses the proving keys of this release.
     const sha256 = accepted?.ceremony
     const ceremony = sha256 && (async () => (await transfer()).ceremonyFile(replicas.addresses, sha256))
     const proof = await cancellable(limits, async (signal) =>
@@ -322,7 +325,7 @@ function joined<T extends Reading>(a: T, b: T, add: (a: T, b: T) => Partial<T>):
   return { ...(b.logTime < a.logTime ? b : a), count: a.count + b.count, ...add(a, b) }
 }
 
-/** @throws RangeError if the circuit can't prove the amount. */
+/** @throws RangeError if the circuit cannot prove the amount. */
 function checkAmount(amount: bigint, op: 'add' | 'adjust', bits: number, of = ''): void {
   if (typeof amount !== 'bigint') throw new RangeError(`an amount${of} is a bigint, such as 1999n`)
   const [least, end] = op === 'add' ? [0n, 2n ** BigInt(bits)] : [-(2n ** BigInt(bits - 1)), 2n ** BigInt(bits - 1)]

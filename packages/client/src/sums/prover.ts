@@ -4,7 +4,7 @@
  */
 import { CipherlogError } from '@cipherlog/core'
 
-/** What is proven, and where a proof stands; as `@cipherlog/prover` has it. */
+/** Proves that a sealed amount is in range. `@cipherlog/prover` implements it. */
 export interface AmountProver {
   proveSealedAmount(
     witness: {
@@ -19,7 +19,7 @@ export interface AmountProver {
     options?: {
       readonly onProgress?: ((stage: ProveStage) => void) | undefined
       readonly signal?: AbortSignal | undefined
-      /** Gives the file of the ceremony that made the cluster's proving keys. */
+      /** Returns the file of the ceremony that created the cluster's proving keys. */
       readonly ceremony?: (() => Promise<Uint8Array>) | undefined
     },
   ): Promise<Uint8Array>

@@ -47,7 +47,7 @@ export interface VectorSlice {
   readonly name: SealedCellName | undefined
 }
 
-/** The place of this keyring's reader in the current version, and the key with which it signs. */
+/** The index of this keyring's reader in the current version, and its signing key. */
 function readerIn(registry: Registry, keyring: Keyring, keyset: Uint8Array): [index: number, signingKey: Uint8Array] {
   for (const [index, reader] of registry.keyset(keyset)?.readers ?? []) {
     const own = keyring
@@ -61,7 +61,10 @@ function readerIn(registry: Registry, keyring: Keyring, keyset: Uint8Array): [in
   )
 }
 
-/** Key-switching keys from older versions to the one in use, for another reader. @param epochs - the older versions. */
+/**
+ * Key-switching keys from older versions to the active one, for another reader.
+ * @param epochs - the older versions.
+ */
 export async function makeKeySwitches(
   keyring: Keyring,
   registry: Registry,
@@ -139,7 +142,7 @@ export async function sealMovedVectors(
 }
 
 /**
- * Opens each sum under both keys. With an honest key switch it succeeds for every sum, whatever a writer has crafted.
+ * Opens each sum under both keys. With an honest key switch it succeeds forevery sum, whatever a writer has crafted.
  *
  * A sum without noise budget is moved unchecked, and not left behind. Everybody sees which sums move, so a writer could
  * otherwise learn one bit of the secret key from each crafted sum.

@@ -1,9 +1,9 @@
 /**
- * Moves sums to the key in use (docs/reference/protocol.md "Rekey"). Replicas check a proof for amounts, and two signatures for vectors
- * (rekey-vectors.ts).
+ * Moves sums to the active key version (docs/reference/protocol.md "Rekey"). Replicas check a proof for amounts, and
+ * two signatures for vectors (rekey-vectors.ts).
  *
- * It goes on where an earlier run stopped, because only sums under older keys are looked at. A shift could show the key to
- * somebody who chose the sum. So only sums that are proven against a cosigned checkpoint are moved.
+ * An interrupted run continues where it stopped, because only sums under older keys are considered. A shift could
+ * reveal the key to somebody who chose the sum, so only sums that are proven against a cosigned checkpoint are moved.
  */
 import { encode, equalBytes, fromHex, PolicyError, toHex } from '@cipherlog/core'
 import { sealHeaderBytes } from '@cipherlog/crypto/evaluate/bfv'
@@ -28,25 +28,26 @@ import { makeKeySwitches, openKeySwitches, sealMovedVectors } from './rekey-vect
 
 export interface RekeyProgress {
   readonly moved: number
-  /** Slices under older keys when the call began. */
+  /** The number of slices that were under older keys when the call began. */
   readonly total: number
 }
 
 export interface RekeyOptions extends CallOptions {
-  /** Of vectors: what another reader got from {@link Cipherlog.makeKeySwitches}. */
+  /** For vectors: the result of another reader's {@link Cipherlog.makeKeySwitches}. */
   readonly keySwitches?: Uint8Array | undefined
   readonly onProgress?: (progress: RekeyProgress) => void
 }
 
-/** What {@link Cipherlog.rekey} did. */
+/** The result of {@link Cipherlog.rekey}. */
 export interface Rekeyed {
-  /** The key version in use. */
+  /** The active key version. */
   readonly keyEpoch: number
-  /** Slices that were moved to it. */
+  /** The number of slices that were moved to it. */
   readonly moved: number
   /**
-   * Slices that are still under older versions. Contributions came meanwhile, and another run moves them. Or it is a vector
-   * that would then have more contributions than its namespace allows, or that a writer has spoilt.
+   * Slices that are still under older versions. If they received contributions meanwhile, another run moves them. A
+   * vector also stays if moving it would exceed the namespace's limit on contributions, or if a writer has corrupted
+   * it.
    */
   readonly left: readonly LeftSlice[]
 }
@@ -58,7 +59,7 @@ export interface LeftSlice {
   readonly keyEpoch: number
 }
 
-/** How often slices are tried to which contributions come all the time. */
+/** The maximum number of attempts for slices that keep receiving contributions. */
 const roundsMax = 3
 /** Cells that are read at the same time. */
 const readsTogether = 32
@@ -123,7 +124,7 @@ export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyO
   })
 }
 
-/** The newest registry, if it allows to move sums of the keyset. */
+/** The newest registry. Throws unless it allows moving the sums of the keyset. */
 async function sumsOf({ view }: CellsContext, keyset: Uint8Array): Promise<ProvenView> {
   await requireRules(view, rekeySince, 'rekeyed sums')
   const proven = await view.refresh()
@@ -149,7 +150,7 @@ export async function makeSwitches(context: CellsContext, keyset: Uint8Array): P
   return makeKeySwitches(context.keyring, registry, keyset, epochs)
 }
 
-/** Writers can make a sum that hides nothing. No key opens it. */
+/** Writers can create a transparent sum, which hides nothing and which no key opens. */
 function isUsable(sum: Uint8Array): boolean {
   return sum.subarray(sum.length - (sum.length - sealHeaderBytes) / 2).some((byte) => byte !== 0)
 }
@@ -169,7 +170,7 @@ function described({ cell: { namespace, name, key }, slice }: OldSlice): LeftSli
   return { namespace: namespace.name, cell: name ?? toHex(key), keyEpoch: slice.keyEpoch }
 }
 
-/** Every cell of the keyset's namespaces. That none is missing is what the replicas say. */
+/** Every cell of the keyset's namespaces. That none is missing is only the replicas' claim. */
 async function cellsOf(context: CellsContext, keyset: Uint8Array): Promise<FoundCell[]> {
   const cells: FoundCell[] = []
   for (const namespace of context.view.current.registry.namespaces()) {
@@ -216,7 +217,7 @@ function batchesOf(slices: readonly OldSlice[]): OldSlice[][] {
   return batches
 }
 
-/** Undefined if contributions have come to each of the slices. */
+/** Returns undefined if every slice has received contributions since it was read. */
 async function move(
   context: CellsContext,
   slices: readonly OldSlice[],
@@ -236,7 +237,7 @@ async function move(
   }
 }
 
-/** The cell's name for readers of the key in use. */
+/** The cell's name, sealed for the readers of the active key. */
 function renamed({ names }: CellsContext, { key, name }: FoundCell, sealContext: SealContext) {
   return name === undefined ? undefined : names.sealed(sealContext, key, name)
 }

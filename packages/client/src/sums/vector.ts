@@ -24,7 +24,7 @@ import { readCell, secretsOfSlices } from './cell-proof.ts'
 import { readForms, readTogether, type CellsContext, type CounterReading } from './counter.ts'
 
 export interface VectorReading extends Omit<CounterReading, 'value'> {
-  /** Sums, one for each of the namespace's `length` places. */
+  /** One sum for each of the namespace's `length` slots. */
   readonly values: number[]
 }
 
@@ -35,6 +35,7 @@ export interface VectorStatistics extends Omit<VectorReading, 'values'> {
   readonly variances: number[]
 }
 
+/** A handle for a `vector` namespace, which holds encrypted sums of vectors that only its readers can open. */
 export class Vector {
   readonly namespace: string
   readonly #context: CellsContext
@@ -46,15 +47,15 @@ export class Vector {
 
   /**
    * Adds a vector.
-   * @param values - at most `length` integers between ±`maxAbs`, as the namespace declares; where it is shorter it counts as 0.
-   * @param options.idempotencyKey - makes adding it again harmless, for eight days: see {@link WriteOptions}.
-   * @throws RangeError outside these bounds, before anything is encrypted; else as `Kv.put`.
+   * @param values - at most `length` integers between ±`maxAbs`, as the namespace declares. Missing values count as 0.
+   * @param options.idempotencyKey - makes it safe to repeat the call for eight days: see {@link WriteOptions}.
+   * @throws RangeError outside these bounds, before anything is encrypted; otherwise as `Kv.put`.
    */
   async add(values: readonly number[], options: WriteOptions & { readonly cell?: string } = {}): Promise<Done> {
     if (!ArrayBuffer.isView(values)) checkArgument('the values of add()', values, 'Array')
     checkOptions('add', options, optionKinds.addVector)
     const { writer, names } = this.#context
-    // `every` passes over holes; the copy has undefined in their places.
+    // `every` skips holes, but the copy has undefined in them.
     if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector holds integers')
     const name = checkedCellName(options.cell ?? '')
     const target = { namespace: this.namespace, machine: 'vector', op: 'add', hides: { name } } as const
@@ -74,8 +75,8 @@ export class Vector {
   }
 
   /**
-   * The sums. They are verified against a cosigned checkpoint and then opened here. Undefined if the replica knows no
-   * such cell.
+   * Reads the sums, verifies them against a cosigned checkpoint, and opens them in this process. Returns undefined if
+   * the replica knows no such cell.
    * @throws CipherlogError `ERR_CELL_FAILED`, always the same, if any of the N slots cannot be the sum of contributions
    *   within the declared bounds: a writer has broken them. Do not show the opened values to anybody.
    * @throws as `Counter.read`.
@@ -90,8 +91,9 @@ export class Vector {
   }
 
   /**
-   * Adds measurements with their squares, so that {@link Vector.statistics} finds average and variance. The namespace
-   * needs two places for each measurement, and a `maxAbs` that its square keeps to. Throws as {@link Vector.add}.
+   * Adds measurements together with their squares, so that {@link Vector.statistics} can compute mean and variance. The
+   * namespace needs two slots for each measurement, and a `maxAbs` that is at least its square. Throws as
+   * {@link Vector.add}.
    */
   async addSample(
     measurements: readonly number[],
@@ -106,9 +108,9 @@ export class Vector {
   }
 
   /**
-   * Average and variance of a cell to which only {@link Vector.addSample} has added.
-   * @throws CipherlogError `ERR_CELL_NO_SAMPLES` if the sums cannot be those of measurements and their squares. Not every
-   *   plain `add` shows that way. Else as {@link Vector.read}.
+   * Returns the means and variances of a cell that only {@link Vector.addSample} has written to.
+   * @throws CipherlogError `ERR_CELL_NO_SAMPLES` if the sums cannot be those of measurements and their squares. This
+   *   does not detect every plain `add`. Otherwise as {@link Vector.read}.
    */
   async statistics(options: CallOptions & { readonly cell?: string } = {}): Promise<VectorStatistics | undefined> {
     checkOptions('statistics', options, optionKinds.readVector)
@@ -138,7 +140,7 @@ export class Vector {
     )
   }
 
-  /** One page of {@link Vector.list}, of 256 entries if `limit` does not say otherwise. */
+  /** Returns one page of {@link Vector.list}. `limit` defaults to 256. */
   page(options: CellListOptions & { readonly values: true }): Promise<CellPage<ListedCell & VectorReading>>
   page(options?: CellListOptions): Promise<CellPage>
   async page(options: CellListOptions = {}): Promise<CellPage> {

@@ -1,31 +1,31 @@
 /**
- * Tells an application when the cluster is lost, found again, or led by another replica, for its log and its health
- * checks. All of it comes from the calls that are made anyway: without calls nothing is noticed.
+ * Notifies an application when the connection to the cluster is lost or restored, or the leader changes, for its logs
+ * and health checks. The events come from the application's own calls, so an idle client notices nothing.
  */
 import { CipherlogError } from '@cipherlog/core'
 
 export type ConnectionEvent =
-  /** A replica answers: the first time, or again after `disconnected`. */
+  /** A replica has answered, for the first time or after `disconnected`. */
   | { readonly kind: 'connected'; readonly endpoint: string }
-  /** No replica answers. Calls go on asking until their time is over. */
+  /** No replica answers. Calls keep retrying until they time out. */
   | { readonly kind: 'disconnected'; readonly error: CipherlogError }
-  /** Another replica than before applies what is written. */
+  /** A different replica now applies writes. */
   | { readonly kind: 'leaderChanged'; readonly endpoint: string }
 
-/** Errors of a replica that cannot be reached or cannot serve. Every other one is an answer. */
+/** Errors of a replica that cannot be reached or cannot serve. Any other error counts as an answer. */
 const noAnswer: ReadonlySet<string> = new Set([
   ...['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_OUTCOME_UNKNOWN'],
 ])
 
 export class ConnectionEvents {
   readonly #notify: (event: ConnectionEvent) => void
-  /** Endpoints without an answer since their last one. */
+  /** Endpoints whose last call got no answer. */
   readonly #lost = new Set<string>()
   #isConnected = false
   #leader: string | undefined
 
   constructor(onEvent: ((event: ConnectionEvent) => void) | undefined) {
-    // Called later, so that an error of the application does not end a call of the SDK.
+    // The callback is deferred, so that an error in it cannot fail a call of the SDK.
     this.#notify = (event) => onEvent && queueMicrotask(() => onEvent(event))
   }
 
@@ -35,7 +35,7 @@ export class ConnectionEvents {
     this.#isConnected = true
   }
 
-  /** @param endpoints - all that are known. */
+  /** @param endpoints - all known endpoints. */
   failed(endpoint: string, error: unknown, endpoints: readonly string[]): void {
     if (!(error instanceof CipherlogError)) return
     if (!noAnswer.has(error.code)) {

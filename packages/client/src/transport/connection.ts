@@ -1,6 +1,6 @@
 /**
- * One replica as the SDK sees it: the interface to the network. {@link file://./node/node-connection.ts} speaks HTTP/2.
- * A browser's transport or a test's twin implements the same calls.
+ * One replica as the SDK sees it: the interface to the network. {@link file://../node/node-connection.ts} speaks
+ * HTTP/2. A browser's transport or a test double implements the same calls.
  *
  * All results are attacker-controlled until the caller has verified them. A connection checks types and sizes only.
  * Returned bytes are new plain `Uint8Array`s.
@@ -69,25 +69,28 @@ export interface RangeQuery extends LeafRange {
 export interface DiskStatus {
   readonly sizeBytes: number
   readonly freeBytes: number
-  /** Bytes by which it fills a day; undefined in the first hour. */
+  /** The growth in bytes per day. Undefined during the first hour. */
   readonly growthPerDay?: number | undefined
-  /** When it is full at that pace, milliseconds since the Unix epoch; undefined if it does not fill. */
+  /** When the disk will be full at that rate, in milliseconds since 1970. Undefined if usage is not growing. */
   readonly fullAt?: number | undefined
 }
 
-/** What a log took under a keyset's key in use. */
+/** The usage that a log has counted for the active key version of a keyset. */
 export interface CountedUse {
   /** Lowercase hex. */
   readonly keyset: string
   readonly keyEpoch: number
   readonly entries: number
-  /** Of ciphertext. */
+  /** Bytes of ciphertext. */
   readonly bytes: number
-  /** It takes no more, by the rules of the keyset. */
+  /** Whether the keyset's rules allow no more writes under this version. */
   readonly hasEnded: boolean
 }
 
-/** A replica's account of itself. Unsigned: for people and for finding the leader, and never to be trusted. */
+/**
+ * The status that a replica reports about itself. It is unsigned, so use it only for display and for finding the
+ * leader.
+ */
 export interface ReplicaStatus {
   readonly origin: string
   /** Lowercase hex, as are all ids here. */
@@ -116,58 +119,62 @@ export interface ReplicaStatus {
   }[]
   readonly mode: string
   readonly trailFrom: number
-  /** Generations before a restore whose logs the replica can read out; undefined if its version does not say. */
+  /** The generations from before a restore whose logs the replica can serve. Older software does not report it. */
   readonly olderGenerations?: readonly number[] | undefined
   readonly version: string
   readonly provingKeys: string
-  /** Time of the replica's clock when it answered, milliseconds; undefined if its version does not say. */
+  /** The replica's clock when it answered, in milliseconds since 1970. Older software does not report it. */
   readonly clockMs?: number | undefined
-  /** The disk that holds its data; undefined if its version does not say. */
+  /** The disk that holds the replica's data. Older software does not report it. */
   readonly disk?: DiskStatus | undefined
-  /** What its log has counted for each key in use, if the query asks for it; undefined or empty if its version does not say. */
+  /** The usage of each active key version, if the query asked for it. Undefined or empty for older software. */
   readonly keyUses?: readonly CountedUse[] | undefined
-  /** Sentences for an operator, such as which clock is wrong. */
+  /** Warnings for an operator, such as which clock is wrong. */
   readonly warnings?: readonly string[] | undefined
 }
 
 /**
- * Signs a request once it is known who will get it: called with the {@link Connection.peerKey}, when the other side has
- * proved to hold it.
+ * Signs a request once its recipient is known. It is called with the {@link Connection.peerKey}, after the replica has
+ * proven that it holds this key.
  */
 export type SignRead = (replica: Uint8Array | undefined) => SignedReader
 
-/**
- * Every call rejects with a {@link CipherlogError}. `ERR_UNAVAILABLE` means that the request was never sent. If a
- * proposal may have been sent, a broken connection gives {@link ProposalOutcomeUnknownError}.
- */
-/** What a replica says about erased records on its disk. */
+/** A replica's progress in removing erased records from its disk. */
 export interface ReplicaErasures {
-  /** A `signedErasureStatement`; undefined: nothing is gone yet. */
+  /** A `signedErasureStatement`. Undefined if nothing has been removed yet. */
   readonly statement: Uint8Array | undefined
-  /** What the next erasure waits for: `checkpoint`, `trail`, `snapshot`, `log` or `state`. Undefined: there is none. */
+  /**
+   * The step that the next erasure waits for: `checkpoint`, `trail`, `snapshot`, `log` or `state`. Undefined if none is
+   * pending.
+   */
   readonly step: string | undefined
   readonly leavesDone: number
   readonly leavesTotal: number
 }
 
+/**
+ * The transport to one replica. Every failed call rejects with a {@link CipherlogError}.
+ * `ERR_UNAVAILABLE` means that the request was never sent. If a proposal may have been sent, a broken connection
+ * gives {@link ProposalOutcomeUnknownError}.
+ */
 export interface Connection {
   propose(proposal: Proposal): Promise<ProposalAnswer>
   status(query?: StatusQuery): Promise<ReplicaStatus>
   /** Signed key events `from`, `from + 1`, …; 0 is the signed genesis. */
   keyEvents(from: number, max: number): Promise<Uint8Array[]>
   checkpoint(): Promise<PublishedCheckpoint>
-  /** @param generation - of the leaf; default: the newest. */
+  /** @param generation - the generation of the leaf; default: the newest. */
   receipt(leaf: number, waitMs: number, generation?: number): Promise<Uint8Array>
   /** @param generation - as for `receipt`. */
   leaf(leaf: number, generation?: number): Promise<StoredLeaf>
-  /** @param sign - here and below: without it only what is public is answered. */
+  /** @param sign - signs the request, here and in the methods below. Without it, only public data is returned. */
   value(
     query: { readonly namespace: string; readonly key: Uint8Array; readonly linearizable: boolean },
     sign?: SignRead,
   ): Promise<{ readonly value: StoredValue | undefined; readonly appliedLeafCount: number }>
   /**
-   * The newest values of several keys. The method is missing, or rejects with `ERR_UNIMPLEMENTED`, if the replica's
-   * version cannot say; so do the next two.
+   * The newest values of several keys. If the replica's software is too old, this method and the next two are missing
+   * or reject with `ERR_UNIMPLEMENTED`.
    */
   values?(query: ValuesQuery, sign?: SignRead): Promise<FoundValues>
   /** A page of a kv namespace, in order of stored key. */
@@ -178,35 +185,40 @@ export interface Connection {
     query: { readonly namespace: string; readonly key: Uint8Array },
     sign?: SignRead,
   ): Promise<ProvenCell | undefined>
-  /** A page of the cells of a namespace; missing as `values`. */
+  /** A page of the cells of a namespace. Optional, like `values`. */
   cells?(query: CellsQuery, sign?: SignRead): Promise<ListedCells>
-  /** A page of the key envelopes of a namespace's keyset; missing as `values`. */
+  /** A page of the key envelopes of a namespace's keyset. Optional, like `values`. */
   envelopes?(query: EnvelopesQuery, sign?: SignRead): Promise<ListedEnvelopes>
-  /** How far the replica is with removing erased records from its disk. Missing as `values`. */
+  /** The replica's progress in removing erased records from its disk. Optional, like `values`. */
   erasures?(): Promise<ReplicaErasures>
   envelope(id: Uint8Array, sign?: SignRead): Promise<{ readonly fixed: Uint8Array; readonly wraps: Uint8Array }>
   /**
    * @param number - the session whose last answer is requested too.
-   * @param ended - id of an ended log whose sessions are requested, as they were at its end. This log goes on from it.
+   * @param ended - the id of an ended predecessor of this log. The answer then has that log's sessions in their final
+   *   state.
    */
   session(client: Uint8Array, number?: number, ended?: Uint8Array): Promise<ClientSessions>
   /**
-   * The place of the command under an idempotency key; undefined if the replica knows none. The method is missing if
-   * its version cannot say.
+   * The position of the command with an idempotency key, or undefined if the replica knows none. The method is missing
+   * if the replica's software is too old.
    */
   findCommand?(query: KeyQuery): Promise<FoundCommand | undefined>
   /** Ends without an error only when `signal` aborts, or at the end of an older generation's log. */
   watch(query: WatchQuery, signal: AbortSignal, sign?: SignRead): AsyncIterable<WatchedLeaf>
   /**
-   * The leaves from `fromLeaf` to `lastLeaf`, as far as there are any. If `lastLeaf` is the lower one, the newest comes
-   * first. Otherwise the number of the next leaf comes last, without a record. `ERR_UNIMPLEMENTED` if the replica's
-   * version cannot do so; the method is missing if that is known.
+   * The leaves from `fromLeaf` to `lastLeaf`, as far as they exist. If `lastLeaf` is the lower one, the newest comes
+   * first. Otherwise the number of the next leaf comes last, without a record. `ERR_UNIMPLEMENTED` means that the
+   * replica's software is too old. The method is missing if that is known in advance.
    */
   readLeaves?(query: RangeQuery, signal: AbortSignal, sign?: SignRead): AsyncIterable<WatchedLeaf>
-  /** The logs of the cluster, as the root log names them. The method is missing if the transport knows one log only. */
+  /**
+   * The directory of the cluster's logs, from the root log. The method is missing if the transport supports only one
+   * log.
+   */
   groups?(): Promise<PublishedGroups>
   /**
-   * The same replica, asked about the log of a group (16 bytes). It shares the connection, and needs no end of its own.
+   * A connection to the same replica for the log of a group (16 bytes). It shares this connection and need not be
+   * closed.
    */
   inGroup?(group: Uint8Array): Connection
   /** A file of the trail, of at most 8,192 bytes (a tile); undefined if the replica has none. */
@@ -216,15 +228,16 @@ export interface Connection {
   close(): void
 }
 
-/** Opens connections. The first call connects. */
+/** Creates a connection, which connects on its first call. */
 export type Dial = (
   /** `https://host:port`. */
   address: string,
   /** Called with the replica's key before anything is sent on a connection. An error ends the connection. */
   checkPeerKey: (key: Uint8Array) => CipherlogError | undefined,
   /**
-   * To be called before an answer about a group is handed out, with the number of the newest key event that the group
-   * follows. Without that, a backup may have what this client writes and lack what it had read before.
+   * The transport calls this before it returns an answer from a group, with the number of the newest key event that the
+   * group has synced. Otherwise a backup could contain a write of this client but lack what the client had read before
+   * it.
    */
   onSynced?: (event: number) => void,
 ) => Connection

@@ -4,8 +4,9 @@ import { type GroupEntry } from '@cipherlog/format'
 import { type ReplicaStatus } from './connection.ts'
 
 /**
- * A group that sleeps does not notice that it has lost its majority, so this counts the connected nodes and asks no group.
- * @param status - of a replica of the root log, in which every node has a part.
+ * A sleeping group does not notice that it has lost its majority, so this counts the connected nodes instead of asking
+ * groups.
+ * @param status - the status of a replica of the root log, in which every node takes part.
  * @throws CipherlogError `ERR_UNAVAILABLE` if that replica reaches too few members of a group that serves data.
  */
 export function requireMajorities(entries: readonly GroupEntry[], { peers }: Pick<ReplicaStatus, 'peers'>): void {

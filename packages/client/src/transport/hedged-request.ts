@@ -1,6 +1,6 @@
 /**
- * Answers of replicas that were asked the same. The first one counts, so that a replica that is frozen or cut off costs
- * a reader little: it asks another one after the time in which answers usually come.
+ * Hedged requests. If a replica does not answer within the usual time, the reader asks another one too, and takes the
+ * first answer. So a frozen or partitioned replica costs a reader little.
  */
 import { type TimedClock } from '@cipherlog/core'
 
@@ -10,9 +10,9 @@ export type Answer<T> =
 
 export class Answers<T> {
   readonly #clock: TimedClock
-  /** By address. They never reject. */
+  /** Pending answers by address. They never reject. */
   readonly #awaited = new Map<string, Promise<Answer<T>>>()
-  /** By address, by the monotonic clock. */
+  /** The monotonic time of each request, by address. */
   readonly #askedAt = new Map<string, number>()
 
   constructor(clock: TimedClock) {
@@ -40,7 +40,7 @@ export class Answers<T> {
     )
   }
 
-  /** The next answer; undefined after `ms`. */
+  /** The next answer, or undefined if none arrives within `ms`. */
   async next(ms: number): Promise<Answer<T> | undefined> {
     let cancel = (): void => undefined
     const late = new Promise<undefined>((resolve) => {
@@ -54,20 +54,20 @@ export class Answers<T> {
 }
 
 /**
- * Tells a busy replica from one that is frozen or cut off. If readers took many questions at once to the next replica too,
- * all of them would have more to do, and answer later still.
+ * Distinguishes a busy replica from a frozen or partitioned one. Hedging the requests to a busy replica would add load
+ * to all replicas and make them slower still.
  */
 export class SignsOfLife {
-  /** By address: when an answer came last, and the latest time at which an answered question was asked. */
+  /** For each address: when its last answer arrived, and when the most recent answered request was sent. */
   readonly #latest = new Map<string, { readonly at: number; readonly askedAt: number }>()
 
-  /** Notes an answer that came now. */
+  /** Records an answer that has just arrived. */
   record(address: string, askedAt: number, now: number): void {
     const latestAskedAt = Math.max(askedAt, this.#latest.get(address)?.askedAt ?? 0)
     this.#latest.set(address, { at: now, askedAt: latestAskedAt })
   }
 
-  /** Whether other answers come from there, and none to questions that were asked clearly later. */
+  /** Whether the replica is answering other requests, but none that was sent clearly later than this one. */
   isBusy(address: string, askedAt: number, now: number, hedgeMs: number): boolean {
     const latest = this.#latest.get(address)
     return latest !== undefined && latest.at > now - hedgeMs && latest.askedAt < askedAt + hedgeMs
@@ -76,10 +76,10 @@ export class SignsOfLife {
 
 const hedgeMsMin = 100
 const hedgeMsMax = 1_000
-/** Before the first answer. Connecting takes a few round trips. */
+/** The delay before any answer has been measured. Connecting takes a few round trips. */
 const hedgeMsFirst = 500
 
-/** The time after which an answer is late: the usual one and four times its deviation, as TCP computes it (RFC 6298). */
+/** The time after which an answer is late: the mean latency plus four times its deviation, as in TCP (RFC 6298). */
 export class HedgeDelay {
   #usualMs: number | undefined
   #deviationMs = 0
@@ -89,7 +89,7 @@ export class HedgeDelay {
     return Math.min(hedgeMsMax, Math.max(hedgeMsMin, this.#usualMs + 4 * this.#deviationMs))
   }
 
-  /** Notes how long an answer took. */
+  /** Records the latency of an answer. */
   record(ms: number): void {
     if (this.#usualMs === undefined) {
       this.#usualMs = ms

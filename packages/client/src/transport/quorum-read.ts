@@ -1,6 +1,6 @@
 /**
- * Asks several replicas the same, for callers who do not want to rely on the word of one. Members of the log count, each
- * once, even if it answers at several addresses.
+ * Sends the same request to several replicas, for callers that do not want to rely on the claim of one. Only members of
+ * the log count, and each counts once, even if it answers at several addresses.
  */
 import { CipherlogError, sleep, toHex } from '@cipherlog/core'
 import { type CosignerSet } from '@cipherlog/format'
@@ -12,7 +12,7 @@ import { BehindError, faultOf } from './replicas.ts'
 /** Replicas that answer a read; see `GetOptions.replicas`. */
 export type ReplicasAsked = 'one' | 'quorum' | 'all'
 
-/** Time after which addresses that became known meanwhile are asked too. */
+/** The interval at which newly discovered addresses are added to the read. */
 const pollMs = 250
 
 /**
@@ -77,7 +77,10 @@ export async function quorumRead<T>(
   }
 }
 
-/** The member that answers there, by its TLS key. With certificates of a CA, by what it says. */
+/**
+ * The member behind a connection, identified by its TLS key. With certificates from a CA, the replica's own claim is
+ * used.
+ */
 export async function memberAt(connection: Connection, { members }: CosignerSet): Promise<string | undefined> {
   const { peerKey } = connection
   const id = peerKey === undefined ? (await connection.status()).peerId : undefined
@@ -88,7 +91,7 @@ export async function memberAt(connection: Connection, { members }: CosignerSet)
 }
 
 function tooFew(count: number, members: number, which: ReplicasAsked, cause: unknown): unknown {
-  // It answers, and still has an older state than this client has seen.
+  // The replica answers, but still has an older state than this client has seen.
   if (cause instanceof BehindError) return cause
   const wanted = which === 'all' ? 'all of them' : 'a quorum'
   const message = `${count} of ${members} replicas have answered, and this read needs ${wanted}. Start the others, or ask fewer with \`replicas\`.`

@@ -1,6 +1,6 @@
 /**
- * Repeats reads that fail for a reason that passes by itself, such as an election, a restart or a split, until the deadline of
- * the call. A read has many steps, and each of them may give up early. This is the one place that knows the caller's deadline.
+ * Retries reads after transient faults, such as an election, a restart or a split, until the deadline of the call. A
+ * read has many steps, and each of them may give up early. Only this layer knows the caller's deadline.
  */
 import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
 import { eachWithDeadline, withDeadline, type CallOptions } from '../model/deadline.ts'
@@ -21,9 +21,9 @@ export function lacksQuorum(error: unknown): boolean {
 }
 
 /**
- * Runs `read` until it succeeds, fails for good, or the time is over.
- * @param options.timeoutMs - after this time the error is the last fault; default: `readMsMax`.
- * @param read - its signal aborts when nobody waits for the result any more.
+ * Runs `read` until it succeeds, fails permanently, or times out.
+ * @param options.timeoutMs - after this time the last fault is thrown; default: `readMsMax`.
+ * @param read - its signal aborts when the caller no longer waits for the result.
  * @param passes - selects the faults after which the read is repeated.
  */
 export async function retryTransient<T>(
@@ -42,7 +42,7 @@ export async function retryTransient<T>(
       const left = { timeoutMs: Math.max(1, deadline - clock.monotonic()), signal }
       return await withDeadline(clock, left, (limits) => read(limits!.signal))
     } catch (error) {
-      // An earlier fault explains more than the end of the time.
+      // An earlier fault explains more than the timeout does.
       if (fault === undefined || errorCode(error) !== 'ERR_TIMEOUT') fault = error
       if (!passes(fault) || signal?.aborted === true) throw error
       const pause = replicas.backoff(attempt * replicas.addresses.length, error)
@@ -52,7 +52,7 @@ export async function retryTransient<T>(
   }
 }
 
-/** A call that only reads: {@link retryTransient} within the caller's limits. */
+/** Runs a read-only call: {@link retryTransient} under the caller's deadline. */
 export function readWithDeadline<T>(
   replicas: Replicas,
   options: CallOptions,
@@ -63,7 +63,7 @@ export function readWithDeadline<T>(
   )
 }
 
-/** How far an iteration had come when a fault ended it. */
+/** The progress that an iteration had made when a fault interrupted it. */
 export interface Progress<T> {
   /** The last entry that the caller got; undefined if there is none yet. */
   readonly last: T | undefined
@@ -73,7 +73,7 @@ export interface Progress<T> {
 
 /**
  * As {@link readWithDeadline}, for an iteration. The deadline holds for each entry.
- * @param start - gives the entries that follow the progress. It must hold nothing that needs to be closed.
+ * @param start - yields the entries that follow the progress. It must not hold anything that needs to be closed.
  */
 export function readEachWithDeadline<T>(
   replicas: Replicas,
@@ -84,7 +84,7 @@ export function readEachWithDeadline<T>(
     let progress: Progress<T> = { last: undefined, limit: options.limit }
     let entries: AsyncGenerator<T> | undefined
     const step = async (): Promise<IteratorResult<T>> => {
-      // A generator that has thrown is over, so it is kept only after a success.
+      // A generator that has thrown is finished, so it is kept only after a success.
       const present = entries ?? start(progress, signal)
       entries = undefined
       const next = await present.next()

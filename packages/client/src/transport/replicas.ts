@@ -23,21 +23,23 @@ import { type Connection, type Dial, type Proposal, type ProposalAnswer, type Re
 import { Answers, HedgeDelay, SignsOfLife } from './hedged-request.ts'
 import { signing } from './signed-connection.ts'
 
-/** Largest number of known addresses: seven replicas, those before a change, and some to spare. */
+/** The maximum number of known addresses: seven replicas, those from before a membership change, and some to spare. */
 const addressesMax = 64
 const backoffMsMin = 25
 const backoffMsMax = 1_000
 /**
- * Time for which a read continues while every endpoint refuses the connection. No process listens there, and an
- * application should learn of it before its own caller gives up. A restarted replica listens again sooner, unless its
- * log is long. Writes wait longer, because their bytes must be sent again.
+ * How long a read is retried while every endpoint refuses the connection. No process listens there, and an application
+ * should learn that before its own caller gives up. A restarted replica listens again sooner, unless its log is long.
+ * Writes wait longer, because their bytes must be resent.
  */
 const refusedMsMax = 5_000
-/** Time for which reads begin with another replica than one that did not answer when another did. */
+/** How long a replica is asked last after it has failed to answer a request that another one answered. */
 const silentMsMax = 10_000
-/** Time to wait for the last replica that may have an answer, because all others cannot answer. */
+/** Time to wait for the last replica that may have an answer, once all others have failed. */
 const lastMsMax = 5_000
-/** After this time without an answer to a proposal, the other replicas are asked whether one of them leads now. */
+/**
+ * After this time without an answer to a proposal, the other replicas are asked whether one of them is the new leader.
+ */
 const successorMsMin = 500
 const successorMsMax = 2_000
 
@@ -64,13 +66,13 @@ export class BehindError extends CipherlogError {
 }
 
 export class Replicas {
-  /** Whoever asks a replica without this class notes here how it went. */
+  /** Code that calls a replica without going through this class reports the outcome here. */
   readonly events: ConnectionEvents
   readonly #options: ReplicasOptions
   readonly #addresses: string[]
   readonly #connections = new Map<string, Connection>()
   #preferred = 0
-  /** The newest key event that a group follows, as far as answers have said. */
+  /** The newest key event that any group has synced, according to the answers so far. */
   #syncedEvent = 0
   #pinned: ReadonlySet<string> | undefined
   /** Whether a replica was asked for the addresses of the pinned keys. */
@@ -80,7 +82,9 @@ export class Replicas {
   readonly #closed = new AbortController()
   readonly #hedgeDelay = new HedgeDelay()
   readonly #life = new SignsOfLife()
-  /** Replicas that did not answer when another did, and until when they are asked last, by the monotonic clock. */
+  /**
+   * Replicas that stayed silent while another one answered, each with the monotonic time until which it is asked last.
+   */
   readonly #silent = new Map<string, number>()
 
   constructor(options: ReplicasOptions) {
@@ -103,12 +107,12 @@ export class Replicas {
     return this.#addresses
   }
 
-  /** Number of the newest key event that a group follows, as far as replicas claim; 0: none has said. */
+  /** The number of the newest key event that any group has synced, as replicas claim. 0 if none has reported one. */
   get syncedEvent(): number {
     return this.#syncedEvent
   }
 
-  /** Takes back what no replica of the root log could prove. */
+  /** Discards a claim that no replica of the root log could prove. */
   forgetSyncedEvent(): void {
     this.#syncedEvent = 0
   }
@@ -131,7 +135,7 @@ export class Replicas {
         address,
         (key) => {
           const problem = this.#problemOfKey(address, key)
-          // The replica may be new since keys were pinned. Meanwhile the caller continues with the next one.
+          // The replica may have joined after the keys were pinned. Meanwhile the caller continues with the next one.
           if (problem !== undefined) this.#renewPins?.()
           return problem
         },
@@ -144,8 +148,8 @@ export class Replicas {
   }
 
   /**
-   * From now on, connections are made only to these TLS keys. If some are new, a replica is asked for the others'
-   * addresses, and no caller waits for the answer.
+   * Restricts connections to these TLS keys. If some are new, the addresses of the replicas are requested in the
+   * background.
    * @param keys - raw Ed25519, 32 bytes each.
    */
   pin(keys: readonly Uint8Array[]): void {
@@ -166,7 +170,7 @@ export class Replicas {
   /**
    * Learns addresses, so that this client works even if its first endpoints go away. Never rejects: without an answer,
    * the next proof asks again.
-   * @param peersMax - bounds the list against the lies of a replica.
+   * @param peersMax - bounds the list, in case the replica lies.
    */
   async #askAddresses(peersMax: number): Promise<void> {
     this.#addressesAsked = true
@@ -183,7 +187,7 @@ export class Replicas {
     for (const address of addresses) this.#indexOf(address)
   }
 
-  /** Index of an address that a replica has named among the known ones; -1 if it is invalid or the list is full. */
+  /** The index of an address, which is added if it is new. -1 if it is invalid or the list is full. */
   #indexOf(address: string): number {
     if (!isAddress(address)) return -1
     const { origin } = new URL(address)
@@ -226,8 +230,8 @@ export class Replicas {
 
   /**
    * Runs `ask` on one replica after another until it succeeds. If an answer is late, the next one is asked too, and the
-   * first answer counts. Faults of single replicas are retried until the time is over. A replica that has sent invalid
-   * data, or is too old for the question, is not asked again.
+   * first answer counts. Faults of single replicas are retried until `readMsMax` has passed. A replica that has sent
+   * invalid data, or is too old to support the request, is not asked again.
    * @param ask - may run on several replicas at a time.
    * @param options.worksMs - time that a healthy replica may need for the answer, such as for the next checkpoint.
    * @throws the last error; `ERR_CLOSED` after {@link Replicas.close}.
@@ -285,7 +289,7 @@ export class Replicas {
     }
   }
 
-  /** Whether a replica that was asked is at work on other questions, so that its answer is still to be expected. */
+  /** Whether a replica that was asked is busy with other requests, so that its answer can still be expected. */
   #isBusy(answers: Answers<unknown>, hedgeMs: number): boolean {
     const now = this.#options.clock.monotonic()
     return answers.awaited.some((address) => this.#life.isBusy(address, answers.askedAt(address), now, hedgeMs))
@@ -315,7 +319,7 @@ export class Replicas {
     return value
   }
 
-  /** Runs `ask` on one replica, and notes for {@link ReplicasOptions.onConnection} whether it answers. */
+  /** Runs `ask` on one replica, and reports to {@link ReplicasOptions.onConnection} whether it answers. */
   async #reporting<T>(address: string, ask: (connection: Connection) => Promise<T>): Promise<T> {
     try {
       const value = await ask(this.connection(address))
@@ -328,8 +332,8 @@ export class Replicas {
   }
 
   /**
-   * As {@link read}, but also from replicas whose TLS key is not pinned, for data that is verified by itself. Otherwise
-   * a client that was away while every replica was replaced could never learn of the new ones.
+   * As {@link read}, but also accepts replicas whose TLS key is not pinned, for data that carries its own proof.
+   * Otherwise a client that was offline while every replica was replaced could never learn of the new ones.
    */
   readProof<T>(ask: (connection: Connection, address: string) => Promise<T>): Promise<T> {
     return this.read(async (connection, address) => {
@@ -347,7 +351,9 @@ export class Replicas {
     })
   }
 
-  /** Proposes to one replica. Throws as {@link Connection.propose}, and as soon as another replica leads. */
+  /**
+   * Proposes to one replica. Throws as {@link Connection.propose}, and also as soon as another replica is the leader.
+   */
   async propose(address: string, proposal: Proposal): Promise<ProposalAnswer> {
     const answer = await this.#reporting(address, (connection) =>
       this.#unlessReplaced(address, connection.propose(proposal)),
@@ -357,8 +363,9 @@ export class Replicas {
   }
 
   /**
-   * The answer of a leader, unless another replica leads before it comes. Then that one is preferred.
-   * @throws CipherlogError `ERR_TIMEOUT`: what was sent may have arrived.
+   * Waits for the leader's answer. If another replica becomes leader first, the wait ends and that replica is
+   * preferred.
+   * @throws CipherlogError `ERR_TIMEOUT`: the proposal may have arrived.
    */
   async #unlessReplaced<T>(address: string, answer: Promise<T>): Promise<T> {
     const answers = new Answers<T>(this.#options.clock)
@@ -373,7 +380,10 @@ export class Replicas {
     }
   }
 
-  /** Another replica that leads. The present one is left only if it does not answer, or led in an earlier term. */
+  /**
+   * The address of another replica that is leader, provided that the current one does not answer or led in an earlier
+   * term.
+   */
   async #otherLeader(address: string): Promise<string | undefined> {
     const { clock } = this.#options
     const current = this.connection(address)
@@ -395,17 +405,17 @@ export class Replicas {
     return undefined
   }
 
-  /** @param renewPins - learns the present keys; called whenever a replica shows an unknown one. */
+  /** @param renewPins - fetches the current keys. It is called whenever a replica presents an unknown key. */
   renewWith(renewPins: () => void): void {
     this.#renewPins = renewPins
   }
 
-  /** From now on requests to read are signed where that is needed. */
+  /** Signs read requests from now on, where replicas require it. */
   signWith(signer: ReadSigner): void {
     this.#signer = signer
   }
 
-  /** Time to wait before the next attempt: the replica's own request, else doubling with jitter. */
+  /** Time to wait before the next attempt: what the replica asks for, or else exponential backoff with jitter. */
   backoff(attempt: number, error?: unknown): number {
     const asked = error instanceof CipherlogError ? error.details['retryAfterMs'] : undefined
     if (typeof asked === 'number') return Math.min(asked, backoffMsMax)
@@ -422,7 +432,7 @@ export class Replicas {
   }
 }
 
-/** Finds the system's code for a port without a listener, wherever the transport has put it. */
+/** Whether the connection was refused, at any depth of the error's causes. */
 function isRefused(error: unknown): boolean {
   for (let at = error; at instanceof Error; at = at.cause) {
     if ((at as NodeJS.ErrnoException).code === 'ECONNREFUSED') return true
@@ -431,8 +441,8 @@ function isRefused(error: unknown): boolean {
 }
 
 /**
- * Remembers that a replica answers and does not know who leads. Without a quorum this explains more than the last
- * error, which may be that of a replica that is down.
+ * Remembers that a replica answered but knew no leader. When the quorum is lost, this explains more than the last
+ * error, which may come from a replica that is down.
  */
 export class NoLeader {
   #said: { readonly address: string; readonly cause: NotLeaderError } | undefined
@@ -442,7 +452,7 @@ export class NoLeader {
     else if (this.#said?.address === address) this.#said = undefined
   }
 
-  /** The error to throw when time is over; undefined if nobody has said so. */
+  /** The error to throw at the deadline. Undefined if no replica has reported a missing leader. */
   explain(consequence: string, advice: string): CipherlogError | undefined {
     if (this.#said === undefined) return undefined
     const { cause } = this.#said
@@ -452,8 +462,9 @@ export class NoLeader {
 }
 
 /**
- * Remembers replicas that have no answer: they are of an older version, which does not know the question, or have sent
- * invalid data. Then all others have a few attempts each, and nobody waits for those that are down.
+ * Tracks replicas that cannot answer, because their software does not support the request or because they have sent
+ * invalid data. Once there is one, every other replica gets only a few attempts, so that the read does not wait for
+ * those that are down.
  */
 class WithoutAnswer {
   error: CipherlogError | undefined
@@ -468,7 +479,7 @@ class WithoutAnswer {
     }
     // The first attempt may meet a connection from before the replica was restarted.
     const isAway = error.code === 'ERR_UNAVAILABLE' || error.code === 'ERR_POLICY_ENDPOINT'
-    // What is left of an ended group may have no leader and no trail for ever. The caller asks the root log instead.
+    // The remains of an ended group may never have a leader or a trail again. The caller asks the root log instead.
     if (isAway || this.error?.code === 'ERR_GROUP_ENDED')
       this.#attemptsLeft.set(address, (this.#attemptsLeft.get(address) ?? 3) - 1)
   }
@@ -489,20 +500,20 @@ export function leaderIdOf(error: NotLeaderError): string | undefined {
 const transient: ReadonlySet<string> = new Set([
   ...['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_NOT_LEADER', 'ERR_BUSY', 'ERR_INTERNAL'],
   ...['ERR_NOT_PUBLISHED', 'ERR_OUTCOME_UNKNOWN', 'ERR_REPLICA_BEHIND', 'ERR_POLICY_ENDPOINT', 'ERR_UNIMPLEMENTED'],
-  // The replica began with a snapshot, and others have the missing data.
+  // The replica started from a snapshot, and other replicas have the missing data.
   'ERR_TRAIL_NOT_HERE',
 ])
 
 /**
- * `passing`: this replica has the fault at present. `doubtful`: the data is invalid, and another replica may have valid
- * data.
+ * Classifies an error. `transient`: this replica fails at the moment. `invalid`: its data is invalid, but another
+ * replica may have valid data. `final`: no retry can help.
  */
 export function faultOf(error: unknown): 'transient' | 'invalid' | 'final' {
   if (!(error instanceof CipherlogError)) return 'final'
   if (transient.has(error.code)) return 'transient'
   // A fork is evidence, and answers of other replicas do not change it.
   if (error.code === 'ERR_VERIFY_SPLIT_VIEW') return 'final'
-  // Another replica may have applied it already, or knows that the log goes on.
+  // Another replica may have applied it already, or may know that the log has not ended.
   if (error.code === 'ERR_NOT_FOUND' || error.code === 'ERR_GROUP_ENDED') return 'invalid'
   const isInvalid = error instanceof DecodeError || error instanceof VerificationError || error instanceof PolicyError
   return isInvalid ? 'invalid' : 'final'

@@ -6,7 +6,7 @@ import { readCalls, readPolicies } from '@cipherlog/format'
 import { type ReadAsked, type ReadSigner } from '../keys/read-signer.ts'
 import { type Connection, type RangeQuery, type SignRead, type WatchedLeaf, type WatchQuery } from './connection.ts'
 
-/** @param signer - undefined as long as nobody is known who could sign. */
+/** @param signer - returns undefined while the handle has no identity. */
 export function signing(connection: Connection, signer: () => ReadSigner | undefined): Connection {
   const ask = <T>(
     asked: ReadAsked,
@@ -39,7 +39,7 @@ export function signing(connection: Connection, signer: () => ReadSigner | undef
       return connection.peerKey
     },
     close: () => connection.close(),
-    // Missing where the other side cannot say.
+    // Optional methods stay missing if the wrapped connection lacks them.
     ...(connection.readLeaves && {
       readLeaves: (query, signal) =>
         leavesOf(signer(), query, (rest, sign) => connection.readLeaves!(rest, signal, sign)),
@@ -84,14 +84,14 @@ export function signing(connection: Connection, signer: () => ReadSigner | undef
   }
 }
 
-/** As a stranger until something is withheld, and from that leaf on as the client. */
+/** Reads anonymously until a body is withheld, and with a signature from that leaf on. */
 async function* leavesOf<Query extends WatchQuery & Partial<RangeQuery>>(
   signer: ReadSigner | undefined,
   query: Query,
   open: (query: Query, sign?: SignRead) => AsyncIterable<WatchedLeaf>,
 ): AsyncGenerator<WatchedLeaf> {
   const { namespace, generation, lastLeaf } = query
-  // Unknown before something is withheld: until then it does not matter.
+  // The decision is not needed until a body is withheld.
   let maySign = signer?.policyOf(namespace) === readPolicies.public ? false : undefined
   let withheldFrom: number | undefined
   for await (const leaf of open(query)) {
@@ -105,7 +105,7 @@ async function* leavesOf<Query extends WatchQuery & Partial<RangeQuery>>(
   if (signer === undefined || withheldFrom === undefined) return
   const asked = {
     call: readCalls.watch,
-    // The lowest one that is read.
+    // The lowest leaf of the range.
     leaf: Math.min(withheldFrom, lastLeaf ?? withheldFrom),
     ...(namespace === undefined ? {} : { namespace }),
     ...(generation === undefined ? {} : { generation }),

@@ -7,7 +7,9 @@ import { type WriteOptions } from '../write/idempotency-key.ts'
 import { type Writer } from '../write/writer.ts'
 import { withSubject, type SubjectOptions } from './subject.ts'
 
-/** `T` is what the application appends here. */
+/**
+ * A handle for a `log` namespace, which holds sealed records of type `T` in order. Read them with `watch` or `read`.
+ */
 export class AppendLog<T = Value> {
   readonly namespace: string
   readonly #writer: Writer
@@ -18,9 +20,10 @@ export class AppendLog<T = Value> {
   }
 
   /**
-   * Seals a record; throws as `Kv.put`.
-   * @param options.idempotencyKey - makes appending it again harmless, for eight days: see {@link WriteOptions}.
-   * @param options.subject - whom or what it is about, so that it can be erased: see {@link SubjectOptions}.
+   * Seals a record and appends it. Throws as `Kv.put`.
+   * @param options.idempotencyKey - makes it safe to repeat the call for eight days: see {@link WriteOptions}.
+   * @param options.subject - the person or thing that the record is about, so that it can be erased: see
+   *   {@link SubjectOptions}.
    */
   async append(value: Sealable<T>, options: WriteOptions & SubjectOptions = {}): Promise<Done> {
     checkOptions('append', options, optionKinds.append)

@@ -17,7 +17,7 @@ import { argumentsWith, type WriteOptions } from '../write/idempotency-key.ts'
 import { type WriteTarget } from '../write/seal-context.ts'
 import { type Writer } from '../write/writer.ts'
 
-/** A write for `log.atomic`, from `toPut` or `toDelete` of a handle. It is sent only there. */
+/** A write for `log.atomic`, from a handle's `toPut` or `toDelete`. Nothing is sent until it is passed there. */
 export interface AtomicWrite {
   readonly namespace: string
   readonly partition: string | undefined
@@ -25,15 +25,15 @@ export interface AtomicWrite {
   readonly place: WriteTarget
   readonly content: Uint8Array
   readonly args: CommandArguments | undefined
-  /** The same write under the name key in force, as the log can check it. */
+  /** Rebuilds the write under the current name key, with a condition that the log can check. */
   readonly now: () => AtomicWrite | Promise<AtomicWrite>
 }
 
 /**
  * Applies all writes, or none.
  * @returns one result for each write, in their order.
- * @throws TypeError, RangeError if the writes can't stand in one bundle; as `Kv.put`. A RejectedError names the write that
- *   failed in `details.write`.
+ * @throws TypeError, RangeError if the writes cannot go into one bundle; as `Kv.put`. A RejectedError names the write
+ *   that failed in `details.write`.
  */
 export async function writeAtomically(
   writer: Writer,
@@ -62,7 +62,7 @@ async function writeAll(
   { idempotencyKey }: WriteOptions,
 ): Promise<Done[]> {
   const first = writes[0]!
-  // Without a wait if possible, so that writes keep the order of their calls.
+  // Awaits only if necessary, so that writes keep the order of their calls.
   if (writer.view.current.registry.rulesVersion < idempotencyKeysSince) {
     await requireRules(writer.view, idempotencyKeysSince, 'partitions')
   }
@@ -120,13 +120,13 @@ function checkTogether(first: AtomicWrite | undefined, writes: readonly AtomicWr
         `${name} is in partition ${partition} of ${namespace}, and ${first.name} in ${first.partition} of ${first.namespace}; only names of one partition are written together, as each partition has a log of its own in a large cluster`,
       )
     }
-    // A condition speaks of the value before the call.
+    // A condition refers to the value before the call.
     if (names.has(name)) throw new TypeError(`${name} is written twice; write each name once`)
     names.add(name)
   }
 }
 
-/** Equal for equal writes, whatever the name key. */
+/** Returns equal bytes for equal writes, whatever the current name key is. */
 function digestsOf({ names }: Writer, writes: readonly AtomicWrite[]): Uint8Array {
   const parts = writes.flatMap(({ namespace, partition, place: { op, hides }, content }) => {
     const { first } = names.versionsOf(namespace)

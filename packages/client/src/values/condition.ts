@@ -14,18 +14,19 @@ import { type Writer } from '../write/writer.ts'
 import { type AtomicWrite } from './atomic.ts'
 import { type SubjectOptions } from './subject.ts'
 
-/** What a write to a name may depend on. */
+/** The conditions and the subject of a write to a name. */
 export interface ValueOptions extends SubjectOptions {
   /**
    * Writes only if the name's newest value is still the one at this position: that of a `get`, or of an earlier write.
    * Otherwise nothing changes, and the error is `ERR_REJECTED_CHANGED`. If `ifPosition` is given as `undefined`, as in
    * `{ ifPosition: read?.position }` after a `get` that found nothing, the name must still have no value.
    *
-   * In a namespace that was there before the name key was replaced, a condition needs the right to read, and the client reads
-   * first. So wait for the answer before you write the same name again: a later write could be applied earlier.
+   * In a namespace that existed before the name key was replaced, a condition requires the right to read, because the
+   * client reads first. Wait for the result before you write the same name again, or the later write could be applied
+   * first.
    *
-   * In a cluster with many logs, the log may not have a value that the released version has stored under another Unicode form of the
-   * name. `ifPosition` then fails until the name is written without a condition.
+   * In a cluster with many logs, a value that an earlier release stored under another Unicode form of the name may be
+   * in another log. `ifPosition` then fails until the name is written without a condition.
    */
   readonly ifPosition?: string | undefined
   /** Writes only if the name has no value. Otherwise nothing changes, and the error is `ERR_REJECTED_CHANGED`. */
@@ -44,7 +45,7 @@ export function hasCondition(options: ValueOptions): boolean {
 
 /**
  * The condition that the options ask for.
- * @param otherKey - stored key of another spelling under which the name is read too.
+ * @param otherKey - the stored key of another Unicode form under which the name is read too.
  * @throws TypeError, RangeError on invalid options; PolicyError `ERR_POLICY_ORIGIN` on a position of another cluster.
  *   The caller checks that the cluster has the position's log.
  */
@@ -65,9 +66,9 @@ export function conditionOf(
 }
 
 /**
- * A write whose condition the log can check. If the value that it speaks of stands under an earlier name key, it is the newest one
- * as long as nothing was written under the present key. The log with the present key may not have the earlier one
- * (docs/reference/protocol.md "Name keys"). Neither may it have a value that the released version has stored under another spelling.
+ * Rewrites a condition so that the log can check it. After a rotation of the name key, the old value may be in another
+ * group (docs/reference/protocol.md "Name keys"). It is still the newest value as long as nothing was written under the
+ * current key. A value that an earlier release stored under another Unicode form may be in another group too.
  * @throws PolicyError `ERR_POLICY_READ` if the client may not read such values.
  */
 export async function withCheckableCondition(reader: Reader, writer: Writer, write: AtomicWrite): Promise<AtomicWrite> {
@@ -77,7 +78,7 @@ export async function withCheckableCondition(reader: Reader, writer: Writer, wri
   const { logs } = reader.context.view
   const log = await logs.find(() => routingKeyOf(namespace, place.key!))
   const { position: wanted, otherKey } = args!.condition!
-  // Something was written under the present key, so nothing else counts.
+  // Something was written under the current name key, so earlier keys do not matter.
   if (otherKey === undefined && log.view.lastSeen(namespace, place.key!) !== undefined) return write
   const newest = await reader.newest(write, name, { linearizable: true, replicas: 'one' })
   const { current } = reader.names.versionsOf(namespace)
@@ -90,7 +91,8 @@ export async function withCheckableCondition(reader: Reader, writer: Writer, wri
     wanted?.generation === position.generation &&
     wanted.leaf === position.leaf &&
     wanted.command === position.command
-  // The present key has no such value, so the log rejects the write.
+  // Unless it is the wanted value, the condition names a position that the current key does not have, so the log
+  // rejects the write.
   const condition = isWanted
     ? { unwrittenUntil: factsOf(put).expiresAt ?? timeMsMax, otherKey }
     : { position, otherKey }

@@ -1,6 +1,7 @@
 /**
- * Erasures as clients see them. A name or a subject is erased as soon as the log says so: no replica hands its contents out
- * any more. Replicas then remove the contents from their disks, and each signs when it has done that.
+ * Erases blinded names and subjects, and reports the progress of erasures. A name or a subject is erased as soon as the
+ * log has applied the command: no replica serves its contents any more. Replicas then remove the contents from their
+ * disks, and each signs a statement when it has finished.
  */
 import {
   CipherlogError,
@@ -29,39 +30,39 @@ import { eraseBlindedSubjects, eraseOperation } from './subject.ts'
 
 /** Time for one replica to answer. */
 const answerMsMax = 5_000
-/** Time between two looks at replicas that are not done. */
+/** The interval at which unfinished replicas are polled. */
 const pollMs = 500
 
-/** How far one replica is with an erasure. */
+/** The progress of an erasure on one replica. */
 export interface ReplicaErasure {
-  /** Peer id in hex. */
+  /** The replica's peer id in hex. */
   readonly replica: string
-  /** The replica has signed that the records are gone from its disk. */
+  /** Whether the replica has signed a statement that the records are gone from its disk. */
   readonly isDone: boolean
   /**
-   * What it waits for: a published `checkpoint`, the `trail`, a `snapshot`, the write-ahead `log`, the `state`, or the `earlier
-   * logs` on all nodes; `answer` if it does not answer.
+   * What the replica is waiting for: a published `checkpoint`, the `trail`, a `snapshot`, the write-ahead `log`, the
+   * `state`, or the `earlier logs` on all nodes. It is `answer` if the replica does not answer.
    */
   readonly step: string | undefined
-  /** Share of the trail that it has looked through, from 0 to 1, during the step `trail`. */
+  /** The fraction of the trail that the replica has scanned, from 0 to 1, during the step `trail`. */
   readonly share: number | undefined
-  /** What it has signed (docs/reference/formats/erasure-statement.md). */
+  /** The signed statement (docs/reference/formats/erasure-statement.md). */
   readonly statement: Uint8Array | undefined
 }
 
-/** An erasure on all replicas of its log. */
+/** The progress of an erasure on all replicas of its log. */
 export interface ErasureStatus {
-  /** Each replica has signed. */
+  /** Whether every replica has signed. */
   readonly isDone: boolean
   readonly replicas: readonly ReplicaErasure[]
 }
 
 export interface ErasureOptions extends CallOptions {
-  /** Called after each look at the replicas. */
+  /** Called after each poll of the replicas. */
   readonly onProgress?: ((status: ErasureStatus) => void) | undefined
 }
 
-/** What a call that erases has returned, or where its commands stand. */
+/** The result of an erasing call, or the positions of its commands. */
 export type Erased = string | Pick<Done, 'position'> | readonly (string | Pick<Done, 'position'>)[]
 
 /** The last position in each log: replicas carry erasures out in order. */
@@ -78,7 +79,7 @@ export function positionsOf(erased: Erased): string[] {
 
 type ErasureContext = Pick<LogContext, 'view' | 'clock'>
 
-/** @param positions - of the commands that erased, one for each log. */
+/** @param positions - the positions of the erasing commands, one for each log. */
 export async function erasureStatus(context: ErasureContext, positions: readonly string[]): Promise<ErasureStatus> {
   const found = await Promise.all(positions.map((position) => statusOf(context, position)))
   const replicas = found.flat()
@@ -110,14 +111,14 @@ async function statusOf(context: ErasureContext, position: string): Promise<Repl
   if (id === undefined) {
     throw new PolicyError('ERR_POLICY_ORIGIN', `${position} is a position of another cluster's log.`)
   }
-  // Replicas of a log say nothing before they have carried out the erasures of all logs before it.
+  // The replicas of a log sign nothing until they have carried out the erasures of all its predecessors.
   const found = (await logs.successorsOf(id)).map((successor) =>
     statusIn(context, successor, successor.generation === id.generation ? leaf : 0),
   )
   return (await Promise.all(found)).flat()
 }
 
-/** @param leaf - of the erasure, or 0 if it stands in an earlier log. */
+/** @param leaf - the leaf of the erasure, or 0 if it is in a predecessor. */
 async function statusIn({ view, clock }: ErasureContext, id: LogId, leaf: number): Promise<ReplicaErasure[]> {
   const log = await view.logs.of(id)
   const answers = new Map<string, ReplicaErasures>()
@@ -173,13 +174,13 @@ function leafIn(signed: Uint8Array, member: CosignerMember, { view }: OpenLog, g
   )
 }
 
-/** A name of a kv namespace as the log shows it. */
+/** A name of a kv namespace in the blinded form in which the log stores it. */
 export interface BlindedName {
   readonly namespace: string
   readonly key: Uint8Array
 }
 
-/** What a restore from an older backup has brought back. */
+/** Names and subjects in blinded form, such as those that a restore from an older backup has brought back. */
 export interface BlindedErasures {
   readonly names: readonly BlindedName[]
   readonly subjects: readonly Uint8Array[]

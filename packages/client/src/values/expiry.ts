@@ -1,15 +1,15 @@
-/** Expiry of values: a log time from which on a name counts as absent, for every replica and auditor alike. */
+/** Expiry of values: the log time from which a name counts as absent, forevery replica and auditor alike. */
 import { durationMs } from '@cipherlog/core'
 import { type Expiry } from '@cipherlog/format'
 
-/** How long a value is there. */
+/** When a value expires. */
 export interface ExpiryOptions {
   /**
-   * The value is absent after this time: milliseconds, or text such as `'15m'` (`ms`, `s`, `m`, `h`, `d`). It begins when
-   * the log takes the write, so clocks of clients don't matter. Servers can read it.
+   * The value expires after this duration: milliseconds, or text such as `'15m'` (`ms`, `s`, `m`, `h`, `d`). It counts
+   * from when the log accepts the write, so the client's clock does not matter. Servers can read it.
    */
   readonly expiresIn?: number | string | undefined
-  /** The value is absent from this time on: a date, or milliseconds since 1970. A time before 1973 is refused. */
+  /** The value expires at this time: a date, or milliseconds since 1970. A time before 1973 is refused. */
   readonly expiresAt?: Date | number | undefined
 }
 

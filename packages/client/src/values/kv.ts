@@ -32,28 +32,33 @@ import { eraseKey } from './erasures.ts'
 import { expiryOf, type ExpiryOptions } from './expiry.ts'
 import { subjectOfWrite, type SubjectOptions } from './subject.ts'
 
-/** How often an update begins. Each time that it has to, another write was applied. */
+/** The maximum number of attempts of an update. Each retry means that another write was applied in between. */
 const updateAttemptsMax = 100
 
-/** After this time in a caller's `change`, the next update of the name begins. That `change` may be waiting for it. */
+/**
+ * If a caller's `change` takes longer than this, the next update of the name begins, because `change` may be waiting
+ * for it.
+ */
 const changeMsMax = 1_000
 
 export interface GetOptions extends CallOptions {
-  /** Default true: a quorum confirms that no newer value was acknowledged before. */
+  /** If true, a quorum confirms that no newer value has been acknowledged. Default: true. */
   readonly linearizable?: boolean | undefined
   /**
-   * Whose word counts; default `one`. With `quorum`, one replica that hides the newest value deceives nobody. With `all`, each
-   * replica has this value or a newer one when the call ends, and the call fails if one does not answer.
+   * How many replicas are asked. Default: `one`. With `quorum`, a single replica cannot hide the newest value. With
+   * `all`, every replica has this value or a newer one when the call returns, and the call fails if one does not
+   * answer.
    */
   readonly replicas?: ReplicasAsked | undefined
-  /** Reads the value that the name had at this position: `position` of anything that was read or written. */
+  /** Reads the value that the name had at this position, which can be the `position` of any read or write. */
   readonly at?: string | undefined
 }
 
 export interface KvOptions {
   /**
-   * A tenant, an account, a document: names that you write together, 1 to 1,024 bytes of UTF-8. Each partition has names
-   * of its own, and `log.atomic` writes several of them at once. Servers see which names are in the same one.
+   * Groups the names that you write together, such as those of a tenant, an account or a document: 1 to 1,024 bytes of
+   * UTF-8. Each partition has its own names, and `log.atomic` writes several of them at once. Servers can see which
+   * names share a partition.
    */
   readonly partition?: string | undefined
 }
@@ -66,7 +71,10 @@ interface KvWrite extends AtomicWrite {
   readonly ifPosition: string | undefined
 }
 
-/** `T` is what the application stores here. The compiler checks it; what others have written may be anything. */
+/**
+ * A handle for a `kv` namespace, which holds the newest sealed value of each name. `T` is checked only by the compiler,
+ * so values from other writers may have any type.
+ */
 export class Kv<T = Value> {
   readonly namespace: string
   readonly partition: string | undefined
@@ -81,17 +89,19 @@ export class Kv<T = Value> {
   }
 
   /**
-   * Seals a value under a name.
-   * @param name - 1 to 1,024 bytes of UTF-8. Different compositions of its letters are the same name.
-   * @param value - sealed with its name, padded; above 8 MiB it fits no bundle. It comes back with the same types. Only a
-   *   `Buffer` comes back as a `Uint8Array`.
-   * @param options.ifPosition - writes only if the name still has the value that was read there.
+   * Seals a value and stores it under a name.
+   * @param name - 1 to 1,024 bytes of UTF-8. Different Unicode compositions of a text are the same name.
+   * @param value - is padded and sealed together with its name, and must not exceed 8 MiB. It is read back with the
+   *   same types, except that a `Buffer` becomes a `Uint8Array`.
+   * @param options.ifPosition - writes only if the name still has the value at this position.
    * @param options.ifAbsent - writes only if the name has no value.
-   * @param options.subject - whom or what the value is about, so that it can be erased: see {@link SubjectOptions}.
-   * @param options.expiresIn - the name is absent after this time, such as `'15m'`; or `expiresAt`, a date.
-   * @param options.idempotencyKey - makes writing it again harmless, for eight days: see {@link PutOptions}.
-   * @returns once a replica has applied it; `receipt()` waits for the proof.
-   * @throws TypeError, RangeError on a name or value that can't be sealed, before anything is sent.
+   * @param options.subject - the person or thing that the value is about, so that it can be erased: see
+   *   {@link SubjectOptions}.
+   * @param options.expiresIn - the value expires after this duration, such as `'15m'`. `expiresAt` takes a date
+   *   instead.
+   * @param options.idempotencyKey - makes it safe to repeat the call for eight days: see {@link PutOptions}.
+   * @returns once a replica has applied the write. `receipt()` of the result waits for the proof.
+   * @throws TypeError, RangeError on a name or value that cannot be sealed, before anything is sent.
    * @throws RejectedError `ERR_REJECTED_CHANGED` if a condition does not hold, `ERR_REJECTED_*`; RefusedError; PolicyError;
    *   CommandOutcomeUnknownError after the deadline, which can send the same bytes again.
    */
@@ -103,11 +113,11 @@ export class Kv<T = Value> {
   }
 
   /**
-   * The newest value of a name, opened. Undefined if the replica knows none.
-   * @param options.linearizable - default true: a quorum confirms that no newer value was acknowledged before.
+   * Reads and opens the newest value of a name. Returns undefined if the replica knows none.
+   * @param options.linearizable - if true, the default, a quorum confirms that no newer value has been acknowledged.
    * @param options.replicas - `one`, `quorum` or `all`: see {@link GetOptions}.
-   * @param options.at - reads the value that the name had at this position instead: `position` of anything that was read
-   *   or written.
+   * @param options.at - reads the value that the name had at this position instead, which can be the `position` of any
+   *   read or write.
    * @throws CipherlogError `ERR_KEY_MISSING`, `ERR_OPEN_FAILED`; `ERR_REPLICA_BEHIND` if every replica has an older
    *   state than this client wrote or read; VerificationError, PolicyError if an answer is not valid.
    */
@@ -125,13 +135,13 @@ export class Kv<T = Value> {
   }
 
   /**
-   * All names with their newest values, in an order that has no meaning and does not change. What is there all the time
-   * comes exactly once, whatever is written meanwhile.
+   * Yields all names with their newest values, in a stable order that is arbitrary unless the namespace is ordered. A
+   * name that exists throughout the iteration appears exactly once, whatever is written meanwhile.
    *
-   * Each value is proven. That none is left out is what one replica says.
+   * Each value is proven, but that none is missing is only one replica's claim.
    * @param options.allPartitions - also lists the names of every partition.
-   * @throws RangeError on invalid options; CipherlogError `ERR_UNIMPLEMENTED` if every replica is of an older version; else
-   *   as {@link Kv.get}.
+   * @throws RangeError on invalid options; CipherlogError `ERR_UNIMPLEMENTED` if every replica runs older software;
+   *   otherwise as {@link Kv.get}.
    */
   list(options: ListOptions = {}): AsyncGenerator<Listed<T>> {
     checkOptions('list', options, optionKinds.list)
@@ -141,7 +151,7 @@ export class Kv<T = Value> {
     ) as AsyncGenerator<Listed<T>>
   }
 
-  /** One page of {@link Kv.list}, of 256 entries if `limit` does not say otherwise. */
+  /** Returns one page of {@link Kv.list}. `limit` defaults to 256. */
   async page(options: ListOptions = {}): Promise<ListPage<T>> {
     checkOptions('page', options, optionKinds.list)
     return readWithDeadline(this.#reader.context.replicas, options, () =>
@@ -150,8 +160,8 @@ export class Kv<T = Value> {
   }
 
   /**
-   * What was stored under a name before, the newest first, its deletions too. A replica searches its log for it; in one of
-   * 100,000 commands that takes it 10 to 30 ms.
+   * Yields the values and deletions of a name, newest first. A replica searches its log for them, which takes 10 to 30
+   * ms in a log of 100,000 commands.
    */
   history(name: string, options: HistoryOptions = {}): AsyncGenerator<Version<T>> {
     checkOptions('history', options, optionKinds.history)
@@ -163,13 +173,13 @@ export class Kv<T = Value> {
   }
 
   /**
-   * Changes the value of a name: reads it and writes what `change` makes of it. If somebody else writes in between, it
-   * begins again, so no change is lost. The new value keeps the subject and the expiry of the old one, unless `options`
-   * gives others. Concurrent updates of a name through one open log run one after the other.
+   * Reads the value of a name and writes the result of `change`. If another client writes in between, the update is
+   * retried, so no change is lost. The new value keeps the subject and the expiry of the old one, unless `options`
+   * overrides them. Concurrent updates of a name through one open log run one after the other.
    * @param change - gets the value, or undefined if there is none. It may be called several times. If it returns
    *   undefined, nothing is written.
    * @returns undefined if nothing was written.
-   * @throws RejectedError `ERR_REJECTED_CHANGED` if others were faster a hundred times; else as {@link Kv.put}.
+   * @throws RejectedError `ERR_REJECTED_CHANGED` after a hundred conflicts; otherwise as {@link Kv.put}.
    */
   async update(
     name: string,
@@ -211,7 +221,7 @@ export class Kv<T = Value> {
   async #delete(name: string, options: NameWriteOptions, limits: Deadline | undefined): Promise<Done> {
     if (!this.#isKnown) await this.#find(limits)
     const deletion = this.#write(() => this.#deleteOf(name, options), limits, options.idempotencyKey)
-    // Other forms of the name come from earlier versions, and nothing writes them any more. These knew no partitions.
+    // Only earlier releases wrote other Unicode forms of the name, and they had no partitions.
     const others = this.#reader.hasOlderForms(this)
       ? storedForms(name).filter((form) => form !== checkedName(name))
       : []
@@ -232,9 +242,10 @@ export class Kv<T = Value> {
   }
 
   /**
-   * Erases a name: every value that it ever had. No replica hands them out any more, and all remove them from their disks;
-   * `log.untilErased` waits for that. It does not reach copies elsewhere: older backups, exported files, and what readers have
-   * kept. A value that is written later stays. Needs the right `erase` and rules 3.
+   * Erases every value that a name ever had. Replicas stop serving the values at once and then remove them from their
+   * disks; `log.untilErased` waits for that. The erasure does not reach copies outside the cluster, such as older
+   * backups, exported files, or what readers have kept. A value that is written later is not affected. Requires the
+   * `erase` right and rules 3.
    * @returns once a replica has applied it.
    * @throws as {@link Kv.delete}.
    */
@@ -255,13 +266,13 @@ export class Kv<T = Value> {
         current.push(newest!)
         earlier.push(...others)
       }
-      // Otherwise an older value would be there for a moment.
+      // Earlier keys go first. Otherwise an older value would be visible for a moment.
       await Promise.all(earlier.map(erase))
       return (await Promise.all(current.map(erase)))[0]!
     })
   }
 
-  /** As {@link Kv.put}, but nothing is sent before `log.atomic` gets the write, together with others. */
+  /** Prepares a {@link Kv.put} for `log.atomic`. Nothing is sent yet. */
   toPut(name: string, value: Sealable<T>, options: ValueOptions & ExpiryOptions = {}): AtomicWrite {
     checkOptions('toPut', options, optionKinds.toPut)
     return this.#putOf(name, value, options)
@@ -279,7 +290,7 @@ export class Kv<T = Value> {
     )
   }
 
-  /** As {@link Kv.delete}, but nothing is sent before `log.atomic` gets the write, together with others. */
+  /** Prepares a {@link Kv.delete} for `log.atomic`. Nothing is sent yet. */
   toDelete(name: string, options: ValueOptions = {}): AtomicWrite {
     checkOptions('toDelete', options, optionKinds.toDelete)
     return this.#deleteOf(name, options)
@@ -290,7 +301,10 @@ export class Kv<T = Value> {
     return this.#writeOf('delete', name, stored, this.#deletionOf(stored), options)
   }
 
-  /** The definition says how names are stored. Without a wait if possible, so that writes keep the order of their calls. */
+  /**
+   * The namespace's definition says how names are stored. This check is synchronous, so that writes keep the order of
+   * their calls.
+   */
   get #isKnown(): boolean {
     return this.#writer.view.current.registry.namespace(this.namespace) !== undefined
   }

@@ -1,6 +1,7 @@
 /**
- * Rewraps the content keys of a keyset (docs/reference/protocol.md "Rewrapping"): encrypts each for the active key version, and confirms
- * what another reader has encrypted. What is left is on the log, so a later call goes on.
+ * Rewraps the content keys of a keyset (docs/reference/protocol.md "Rewrapping"): encrypts each for the active key
+ * version, and confirms what another reader has encrypted. The progress is recorded on the log, so a later call
+ * continues there.
  *
  * A key is confirmed only if it fits the commitment of its envelope. So a reader who encrypts another key harms nobody.
  */
@@ -46,15 +47,18 @@ import { type RegistryView } from '../verify/registry-view.ts'
 import { Bundler } from '../write/bundler.ts'
 import { type SealedCommand } from '../write/session.ts'
 
-/** Where the envelopes of a keyset stand. */
+/** The state of a keyset's content keys after {@link Cipherlog.rewrap}. */
 export interface Rewrapped {
-  /** The key version for which they are encrypted. */
+  /** The key version for which they are now encrypted. */
   readonly keyEpoch: number
-  /** Content keys that only readers of this version get from replicas. A key that several logs have counts for each. */
+  /**
+   * The number of content keys that replicas serve only to readers of this version. A key in several logs counts once
+   * for each.
+   */
   readonly done: number
-  /** Another reader is to confirm them, by the same call. Until then former readers get them too. */
+  /** The number that another reader must confirm with the same call. Until then, former readers can get them too. */
   readonly unconfirmed: number
-  /** This keyring cannot open them, so another reader must rewrap them. */
+  /** The number that this keyring cannot open, so that another reader must rewrap them. */
   readonly lacking: number
   /** Rewraps that held a wrong key, and the signing keys of the readers who made them. They were replaced. */
   readonly faulty: readonly { readonly envelope: Uint8Array; readonly madeBy: Uint8Array }[]
@@ -82,7 +86,7 @@ export interface RewrapLog {
   readonly proposeMsMax: number
 }
 
-/** What is the same for all envelopes of a keyset. */
+/** The inputs that all envelopes of a keyset share. */
 interface Task {
   readonly registry: Registry
   /** Any namespace of the keyset in which the client may write envelopes. */
@@ -91,7 +95,7 @@ interface Task {
   readonly keyEpoch: number
   /** X-Wing key of the version. */
   readonly publicKey: Uint8Array
-  /** Of this reader. */
+  /** The signing key of this reader. */
   readonly signingKey: Uint8Array
   readonly isOnlyReader: boolean
 }
@@ -112,7 +116,7 @@ export function rewrapKeyset(
       for (const each of await view.logs.newestOf()) {
         const bundler = new Bundler({ clock, random, deadlineMs, identity, ...each })
         for await (const page of envelopePages(each, task.namespace)) {
-          // Whoever called has left. What was done is on the log.
+          // The caller has given up. The progress so far is on the log.
           if (limits?.signal.aborted === true) throw limits.signal.reason as CipherlogError
           await new Page({ by: log, envelopes }, task, each, total).work(page, bundler)
           options.onProgress?.({ ...total, faulty: [...total.faulty] })
@@ -128,7 +132,8 @@ type Faulty = Rewrapped['faulty'][number]
 type Total = { -readonly [Name in keyof Rewrapped]: Rewrapped[Name] } & { readonly faulty: Faulty[] }
 
 /**
- * Content keys by the oldest key version that replicas hand them out for. A version is needed as long as one stands under it.
+ * Counts content keys by the oldest key version that replicas serve them for. A version is needed as long as it has
+ * any.
  * @param keyset - 16 bytes.
  */
 export async function envelopesUnder(
@@ -245,7 +250,7 @@ class Page {
 
   async work(envelopes: readonly ListedEnvelope[], bundler: Bundler): Promise<void> {
     const commands: SealedCommand[] = []
-    /** Of each command: whether its envelope is done when it is applied. */
+    /** For each command: whether applying it completes its envelope. */
     const isLast: boolean[] = []
     for (const listed of envelopes) {
       const made = await this.#next(listed)
@@ -257,7 +262,7 @@ class Page {
       bundler.enqueue(commands, resolve, reject),
     )
     for (const [i, { verdict, leaf, command, log }] of outcomes.entries()) {
-      // Another reader was faster. The next call sees where that has led.
+      // Another reader was faster. The next call sees the result.
       if (verdict === verdicts.envelope) this.#total.unconfirmed++
       else if (verdict !== verdicts.applied)
         throw new RejectedError(verdict, `${log.trusted.origin}#${leaf}.${command}`)
@@ -304,7 +309,7 @@ class Page {
     }
   }
 
-  /** `old`: the rewrap is for another version than the one in use now. */
+  /** `old` means that the rewrap is for an earlier version than the active one. */
   async #check(id: Uint8Array, envelope: KeyEnvelope, bytes: Uint8Array): Promise<'right' | 'wrong' | 'old'> {
     const { registry, keyset, keyEpoch, publicKey } = this.#task
     const [wrap, ...others] = decode(wrapsCodec, bytes) as [Wrap, ...Wrap[]]

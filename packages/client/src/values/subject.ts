@@ -1,9 +1,10 @@
 /**
- * Subjects: a person, an account, whatever may have to be forgotten as a whole. What is written under a subject has a content
- * key of its own. Once the subject is erased, nobody can get that key from the log, and the contents are gone too.
+ * A subject is a person, an account, or anything else that may have to be forgotten as a whole. Values under a subject
+ * have a content key of their own. Once the subject is erased, nobody can get that key from the log, and the contents
+ * are removed too.
  *
- * Servers see which writes have the same subject, and not which one: it is hidden like the name of a value, in the namespace
- * with the empty name, which no value can have.
+ * Servers see which writes share a subject, but not the subject itself. It is blinded like a name, in the unnamed
+ * namespace, which cannot hold values.
  */
 import { encode, equalBytes, toHex, utf8 } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'
@@ -29,8 +30,8 @@ export const eraseOperation = 'erase'
 /** Options of writes with sealed contents. */
 export interface SubjectOptions {
   /**
-   * Whom or what the value is about, such as `customer-17`: 1 to 1,024 bytes of UTF-8. `log.eraseSubject` erases everything
-   * that was written under it.
+   * The person or thing that the value is about, such as `customer-17`: 1 to 1,024 bytes of UTF-8. `log.eraseSubject`
+   * erases everything that was written under it.
    */
   readonly subject?: string | undefined
   /**
@@ -50,7 +51,7 @@ export function checkedSubject(subject: string): string {
 }
 
 /**
- * The bytes that stand for a subject in envelopes, under each name key of the keyring, the newest first.
+ * The blinded forms of a subject under each name key of the keyring, newest first.
  * @throws CipherlogError `ERR_KEY_MISSING` without a name key.
  */
 export function blindedSubjects(keyring: Keyring, cluster: Uint8Array, subject: string): Uint8Array[] {
@@ -60,8 +61,8 @@ export function blindedSubjects(keyring: Keyring, cluster: Uint8Array, subject: 
 }
 
 /**
- * The bytes that stand for a subject in new envelopes: under the name key in force. Others who erase the subject may lack a newer
- * one that this keyring has.
+ * The blinded form of a subject for new envelopes, under the current name key. This keyring may have a newer key, but
+ * other clients that erase the subject may not.
  * @throws CipherlogError `ERR_KEY_MISSING` without that name key.
  */
 export function blindedSubject(names: Names, subject: string): Uint8Array {
@@ -69,7 +70,7 @@ export function blindedSubject(names: Names, subject: string): Uint8Array {
 }
 
 /**
- * The hidden subject that the options of a write name; undefined if they name none.
+ * The blinded subject that the options of a write name; undefined if they name none.
  * @throws TypeError, RangeError on invalid options; as {@link blindedSubject}.
  */
 export function subjectOfWrite(
@@ -99,7 +100,7 @@ export async function eraseSubject(writer: Writer, subject: string, options: Cal
   return eraseBlindedSubjects(writer, blindedSubjects(keyring, cluster, subject), options)
 }
 
-/** As {@link eraseSubject}, for subjects as envelopes name them. */
+/** As {@link eraseSubject}, for subjects in blinded form. */
 export async function eraseBlindedSubjects(
   writer: Writer,
   blinded: readonly Uint8Array[],
@@ -111,7 +112,7 @@ export async function eraseBlindedSubjects(
     const done: Done[] = []
     const holdsAtOnce = view.current.registry.rulesVersion >= erasureEndsBatchSince
     const erased = new Set<string>()
-    // Logs may end meanwhile. What goes on from one that has erased the subject has erased it too.
+    // Logs may end meanwhile. The successors of a log that has erased the subject inherit the erasure.
     for (let missing = await view.logs.newestOf(); missing.length > 0;) {
       for (const log of missing) {
         for (const namespace of erasableKeysets(view.current.registry).values()) {
@@ -127,7 +128,7 @@ export async function eraseBlindedSubjects(
   })
 }
 
-/** Erases a hidden subject of a namespace's keyset in one log. */
+/** Erases a blinded subject of a namespace's keyset in one log. */
 async function eraseInLog(
   writer: Writer,
   log: OpenLog,
@@ -150,7 +151,10 @@ async function eraseInLog(
   return writer.writeTo(log, command, limits)
 }
 
-/** Under rules 3 an erasure takes effect when its batch ends, and takes the writes up to there. A receipt proves that end. */
+/**
+ * Under rules 3 an erasure takes effect when its batch ends, and covers the writes up to there. A receipt proves that
+ * end.
+ */
 async function untilBatchesEnd(done: readonly Done[], options: CallOptions): Promise<void> {
   const lastOfLog = new Map(done.map((each) => [parsePosition(each.position).origin, each]))
   await Promise.all([...lastOfLog.values()].map((each) => each.receipt(options)))
@@ -166,8 +170,8 @@ function erasableKeysets(registry: Pick<Registry, 'namespaces'>): Map<string, st
 }
 
 /**
- * Calls `write` with the hidden subject of a write. It is called at once if nothing must be asked, so that writes keep the
- * order of their calls.
+ * Calls `write` with the blinded subject of a write. It is called at once if nothing must be asked, so that writes keep
+ * the order of their calls.
  * @throws as {@link blindedSubject}; PolicyError `ERR_POLICY_RULES`.
  */
 export async function withSubject<T>(

@@ -5,7 +5,7 @@
 import { CborReader, decode, majorType } from '@cipherlog/core'
 import { commandHead, type CommandHead } from '@cipherlog/format'
 
-/** Field of a command bundle, its last one. */
+/** The CBOR key of the heads, which are the last field of a command bundle. */
 const headsField = 11
 
 export class BundleHeads {

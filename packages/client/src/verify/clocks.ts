@@ -2,7 +2,7 @@
  * Reads the clocks of replicas. If there is no recent checkpoint, they show why: this machine's clock is wrong, a
  * replica's is, or no quorum signs.
  *
- * A replica's answer about its clock is not verified. It explains a refusal and never lifts one.
+ * A replica's report of its clock is not verified. It only explains a refusal, and never overrides one.
  */
 import { formatOffset, middleOf, PolicyError, type TimedClock } from '@cipherlog/core'
 import { type StaleCause } from '@cipherlog/registry'
@@ -28,7 +28,8 @@ interface ReplicaClock {
 export async function explainStale(stale: PolicyError, replicas: Replicas, clock: TimedClock): Promise<PolicyError> {
   const clocks = await askClocks(replicas, clock)
   const quorum = Number(stale.details['quorum'])
-  // Older software does not report its clock. The times of the signatures must then do.
+  // Older software does not report its clock. The original error, which has the times of the signatures, must then
+  // suffice.
   if (clocks.length === 0) return stale
   const explained = (because: StaleCause, what: string): PolicyError =>
     new PolicyError('ERR_KEY_UNPROVEN', `The registry is not proven: ${what} Nothing was sealed.`, {

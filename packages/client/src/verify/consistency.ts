@@ -1,4 +1,7 @@
-/** Shows by tiles that one tree of a log extends another, so that a log can't be cut, forked or rewritten unnoticed. */
+/**
+ * Proves from tiles that one tree of a log extends another, so that a log cannot be truncated, forked or rewritten
+ * unnoticed.
+ */
 import { equalBytes, VerificationError } from '@cipherlog/core'
 import { consistencyProof } from '@cipherlog/merkle/tree'
 import { tilePath, verifyConsistency } from '@cipherlog/merkle/verify'
@@ -13,7 +16,7 @@ export interface KnownTree {
 }
 
 /**
- * Checks by tiles of the replica that the larger tree begins with the smaller one. The proof is verified, so the
+ * Checks with the replica's tiles that the larger tree begins with the smaller one. The proof is verified, so the
  * replica need not be trusted.
  * @throws VerificationError `ERR_VERIFY_CONSISTENCY` with both notes.
  */
@@ -44,7 +47,10 @@ export async function checkConsistency(connection: Connection, smaller: KnownTre
   }
 }
 
-/** Checks that one of a checkpoint and the newest known tree extends the other. @returns the larger of the two. */
+/**
+ * Checks that the offered tree and the newest known tree are consistent.
+ * @returns the larger of the two.
+ */
 export async function checkExtends(connection: Connection, known: KnownTree, offered: KnownTree): Promise<KnownTree> {
   const isNewer = offered.treeSize >= known.treeSize
   await (isNewer ? checkConsistency(connection, known, offered) : checkConsistency(connection, offered, known))

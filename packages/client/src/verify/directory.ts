@@ -1,6 +1,6 @@
 /**
- * The directory of a cluster with many logs, as this client has proven it (docs/reference/formats/group-directory.md). Which log
- * serves a name, who signs for it and whether it has ended are believed from here alone.
+ * The directory of a cluster with many logs, as this client has proven it (docs/reference/formats/group-directory.md).
+ * It is the only trusted source for which log serves a name, who signs for that log, and whether it has ended.
  */
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import {
@@ -17,16 +17,16 @@ import { type Connection } from '../transport/connection.ts'
 import { type LogId, type LogView } from './log-view.ts'
 import { BehindError } from '../transport/replicas.ts'
 
-/** Whether a state of the root log has a directory: then it serves no data itself. */
+/** Whether a state of the root log has a directory. If it does, the root log serves no data itself. */
 export function hasDirectory({ stateRoot }: Pick<BatchRecord, 'stateRoot'>): boolean {
   return stateRoot?.[0] === directoryRootAlgorithm
 }
 
 export class Directory {
-  /** By number. */
+  /** The entries in order of their numbers. */
   readonly entries: readonly GroupEntry[]
   readonly checkpoint: VerifiedCheckpoint
-  /** Replicas by hex of their id, as one of them says. */
+  /** The addresses of replicas by their id in hex, as one replica claims. */
   readonly addresses: ReadonlyMap<string, string>
 
   private constructor(parts: Pick<Directory, 'entries' | 'checkpoint' | 'addresses'>) {
@@ -37,7 +37,7 @@ export class Directory {
 
   /**
    * Asks a replica of the root log for its directory.
-   * @param root - its memory ensures that the answer is not older than anything this client has verified.
+   * @param root - its trusted state ensures that the answer is not older than anything this client has verified.
    * @throws BehindError if it is, or if the replica has no directory yet; VerificationError `ERR_VERIFY_GROUP`; as
    *   {@link LogView.accept}.
    */
@@ -63,20 +63,20 @@ export class Directory {
     })
   }
 
-  /** The group that serves a place; of a group that ends, until its successors are there. */
+  /** The group that serves a routing key. A group that is ending counts until its successors are recorded. */
   at(routingKey: Uint8Array): GroupEntry {
     const found = this.entries.find((entry) => entry.successors === undefined && rangeContains(entry, routingKey))
     if (found === undefined) throw wrongDirectory('leaves out a place')
     return found
   }
 
-  /** Undefined: there is no such log, or its generation is another one. */
+  /** The entry of a log. Undefined if there is no such log, or if its generation differs. */
   of({ group, generation }: LogId): GroupEntry | undefined {
     const entry = this.entries.find((each) => equalBytes(each.group, group))
     return entry?.generation === generation ? entry : undefined
   }
 
-  /** The logs that end with the beginning of this one. */
+  /** The predecessors of a log. */
   before({ group }: GroupEntry): GroupEntry[] {
     return this.entries.filter(({ successors }) => successors?.some((next) => equalBytes(next, group)) === true)
   }
@@ -84,7 +84,7 @@ export class Directory {
   /** A group that has the sessions of an ended log, and has not ended itself. */
   successorOf(ended: GroupEntry): GroupEntry {
     let successor = ended
-    // Each successor stands behind its predecessors, so this ends.
+    // A successor always comes after its predecessors, so the loop terminates.
     while (successor.successors !== undefined) {
       const next = this.entries.find(({ group }) => equalBytes(group, successor.successors![0]!))
       if (next === undefined || next.number <= successor.number) {
@@ -95,10 +95,10 @@ export class Directory {
     return successor
   }
 
-  /** The groups that have the data of a log now: itself, or those that go on from it. */
+  /** The groups that now have the data of a log: the log itself, or its successors. */
   successorsOf(log: GroupEntry): GroupEntry[] {
     const names = new Set([toHex(log.group)])
-    // Each successor stands behind its predecessors.
+    // A successor always comes after its predecessors.
     const line = this.entries.filter(({ group, successors = [] }) => {
       if (!names.has(toHex(group))) return false
       for (const next of successors) names.add(toHex(next))

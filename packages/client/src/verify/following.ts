@@ -1,6 +1,6 @@
 /**
- * Says which groups follow a key event. Key events stand in the root log, and each group takes them over by a leaf of its
- * own. So the end of a client holds in one group a moment later than in another.
+ * Reports which groups have synced a key event. Key events are stored in the root log, and each group syncs them with a
+ * leaf of its own. So a revocation takes effect in one group a moment later than in another.
  */
 import { errorCode, sleep, toHex, type TimedClock } from '@cipherlog/core'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
@@ -8,24 +8,24 @@ import { type LogView } from './log-view.ts'
 import { type OpenLog } from './logs.ts'
 import { newestBatchRecord } from './stored-command.ts'
 
-/** Time for a group to follow. It takes one about a second. */
+/** Time to wait for a group to sync. It usually takes about a second. */
 const syncMsMax = 10_000
 
 export interface FollowingGroup {
   /** 32 hex digits. */
   readonly group: string
   /**
-   * True: a quorum of its members has signed that the event is in force there. False: nobody has shown that in time, so too
-   * few of them may run, or they do not reach the root log.
+   * True if a quorum of the group's members has signed that the event is in effect there. False if no replica proved
+   * that in time: too few members may be running, or they cannot reach the root log.
    */
   readonly follows: boolean
 }
 
 /**
- * The groups that serve data, each as soon as it follows a key event. Those that do not come last. A cluster with one log
- * has none: there an event is in force when it is applied.
- * @param options.timeoutMs - time for all of them; default 10 s.
- * @param options.namespace - only groups that serve names of it.
+ * Yields each group that serves data as soon as it has synced a key event. Groups that do not sync in time come last. A
+ * cluster with one log yields nothing, because there an event takes effect when it is applied.
+ * @param options.timeoutMs - the timeout for all groups together; default: 10 s.
+ * @param options.namespace - restricts the result to groups that serve this namespace.
  */
 export async function* groupsSynced(
   { clock, view }: { readonly clock: TimedClock; readonly view: LogView },
@@ -57,7 +57,7 @@ export async function* groupsSynced(
     if (awaited.size === 0) return
     const { hasEnded, ...answer } = await Promise.race(awaited.values())
     awaited.delete(answer.group)
-    // The groups that go on from it are asked in its place.
+    // The successors of an ended group are asked instead.
     if (!hasEnded) yield answer
   }
 }

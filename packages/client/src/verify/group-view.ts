@@ -24,7 +24,7 @@ import { type Logs } from './logs.ts'
 import { type ProvenView, type RegistryView } from './registry-view.ts'
 import { proveLeaf } from './stored-command.ts'
 
-/** Checkpoints of ended logs that were opened, the oldest first. All leaves of such a log are proven by its last one. */
+/** The number of cached checkpoints of ended logs. All leaves of such a log are proven by its last checkpoint. */
 const openedMax = 16
 
 /** Time to wait until the first leaf of a new group is published. */
@@ -32,17 +32,17 @@ const startMsMax = 5_000
 
 export interface GroupViewOptions {
   readonly root: RegistryView
-  /** The newest one that this client has proven. */
+  /** The newest directory that this client has proven. */
   readonly directory: () => Directory
-  /** Asks the root log for a newer one. */
+  /** Fetches a newer directory from the root log. */
   readonly renew: () => Promise<unknown>
-  /** Verifies a checkpoint of the root log by a replica of that. */
+  /** Verifies a checkpoint of the root log with the help of one of its replicas. */
   readonly openRoot: (note: string) => Promise<VerifiedCheckpoint>
   readonly entry: GroupEntry
   /** Proves the newest checkpoint of the group. */
   readonly newest: () => Promise<unknown>
   readonly trusted: TrustedState
-  /** The logs that ended with the beginning of this one. */
+  /** The predecessors of this log. */
   readonly before: readonly LogView[]
 }
 
@@ -69,7 +69,7 @@ export class GroupView implements LogView {
     return this.#lineage
   }
 
-  /** Proves where the logs before this one ended: its first leaf says that. */
+  /** Proves where the predecessors of this log ended, which its first leaf records. */
   async begin(connection: Connection): Promise<void> {
     await this.accept(connection, (await connection.checkpoint()).checkpoint)
     const { signed } = await connection.leaf(0)
@@ -108,7 +108,7 @@ export class GroupView implements LogView {
     return this.#options.root.fresh()
   }
 
-  /** Members of the group may be new too. */
+  /** Also refreshes the directory, because the members of the group may have changed. */
   async refresh(): Promise<ProvenView> {
     await this.#options.renew()
     await this.#options.newest()
@@ -123,7 +123,7 @@ export class GroupView implements LogView {
     return this.#options.root.find(select)
   }
 
-  /** A group follows key events that the root log has published. */
+  /** A group syncs only key events that the root log has published. */
   past(): Promise<ProvenView> {
     return this.#options.root.refresh()
   }
@@ -131,12 +131,12 @@ export class GroupView implements LogView {
   lastSeen(namespace: string, key: Uint8Array): (Position & LogId) | undefined {
     const here = this.trusted.position(namespace, key)
     if (here !== undefined) return { ...here, group: this.group, generation: this.generation }
-    // Only one of two logs that were merged had the key, but both may go on from one that had it.
+    // Only one of two merged logs had the key, but both may succeed a log that had it.
     const seen = this.#options.before.flatMap((log) => log.lastSeen(namespace, key) ?? [])
     return seen.sort((a, b) => b.generation - a.generation)[0]
   }
 
-  /** Any log of the cluster: a command for a key stands only in logs that served it. */
+  /** Accepts any log of the cluster, because a command for a key is stored only in logs that served the key. */
   logAt(origin: string): LogId | undefined {
     return this.logs.named(origin)
   }
@@ -166,7 +166,10 @@ export class GroupView implements LogView {
     return opened
   }
 
-  /** By the members that the directory names. If they have not signed it, there may be new ones. */
+  /**
+   * Verifies against the members in the directory. If that fails, the directory is refreshed, because they may have
+   * changed.
+   */
   async #verify(log: LogId, note: string): Promise<VerifiedCheckpoint> {
     const { directory, renew, root } = this.#options
     const verify = (): VerifiedCheckpoint => {

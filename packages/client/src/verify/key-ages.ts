@@ -1,4 +1,6 @@
-/** How old the keys in use are, what was written under them, and which are due to be replaced by the rules of their keysets. */
+/**
+ * The age and usage of active key versions, and which of them are due for rotation under the rules of their keysets.
+ */
 import { CipherlogError, equalBytes, toHex, type TimedClock } from '@cipherlog/core'
 import { type Suite } from '@cipherlog/format'
 import {
@@ -22,28 +24,28 @@ import { type RegistryView } from './registry-view.ts'
 /** An event is applied within this log time, or refused. */
 export const eventMsMax = 600_000
 
-/** What was written under a key. */
+/** The usage of a key version. */
 export interface KeyUse {
-  /** Values, deletions and contributions. */
+  /** The number of values, deletions and contributions. */
   readonly entries: number
-  /** Of their ciphertext. */
+  /** The size of their ciphertext. */
   readonly bytes: number
-  /** By the rules of its keyset the key takes no more commands. */
+  /** Whether the keyset's rules allow no more commands under this version. */
   readonly hasEnded: boolean
 }
 
-/** The key in use of a keyset that has rules. */
+/** The active key version of a keyset that has rotation rules. */
 export interface KeyAge extends KeyUse {
   /** 16 bytes. */
   readonly keyset: Uint8Array
   readonly suite: Suite
   readonly label: string | undefined
   readonly keyEpoch: number
-  /** It is to be replaced, because of its age or its use. */
+  /** Whether the version is due for rotation, because of its age or its usage. */
   readonly isDue: boolean
-  /** When its age makes it due, in milliseconds. */
+  /** When it becomes due by age, in milliseconds since 1970. */
   readonly dueAt: number | undefined
-  /** From when on it takes no more commands if nobody replaces it. */
+  /** When it stops accepting commands unless it is rotated, in milliseconds since 1970. */
   readonly endsAt: number | undefined
 }
 
@@ -54,8 +56,8 @@ export interface KeyLog {
 }
 
 /**
- * What was written under a key in use. A quorum of each log's replicas is asked, and the lowest number counts: a single replica
- * that lies cannot make anybody replace a key.
+ * Returns a lookup for the usage of active key versions. A quorum of each log's replicas is asked and the lowest number
+ * counts, so a single lying replica cannot trigger a rotation.
  */
 export async function keyUses({
   view,
@@ -75,7 +77,7 @@ export async function keyUses({
   }
 }
 
-/** The keys in use of all keysets that have rules, those that are due first. */
+/** Lists the active key versions of all keysets that have rotation rules. Those that are due come first. */
 export async function keyAges(log: KeyLog): Promise<KeyAge[]> {
   const { registry } = await log.view.refresh()
   return agesIn(log, registry)
@@ -116,8 +118,9 @@ async function timesOf(
 }
 
 /**
- * About when a key event was applied. A client that folds proven events knows their order and not their times. But each event
- * says until when it could be applied, which is ten minutes later, or up to a week if operators signed on several machines.
+ * The approximate time at which a key event was applied. A client knows the order of proven events but not their times.
+ * However, each event carries its expiry, which is ten minutes later, or up to a week later if operators signed on
+ * several machines.
  */
 async function timeOf({ view, replicas }: Pick<KeyLog, 'view' | 'replicas'>, number: number): Promise<number> {
   const { registry } = view.current
@@ -132,7 +135,7 @@ async function timeOf({ view, replicas }: Pick<KeyLog, 'view' | 'replicas'>, num
 }
 
 const pollMs = 60_000
-/** A key that is still due is told again: the application may have tried to replace it while the cluster was not there. */
+/** A key that is still due is reported again, because a rotation may have failed while the cluster was unavailable. */
 const againMs = 3_600_000
 
 /**
@@ -142,13 +145,13 @@ const againMs = 3_600_000
 export class DueKeys {
   readonly #log: KeyLog & { readonly identity: Identity | undefined }
   readonly #notify: (key: KeyAge) => void
-  /** When each key was told last, as due and as ended. */
+  /** When each key was last reported, separately as due and as ended. */
   readonly #notifiedAt = new Map<string, number>()
   #checkedAt = -Infinity
 
   constructor(log: KeyLog & { readonly identity: Identity | undefined }, onKeyDue: (key: KeyAge) => void) {
     this.#log = log
-    // Called later, so that an error of the application does not end a call of the SDK.
+    // The callback is deferred, so that an error in it cannot fail a call of the SDK.
     this.#notify = (key) => queueMicrotask(() => onKeyDue(key))
   }
 
@@ -158,7 +161,7 @@ export class DueKeys {
     if (Math.abs(now - this.#checkedAt) < pollMs) return
     this.#checkedAt = now
     this.#find().catch((error: unknown) => {
-      // No replica answers, which the application's own calls say. The next look finds the same keys.
+      // No replica answers, and the application's own calls report that. The next check finds the same keys.
       if (!(error instanceof CipherlogError)) throw error
     })
   }
@@ -176,7 +179,10 @@ export class DueKeys {
   }
 }
 
-/** Whether a grant of the client is for a namespace of the keyset. Who has no identity may run the cluster, and hears of all. */
+/**
+ * Whether the client has a write grant for a namespace of the keyset. A connection without an identity may be an
+ * operator's, so it is notified forevery keyset.
+ */
 function mayWrite(registry: Registry, identity: Identity | undefined, keyset: Uint8Array): boolean {
   if (identity === undefined) return true
   const grants = (registry.client(identity.client)?.grants ?? []).filter(({ operations }) =>

@@ -1,9 +1,9 @@
 /**
- * Verifies the leaves of answers: the record stands in the tree, and the bundle beside it is signed by its client.
+ * Verifies the leaves in answers: the record must be in the tree, and its bundle must be signed by its client.
  *
- * Values that stand in one leaf share its object, and it is verified once for all of them. So is a checkpoint that
- * proves many leaves. The leaves that were used last are kept, so that they need not be sent again: a bundle holds up to
- * 256 commands, and proves each of them only as a whole.
+ * Values from the same leaf share one object, which is verified once for all of them. A checkpoint that proves many
+ * leaves is also verified once. Recently used leaves are cached so that replicas need not send them again: a bundle
+ * holds up to 256 commands, and can only be verified as a whole.
  */
 import { DecodeError, decode } from '@cipherlog/core'
 import { knownLeavesMax } from '@cipherlog/api'
@@ -17,23 +17,23 @@ import { openBundle, proofIn, verifyRecord } from './stored-command.ts'
 
 /** Time to wait until a leaf is published. */
 const publishedMsMax = 5_000
-/** Of the heads in all leaves that are kept. A command takes about 180. */
+/** The limit on the heads in all cached leaves. One command takes about 180 bytes. */
 const keptBytesMax = 32 * 1024 * 1024
 
 /** A leaf with a bundle. */
 export interface VerifiedLeaf {
   readonly record: LeafRecord
   readonly heads: BundleHeads
-  /** Who signed the bundle. */
+  /** The client that signed the bundle. */
   readonly client: Uint8Array
   readonly checkpoint: VerifiedCheckpoint
 }
 
 export class LeafVerifier {
   readonly #view: LogView
-  /** Undefined: the leaf holds no bundle. */
+  /** A result is undefined if the leaf holds no bundle. */
   readonly #verified = new WeakMap<ProvenLeaf, Promise<VerifiedLeaf | undefined>>()
-  /** By number, of this log. The one that was used last comes last. */
+  /** Cached leaves of this log by number, least recently used first. */
   readonly #kept = new Map<number, VerifiedLeaf>()
   #keptBytes = 0
   /** The last checkpoint that was opened. Under load it comes with many answers. */
@@ -44,8 +44,8 @@ export class LeafVerifier {
   }
 
   /**
-   * Asks for values, and says which leaves need not come with them.
-   * @param leaves - those that the answer may need; default: any.
+   * Requests values, and tells the replica which leaves it can omit.
+   * @param leaves - the leaves that the answer may need; default: any.
    */
   async ask<Answer extends { readonly values: readonly (ProvenCommand | undefined)[] }>(
     ask: (knownLeaves: number[]) => Promise<Answer>,
@@ -122,7 +122,7 @@ export class LeafVerifier {
   #open(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
     if (this.#last?.note !== note) this.#last = { note, opened: this.#view.open(connection, note) }
     const { opened } = this.#last
-    // The next answer may come from a replica that can show more.
+    // The next answer may come from a replica that is able to prove this checkpoint.
     opened.catch(() => {
       if (this.#last?.opened === opened) this.#last = undefined
     })

@@ -1,7 +1,7 @@
 /**
- * A log with all those whose data it has: the generations of the root log, and the groups before a group. No two have the
- * same generation, and each has a higher one than those that it goes on from. So a place in any of them is generation and
- * leaf.
+ * A lineage is a log together with all logs whose data it has: the generations of the root log, and the predecessors of
+ * a group. Each has a unique generation, higher than those of its predecessors. So a generation and a leaf number
+ * identify a leaf in any of them.
  */
 import { type SuccessorStart } from '@cipherlog/format'
 import { generationsOf } from './positions.ts'
@@ -14,19 +14,19 @@ export interface LogStart {
 }
 
 export interface Lineage {
-  /** Of the newest log. */
+  /** The generation of the newest log. */
   readonly generation: number
   readonly origin: string
   /** All but the first log, in order of generation. */
   readonly groupStarts: readonly LogStart[]
   originOf(generation: number): string
-  /** The start of a log that goes on from this one; undefined if none does. */
+  /** The start of this log's successor. Undefined if it has none. */
   endOf(generation: number): LogStart | undefined
-  /** The generations that a log goes on from. Missing where each goes on from the one before it. */
+  /** The generations of a log's predecessors. Missing if each generation succeeds the one before it. */
   before?(generation: number): readonly number[]
 }
 
-/** The generations that a log of a lineage goes on from: two after a merge. */
+/** The generations of a log's predecessors. After a merge there are two. */
 export function predecessorsOf(lineage: Lineage, generation: number): readonly number[] {
   return (
     lineage.before?.(generation) ??
@@ -37,8 +37,8 @@ export function predecessorsOf(lineage: Lineage, generation: number): readonly n
 }
 
 /**
- * A log as it was before a restore, if a group began behind that generation of it.
- * @param origins - of the logs that the group goes on from.
+ * The lineage of a log as it was before a restore, if a group succeeded that earlier generation.
+ * @param origins - the origins of the group's predecessors.
  */
 function asOf(log: Lineage, origins: readonly string[]): Lineage {
   const generation = generationsOf(log).findLast((each) => origins.includes(log.originOf(each))) ?? log.generation
@@ -53,7 +53,7 @@ function asOf(log: Lineage, origins: readonly string[]): Lineage {
   }
 }
 
-/** A group behind the generations of the root log, and behind the groups before it. */
+/** The lineage of a group: the generations of the root log, the group's predecessors, and the group itself. */
 export class GroupLineage implements Lineage {
   readonly generation: number
   readonly origin: string
@@ -61,7 +61,7 @@ export class GroupLineage implements Lineage {
   readonly #before: readonly Lineage[]
   readonly #own: readonly LogStart[]
 
-  /** @param logs - of the logs whose data the group has. They may have gone on. */
+  /** @param logs - the lineages of the group's predecessors. They may have continued in later generations. */
   constructor(logs: readonly Lineage[], origin: string, { generation, startedAt, predecessors }: SuccessorStart) {
     const origins = predecessors.map((each) => each.origin)
     const before = logs.map((log) => asOf(log, origins))
@@ -94,7 +94,7 @@ export class GroupLineage implements Lineage {
     return log === undefined ? [] : predecessorsOf(log, generation)
   }
 
-  /** The log before this one that is, or goes on from, the one of a generation. */
+  /** The predecessor whose lineage contains a generation. */
   #with(generation: number): Lineage | undefined {
     return this.#before.find((log) => generationsOf(log).includes(generation))
   }

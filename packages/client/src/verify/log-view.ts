@@ -2,7 +2,7 @@
  * The log that a writer or reader works on: who signs its answers and checkpoints, and what this client has verified and
  * used there. The first one is the root log, {@link file://./registry-view.ts}.
  *
- * The registry is the same for all logs of a cluster, because key events stand in the root log.
+ * The registry is the same for all logs of a cluster, because key events are stored in the root log.
  */
 import { equalBytes } from '@cipherlog/core'
 import { type CosignerSet } from '@cipherlog/format'
@@ -23,44 +23,44 @@ export interface LogId {
 export interface LogView extends LogId {
   /** All logs of the cluster. */
   readonly logs: Logs
-  /** This log and those before it. */
+  /** This log and its predecessors. */
   readonly lineage: Lineage
   /** Log time of the newest proven leaf, milliseconds; undefined if that is not known. */
   readonly logTime: number | undefined
   /** Replicas whose signed answers count. */
   readonly signers: CosignerSet
-  /** The client's memory of this log: origin, newest checkpoint, session numbers, positions. */
+  /** What the client has verified and used in this log: origin, newest checkpoint, session numbers and positions. */
   readonly trusted: TrustedState
   /** The last proven registry. @throws PolicyError `ERR_KEY_UNPROVEN` before the first proof. */
   readonly current: ProvenView
-  /** The same, if it is recent enough for sealing. */
+  /** The last proven registry if it is fresh enough for sealing, and otherwise undefined. */
   readonly freshOrUndefined: ProvenView | undefined
   /** A registry that is recent enough for sealing. */
   fresh(): Promise<ProvenView>
-  /** Proves the registry anew. */
+  /** Fetches and proves the newest registry. */
   refresh(): Promise<ProvenView>
-  /** Before a bundle is sealed: proves the key events that groups follow, if an answer has named newer ones. */
+  /** Proves newer key events that groups have reported as synced. Called before a bundle is sealed. */
   catchUp(): Promise<void> | undefined
   /** The result of `select` in the registry. Before it counts as absent, each replica is asked for a newer registry. */
   find<T>(select: (view: ProvenView) => T | undefined): Promise<T | undefined>
-  /** A registry that holds everything that was in force at a leaf of this log. */
+  /** A registry with every event that was in effect at a leaf of this log. */
   past(leaf: number): Promise<ProvenView>
   /**
-   * Where the client last saw the newest value of a key: in this log, or in one before it. Positions of two logs compare
-   * by generation.
+   * Where the client last saw the newest value of a key, in this log or a predecessor. Positions in different logs are
+   * compared by generation.
    */
   lastSeen(namespace: string, key: Uint8Array): (Position & LogId) | undefined
   /**
-   * This log or one before it, by its origin.
-   * @returns undefined for every other log.
+   * Finds this log or a predecessor by its origin.
+   * @returns undefined forevery other log.
    */
   logAt(origin: string): LogId | undefined
   /**
    * Verifies a checkpoint of this log. It must extend all earlier ones.
-   * @param connection - its tiles show that one tree extends the other.
+   * @param connection - provides the tiles that prove that one tree extends the other.
    */
   accept(connection: Connection, note: string): Promise<VerifiedCheckpoint>
-  /** As {@link LogView.accept}; also verifies a checkpoint of a log before this one, whose leaves stay provable. */
+  /** As {@link LogView.accept}, but also verifies a checkpoint of a predecessor, whose leaves remain provable. */
   open(connection: Connection, note: string): Promise<VerifiedCheckpoint>
 }
 

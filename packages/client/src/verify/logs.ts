@@ -1,9 +1,9 @@
 /**
- * The logs of a cluster: the one that serves a place, and any other by its id. In a cluster with one log that is always
- * the root log, and nothing here asks a replica.
+ * Finds the logs of a cluster, by routing key or by id. In a cluster with one log the result is always the root log,
+ * and no replica is asked.
  *
- * Invariant: a place is looked up in a directory that is as recent as the registry must be for sealing. Nodes that have
- * left a group could otherwise sign for it for ever.
+ * Invariant: a routing key is looked up in a directory that is as fresh as the registry must be for sealing. Otherwise
+ * nodes that have left a group could sign for it forever.
  */
 import {
   CipherlogError,
@@ -37,13 +37,13 @@ export interface OpenLog {
 
 interface GroupLog extends OpenLog {
   readonly view: GroupView
-  /** The logs that ended with its beginning. */
+  /** Its predecessors. */
   readonly before: readonly OpenLog[]
 }
 
 export interface LogsOptions {
   readonly view: RegistryView
-  /** Of the root log. */
+  /** The replicas of the root log. */
   readonly replicas: Replicas
   readonly memory: ClientMemory
   readonly random: Random
@@ -57,13 +57,13 @@ export class Logs {
   readonly #options: LogsOptions
   #directory: Directory | undefined
   #renewing: Promise<Directory> | undefined
-  /** By hex of the group. Nobody need have been asked about these logs. */
+  /** Logs whose trusted state is loaded, by group id in hex. Their replicas may not have been contacted yet. */
   readonly #known = new Map<string, Promise<GroupLog>>()
   readonly #opened = new Map<string, OpenLog>()
   readonly #opening = new Map<string, Promise<OpenLog>>()
   /** Logs whose beginning is proven, or is being proven. */
   readonly #traced = new Map<string, Promise<void>>()
-  /** They learn the addresses of new members from each directory. */
+  /** The replicas of each group. They learn the addresses of new members from each new directory. */
   readonly #replicasOfGroups = new Map<GroupEntry, Replicas>()
 
   constructor(options: LogsOptions) {
@@ -71,12 +71,12 @@ export class Logs {
     this.root = { view: options.view, replicas: options.replicas }
   }
 
-  /** Whether the root log has handed its data over, as far as this client has proven. */
+  /** Whether the root log has handed its data over to groups, as far as this client has proven. */
   get areMany(): boolean {
     return this.#directory !== undefined || hasDirectory(this.#options.view.current.batchRecord)
   }
 
-  /** The log that serves a place; undefined if a replica must be asked first. */
+  /** The log that serves a routing key. Undefined if a replica must be asked first. */
   at(routingKey: () => Uint8Array): OpenLog | undefined {
     if (!this.areMany) return this.root
     const directory = this.#directory
@@ -84,7 +84,7 @@ export class Logs {
     return this.#opened.get(toHex(directory.at(routingKey()).group))
   }
 
-  /** As {@link Logs.at}, after all questions. */
+  /** As {@link Logs.at}, but asks replicas where necessary. */
   async find(routingKey: () => Uint8Array): Promise<OpenLog> {
     const known = this.at(routingKey)
     if (known !== undefined) return known
@@ -97,9 +97,9 @@ export class Logs {
   }
 
   /**
-   * The log that serves the keys of a namespace behind `after`.
-   * @param prefix - of the wanted keys.
-   * @returns `last`: a key behind all that it serves there, if the next log can have further ones.
+   * The log that serves the keys of a namespace that follow `after`.
+   * @param prefix - the prefix of the wanted keys.
+   * @returns also `last`, the upper bound of that log's keys, if the next log may have more.
    */
   async behind(
     namespace: string,
@@ -111,7 +111,7 @@ export class Logs {
     let routingKey = routingKeyOf(namespace, compareBytes(next, prefix) < 0 ? prefix : next)
     let log = await this.find(() => routingKey)
     let last = this.#lastKeyOf(namespace, routingKey, prefix)
-    // `after` may be the last key of a log itself, and the next one begins behind it.
+    // `after` may itself be the last key of a log, so that the wanted keys begin in the next one.
     while (last !== undefined && compareBytes(after, last) >= 0) {
       routingKey = this.#directory!.at(routingKey).to!
       log = await this.find(() => routingKey)
@@ -120,7 +120,9 @@ export class Logs {
     return last === undefined ? { log } : { log, last }
   }
 
-  /** The key before those of the next log; undefined if the log that serves a place has the last keys with the prefix. */
+  /**
+   * The last key before the next log's range. Undefined if the log of `routingKey` has the last keys with the prefix.
+   */
   #lastKeyOf(namespace: string, routingKey: Uint8Array, prefix: Uint8Array): Uint8Array | undefined {
     const { to } = this.#directory!.at(routingKey)
     const first = routingKeyOf(namespace, prefix)
@@ -152,7 +154,9 @@ export class Logs {
     await this.#newest()
   }
 
-  /** The log with an origin, ended or not, as far as this client knows; undefined: of another cluster. */
+  /**
+   * The known log with an origin, ended or not. Undefined if this client knows none, as for another cluster's origin.
+   */
   named(origin: string): LogId | undefined {
     const { view } = this.#options
     return view.logAt(origin) ?? this.#directory?.entries.find((entry) => originOf(view, entry) === origin)
@@ -165,7 +169,7 @@ export class Logs {
   async lookUp(origin: string): Promise<LogId | undefined> {
     const { replicas } = this.#options
     if (this.generationOf(origin) === undefined) return undefined
-    // A request that is under way may be older than the origin, so there is one more than there are replicas.
+    // A request that is already in flight may predate the origin, so there is one more attempt than there are replicas.
     for (let asked = 0; this.named(origin) === undefined && asked <= replicas.addresses.length; asked++) {
       if (asked > 1) replicas.next(replicas.preferred)
       await this.#newest()
@@ -190,14 +194,14 @@ export class Logs {
     return cluster === ofCluster(this.root.view.trusted.origin)[1] ? Number(generation) : undefined
   }
 
-  /** Whether the range of a log, ended or not, includes a place. */
+  /** Whether the range of a log, ended or not, includes a routing key. */
   hasServed(log: LogId, routingKey: Uint8Array): boolean {
     if (equalBytes(log.group, this.root.view.group)) return true
     const entry = this.#directory?.of(log)
     return entry !== undefined && rangeContains(entry, routingKey)
   }
 
-  /** Runs `read` on a log, or after its end on one that has its leaves, sessions and idempotency keys. */
+  /** Runs `read` on a log or, if that has ended, on a successor that has its leaves, sessions and idempotency keys. */
   readingSuccessorOf<T>(log: LogId, read: (log: OpenLog) => Promise<T>): Promise<T> {
     return this.unlessEnded(async () => {
       const directory = this.#directory
@@ -207,12 +211,12 @@ export class Logs {
     })
   }
 
-  /** Runs `read` on the log that serves a place. If that log has ended, it runs again on the next one. */
+  /** Runs `read` on the log that serves a routing key. If that log has ended, `read` runs again on its successor. */
   reading<T>(routingKey: () => Uint8Array, read: (log: OpenLog) => Promise<T>): Promise<T> {
     return this.unlessEnded(async () => read(await this.find(routingKey)))
   }
 
-  /** Runs `read` until no log that it asks has ended. It must find the logs anew each time. */
+  /** Repeats `read` as long as it meets a log that has ended. `read` must look the logs up again each time. */
   async unlessEnded<T>(read: () => Promise<T>): Promise<T> {
     const { replicas, clock, readMsMax } = this.#options
     const deadline = clock.monotonic() + readMsMax
@@ -257,7 +261,7 @@ export class Logs {
     }
   }
 
-  /** The logs that have the data of this one now: itself, or after its end those that go on from it. */
+  /** The logs that now have the data of this one: the log itself, or its successors if it has ended. */
   async successorsOf(log: LogId): Promise<readonly LogId[]> {
     const directory = await this.#newest()
     const entry = directory?.of(log)
@@ -277,15 +281,17 @@ export class Logs {
     return this.areMany && (await this.hasEnded(log)) ? this.successorOf(log) : undefined
   }
 
-  /** Undefined: the cluster has one log, by its newest checkpoint. Then nobody need wait for a directory. */
+  /**
+   * The newest directory. Undefined if the newest checkpoint shows a cluster with one log, which has none to wait for.
+   */
   async #newest(): Promise<Directory | undefined> {
     const isOne = this.#directory === undefined && !hasDirectory((await this.#options.view.refresh()).batchRecord)
     return isOne ? undefined : this.renew()
   }
 
   /**
-   * Proves where the logs before a group ended. From then on its view has a lineage, which only those need who read older
-   * logs too. A writer would wait for each log that the cluster ever had.
+   * Proves where the predecessors of a group ended, which gives its view a lineage. Only readers of older logs need
+   * that. A writer would have to wait forevery log that the cluster ever had.
    */
   trace({ view }: Pick<OpenLog, 'view'>): Promise<void> {
     const name = toHex(view.group)
@@ -320,7 +326,7 @@ export class Logs {
     return this.#renewing
   }
 
-  /** Closes the connections to groups, and saves what is remembered of them. */
+  /** Closes the connections to groups, and saves their trusted state. */
   async close(): Promise<void> {
     const loaded = await Promise.allSettled(this.#known.values())
     const logs = loaded.flatMap((log) => (log.status === 'fulfilled' ? [log.value] : []))
@@ -365,7 +371,7 @@ export class Logs {
     return known
   }
 
-  /** A log with what the client remembers of it, and of those before it. No replica is asked. */
+  /** Loads the trusted state of a log and of its predecessors. No replica is asked. */
   async #load(entry: GroupEntry): Promise<GroupLog> {
     const { view: root, replicas: ofRoot, memory, clock, random, readMsMax } = this.#options
     const directory = this.#directory!
@@ -392,7 +398,7 @@ export class Logs {
   }
 }
 
-/** The members of a group. Those of the groups that succeed it answer for it after its own have left. */
+/** The addresses of a group's members and of its successors' members, who answer for it after its own have left. */
 function addressesOf(directory: Directory, log: GroupEntry): string[] {
   const entry = directory.of(log) ?? log
   const members = [entry, ...directory.successorsOf(entry)].flatMap((each) => each.members.members)
@@ -403,14 +409,14 @@ const acceptNewest = async (view: LogView, connection: Connection): Promise<unkn
   view.accept(connection, (await connection.checkpoint()).checkpoint)
 
 /**
- * Connections for a group are those that there are already. They may be closed and opened anew meanwhile, when other TLS
- * keys are listed, so each call asks for the present one.
+ * Groups share the connections of the root log. These may be reopened when other TLS keys are listed, so each call
+ * looks up the current one.
  */
 function dialGroup(replicas: Replicas, group: Uint8Array): Dial {
   return (address) =>
     new Proxy({} as Connection, {
       get(_target, name) {
-        // They end with those of the root log.
+        // Shared connections are closed with the root log.
         if (name === 'close') return () => undefined
         const connection = replicas.connection(address).inGroup?.(group)
         if (connection === undefined) throw new TypeError('the transport of this handle (`dial`) knows one log only')
@@ -420,7 +426,7 @@ function dialGroup(replicas: Replicas, group: Uint8Array): Dial {
     })
 }
 
-/** Whether the same groups serve in both. */
+/** Whether the same groups serve data in both directories. */
 function sameGroups(a: Directory, b: Directory): boolean {
   const ended = ({ entries }: Directory): number => entries.filter(({ successors }) => successors !== undefined).length
   return a.entries.length === b.entries.length && ended(a) === ended(b)

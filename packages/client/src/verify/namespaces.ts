@@ -1,4 +1,7 @@
-/** Checks a namespace in the proven registry before anything is sealed for it. */
+/**
+ * Checks namespaces, key versions, grants and the rules version in the proven registry, before anything is sealed or
+ * sent.
+ */
 import { equalBytes, nearest, PolicyError, toHex } from '@cipherlog/core'
 import { type KeyVersion, type NamespaceDefinition } from '@cipherlog/format'
 import { type LogView } from './log-view.ts'
@@ -81,7 +84,8 @@ export async function checkGrant(view: LogView, client: Uint8Array, namespace: s
 }
 
 /**
- * @param what - the feature, such as `idempotency keys`.
+ * @param what - the name of the feature (docs/internals/architecture.md "Rules have a number"), such as
+ *   `idempotency keys`.
  * @throws PolicyError `ERR_POLICY_RULES` if the log follows older rules.
  */
 export async function requireRules(view: LogView, rulesNeeded: number, what: string): Promise<void> {

@@ -1,8 +1,8 @@
 /**
  * Finds the first leaf for a reader of the log: at the beginning, at a given leaf, or after a saved position.
  *
- * Every generation counts leaves anew, so a number alone is ambiguous after a restore. A position names its log. The
- * proven policy chain then determines the place, and no replica has to be trusted.
+ * Every generation numbers its leaves from 0, so a number alone is ambiguous after a restore. A position also names its
+ * log. The proven policy chain then locates it, and no replica has to be trusted.
  */
 import { PolicyError } from '@cipherlog/core'
 import { type Lineage } from './lineage.ts'
@@ -51,7 +51,7 @@ function startAfter(lineage: Lineage, after: string): WatchStart {
   return { generation, ...begun, knownSize: leaf + 1, fromOldest: false }
 }
 
-/** Where a position stands. Throws as {@link watchStart}. */
+/** Locates a position in a lineage. Throws as {@link watchStart}. */
 export function locate(
   lineage: Lineage,
   position: string,
@@ -73,7 +73,7 @@ export function locate(
   return { generation, ...rest }
 }
 
-/** Where a backup ends in one log. */
+/** The point at which a backup ends in one log. */
 export interface BackupPoint {
   /** The last position that was kept. */
   readonly goOnAfter: string
@@ -94,7 +94,7 @@ export function backupPointOf(lineage: Lineage, generation: number): BackupPoint
   }
 }
 
-/** The cut that removed a position of the lineage; undefined if the position was kept. */
+/** The backup point of the restore that removed a position. Undefined if the position was kept. */
 export function backupPointBefore(lineage: Lineage, position: string): BackupPoint | undefined {
   const { origin, leaf } = parsePosition(position)
   const generation = generationOfOrigin(lineage, origin)!

@@ -12,11 +12,11 @@ import { readWithDeadline } from '../transport/read-retries.ts'
 import { publishingMs, type Replicas } from '../transport/replicas.ts'
 
 /**
- * A receipt to keep. `verifyReceipt({ receipt: bytes, trustPolicy, bundle, command })` verifies it offline, at any
- * later time.
+ * A receipt that can be stored. `verifyReceipt({ receipt: bytes, trustPolicy, bundle, command })` verifies it offline
+ * at any later time.
  */
 export interface Receipt extends VerifiedReceipt {
-  /** The receipt, docs/reference/formats/receipt.md. */
+  /** The encoded receipt (docs/reference/formats/receipt.md). */
   readonly bytes: Uint8Array
   /** The signed bundle with the command. */
   readonly bundle: Uint8Array
@@ -32,13 +32,13 @@ export interface ReceiptContext {
 /** Time for which one replica waits for the quorum. Then other replicas are asked. */
 const waitMs = 10_000
 
-/** A receipt on its way, for all commands of a leaf. */
+/** The receipt of a leaf, which serves all of its commands. */
 interface LeafReceipt {
   readonly bytes: Uint8Array
   readonly of: (command: number) => VerifiedReceipt
 }
 
-/** By the signed bundle, because its callers got their answers together and mostly ask together. */
+/** Pending receipts by signed bundle. The callers of one bundle get their answers together, and mostly ask together. */
 const underWay = new WeakMap<Uint8Array, Promise<LeafReceipt>>()
 
 /** The `receipt` method of a result or an entry. */
@@ -54,7 +54,7 @@ export async function receiptWithin(
 /**
  * Waits for the checkpoint that covers a command and verifies its receipt. It checks inclusion, quorum and bundle, the
  * position and verdict that the replica had signed, and that the tree extends all earlier checkpoints.
- * @param generation - of the command's log; default: the newest.
+ * @param generation - the generation of the command's log; default: the newest.
  * @throws VerificationError `ERR_VERIFY_ANSWER` if the log contradicts the replica's answer, with both as evidence.
  */
 export async function fetchReceipt(

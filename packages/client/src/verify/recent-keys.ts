@@ -1,8 +1,8 @@
 /**
- * Positions of the keys that were used last, by namespace and key. The key that was not used for longest goes first.
+ * An LRU cache of the positions of keys, by namespace and key.
  *
- * Everything stands in arrays of numbers: as strings in a Map, 65,536 keys that come and go cost a write a tenth of all it
- * costs its client. The table has open addresses with linear probing (Knuth, TAOCP 3, §6.4, algorithms L and R).
+ * The data is kept in typed arrays. As strings in a Map, 65,536 changing keys add a tenth to the client's cost of a
+ * write. The table uses open addressing with linear probing (Knuth, TAOCP 3, §6.4, algorithms L and R).
  *
  * Invariant: a position only grows.
  */
@@ -28,10 +28,12 @@ const none = -1
 /** The number of the namespace, in front of the key. */
 const numberBytes = 4
 const keyBytesMax = 512
-/** Slots at the beginning, and bytes for each: a hidden name has 33. */
+/** The initial number of slots, and the initial bytes per slot. A blinded name has 33 bytes. */
 const [slotsMin, idBytesMin] = [64, 40]
 
-/** The id that is looked for: number of the namespace and key. Everything here is synchronous, so one is enough. */
+/**
+ * The id being looked up: the namespace's number and the key. All code here is synchronous, so one buffer is enough.
+ */
 const wanted = new Uint8Array(numberBytes + keyBytesMax)
 
 export class RecentKeys implements Iterable<KeyPosition> {
@@ -42,16 +44,16 @@ export class RecentKeys implements Iterable<KeyPosition> {
   #size = 0
   #oldest = none
   #newest = none
-  /** Of each slot: id, its length and hash, and position. */
+  /** For each slot: the id, its length and hash, and the position. */
   #ids = new Uint8Array(slotsMin * idBytesMin)
   #lengths = new Uint16Array(slotsMin)
   #hashes = new Int32Array(slotsMin)
   #leaves = new Float64Array(slotsMin)
   #commands = new Uint8Array(slotsMin)
-  /** Of each slot: the one used before it and the one used after it. */
+  /** For each slot: its neighbours in order of use. */
   #before = new Int32Array(slotsMin)
   #after = new Int32Array(slotsMin)
-  /** Slots by hash; twice as many places as slots, so that searches are short. */
+  /** The hash table of slots. It has twice as many buckets as there are slots, so that probes are short. */
   #table = new Int32Array(2 * slotsMin).fill(none)
 
   /** @param max - how many keys are kept. */
@@ -69,7 +71,10 @@ export class RecentKeys implements Iterable<KeyPosition> {
     return slot === none ? undefined : { leaf: this.#leaves[slot]!, command: this.#commands[slot]! }
   }
 
-  /** The key was used, at this position or at the later one that is known. @throws RangeError above 512 bytes. */
+  /**
+   * Records a use of the key at a position. A later position that is already known is kept.
+   * @throws RangeError above 512 bytes.
+   */
   record(namespace: string, key: Uint8Array, position: Position): void {
     const length = this.#want(namespace, key)
     const hash = hashOf(length)
@@ -98,7 +103,7 @@ export class RecentKeys implements Iterable<KeyPosition> {
     this.#newest = slot
   }
 
-  /** Longest unused first. A key holds until the next call of {@link RecentKeys.record}. */
+  /** Iterates from the least recently used key. A yielded key is valid until the next {@link RecentKeys.record}. */
   *[Symbol.iterator](): Generator<KeyPosition> {
     for (let slot = this.#oldest; slot !== none; slot = this.#after[slot]!) {
       const at = slot * this.#idBytes
@@ -128,7 +133,7 @@ export class RecentKeys implements Iterable<KeyPosition> {
     return numberBytes + key.length
   }
 
-  /** Where the wanted id stands in the table, or would stand. */
+  /** The bucket that holds the wanted id, or would hold it. */
   #bucketOf(hash: number, length: number): number {
     const mask = this.#table.length - 1
     let bucket = hash & mask
@@ -146,7 +151,7 @@ export class RecentKeys implements Iterable<KeyPosition> {
     return true
   }
 
-  /** A slot for an id of this length: a new one, or that of the key that was not used for longest. */
+  /** A slot for an id of this length: a new one, or that of the least recently used key. */
   #freeSlot(length: number): number {
     const isFull = this.#size === this.#lengths.length && this.#size < this.#max
     if (isFull || length > this.#idBytes) {
@@ -168,7 +173,7 @@ export class RecentKeys implements Iterable<KeyPosition> {
     else this.#before[after] = before
   }
 
-  /** Takes a slot out of the table, and moves those up that a search would no longer find behind the gap. */
+  /** Removes a slot from the table, and moves up the entries that a probe would no longer find after the gap. */
   #remove(slot: number): void {
     const mask = this.#table.length - 1
     let gap = this.#hashes[slot]! & mask

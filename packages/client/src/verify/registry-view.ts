@@ -3,8 +3,8 @@
  * here and never from a server's answer.
  *
  * A view is proven before the first seal, and again when it is older than `registryMaxAgeMs`. Each new checkpoint must
- * extend the earlier ones, which the client verifies by tiles and saves before use. So a client that remembers more
- * notices if a log is cut, forked or rewritten.
+ * extend the earlier ones, which the client verifies with tiles and saves before use. So a client that has seen more of
+ * a log notices if it is truncated, forked or rewritten.
  */
 import {
   CipherlogError,
@@ -47,12 +47,12 @@ import { generationOfOrigin } from './positions.ts'
 
 /** Key events in one request. With BFV keys they have a megabyte each. */
 const eventsPerAnswerMax = 32
-/** Largest size of all key events in memory. */
+/** The maximum size of all key events in memory. */
 const eventsBytesMax = 268_435_456
-/** Largest number of events beyond the proven head that are read. */
+/** The maximum number of events beyond the proven head that are read. */
 const laterEventsMax = 1024
 const receiptWaitMs = 5_000
-/** Outside witnesses may be away for so long. */
+/** The age that is accepted when outside witnesses must sign, so that they can be down for this long. */
 const witnessedMaxAgeMs = 600_000
 
 export interface ProvenView {
@@ -63,7 +63,7 @@ export interface ProvenView {
   readonly note: string
   /** The checkpoint's last leaf; its `logTime` is the newest log time known. */
   readonly batchRecord: BatchRecord
-  /** Facts from later events. They may only stop the client. */
+  /** Facts from events after the checkpoint. They may restrict the client, but never permit anything. */
   readonly laterEvents: LaterEvents
 }
 
@@ -81,7 +81,7 @@ export interface RegistryViewOptions {
   readonly learn?: (registry: Registry) => Promise<void>
 }
 
-/** The registry, and with it the root log, in which its events stand. */
+/** The view of the root log, and of the registry whose events it stores. */
 export class RegistryView implements LogView {
   readonly group = group0
   readonly logs: Logs
@@ -129,7 +129,7 @@ export class RegistryView implements LogView {
     return this.current.registry.cosignerSets.at(-1)!.set
   }
 
-  /** The client's memory of the same origin. It exists after the first proof. */
+  /** What the client has verified in the root log. It exists after the first proof. */
   get trusted(): TrustedState {
     if (this.#trusted === undefined) {
       throw new PolicyError('ERR_KEY_UNPROVEN', 'The registry is not proven yet; connect first.')
@@ -157,7 +157,7 @@ export class RegistryView implements LogView {
   }
 
   /**
-   * Proves the registry anew.
+   * Fetches and proves the newest registry.
    * @throws PolicyError `ERR_KEY_UNPROVEN` (`details.reason` says why; if it is `stale`, `details.because` says whether
    *   this clock is wrong, a replica's is, or no quorum signs), `ERR_POLICY_ROLLED_BACK` if the newest checkpoint of
    *   every replica is smaller than one that this client has verified.
@@ -170,7 +170,7 @@ export class RegistryView implements LogView {
 
   /**
    * The result of `select` in the registry. If it is undefined, the entry may be new, and replicas publish one after
-   * the other. So the registry is proven anew by each replica before the entry counts as absent.
+   * the other. So the registry is refreshed from each replica before the entry counts as absent.
    */
   async find<T>(select: (view: ProvenView) => T | undefined): Promise<T | undefined> {
     const { replicas } = this.#options
@@ -183,8 +183,8 @@ export class RegistryView implements LogView {
   }
 
   /**
-   * Proves the key events that groups follow, as far as their answers have said. The next bundle then names them, and its
-   * group follows them first. So a backup that has the bundle has what the client read before it.
+   * Proves the key events that groups have reported as synced. The next bundle then names them, and its group syncs
+   * them before applying it. So a backup that contains the bundle also contains what the client read before it.
    * @returns undefined if there is nothing to prove.
    */
   catchUp(): Promise<void> | undefined {
@@ -195,7 +195,7 @@ export class RegistryView implements LogView {
     const { replicas, clock } = this.#options
     const deadline = clock.monotonic() + publishingMs
     for (let attempt = 0; (await this.refresh()).registry.head.number < replicas.syncedEvent; attempt++) {
-      // A group follows published events only. So the replica that named this one lied, and must not stop all writing.
+      // A group syncs only published events. So the replica that named this one lied, and it must not block all writes.
       if (clock.monotonic() > deadline) return replicas.forgetSyncedEvent()
       replicas.next(replicas.preferred)
       await sleep(clock, replicas.backoff(attempt))
@@ -221,7 +221,7 @@ export class RegistryView implements LogView {
   /**
    * Verifies a checkpoint from a proof: it needs the signatures that the policy demands, and must extend all earlier
    * ones.
-   * @param connection - its tiles show that one tree extends the other.
+   * @param connection - provides the tiles that prove that one tree extends the other.
    */
   async accept(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
     const checkpoint = await this.#verifyNote(note)
@@ -298,7 +298,7 @@ export class RegistryView implements LogView {
     }
   }
 
-  /** @returns what makes the proof the present view. */
+  /** @returns a function that adopts the proof as the current view. */
   async #prove(connection: Connection): Promise<() => Promise<ProvenView>> {
     const { trustPolicy, clock, registryMaxAgeMs, replicas } = this.#options
     const published = await connection.checkpoint()
@@ -381,7 +381,9 @@ export class RegistryView implements LogView {
     )
   }
 
-  /** The memory of the newest generation and of earlier ones. Earlier ones must not hold more than was restored. */
+  /**
+   * Loads the trusted state of the newest generation and of earlier ones, which must not hold more than was restored.
+   */
   async #trustedStateOf(policy: PolicyView): Promise<{ trusted: TrustedState; older: OlderState[] }> {
     const { memory, trustPolicy } = this.#options
     if (this.#trusted !== undefined) return { trusted: this.#trusted, older: [] }
@@ -421,7 +423,7 @@ function offersOlderLog(error: unknown): error is BehindError {
   return error instanceof BehindError && error.details['note'] !== undefined
 }
 
-/** The client's memory of a generation that has ended. */
+/** The trusted state of a generation that has ended. */
 interface OlderState {
   readonly trusted: TrustedState
   /** The generation that followed. */
@@ -461,7 +463,7 @@ function checkNothingLost({ head, origin }: TrustedState, { start, signed }: Ope
   }
 }
 
-/** Key events continue across generations. The remembered newest event must still stand at its number. */
+/** Key events continue across generations. The remembered newest event must still have its number. */
 function checkSameEvent(
   registry: Registry,
   before: ProvenHead | undefined,
@@ -479,7 +481,10 @@ function checkSameEvent(
   )
 }
 
-/** TLS keys of the newest set, of the one before, whose replicas may still run, and of the nodes for groups. */
+/**
+ * The TLS keys of the newest cosigner set, of the previous set, whose replicas may still run, and of the nodes for
+ * groups.
+ */
 function tlsKeysOf(registry: Registry): Uint8Array[] {
   const members = [
     ...registry.cosignerSets.slice(-2).flatMap(({ set }) => set.members),

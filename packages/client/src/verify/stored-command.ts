@@ -1,8 +1,8 @@
 /**
- * Verifies commands that replicas return, by their writer's signature and the tree.
+ * Verifies the leaves and commands that replicas return, against the tree and their writers' signatures.
  *
- * A leaf record counts if a checkpoint covers it. The bundle beside it counts if it has the digest in the record and
- * the signature of its client. So not even a majority of replicas can forge a client's command.
+ * A leaf record is accepted if a checkpoint covers it. Its bundle is accepted if it matches the digest in the record
+ * and is signed by its client. So not even a majority of replicas can forge a client's command.
  */
 import { decode, DecodeError, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
@@ -35,7 +35,7 @@ export interface StoredBundle {
 
 /**
  * The bundle of a leaf; undefined for other kinds of leaves.
- * @param log - in which the leaf stands, as the replica says. The client's signature covers it too.
+ * @param log - the log that contains the leaf, as the replica claims. The client's signature covers it too.
  * @throws VerificationError `ERR_VERIFY_LEAF`.
  */
 export async function openBundle(
@@ -61,7 +61,7 @@ export async function openBundle(
 }
 
 /**
- * Proves that a leaf stands at its index, under a checkpoint not smaller than any seen before.
+ * Proves that a leaf is at its index, under a checkpoint at least as large as any seen before.
  * @param tlogProof - empty if the replica had none yet. Then the client waits for its receipt.
  */
 export async function proveLeaf(
@@ -105,7 +105,10 @@ function badLeaf(what: string): VerificationError {
   return new VerificationError('ERR_VERIFY_LEAF', `The leaf that the replica hands out ${what}; ask another replica.`)
 }
 
-/** A body; undefined if it was cut off or erased. */
+/**
+ * Returns the ciphertext if it matches the digest in its head.
+ * @throws DecodeError if it was omitted, erased or altered.
+ */
 export function bodyOf(ciphertext: Uint8Array | undefined, sha256Wanted: Uint8Array): Uint8Array {
   if (ciphertext === undefined || !equalBytes(sha256(ciphertext), sha256Wanted)) {
     throw new DecodeError('ERR_DECODE_BODY', 'The ciphertext is not the one that its head names: erased or altered.')

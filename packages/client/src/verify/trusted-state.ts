@@ -1,7 +1,7 @@
 /**
- * The client's memory of verified data, so that it never accepts an older state (docs/reference/protocol.md "Trust policy"): the
- * newest registry head and checkpoint, its used session numbers, and for each key the newest position that it wrote or
- * read.
+ * The state that a client has verified, so that it never accepts an older one (docs/reference/protocol.md "Trust
+ * policy"): the newest registry head and checkpoint, the session numbers used, and the newest position at which it
+ * wrote or read each key.
  *
  * It is kept per origin in a {@link ClientMemory}. Invariant: sizes, numbers and positions only grow. A client that
  * loses its memory only loses its protection against an older state. An old copy is as bad as a loss.
@@ -12,7 +12,7 @@ import { RecentKeys, type Position } from './recent-keys.ts'
 
 export { isBefore, type Position } from './recent-keys.ts'
 
-/** Largest number of keys with a position. The key that was unused for longest is removed first. */
+/** The maximum number of keys with a position. The key that was unused for longest is removed first. */
 const keysMax = 65_536
 
 const keyPosition = record('key-position', {
@@ -24,7 +24,7 @@ const keyPosition = record('key-position', {
 
 const keyPositions = array(keyPosition, keysMax)
 
-/** The same, written in a tenth of the time: it holds up everybody else. */
+/** Encodes as `keyPositions` does in a tenth of the time, because encoding blocks the event loop. */
 const recentKeys: Codec<RecentKeys> = {
   name: undefined,
   shape: keyPositions.shape,
@@ -69,10 +69,10 @@ const remembered = record(
   { next: [8, uint(Number.MAX_SAFE_INTEGER, 1)] },
 )
 
-/** Largest size of an encoded history. */
+/** The maximum size of an encoded trusted state. */
 export const trustedStateBytesMax = 64 * 1024 * 1024
 
-/** Storage for a client's memory: opaque bytes for each origin. One client at a time. */
+/** Stores the state that a client has verified, as opaque bytes for each origin. It serves one client at a time. */
 export interface ClientMemory {
   /** The bytes of the last {@link ClientMemory.save}. */
   load(origin: string): Promise<Uint8Array | undefined>
@@ -80,7 +80,7 @@ export interface ClientMemory {
   save(origin: string, bytes: Uint8Array): Promise<void>
 }
 
-/** A memory that ends with the process. */
+/** A {@link ClientMemory} that lasts until the process ends. */
 export function inMemory(): ClientMemory {
   const saved = new Map<string, Uint8Array>()
   return {
@@ -113,7 +113,7 @@ export class TrustedState {
     this.#memory = memory
   }
 
-  /** @throws {@link DecodeError} if the memory holds other bytes. It never starts anew without an error. */
+  /** @throws {@link DecodeError} if the stored bytes are invalid. The state is never reset silently. */
   static async load(origin: string, memory: ClientMemory): Promise<TrustedState> {
     const trusted = new TrustedState(origin, memory)
     const saved = await memory.load(origin)
@@ -153,7 +153,7 @@ export class TrustedState {
     return this.save()
   }
 
-  /** A newer checkpoint under the same registry head. */
+  /** Records a newer checkpoint under the same registry head. */
   setCheckpoint(checkpoint: Seen & { readonly checkpoint: string }): void {
     if (this.#head === undefined || checkpoint.treeSize <= this.#head.treeSize) return
     this.#head = { ...this.#head, ...checkpoint }
@@ -195,7 +195,7 @@ export class TrustedState {
     if (this.#dirty || this.#saving !== undefined) await this.save()
   }
 
-  /** Positions are saved together with other changes, or at the end. No promise depends on the last of them. */
+  /** Positions are saved with other changes, or on close. No guarantee depends on the most recent ones. */
   #saveSoon(): void {
     this.#dirty = true
   }

@@ -1,8 +1,8 @@
 /**
  * A consumer: a reader of the log that continues where it stopped, after a restart and on another machine.
  *
- * Entries are handed out at least once. An entry counts as done when the next one is asked for, and the offset is stored
- * within a second. So after a crash the entries of about a second come again.
+ * Entries are delivered at least once. An entry counts as processed when the next one is requested, and the offset is
+ * stored within a second. So after a crash, about a second's worth of entries is delivered again.
  */
 import { CipherlogError } from '@cipherlog/core'
 import { eachWithDeadline, withDeadline } from '../model/deadline.ts'
@@ -13,15 +13,19 @@ import { millisecondsOf } from './log-time.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import { follow, type WatchOptions } from './watch.ts'
 
-/** Where to begin the first time, and what to read. Later the stored place counts. */
+/**
+ * Options of `consume`. `from`, `after` and `since` apply only to the first run. Later runs start at the stored offset.
+ */
 export interface ConsumeOptions extends WatchOptions {
-  /** The `kv` namespace that keeps the places of consumers, each under its consumer's name. */
+  /** The `kv` namespace that stores the offsets of consumers, each under its consumer's name. Required. */
   readonly offsets?: string | undefined
   /** @deprecated Use {@link ConsumeOptions.offsets}. */
   readonly places?: string | undefined
 }
 
-/** Time to store the last offset in after the caller's signal has aborted. If it is not stored, the entries come again. */
+/**
+ * Time to store the last offset after the caller's signal has aborted. If that fails, the entries are delivered again.
+ */
 const endMsMax = 500
 /** The same when the log is closed. */
 const closeMsMax = 5_000
@@ -37,7 +41,7 @@ export class Consumers {
   }
 
   /**
-   * @throws CipherlogError `ERR_CONSUMER_TAKEN` when another process goes on under this name; as {@link follow} and
+   * @throws CipherlogError `ERR_CONSUMER_TAKEN` when another process takes over this name; as {@link follow} and
    *   `Kv.put`.
    */
   consume(offsets: Kv<StoredOffset>, name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
@@ -86,13 +90,13 @@ export class Consumers {
         signal,
       )) {
         if (entry.caughtUp === true) {
-          // Nothing up to here is for this consumer, so nothing of it has to be searched again.
+          // No entry up to here is for this consumer, so this part of the log need not be searched again.
           offset.advance(entry.position)
           continue
         }
-        // A consumer of all namespaces does not follow its own steps.
+        // A consumer of all namespaces skips the writes of offsets.
         if (namespace === undefined && entry.namespace === offsets.namespace) continue
-        // An offset may have been stored before the time of the first start had come.
+        // An offset may have been stored before log time had reached `since`.
         if (entry.logTime < (since ?? 0)) continue
         await offset.confirm()
         if (this.#closing.signal.aborted) return
@@ -105,7 +109,7 @@ export class Consumers {
   }
 }
 
-/** The start that the options name. It is stored and counts from then on, so a wrong one must fail first. */
+/** Validates the start that the options name. It is stored permanently, so an invalid one must fail first. */
 async function checkedStart(
   context: LogContext,
   { namespace, waitForNamespace, after, from, since }: ConsumeOptions,

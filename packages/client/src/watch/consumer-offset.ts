@@ -1,8 +1,8 @@
 /**
  * The stored offset of a consumer: a value on the log itself, in a namespace that the application names.
  *
- * Each name is for one process at a time, and the last one to start has it. The offset is only written over the value that
- * this process wrote last. So a process that lost its name learns of it before it stores anything.
+ * One process at a time owns a name, and the last one to start wins. The offset is written only on top of the value
+ * that this process wrote last. So a process that has lost its name finds out before it stores anything.
  */
 import { CipherlogError, errorCode, systemRandom, toHex, type TimedClock } from '@cipherlog/core'
 import { type Read } from '../read/reader.ts'
@@ -10,9 +10,9 @@ import { isTransient } from '../transport/read-retries.ts'
 import { type Kv } from '../values/kv.ts'
 import { subjectAndExpiryAfter } from '../write/update-options.ts'
 
-/** Where a consumer continues. Until an entry is done, it is the start that the consumer's first process was given. */
+/** Where a consumer continues. Until an entry is processed, this is the start that its first process was given. */
 export interface ConsumerStart {
-  /** The last entry that is done. It takes precedence over `from` and `since`. */
+  /** The last processed entry. It takes precedence over `from` and `since`. */
   readonly after?: string | undefined
   readonly from?: number | undefined
   /** Milliseconds. */
@@ -20,11 +20,11 @@ export interface ConsumerStart {
 }
 
 export interface StoredOffset extends ConsumerStart {
-  /** Differs for each process, so that each value does. */
+  /** A random id of the process, so that processes write different values. */
   readonly process: string
 }
 
-/** Time for which an offset is not stored again, and for which a consumer takes its name for its own. */
+/** The interval between saves, during which a consumer assumes that it still owns its name. */
 const savedMsMax = 1_000
 
 export class ConsumerOffset {
@@ -50,8 +50,8 @@ export class ConsumerOffset {
   }
 
   /**
-   * Takes the name over from whichever process has it, unless nobody waits for that any more.
-   * @param firstStart - is stored if there is no offset yet.
+   * Takes the name over from the process that owns it, unless `signal` aborts first.
+   * @param firstStart - returns the start to store if there is no offset yet.
    */
   static async take(
     clock: TimedClock,
@@ -79,14 +79,16 @@ export class ConsumerOffset {
     return this.#start
   }
 
-  /** Records that everything up to a position is done. It is stored within a second, whether more entries come or not. */
+  /**
+   * Records that everything up to a position is processed. It is stored within a second, even if no more entries come.
+   */
   advance(after: string): void {
     this.#start = { after, since: this.#start.since }
     this.#saveSoon(this.#savedAt + savedMsMax - this.#clock.monotonic())
   }
 
   /**
-   * Stores the offset unless that was done lately, which shows that this process still has the name.
+   * Stores the offset, unless that was done recently, to confirm that this process still owns the name.
    * @throws CipherlogError `ERR_CONSUMER_TAKEN`
    */
   confirm(): Promise<void> {
@@ -101,7 +103,7 @@ export class ConsumerOffset {
     try {
       await this.#saveIf(() => this.#isUnsaved)
     } catch (error) {
-      // The entries come again. If the log was closed, nothing else is to be expected.
+      // The entries will be delivered again, which is expected once the log is closed.
       if (errorCode(error) !== 'ERR_CLOSED') throw error
     }
   }
@@ -114,7 +116,7 @@ export class ConsumerOffset {
     if (this.#hasEnded || this.#cancelTimer !== undefined) return
     this.#cancelTimer = this.#clock.after(Math.max(1, ms), () => {
       this.#cancelTimer = undefined
-      // Nobody waits for this save. The one before the next entry meets any lasting error again, and reports it.
+      // Nobody awaits this save. The save before the next entry meets any lasting error again, and reports it.
       this.#saveIf(() => this.#isUnsaved).catch((error: unknown) => {
         if (isTransient(error)) this.#saveSoon(savedMsMax)
       })
@@ -126,7 +128,7 @@ export class ConsumerOffset {
       if (this.#taken !== undefined) throw this.#taken
       if (isDue()) await this.#save()
     })
-    // The caller gets the error. The next save starts anew.
+    // The caller gets the error. The next save is not affected by it.
     this.#saving = saved.catch(() => undefined)
     return saved
   }

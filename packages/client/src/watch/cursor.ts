@@ -1,8 +1,8 @@
 /**
- * A place: how far a reader is in each group. It is the text of one position, or of several with commas between them.
+ * A cursor records how far a reader is in each group. It is one position, or several separated by commas.
  *
- * A position also says that the reader has read all logs that its own goes on from. Of a group that no position is about,
- * nothing was read since it began.
+ * A position also implies that the reader has read all predecessors of its log. A group without a position has not been
+ * read since it began.
  */
 import { parsePosition } from '../verify/positions.ts'
 import { type LogContext } from './log-entry.ts'
@@ -14,12 +14,12 @@ export function joinPositions(logs: readonly { readonly position: string }[]): s
   return logs.map(({ position }) => position).join(separator)
 }
 
-/** The positions of a place. */
+/** The positions in a cursor. */
 export const positionsOf = (cursor: string): readonly string[] => cursor.split(separator)
 
 /**
- * A position may come from a client that knew more groups.
- * @throws RangeError if a part of the place is no position.
+ * Looks up the logs that a range names, because a cursor may come from a client that knew more groups.
+ * @throws RangeError if a part of a cursor is not a position.
  */
 export async function learnLogs({ view }: LogContext, { after, until }: LogRange): Promise<void> {
   for (const cursor of [after, until]) {

@@ -1,4 +1,4 @@
-/** Follows one log. All of them together: {@link file://./watch.ts}. */
+/** Reads the leaves of one log. {@link file://./watch.ts} combines all logs. */
 import { CipherlogError, errorCode, sleep, VerificationError } from '@cipherlog/core'
 import { logEnded } from '../model/errors.ts'
 import { type Connection, type RangeQuery, type WatchedLeaf, type WatchQuery } from '../transport/connection.ts'
@@ -10,16 +10,16 @@ import { entriesOf, type WatchEntry } from './log-entry.ts'
 import { type LogPart, type PartEnd, type PartStart } from './log-parts.ts'
 
 /**
- * Comes once, among the entries: each command that was acknowledged before `watch` was called has been given. A replica
- * says so, and nothing proves it.
+ * Appears once among the entries, when every command that was acknowledged before the call to `watch` has been yielded.
+ * This is a replica's claim, and is not proven.
  */
 export interface CaughtUp {
   readonly caughtUp: true
-  /** To go on `after` it. */
+  /** Pass this as `after` to resume from here. */
   readonly position: string
 }
 
-/** Largest number of rounds over all replicas while some lack an older log and others do not answer. */
+/** The maximum number of rounds over all replicas while some lack an older log and others do not answer. */
 const roundsMax = 5
 
 export interface FollowOptions {
@@ -28,8 +28,8 @@ export interface FollowOptions {
 }
 
 /**
- * @returns where to go on if the log has ended meanwhile: the replicas of the logs after it have its leaves too. Undefined
- *   at the end of the part, and when the signal aborts.
+ * @returns where to continue if the log has ended meanwhile, because the replicas of its successors have its leaves
+ *   too. Undefined at the end of the part, and when the signal aborts.
  */
 export async function* followLog(
   { context, generation, origin, start, end: partEnd }: LogPart,
@@ -48,7 +48,7 @@ export async function* followLog(
   const lacking = new Set<string>()
   for (let attempt = 0; !signal.aborted; attempt++) {
     if (isPastEnd(partEnd, next)) return undefined
-    // Begins with the preferred replica. Other replicas are tried without a change for writers.
+    // Starts with the preferred replica, and tries others without changing the preference of writers.
     const { addresses, preferred } = replicas
     const address = addresses[(addresses.indexOf(preferred) + attempt) % addresses.length]!
     const nobodyKept = lacking.size >= addresses.length
@@ -58,7 +58,7 @@ export async function* followLog(
     }
     try {
       const connection = replicas.connection(address)
-      // A replica that does not know older logs would read out the newest one instead.
+      // A replica that does not support older logs would serve the newest one instead.
       if (treeSize !== undefined && (await connection.status()).olderGenerations?.includes(generation) !== true) {
         if (!wasRestoredSince(view, generation)) throw notHereYet(origin)
         lacking.add(address)
@@ -111,7 +111,7 @@ export async function* followLog(
         return { ...start, leaf: next, commandsDone: next === firstLeaf ? commandsDone : 0 }
       }
       if (signsOfRestore.has(code)) await requireSameGeneration(view)
-      // The root log names those that go on from an ended log a moment later. Until then it cannot be said where to read on.
+      // The root log names the successors of an ended log a moment later. Until then the reader cannot continue.
       const fault = code === 'ERR_POLICY_GENERATION' ? 'final' : isTransient(error) ? 'transient' : faultOf(error)
       if (fault === 'final' || (fault === 'invalid' && ++doubted >= replicas.addresses.length)) throw error
       if (clock.monotonic() > receivedAt + idleMsMax) throw error
@@ -120,7 +120,10 @@ export async function* followLog(
   }
 }
 
-/** Whether a leaf lies behind the end. @param logTime - milliseconds, if it is known. */
+/**
+ * Whether a leaf lies past the end of a part.
+ * @param logTime - milliseconds, if it is known.
+ */
 function isPastEnd(end: PartEnd | undefined, leaf: number, logTime = -Infinity): boolean {
   return end !== undefined && (leaf > end.lastLeaf || logTime >= end.until)
 }
@@ -159,14 +162,14 @@ function notKept(origin: string, byAll: boolean): CipherlogError {
 }
 
 const nothing = new Uint8Array(0)
-/** Leaves that are in memory together where a replica can only read forwards. */
+/** The number of leaves that are buffered to read backwards from a replica that can only read forwards. */
 const blockLeaves = 64
 
 /**
  * The existing leaves, and then new ones as they arrive. Between the two comes a leaf without a record, whose number is that of
  * the next leaf. It tells a reader of a single namespace how far the log was searched.
- * @param range - if the reader stops after a leaf, `lastLeaf`. Then new leaves come whatever their namespace, because the
- *   reader has to see that they lie behind it.
+ * @param range - has `lastLeaf` if the reader stops after a leaf. New leaves of all namespaces are then yielded,
+ *   because the reader must see that they lie past the end.
  */
 async function* presentThenNew(
   connection: Connection,
@@ -184,7 +187,7 @@ async function* presentThenNew(
   yield* connection.watch({ ...query, fromLeaf: next, namespace }, signal)
 }
 
-/** As {@link Connection.readLeaves}, also of replicas whose version cannot do so. */
+/** As {@link Connection.readLeaves}, with a fallback for replicas whose software does not support it. */
 export async function* presentLeaves(
   connection: Connection,
   query: RangeQuery,
@@ -198,7 +201,7 @@ export async function* presentLeaves(
   } catch (error) {
     if (errorCode(error) !== 'ERR_UNIMPLEMENTED') throw error
   }
-  // Only a leaf of each number shows how far such a replica has come.
+  // Such a replica shows its progress only by its leaves, so all namespaces are read.
   const everything = { ...query, namespace: undefined }
   const { fromLeaf, lastLeaf } = query
   const size = (await connection.status()).treeSize

@@ -1,7 +1,7 @@
 /**
- * Entries of the log: single commands, as readers are given them. Each command's signature is verified, and its value is
- * opened if the keyring has the key. A replica cannot forge a command. Until a checkpoint covers them, it can forge
- * verdicts and the order, and can leave out commands. `receipt` of an entry proves position and verdict.
+ * Log entries: single commands as readers receive them. Each command's signature is verified, and its value is opened
+ * if the keyring has the key. A replica cannot forge a command. Until a checkpoint covers them, it can forge verdicts
+ * and the order, and can omit commands. An entry's `receipt` proves its position and verdict.
  */
 import { CipherlogError, errorCode, VerificationError, type TimedClock } from '@cipherlog/core'
 import {
@@ -31,11 +31,11 @@ export interface WatchEntry {
   /** `origin#leaf.command`. */
   readonly position: string
   /**
-   * To go on `after` this entry. It is the position, unless several groups are read: then it also says how far the reader is
-   * in the others.
+   * Pass this as `after` to resume after this entry. It equals `position`, unless several groups are read: then it also
+   * records how far the reader is in the other groups.
    */
   readonly resume: string
-  /** Every generation counts anew. */
+  /** The number of the leaf. Every generation numbers its leaves from 0. */
   readonly leaf: number
   readonly command: number
   readonly namespace: string
@@ -44,26 +44,27 @@ export interface WatchEntry {
   readonly client: Uint8Array
   readonly verdict: Verdict
   readonly verdictName: string
-  /** Milliseconds. */
+  /** The log time of the command, in milliseconds since 1970. */
   readonly logTime: number
   /** The stored key, if the command has one. */
   readonly key: Uint8Array | undefined
-  /** Name of an applied command that could be opened; empty for a log. */
+  /** The name, if the command was applied and could be opened. Empty in a `log` namespace. */
   readonly name: string | undefined
-  /** Only if the name is in one. */
+  /** Present only if the name is in a partition. */
   readonly partition?: string
   readonly value: Value | undefined
-  /** Only if the value was opened and has a subject: as `subjectId` of a read. */
+  /** As `subjectId` of a read. Present only if the value was opened and has a subject. */
   readonly subjectId?: string
   /**
-   * Why it was not opened: an error code, such as `ERR_KEY_MISSING`. `ERR_ERASED`: it was erased, or is older than its
-   * namespace keeps records. `ERR_POLICY_READ`: the namespace is not public, and the replica withholds the contents, for one
-   * of these reasons or because the client has no grant. A passing fault is never a problem: the iteration waits.
+   * The error code that explains why the value was not opened, such as `ERR_KEY_MISSING`. `ERR_ERASED` means that it
+   * was erased or is past its namespace's retention. `ERR_POLICY_READ` means that the namespace is not public and the
+   * replica withholds the contents, for one of those reasons or because the client has no grant. Transient faults never
+   * appear here, because the iteration retries them.
    */
   readonly problem: string | undefined
   /** Proves position and verdict, once a checkpoint covers them. */
   receipt(options?: CallOptions): Promise<Receipt>
-  /** An entry is a command. The other kind is `CaughtUp`. */
+  /** Always undefined, which distinguishes an entry from `CaughtUp`. */
   readonly caughtUp?: undefined
 }
 
@@ -75,7 +76,7 @@ export interface LogContext {
   readonly clock: TimedClock
 }
 
-/** The same for each log that has the newest commands of a namespace, or of all. */
+/** A context for each log that has the newest commands of a namespace, or of all namespaces. */
 export async function contextsFor(context: LogContext, namespace: string | undefined): Promise<LogContext[]> {
   const { logs: all } = context.view
   const logs = await all.newestOf(namespace)
@@ -111,7 +112,7 @@ export async function entriesOf(
     const ciphertext = withheld.has(command) ? 'withheld' : bodies?.[command]?.ciphertext
     entries.push(await entryOf(context, leaf, stored, command, ciphertext))
   }
-  // Of an older version, a replica leaves out the whole body where one command is not public, and does not say so.
+  // Older software silently omits the whole body of a bundle in which one command is not public.
   if (!isLastResort && entries.some(({ problem }) => problem === 'ERR_DECODE_BODY')) {
     throw new VerificationError('ERR_VERIFY_BODY', 'A body is not what its command says; ask another replica.')
   }
@@ -184,7 +185,7 @@ async function opened(
   }
   if (ciphertext === 'withheld') {
     const namespace = await view.find(({ registry }) => registry.namespace(head.namespace))
-    // Nobody lacks the right to read a public namespace.
+    // Everybody may read a public namespace, so there a withheld body was erased.
     const problem = namespace?.readPolicy === readPolicies.public ? erased : notGranted
     return { content: undefined, problem }
   }

@@ -1,6 +1,6 @@
 /**
- * What a reader reads of each log. A log goes on from one log or, after a merge, from two, and several can go on from the
- * same one. Each is read once, and only after those before it, so every key has its commands in order.
+ * Determines which part of each log a reader reads. A log has one predecessor, or two after a merge, and several logs
+ * can share one. Each log is read once, and only after its predecessors, so the commands of every key stay in order.
  */
 import { predecessorsOf, type Lineage } from '../verify/lineage.ts'
 import { generationsOf, lineageOf, parsePosition, locate } from '../verify/positions.ts'
@@ -33,11 +33,11 @@ export interface PartEnd {
 
 /** A log from which a part of the range is read. */
 export interface LogPart {
-  /** Its replicas have the log: it is their own, or one before that. */
+  /** The context of the replicas that have the log, as their own or as a predecessor. */
   readonly context: LogContext
   readonly generation: number
   readonly origin: string
-  /** Origins of the logs that it goes on from. */
+  /** The origins of its predecessors. */
   readonly before: readonly string[]
   readonly start: PartStart
   /** Undefined: the range has no end. */
@@ -49,8 +49,8 @@ type Log = Omit<LogPart, 'start' | 'end'>
 const wholeLog: PartStart = { leaf: 0, commandsDone: 0, knownSize: 0, fromOldest: true, since: -Infinity }
 
 /**
- * The logs that have a part of the range, each behind those before it.
- * @param contexts - of the newest logs.
+ * The logs that contain a part of the range, each after its predecessors.
+ * @param contexts - the contexts of the newest logs.
  * @throws TypeError, RangeError on invalid arguments; as {@link locate}.
  */
 export async function partsOf(whole: LogContext, contexts: readonly LogContext[], range: LogRange): Promise<LogPart[]> {
@@ -66,7 +66,7 @@ export async function partsOf(whole: LogContext, contexts: readonly LogContext[]
   return parts
 }
 
-/** The logs that have begun since `known` were found, to be read from their beginnings. They go on from known ones. */
+/** The successors of the `known` logs that have begun since, to be read from their beginnings. */
 export async function partsSince(
   whole: LogContext,
   contexts: readonly LogContext[],
@@ -96,7 +96,7 @@ function logsOf(contexts: readonly LogContext[]): Log[] {
   return [...logs.values()].sort((a, b) => a.generation - b.generation)
 }
 
-/** Undefined: the log has nothing of the range, because it lies before that. */
+/** Resolves to undefined if the log lies entirely before the range. */
 type StartOf = (log: Log) => Promise<PartStart | undefined>
 type EndOf = (log: Log) => Promise<PartEnd | 'nothing' | undefined>
 
@@ -172,7 +172,7 @@ function startedAt({ context, generation }: Log): number {
   return groupStarts.find(({ start }) => start.generation === generation)?.start.startedAt ?? -Infinity
 }
 
-/** Whether a log that goes on from this one had begun by then. */
+/** Whether a successor of this log had begun by then. */
 function hasEndedBy({ origin }: Log, logs: readonly Log[], ms: number): boolean {
   return logs.some((log) => log.before.includes(origin) && startedAt(log) <= ms)
 }
@@ -181,24 +181,24 @@ function hasEndedBy({ origin }: Log, logs: readonly Log[], ms: number): boolean 
 interface ParsedCursor {
   /** By origin. */
   readonly at: ReadonlyMap<string, { readonly leaf: number; readonly command?: number }>
-  /** Logs that were read to their ends, because the reader is in one that goes on from them. */
+  /** Logs that were read to their ends, because the reader is in one of their successors. */
   readonly before: ReadonlySet<string>
 }
 
-/** Of a log that the place says nothing about, nothing was read. Throws as {@link locate}. */
+/** A log that the cursor does not mention has not been read. Throws as {@link locate}. */
 async function parseCursor(whole: LogContext, contexts: readonly LogContext[], cursor: string): Promise<ParsedCursor> {
   let lineages: readonly Lineage[] = contexts.map(({ view }) => view.lineage)
   const at = new Map<string, { readonly leaf: number; readonly command?: number }>()
   const before = new Set<string>()
   const positions = positionsOf(cursor)
-  // The reader may have read other groups too. What they go on from was read.
+  // The reader may have read other groups too, and so their predecessors.
   if (positions.some((text) => lineageOf(lineages, text) === undefined)) {
     lineages = (await contextsFor(whole, undefined)).map(({ view }) => view.lineage)
   }
   requireKept(whole.view.logs, lineages, positions)
   for (const text of positions) {
     const { origin, leaf, command } = parsePosition(text)
-    // A position of another cluster has its error from here.
+    // For a position of another cluster, `locate` throws the error.
     const lineage = lineageOf(lineages, text) ?? contexts[0]!.view.lineage
     const { generation } = locate(lineage, text)
     const known = at.get(origin)

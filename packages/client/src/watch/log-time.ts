@@ -1,13 +1,13 @@
 /**
- * Finds a time on the log by halving: the log time never goes back from leaf to leaf. Each leaf record that is compared
- * was proven, so a replica cannot lead a reader to another place.
+ * Finds a time on the log by binary search, which works because log time never decreases. Each leaf record that is
+ * compared is proven, so a replica cannot mislead the search.
  */
 import { isDate } from '../model/realm.ts'
 import { type Replicas } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
 
-/** Milliseconds, or a date. */
+/** A date, or milliseconds since 1970. */
 export type Moment = Date | number
 
 /** @throws RangeError unless it is a time. */
@@ -18,9 +18,9 @@ export function millisecondsOf(name: string, moment: Moment): number {
 }
 
 /**
- * The first leaf of a log whose log time is `ms` or later, or the one behind the last proven leaf (`isAhead`). In that case
- * leaves that no checkpoint covers yet may be earlier.
- * @param generation - of this log or of one before it.
+ * The first leaf whose log time is `ms` or later. If no proven leaf is, the result is the next leaf, with `isAhead`.
+ * Leaves that no checkpoint covers yet may then still be earlier than `ms`.
+ * @param generation - the generation of this log or of a predecessor.
  */
 export async function leafAt(
   { view, replicas }: { readonly view: LogView; readonly replicas: Replicas },

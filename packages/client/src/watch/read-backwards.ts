@@ -1,6 +1,6 @@
 /**
- * Reads logs from their ends: the newest command comes first, by log time where several groups are read. A group comes
- * before the log whose data it got, and that log is read once for all groups that go on from it.
+ * Reads logs backwards. The newest command comes first, by log time where several groups are read. A group is read
+ * before its predecessor, and a predecessor is read once for all its successors.
  *
  * A cursor says for each log that is being read where the rest of it ends. So it stays valid when groups are split.
  */
@@ -21,14 +21,14 @@ export interface BackwardsOptions {
 }
 
 interface Part extends LogPart {
-  /** Origins of the logs that go on from it and are read before it. */
+  /** The origins of its successors, which are read before it. */
   readonly successors: ReadonlySet<string>
 }
 
 /** A part that is being read. */
 interface Begun extends Part {
   readonly entries: AsyncGenerator<WatchEntry, undefined>
-  /** The newest entry that was not given yet. Undefined: all were. */
+  /** The newest entry that was not yielded yet. Undefined if all were. */
   next: WatchEntry | undefined
 }
 
@@ -54,7 +54,7 @@ export async function readBackwards(
     const unread = new Set([...left, ...begun.filter(({ next }) => next !== undefined)].map(({ origin }) => origin))
     const ready = [...left].filter(({ successors }) => ![...successors].some((origin) => unread.has(origin)))
     if (ready.length > 0) {
-      // Their places say that all logs behind them were read.
+      // The positions of these parts imply that their successors were read.
       begun = begun.filter(({ origin }) => !ready.some(({ successors }) => successors.has(origin)))
       begun.push(...(await Promise.all(ready.map(begin))))
       continue
@@ -67,7 +67,7 @@ export async function readBackwards(
   }
 }
 
-/** The parts of the range that are left, each with the logs that go on from it. */
+/** The remaining parts of the range, each with its successors. */
 async function partsBefore(
   whole: LogContext,
   contexts: readonly LogContext[],
@@ -78,7 +78,7 @@ async function partsBefore(
   return new Set(
     parts.map((part) => {
       const successors = new Set(parts.filter(({ before }) => before.includes(part.origin)).map(({ origin }) => origin))
-      // A cursor stands behind what is left, and a place is the last command itself.
+      // A page's cursor is exclusive, whereas `until` is inclusive.
       const end = cursor === undefined || part.end === undefined ? part.end : before(part.end)
       return { ...part, end, successors }
     }),
@@ -90,13 +90,13 @@ const before = (end: PartEnd): PartEnd => ({ ...end, commands: end.commands - 1 
 /** Leaf 0 holds no command. */
 const nothingOf = ({ origin }: Part): string => `${origin}#0`
 
-/** For a cursor, which stands behind what is left. */
+/** The position for a page's cursor, which lies just after the remaining entries. */
 function restOf(part: Begun): { readonly position: string } {
   const { next, origin } = part
   return { position: next === undefined ? nothingOf(part) : `${origin}#${next.leaf}.${next.command + 1}` }
 }
 
-/** For somebody who goes on forwards from there. */
+/** The position for a reader that continues forwards from there. */
 const readUpTo = (part: Begun): { readonly position: string } => ({ position: part.next?.position ?? nothingOf(part) })
 
 /** @param share - how many entries are asked for first; then twice as many each time, up to `max`. */

@@ -1,7 +1,8 @@
 /**
- * Reads a part of the log page by page, in either direction. What is known of an entry: {@link file://./log-entry.ts}.
+ * Reads a part of the log page by page, in either direction. {@link file://./log-entry.ts} says what is proven about an
+ * entry.
  *
- * A cursor is a place on the log. So it stays valid over restarts, later writes and restores.
+ * A cursor consists of positions on the log, so it stays valid across restarts, later writes and restores.
  */
 import { type CallOptions } from '../model/deadline.ts'
 import { type LogContext, type WatchEntry } from './log-entry.ts'
@@ -16,23 +17,23 @@ const limitDefault = 100
 /** The part of the log to read: from a leaf, a position or a time, up to a position or a time. */
 export interface LogRange {
   /**
-   * The first leaf to read, in the newest generation. By default, and with 0, reading begins at the start of the log,
-   * in the oldest generation that replicas have kept. Positions of entries stay valid after a restore, and numbers do
-   * not: see `after`.
+   * The first leaf to read, in the newest generation. By default, and with 0, reading begins at the start of the oldest
+   * generation that replicas have kept. Leaf numbers do not survive a restore, but positions do: see `after`.
    */
   readonly from?: number | undefined
   /**
-   * Continues after this place (`entry.resume`, `entry.position`, `done.position`), in any generation. No command is
-   * repeated or left out. `origin#leaf` stands for all commands of a leaf. In a cluster with many groups only `resume`
-   * holds the place in each of them; with a position, the other groups are read from their beginning.
+   * Continues after this cursor or position (`entry.resume`, `entry.position`, `done.position`), in any generation. No
+   * command is repeated or skipped. `origin#leaf` stands for all commands of a leaf. In a cluster with many groups,
+   * only `resume` records the progress in each of them. With a position, the other groups are read from their
+   * beginning.
    */
   readonly after?: string | undefined
   /** Begins with the first command at or after this log time. */
   readonly since?: Moment | undefined
   /**
-   * A place is the last one that is read; of groups that it does not name, nothing is. A time is the first one that is not, so that days can be read in turn.
-   * `watch` ends there once a command with that time or a later one has come. On a quiet log that may take long, and
-   * `read` ends at once.
+   * The end of the range. A cursor or position is inclusive, and groups that it does not name are not read. A time is
+   * exclusive, so that consecutive days do not overlap. `watch` ends once a command with that time or a later one has
+   * arrived, which may take long on a quiet log. `read` ends at once.
    */
   readonly until?: string | Moment | undefined
 }
@@ -40,17 +41,17 @@ export interface LogRange {
 export interface ReadOptions extends LogRange, CallOptions {
   /** Only commands of this namespace, which must exist. */
   readonly namespace?: string | undefined
-  /** Entries on a page, 1 to 10,000; default 100. */
+  /** The number of entries on a page, 1 to 10,000. Default: 100. */
   readonly limit?: number | undefined
-  /** The newest entry comes first. */
+  /** If true, the newest entry comes first. */
   readonly backwards?: boolean | undefined
-  /** Of the page before; the other options stay the same. */
+  /** The `cursor` of the previous page. The other options must stay the same. */
   readonly cursor?: string | undefined
 }
 
 export interface LogPage {
   readonly entries: readonly WatchEntry[]
-  /** For the next page. Undefined: there was nothing more in this range. */
+  /** Pass this as `cursor` to get the next page. Undefined at the end of the range. */
   readonly cursor: string | undefined
 }
 

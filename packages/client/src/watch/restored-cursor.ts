@@ -1,4 +1,4 @@
-/** Says where a reader continues when a restore has removed its position in one or more groups. */
+/** Tells a reader where to continue when a restore has removed its position in one or more groups. */
 import { predecessorsOf, type Lineage } from '../verify/lineage.ts'
 import { type Logs } from '../verify/logs.ts'
 import { joinPositions } from './cursor.ts'
@@ -13,7 +13,8 @@ import {
 } from '../verify/positions.ts'
 
 /**
- * @param lineages - of the serving logs; of all of them if a position is in none of the reader's own.
+ * @param lineages - the lineages of the serving logs. They must be those of all logs if a position is in none of the
+ *   reader's own.
  * @param positions - how far the reader is in each group.
  * @throws PolicyError `ERR_POLICY_RESTORED` if a position is lost. Its `goOnAfter` keeps the other positions, because a group
  *   that it did not name would be read from its beginning.

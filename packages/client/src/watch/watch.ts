@@ -1,6 +1,6 @@
 /**
- * Follows the log command by command, from a place on and then as commands come. What is known of a command before a
- * checkpoint covers it: {@link file://./log-entry.ts}.
+ * Follows the log command by command, first the existing commands and then new ones as they arrive.
+ * {@link file://./log-entry.ts} says what is proven about a command before a checkpoint covers it.
  */
 import { PolicyError } from '@cipherlog/core'
 import { eachWithDeadline } from '../model/deadline.ts'
@@ -19,15 +19,15 @@ export { type CaughtUp } from './follow-log.ts'
 export interface WatchOptions extends LogRange {
   /** Only commands of this namespace, which must exist. */
   readonly namespace?: string | undefined
-  /** The namespace may not exist yet. Waits until an operator creates it. */
+  /** If true, the namespace need not exist yet, and the watch waits until an operator creates it. */
   readonly waitForNamespace?: boolean | undefined
-  /** Time to wait for each entry, in milliseconds. When it is over, the error is `ERR_TIMEOUT`. Default: for ever. */
+  /** Time to wait for each entry, in milliseconds. When it expires, the error is `ERR_TIMEOUT`. Default: no limit. */
   readonly timeoutMs?: number | undefined
   /** Ends the iteration without an error, as `log.close()` does. */
   readonly signal?: AbortSignal | undefined
 }
 
-/** As {@link follow}, for an application: its limits hold even if no replica answers. */
+/** As {@link follow}, for an application. Its timeout and signal take effect even if no replica answers. */
 export function watch(
   context: LogContext,
   options: WatchOptions & { readonly caughtUp?: boolean | undefined },
@@ -38,12 +38,13 @@ export function watch(
 }
 
 /**
- * Entries in log order, from the first requested generation to the newest. Groups are read side by side, each in its order.
+ * Entries in log order, from the first requested generation to the newest. Groups are read concurrently, each in its
+ * own order.
  * @param stop - ends the iteration without an error.
  * @param idleMsMax - the iteration fails if no replica delivers the next leaf within this time.
  * @throws TypeError, RangeError if the range is invalid.
  * @throws PolicyError `ERR_POLICY_NAMESPACE` if there is no such namespace.
- * @throws PolicyError `ERR_POLICY_RESTORED` if a restore removed the starting place; `details.goOnAfter` is the last
+ * @throws PolicyError `ERR_POLICY_RESTORED` if a restore removed the starting position; `details.goOnAfter` is the last
  *   position that both logs share. `ERR_POLICY_GENERATION` if the cluster is restored meanwhile: connect again, and
  *   continue after the last entry.
  * @throws CipherlogError `ERR_NOT_FOUND` if the log ends before that, `ERR_TRAIL_NOT_HERE` if no replica kept that log.
@@ -63,9 +64,9 @@ export async function* follow(
   const persistently = <T>(work: () => Promise<T>): Promise<T | undefined> =>
     unlessAborted(signal, () => retryTransient(whole.replicas, { timeoutMs: idleMsMax, signal }, work))
   let tellsEnd = options.caughtUp === true
-  /** Logs that are read now, and those that were read before and that no other of these goes on from. */
+  /** The logs that are being read, and finished logs that have no successor among them. */
   let legs: Leg[] = []
-  /** They go on from logs that are still being read. */
+  /** Logs whose predecessors are still being read. */
   let waiting: LogPart[] = []
   /** Origins of all logs that were looked at. */
   const known = new Set<string>()
@@ -96,7 +97,7 @@ export async function* follow(
       const entries = followLog(part, { namespace, tellsEnd }, signal, idleMsMax)
       return { part, entries, position: positionBefore(part), isCaughtUp: false, isDone: false }
     })
-    // A place in a log says that those before it were read.
+    // A position in a log implies that its predecessors were read.
     legs = [...legs.filter(({ part }) => !ready.some(({ before }) => before.includes(part.origin))), ...begun]
     begun.forEach(ask)
   }
@@ -147,7 +148,7 @@ export async function* follow(
 interface Leg {
   readonly part: LogPart
   readonly entries: ReturnType<typeof followLog>
-  /** Position of the last entry that was given. */
+  /** The position of the last entry that was yielded. */
   position: string
   isCaughtUp: boolean
   isDone: boolean
@@ -159,7 +160,7 @@ interface Arrived {
   readonly step: () => IteratorResult<WatchEntry | CaughtUp, PartStart | undefined>
 }
 
-/** What is left of a log that has ended while it was read, and the logs that go on from it. */
+/** The rest of a log that ended while it was being read, and its successors. */
 async function partsAfterEnd(
   whole: LogContext,
   range: WatchOptions,
@@ -185,7 +186,7 @@ function positionBefore({ origin, start: { leaf, commandsDone } }: LogPart): str
   return commandsDone > 0 ? `${origin}#${leaf}.${commandsDone - 1}` : `${origin}#${Math.max(leaf - 1, 0)}`
 }
 
-/** Without this check, a misspelt name would be followed for ever without an error. */
+/** Without this check, a misspelt name would be followed forever without an error. */
 export async function requireNamespace(view: LogView, name: string): Promise<void> {
   if ((await view.find(({ registry }) => registry.namespace(name))) !== undefined) return
   throw new PolicyError(

@@ -1,10 +1,10 @@
 /**
- * Collects commands into bundles. A session has one bundle in flight. Commands that come in the same turn or meanwhile
- * form the next one, up to 256 commands and the cluster's byte limits.
+ * Collects commands into bundles. A session has one bundle in flight. Commands that arrive in the same tick of the
+ * event loop, or while that bundle is in flight, form the next one, up to 256 commands and the cluster's byte limits.
  *
- * Invariants: commands keep the order in which they were handed in, and those of one call stay together. A command is
- * sent under one sequence until it is known not to have been applied. The next bundle leaves before any caller hears of
- * the last one.
+ * Invariants: commands keep the order in which they were enqueued, and those of one call stay together. A command keeps
+ * its sequence number until it is known not to have been applied. The next bundle is sent before any caller gets the
+ * result of the previous one.
  */
 import { CipherlogError, errorCode, ProposalOutcomeUnknownError, sleep } from '@cipherlog/core'
 import { commandsPerBundleMax, entryKinds, splitBodies, type Verdict } from '@cipherlog/format'
@@ -19,12 +19,12 @@ import { sendTraced, traced } from './traced-commands.ts'
 
 /** Bytes of a bundle without its heads: ids, numbers, signature and CBOR around them. */
 const bundleOverheadBytes = 512
-/** Largest number of sessions that are opened in a row without an answer to a bundle. */
+/** The maximum number of sessions that are opened in a row without an answer to a bundle. */
 const reopenedMax = 3
 
 /** The log's answer for one command. */
 export interface CommandOutcome {
-  /** That answered. */
+  /** The log that answered. */
   readonly log: LogView
   readonly leaf: number
   readonly command: number
@@ -36,12 +36,12 @@ export interface CommandOutcome {
   readonly signedAnswer: Uint8Array
 }
 
-/** The outcome of these commands is unknown. The error holds their bundle and their places in it. */
+/** The outcome of these commands is unknown. The error holds their bundle and the index of the first of them. */
 export class BundleOutcomeUnknownError extends ProposalOutcomeUnknownError {
   readonly bundle: SignedBundle
   readonly firstCommand: number
 
-  /** @param cause - why nobody waits for the answer any more. */
+  /** @param cause - why the caller no longer waits for the answer. */
   constructor(cause: CipherlogError, bundle: SignedBundle, firstCommand: number) {
     super(cause.message)
     this.cause = cause
@@ -50,7 +50,7 @@ export class BundleOutcomeUnknownError extends ProposalOutcomeUnknownError {
   }
 }
 
-/** A bundle on its way, and the callers of its commands. */
+/** A bundle in flight, and the callers of its commands. */
 interface Attempt {
   readonly units: readonly Unit[]
   readonly bundle: SignedBundle
@@ -63,25 +63,30 @@ interface Unit {
   commands: readonly Command[]
   readonly headBytes: number
   readonly bodyBytes: number
-  /** They are sealed, and have a bundle of their own, which is applied as a whole or not at all. */
+  /**
+   * Whether the commands are already sealed and need a bundle of their own, which is applied as a whole or not at all.
+   */
   readonly isAtomic: boolean
   readonly limits: Deadline | undefined
   readonly resolve: (outcomes: CommandOutcome[]) => void
   readonly reject: (error: unknown) => void
-  /** Of the span that lasts until the caller has its answer, if that is recorded. */
+  /** The trace context of the span that lasts until the caller has its answer, if it is recorded. */
   readonly traceparent?: string | undefined
-  /** The caller was told that the outcome of the sent bytes is unknown. They are not put into other bytes any more. */
+  /**
+   * Whether the caller was told that the outcome is unknown. The commands must then never be sent in a different
+   * bundle.
+   */
   isLeft: boolean
 }
 
 export interface EnqueueOptions {
-  /** They are applied together or not at all. */
+  /** Whether the commands are applied together or not at all. */
   readonly isAtomic?: boolean | undefined
-  /** Of the caller. */
+  /** The caller's deadline. */
   readonly limits?: Deadline | undefined
 }
 
-/** Commands that stay together, and who waits for them. */
+/** Commands that stay together, and the callbacks of their caller. */
 export interface QueuedCommands {
   readonly commands: readonly Command[]
   readonly resolve: (outcomes: CommandOutcome[]) => void
@@ -90,7 +95,7 @@ export interface QueuedCommands {
 }
 
 export interface BundlerOptions extends SessionOptions {
-  /** Takes commands that an ended log has not applied. */
+  /** Takes the commands that an ended log has not applied. */
   readonly moveOn?: ((queued: readonly QueuedCommands[]) => void) | undefined
 }
 
@@ -101,7 +106,9 @@ export class Bundler {
   /** Bundles that were sent under the session's next sequence. A refusal does not prove that one was not appended. */
   #attempts: Attempt[] = []
   #running = false
-  /** When the log first refused a session because it has ended. No other log may take over, so nobody waits for ever. */
+  /**
+   * When the log first refused a session because it has ended. A successor may never appear, so the wait is bounded.
+   */
   #endedAt: number | undefined
   #closed = false
 
@@ -110,8 +117,9 @@ export class Bundler {
   }
 
   /**
-   * Hands in commands that go into one bundle, in this order. `resolve` gets one outcome each, whatever the verdict.
-   * `reject` gets a RangeError if they cannot fit a bundle, and what {@link deliver} and {@link ClientSession.open} throw.
+   * Enqueues commands that go into one bundle, in this order. `resolve` gets one outcome each, whatever the verdict.
+   * `reject` gets a RangeError if they cannot fit a bundle, and what {@link deliver} and {@link ClientSession.open}
+   * throw.
    */
   enqueue(
     commands: readonly Command[],
@@ -145,7 +153,10 @@ export class Bundler {
     if (!this.#running) void this.#run()
   }
 
-  /** The unit ends with its caller's limits: without a trace if it was not sent, else with the bytes that were. */
+  /**
+   * Ties a unit to its caller's deadline. An unsent unit is dropped, and a sent one fails with the bytes that were
+   * sent.
+   */
   #limited(unit: Unit, limits: Deadline): Unit {
     const { signal } = limits
     const leave = (): void => {
@@ -184,7 +195,7 @@ export class Bundler {
     return limited
   }
 
-  /** Puts commands that were not applied back to the front. */
+  /** Puts commands that were not applied back at the front of the queue. */
   #sendAgain(units: readonly Unit[]): void {
     this.#queue.unshift(...units.filter(({ isLeft }) => !isLeft))
   }
@@ -202,8 +213,8 @@ export class Bundler {
 
   async #run(): Promise<void> {
     this.#running = true
-    // Commands of the same turn share a bundle. The callers of one bundle make their next calls at the same time.
-    // Without this wait, bundles with one command alternated with bundles of all others, which was a fifth slower.
+    // Commands of the same tick share a bundle. The callers of one bundle make their next calls at the same time.
+    // Without this wait, bundles with one command alternate with bundles of all the others, which is a fifth slower.
     await Promise.resolve()
     let tell = (): void => undefined
     let reopened = 0
@@ -230,7 +241,7 @@ export class Bundler {
         break
       }
       const units = this.#take()
-      // Their callers left while the session was opened.
+      // All callers gave up while the session was being opened.
       if (units.length === 0) break
       let attempt: Attempt | undefined
       try {
@@ -298,7 +309,7 @@ export class Bundler {
     }
   }
 
-  /** Gives these commands and all that wait to the logs that go on from this one. */
+  /** Passes these commands and all queued ones to the successors of this log. */
   #moveOn(units: readonly Unit[]): boolean {
     const { moveOn } = this.#options
     if (moveOn === undefined) return false

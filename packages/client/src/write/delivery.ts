@@ -31,7 +31,7 @@ import { type LogView } from '../verify/log-view.ts'
 export interface Delivered extends Applied {
   /** CBOR [applied, signature]: the answer that the replica signed, to be kept as evidence. */
   readonly signedAnswer: Uint8Array
-  /** The log had these bytes before, and this is the first answer. */
+  /** The log had already received these bytes, and repeats its first answer. */
   readonly duplicate: boolean
 }
 
@@ -39,18 +39,18 @@ export interface DeliveryOptions {
   readonly replicas: Replicas
   readonly view: LogView
   readonly clock: TimedClock
-  /** Time for which the same bytes are sent again. */
+  /** How long the same bytes are resent, in milliseconds. */
   readonly deadlineMs: number
 }
 
-/** A refusal that ends a session. One replica claims it, and no signature proves it. */
+/** A refusal that ends a session. It is the unsigned claim of one replica. */
 export interface SessionRefusal {
   readonly error: CipherlogError
   /** Address of the replica that refused. */
   readonly address: string
   /** The same bytes were sent before and got no answer. */
   readonly maybeAppended: boolean
-  /** Time of the monotonic clock. */
+  /** The monotonic time at which retries end. */
   readonly deadline: number
 }
 
@@ -61,7 +61,7 @@ export interface BundleDelivery {
   readonly recover: (refusal: SessionRefusal) => Promise<Delivered>
 }
 
-/** Refusals that say that the session takes these bytes no more. */
+/** Refusals which say that the session no longer accepts these bytes. */
 const endsSession: ReadonlySet<string> = new Set([
   ...['ERR_SESSION_EXPIRED', 'ERR_SESSION_UNKNOWN', 'ERR_SEQUENCE_CONFLICT', 'ERR_SEQUENCE_PAST'],
   // The client has changed its key since it signed the bytes.
@@ -71,14 +71,15 @@ const endsSession: ReadonlySet<string> = new Set([
 /** Errors after which the bytes may have been appended. */
 const unknown: ReadonlySet<string> = new Set(['ERR_OUTCOME_UNKNOWN', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_INTERNAL'])
 /**
- * Errors after which the bytes were not appended. The same bytes may succeed later or at another replica. A gap belongs
- * here: sequences follow the applied bundles, so a replica that sees one lags, such as a leader that does not know its
- * successor.
+ * Errors after which the bytes were not appended. The same bytes may succeed later or at another replica. A sequence
+ * gap is one of them: sequences follow the applied bundles, so a replica that sees a gap is lagging, such as a deposed
+ * leader.
  */
 const retried: ReadonlySet<string> = new Set([
   'ERR_SEQUENCE_GAP',
   ...['ERR_UNAVAILABLE', 'ERR_BUSY', 'ERR_REGISTRY_AHEAD', 'ERR_POLICY_ENDPOINT', 'ERR_UNIMPLEMENTED'],
-  // A group waits for news of the root log. Ranges never change, so a replica that refuses a place of its group is faulty.
+  // A stale group waits for the root log. Ranges never change, so a replica that refuses a key of its own group is
+  // faulty.
   ...['ERR_GROUP_STALE', 'ERR_GROUP_RANGE'],
 ])
 
@@ -119,9 +120,10 @@ export async function deliver(
         if (bundle !== undefined && (endsSession.has(error.code) || error.code === logEnded)) {
           return bundle.recover({ error, address, maybeAppended, deadline })
         }
-        // A session in a log that has ended is of no use, whether it was opened or not.
+        // A session in an ended log is useless, whether it was opened or not.
         if (error.code === logEnded && proposal.kind === entryKinds.sessionOpening) throw error
-        // Only this refusal also covers earlier sendings: other bytes have used the sequence.
+        // Only a sequence conflict also covers earlier attempts, because it means that other bytes have used the
+        // sequence.
         if (maybeAppended && error.code !== 'ERR_SEQUENCE_CONFLICT') throw outcomeUnknown(error)
         throw error
       }
@@ -138,9 +140,7 @@ export async function deliver(
   }
 }
 
-/**
- * Verifies an answer by the answer keys of those who sign for the log. If that fails, they are asked for anew once.
- */
+/** Verifies an answer with the answer keys of the log's signers. If that fails, the signers are refreshed once. */
 async function openAnswer(
   bytes: Uint8Array,
   digest: Uint8Array,
@@ -158,8 +158,8 @@ async function openAnswer(
 }
 
 /**
- * The last replica of a cosigner set that answered. It is mostly the leader, so its key is tried first; each wrong key
- * costs 0.1 ms.
+ * The replica of each cosigner set that answered last. It is usually the leader, so its key is tried first. Each wrong
+ * key costs 0.1 ms.
  */
 const lastToAnswer = new WeakMap<CosignerSet, CosignerMember>()
 

@@ -1,6 +1,6 @@
 /**
- * Turns a verdict into the result for a command's caller. If its idempotency key belongs to an earlier command that
- * does the same, the result is that of the earlier one.
+ * Turns a verdict into the result for a command's caller. If the idempotency key belongs to an earlier, equal command,
+ * the result is that of the earlier command.
  */
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { commandArguments, signedCommandBundle, verdicts, type CommandHead } from '@cipherlog/format'
@@ -16,22 +16,23 @@ import { receiptWithin, type Receipt } from '../verify/receipt.ts'
 import { type CommandOutcome } from './bundler.ts'
 import { openSent } from './session-recovery.ts'
 
-/** A command that was applied. */
+/** The result of a write that was applied. */
 export interface Done {
-  /** `origin#leaf.command`: the public address, signed by the replica and proven by the receipt. */
+  /** The public address of the command, `origin#leaf.command`. The replica has signed it, and the receipt proves it. */
   readonly position: string
   readonly leaf: number
-  /** Number in its bundle, from 0. */
+  /** The index of the command in its bundle, from 0. */
   readonly command: number
   readonly verdict: 'applied'
   /**
-   * The log had the command before. Either an earlier sending of the same bytes had arrived, or an earlier command has
-   * the same idempotency key. Position and receipt are then those of the earlier command.
+   * Whether the log already had the command, because an earlier attempt to send the same bytes had arrived or an
+   * earlier command has the same idempotency key. Position and receipt are then those of the earlier command.
    */
   readonly duplicate: boolean
   /**
-   * Waits until a published checkpoint covers the command, and verifies it.
-   * @throws as {@link fetchReceipt}; CipherlogError `ERR_NOT_PUBLISHED` if no quorum signs in time: ask again.
+   * Waits until a published checkpoint covers the command, and returns its verified receipt.
+   * @throws VerificationError `ERR_VERIFY_ANSWER` if the log contradicts the replica's answer; CipherlogError
+   *   `ERR_NOT_PUBLISHED` if no quorum signs in time: call it again.
    */
   receipt(options?: CallOptions): Promise<Receipt>
 }
@@ -39,7 +40,7 @@ export interface Done {
 export interface DoneContext {
   readonly view: LogView
   readonly replicas: Replicas
-  /** Time for which a write tries again, in milliseconds. */
+  /** How long a write is retried, in milliseconds. */
   readonly proposeMsMax: number
   /** As `fetchReceipt`. */
   readonly receiptOf: (outcome: CommandOutcome, generation?: number) => Promise<Receipt>
@@ -52,7 +53,7 @@ export interface FirstCommand {
   readonly next: (count: number) => Done
 }
 
-/** An idempotency key as servers see it, and all contents under which the same command may stand. */
+/** An idempotency key as servers see it, and all content hashes that an equal command may carry. */
 interface KeyedContent {
   readonly key: Uint8Array
   readonly contents: Iterable<Uint8Array>
@@ -96,7 +97,7 @@ export async function settled(
 }
 
 /**
- * The earlier command that has the idempotency key of a rejected one and does the same.
+ * Finds the earlier, equal command that has the idempotency key of a rejected one.
  * @throws RejectedError if there is none.
  */
 export async function earlier(
@@ -123,15 +124,15 @@ export async function earlier(
 interface FirstOptions {
   /** Only the first replica that answers is asked. */
   readonly once: true
-  /** That replica must follow this key event. */
+  /** The number of a key event that the replica must have synced. */
   readonly since?: number | undefined
 }
 
 /**
- * Finds the command under an idempotency key, in the log of the context. A replica names it, its bundle proves the key and this client's
- * signature, and its receipt proves that it was applied.
- * @returns `same`: whether it does what the given arguments say. Undefined if the first replica knows none and only
- *   that one was to be asked.
+ * Finds the command with an idempotency key in the log of the context. A replica names the command, its bundle proves
+ * the key and this client's signature, and its receipt proves that it was applied.
+ * @returns the command, with `same` if it has one of the given contents. Undefined if `once` is set and the replica
+ *   knows none.
  * @throws BehindError if no replica knows one.
  */
 export function firstUnder(
@@ -206,7 +207,7 @@ export function firstUnder(
 
 interface OwnBundle {
   readonly signed: Uint8Array
-  /** Of the log for which it was signed. */
+  /** The group of the log for which it was signed. */
   readonly group: Uint8Array
   readonly heads: readonly CommandHead[]
 }
@@ -217,7 +218,7 @@ interface BundlePosition {
 }
 
 /**
- * Bundles in the cache, of up to 1 MiB each. A job that runs again asks for every command of a bundle in turn, and fetching and
+ * Bundles in the cache, of up to 1 MiB each. A job that runs again asks forevery command of a bundle in turn, and fetching and
  * verifying the bundle for each of its 256 commands takes 20 ms a command.
  */
 const keptMax = 4
@@ -225,7 +226,7 @@ const keptMax = 4
 /** The cache of each handle. Invariant: a cached bundle was signed by the client that it was requested for. */
 const kept = new WeakMap<LogView, Map<string, Promise<OwnBundle | undefined>>>()
 
-/** Undefined if what stands there is not signed by the client for this cluster. */
+/** The bundle at a position. Undefined if it is not signed by the client for this cluster. */
 async function ownBundleAt(
   connection: Connection,
   view: LogView,

@@ -1,8 +1,9 @@
 /**
  * Looks for the first command under an idempotency key before a new one is sent.
  *
- * A log rejects a key that it knows, so asking it first only saves work. But a key holds for a whole namespace, and a group knows
- * only the keys that were used in it or in the logs before it. So the other groups of the namespace must be asked.
+ * A log rejects a key that it knows, so asking it first only saves work. But a key applies to a whole namespace, and a
+ * group knows only the keys that were used in it or in its predecessors. So the other groups of the namespace must be
+ * asked.
  */
 import { CipherlogError, decode } from '@cipherlog/core'
 import { commandArguments, verdicts } from '@cipherlog/format'
@@ -18,7 +19,7 @@ export interface KeyedWrite {
   readonly client: Uint8Array
   readonly target: WriteTarget
   readonly keyed: KeyedArguments
-  /** False: nobody is asked if the namespace is in one log. */
+  /** If false, no log is asked when the namespace is in a single log. */
   readonly askFirst: boolean
 }
 
@@ -41,7 +42,7 @@ async function askLogs(context: DoneContext, write: KeyedWrite): Promise<FirstCo
   // Commands without a stored key all go to one group.
   const others = key === undefined ? [] : (await logs.newestOf(namespace)).filter((log) => log !== own)
   if (others.length === 0 && !write.askFirst) return undefined
-  // A group that has not followed the newest name key may still take the command of an older client.
+  // A group that has not synced the newest name key may still accept the command of an older client.
   const since = current.registry.nameKeys.at(-1)?.eventNumber
   const found = await Promise.all([
     firstIn(own, context, write).catch(unlessLogDecides),
@@ -71,8 +72,8 @@ async function firstIn(
   const first = await firstUnder({ ...context, ...log }, client, target.namespace, wanted, { once: true, since })
   if (first === undefined) return undefined
   const { leafRecord, lostInRestore } = await first.done.receipt()
-  // A replica may name a command whose key no longer holds. Accepting it would drop the new command. Log time stands still
-  // while nobody writes, and the time of the signatures does not.
+  // A replica may name a command whose key has expired. Accepting it would drop the new command. Log time stands still
+  // while nobody writes, but the time of the signatures does not.
   const { batchRecord, checkpoint } = context.view.current
   const age = Math.max(batchRecord.logTime, checkpoint.cosignedAtSeconds * 1000) - leafRecord.logTime
   return lostInRestore === true || age >= idempotencyKeyMs ? undefined : first

@@ -1,8 +1,8 @@
 /**
- * Heads and contexts (docs/reference/protocol.md "Command head") that differ in stored key, arguments, id and ciphertext only, as
- * nearly all of a bundle do: encoded once, then copied and filled in.
+ * A template for heads and contexts (docs/reference/protocol.md "Command head") that differ only in stored key,
+ * arguments, id and ciphertext, as nearly all in a bundle do. It is encoded once, and then copied and filled in.
  *
- * Invariant: the bytes are those of the codecs, which write the pattern and so say where its parts stand.
+ * Invariant: the bytes equal those of the codecs, which encode the template and so determine the offsets of its parts.
  */
 import { encode, writeU32, type Codec } from '@cipherlog/core'
 import { commandContext, commandHead } from '@cipherlog/format'
@@ -12,14 +12,14 @@ const digestBytes = 32
 /** The ciphertext's length as CBOR, with 32 bits. */
 const lengthBytesMax = 5
 
-/** What one head has for itself, besides id and ciphertext. */
+/** The parts that differ between heads, apart from the ciphertext. */
 export interface HeadParts {
   readonly key?: Uint8Array | undefined
   readonly args?: Uint8Array | undefined
   readonly commandId: Uint8Array
 }
 
-/** An encoding with empty parts, and where they stand; −1 for a part that it does not have. */
+/** An encoding with zeroed parts, and their offsets. The offset of a missing part is −1. */
 interface Template {
   readonly bytes: Uint8Array
   readonly key: number
@@ -42,7 +42,7 @@ export class HeadTemplate {
     this.#context = templateOf(commandContext, { cluster, client, ...like })
   }
 
-  /** Whether it is the pattern of heads under this envelope with parts of these lengths. */
+  /** Whether this template fits heads with this envelope and with parts of these lengths. */
   fits({ envelope, key, args }: Pick<HeadStart, 'envelope' | 'key' | 'args'>): boolean {
     const like = this.#like
     return envelope === like.envelope && key?.length === like.key?.length && args?.length === like.args?.length

@@ -16,10 +16,10 @@ import { requireRules } from '../verify/namespaces.ts'
 export interface WriteOptions extends CallOptions {
   /**
    * A name that you choose for this command, such as the id of the event that it records: 1 to 1,024 bytes of UTF-8.
-   * The first applied command under a key counts. If this client writes the same again in this namespace, the result is
-   * that first command, with `duplicate: true`. A key holds for eight days. Servers do not see its text, but other
-   * writers can test guesses of it, so do not derive it from secret content. Writes without a key are never compared: two
-   * equal records are two records.
+   * Only the first applied command with a key takes effect. If this client repeats the write in the same namespace, the
+   * result is that first command, with `duplicate: true`. A key is remembered for eight days. Servers do not see its
+   * text, but other writers can test guesses, so do not derive it from secret content. Writes without a key are never
+   * compared: two equal records are two records.
    */
   readonly idempotencyKey?: string | undefined
 }
@@ -28,7 +28,7 @@ export interface WriteOptions extends CallOptions {
 export interface KeyedCommand {
   readonly namespace: string
   readonly op: string
-  /** What the stored key hides, if the command has one. */
+  /** The name that the stored key blinds, if the command has one. */
   readonly hides?: { readonly name: string; readonly partition?: string | undefined } | undefined
   readonly content: Uint8Array
 }
@@ -48,10 +48,10 @@ interface KeyedContext {
 }
 
 /**
- * The arguments of a command with a key. The key itself stays hidden as it was when the namespace began, so that a repetition is
- * recognised whatever happens to name keys.
- * @param others - its other arguments. The same command with others is still a repetition: a job that runs again has
- *   read a newer value.
+ * Builds the arguments of a command with an idempotency key. The key is always blinded with the namespace's first name
+ * key, so that a repetition is still recognised after the name key has been replaced.
+ * @param others - the other arguments. A command that differs only in these is still a repetition, because a job that
+ *   runs again has read a newer value.
  * @throws TypeError, RangeError on an invalid key.
  * @throws PolicyError `ERR_POLICY_RULES` if the log's rules know no keys; CipherlogError `ERR_KEY_MISSING` without a
  *   name key.

@@ -8,8 +8,8 @@ import { type WriteTarget } from './seal-context.ts'
 import { type Writer } from './writer.ts'
 
 /**
- * After this number of new keys in a row (three bundles) the writes are taken for an import, and the log is no longer
- * asked for each key first. Asking would triple the time of an import.
+ * After this many new keys in a row (three bundles), the writes are treated as an import, and the log is no longer
+ * asked for each key first. Asking would triple the duration of an import.
  */
 const newKeysAskedMax = 768
 
@@ -68,8 +68,8 @@ export class IdempotentWrites {
   }
 
   /**
-   * Asks the log for the key first. A job that runs again then adds nothing to the log, and proves no amount again. If
-   * two processes write at once, or if `askFirst` is false, the log decides.
+   * Asks the log for the key first, so that a job that runs again adds nothing to the log and proves no amount twice.
+   * If two processes write at once, or if `askFirst` is false, the log decides.
    */
   async #writeOnce(
     target: WriteTarget,

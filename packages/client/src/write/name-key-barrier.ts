@@ -1,11 +1,11 @@
-/** Writes of names while the name key is replaced (docs/reference/protocol.md "Name keys"). */
+/** Retries and orders writes of names while the name key is being replaced (docs/reference/protocol.md "Name keys"). */
 import { errorCode } from '@cipherlog/core'
 import { type LogView } from '../verify/log-view.ts'
 
-/** How often a write begins. Each time that it has to, the name key was replaced. */
+/** The maximum number of attempts. Each retry means that the name key was replaced once more. */
 const attemptsMax = 20
 
-/** Writes again under the newest name key if that was replaced on the way. */
+/** Repeats a write under the newest name key if the key was replaced while the write was in flight. */
 export function underNameKey<T>(writer: { readonly view: LogView }, write: () => Promise<T>, attempt = 1): Promise<T> {
   const { view } = writer
   const { length } = view.current.registry.nameKeys
@@ -19,19 +19,19 @@ export function underNameKey<T>(writer: { readonly view: LogView }, write: () =>
 
 /** Writes that began under the same name key. */
 interface Phase {
-  /** Name keys that the client knew of by then. */
+  /** The number of name keys that the client knew at that time. */
   readonly nameKeys: number
-  /** Writes without an answer. */
+  /** The number of writes without an answer. */
   open: number
-  /** Settles once all writes of earlier turns have their answers; undefined if they have. */
+  /** Settles once all writes of earlier phases are answered. Undefined if they are. */
   before: Promise<void> | undefined
-  /** Tells the next turn that the last write of this one has its answer. */
+  /** Tells the next phase that the last write of this one is answered. */
   over?: () => void
 }
 
 /**
- * Keeps the order of a client's writes. One under an earlier name key may have to be written again. So writes under the next key
- * begin once all earlier ones have their answers.
+ * Keeps the order of a client's writes. A write under an earlier name key may have to be repeated, so writes under the
+ * next key begin only after all earlier ones are answered.
  */
 export class NameKeyBarrier {
   readonly #view: LogView

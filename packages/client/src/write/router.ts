@@ -1,9 +1,8 @@
 /**
- * Hands commands to the log that serves their place, each log with bundles and a session of its own. In a cluster with
- * one log that is all.
+ * Routes commands to the log that serves their key. Each log has its own bundler and session.
  *
- * Invariants: commands of one log keep the order in which they were handed in. A command of a log that has ended goes on
- * to the next one as it was sealed, and only once it is certain that the ended log has not applied it.
+ * Invariants: the commands of one log keep the order in which they were enqueued. A command for a log that has ended
+ * moves to the successor as it was sealed, and only once it is certain that the ended log has not applied it.
  */
 import { decode, DecodeError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
@@ -16,13 +15,13 @@ import { retryTransient } from '../transport/read-retries.ts'
 import { type Command } from './seal-bundle.ts'
 import { type SealedCommand, type SessionOptions } from './session.ts'
 
-/** Largest number of envelopes that are kept for further logs. A client has one for each keyset and version. */
+/** The maximum number of envelopes that are kept for further logs. A client has one for each keyset and version. */
 const envelopesMax = 64
 
 export class Router {
   readonly #options: SessionOptions
   readonly #ofLog = new Map<OpenLog, Bundler>()
-  /** Their log is not known yet. Later ones wait behind them. */
+  /** Commands whose log is not known yet. Later commands wait behind them. */
   readonly #waiting: { readonly queued: QueuedCommands; readonly isOpen: Promise<unknown> }[] = []
   /** Commands that put an envelope on a log, by hex of its id. Each log needs the envelopes that its commands name. */
   readonly #envelopes = new Map<string, SealedCommand>()
@@ -44,7 +43,7 @@ export class Router {
     return new Promise((resolve, reject) => this.enqueue(commands, resolve, reject, { isAtomic: true, limits }))
   }
 
-  /** Hands a command to one log, whatever that serves. */
+  /** Enqueues a command for the given log, whatever keys that log serves. */
   addTo(log: OpenLog, command: SealedCommand, limits?: Deadline): Promise<CommandOutcome[]> {
     return new Promise((resolve, reject) => this.#bundlerOf(log).enqueue([command], resolve, reject, { limits }))
   }
@@ -71,7 +70,8 @@ export class Router {
     const isWaiting = this.#waiting.length > 0
     const { view, replicas, deadlineMs } = this.#options
     for (const each of queued) {
-      // Logs are opened side by side, so each command's time runs from now. A caller that waits for one gets the error.
+      // Logs are opened concurrently, so each command's timeout starts now. `#findLogs` passes an error on to the
+      // caller.
       const limits = { timeoutMs: deadlineMs, signal: each.options?.limits?.signal }
       const isOpen = retryTransient(replicas, limits, () => view.logs.find(() => routingKeyFor(each.commands)))
       isOpen.catch(ignore)
@@ -114,7 +114,10 @@ export class Router {
     return bundler
   }
 
-  /** Puts envelopes on a log before commands that name them. If it has one already, it rejects that, which is no harm. */
+  /**
+   * Puts envelopes on a log ahead of the commands that name them. A log rejects an envelope that it already has, which
+   * is harmless.
+   */
   #giveEnvelopes(bundler: Bundler, commands: readonly Command[]): void {
     const given = this.#given.get(bundler) ?? new Set<string>()
     this.#given.set(bundler, given)
@@ -136,10 +139,10 @@ export class Router {
   }
 }
 
-/** The commands that name the envelope learn of it. */
+/** If an envelope fails, the commands that name it report the error. */
 const ignore = (): void => undefined
 
-/** Where commands that stay together belong: an envelope goes with the command that names it. */
+/** The routing key of commands that stay together. An envelope goes with the command that names it. */
 function routingKeyFor(commands: readonly Command[]): Uint8Array {
   const command = commands.at(-1)!
   return 'template' in command
@@ -147,7 +150,10 @@ function routingKeyFor(commands: readonly Command[]): Uint8Array {
     : routingKeyOf(command.head.namespace, command.head.key)
 }
 
-/** Hex of the id of the envelope that a command puts on the log, if other logs may get it too: one with a subject stays in one. */
+/**
+ * The id, in hex, of the envelope that a command puts on the log. Undefined if it has a subject and so must stay in one
+ * log.
+ */
 function envelopeOf({ op, args }: CommandHead): string | undefined {
   if (op !== 'envelope' || args === undefined || hasSubject(args)) return undefined
   return toHex(labelledHash(labels.envelopeId, args))

@@ -1,8 +1,8 @@
 /**
- * Heads and bodies of a whole bundle. Contents are sealed here, all in one call, and their digests go straight into the
- * heads: command by command it takes ten times as long.
+ * Builds the heads and bodies of a whole bundle. All contents are sealed in one call, and their digests go straight
+ * into the heads. Sealing command by command takes ten times as long.
  *
- * The slow twin is `sealContent` with {@link ClientSession.seal}: the same commands give the same bytes.
+ * `sealContent` with {@link ClientSession.seal} is the slow reference: the same commands give the same bytes.
  */
 import { encode, type Random } from '@cipherlog/core'
 import { contentAt, sealedBytes, sealValues } from '@cipherlog/crypto/seal'
@@ -25,7 +25,7 @@ export interface OpenCommand {
 
 export type Command = OpenCommand | SealedCommand
 
-/** What a command takes of its bundle at most: bytes of the encoded head, and of the bodies. */
+/** Upper bounds of the space that a command takes in its bundle, for its encoded head and for its bodies. */
 export function sizeOf(command: Command): { readonly headBytes: number; readonly bodyBytes: number } {
   if ('template' in command) {
     return { headBytes: command.template.headBytesMax, bodyBytes: sealedBytes(command.content.length) }
@@ -36,7 +36,7 @@ export function sizeOf(command: Command): { readonly headBytes: number; readonly
   return { headBytes: headBytesMax(head), bodyBytes }
 }
 
-/** No less than the head's encoding has: making that just to measure it takes 2 µs. */
+/** An upper bound of the size of an encoded head. Encoding it just to measure it takes 2 µs. */
 export function headBytesMax({ namespace, op, key, circuit, args, ciphertext, proof, wraps }: CommandHead): number {
   const texts = namespace.length + op.length + (key?.length ?? 0) + (circuit?.length ?? 0) + (args?.length ?? 0)
   const bodies = Number(ciphertext !== undefined) + Number(proof !== undefined) + Number(wraps !== undefined)

@@ -28,13 +28,13 @@ export interface WriteTarget {
    * later.
    */
   readonly key?: Uint8Array | undefined
-  /** What the stored key hides. */
+  /** The name that the stored key blinds. */
   readonly hides?: { readonly name: string; readonly partition?: string | undefined } | undefined
-  /** As in `KeyedArguments`, of a command with an idempotency key. */
+  /** As in `KeyedArguments`, if the command has an idempotency key. */
   readonly contents?: readonly Uint8Array[]
-  /** Of a sealed content: its subject, hidden. */
+  /** The blinded subject of a sealed content. */
   readonly subject?: Uint8Array | undefined
-  /** Of the call that writes it. */
+  /** The deadline of the call. */
   readonly limits?: Deadline | undefined
 }
 
@@ -52,9 +52,9 @@ export interface SealContext {
   readonly proven: ProvenView
   readonly namespace: NamespaceDefinition
   readonly active: ActiveVersion
-  /** The content key of the last content. Its envelope is on the log, or was handed in. */
+  /** The content key of the last content. Its envelope is on the log or enqueued. */
   contentKey?: ContentKey
-  /** Patterns of the heads made so far. */
+  /** The templates of the heads built so far. */
   readonly templates: HeadTemplate[]
 }
 
@@ -97,7 +97,7 @@ export class SealContexts {
     return this.cached(target) ?? this.beforeSending(target.limits, () => this.#create(target))
   }
 
-  /** Runs a read that a write needs first. Like the write itself, it waits through passing faults for `proposeMsMax`. */
+  /** Runs a read that a write depends on. Like the write itself, it retries transient faults for `proposeMsMax`. */
   beforeSending<T>(limits: Deadline | undefined, read: () => Promise<T>): Promise<T> {
     const { replicas, proposeMsMax } = this.#options
     return retryTransient(replicas, { timeoutMs: proposeMsMax, signal: limits?.signal }, read)
@@ -119,9 +119,10 @@ export class SealContexts {
   }
 
   /**
-   * Groups follow the root log one after the other. Before a new name key hides anything in a namespace, all its groups must have
-   * followed. Else a client that has not heard of the key could still write under the earlier one, and nobody would read that.
-   * @throws CipherlogError `ERR_UNAVAILABLE` if a group does not follow in time.
+   * Groups sync the root log one after the other. Before a new name key is used in a namespace, all groups of the
+   * namespace must have synced it. Otherwise a client that does not know the key could still write under the earlier
+   * one, and nobody would read that write.
+   * @throws CipherlogError `ERR_UNAVAILABLE` if a group does not sync in time.
    */
   async #untilNameKeyIsSynced(namespace: string): Promise<void> {
     const { view, names, replicas } = this.#options

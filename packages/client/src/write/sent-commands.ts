@@ -16,8 +16,8 @@ import { lookUpSent, openSent, resolveRefusal } from './session-recovery.ts'
 import { type SessionOptions } from './session.ts'
 
 /**
- * No replica answered before the deadline, so the command may have been applied. Writing it again could count twice;
- * `resend` cannot.
+ * The error of a write that no replica answered in time, so the command may have been applied. Writing it again could
+ * apply it twice. Call `resend` instead, which cannot.
  */
 export class CommandOutcomeUnknownError extends ProposalOutcomeUnknownError {
   /**
@@ -32,7 +32,8 @@ export class CommandOutcomeUnknownError extends ProposalOutcomeUnknownError {
    */
   readonly resend: (options?: CallOptions) => Promise<Done>
   /**
-   * Asks the replicas and changes nothing. Undefined if no replica that answers has applied the command so far.
+   * Asks the replicas for the outcome without sending the command. Returns undefined if no replica that answers has
+   * applied it so far.
    * @throws RejectedError; CipherlogError `ERR_UNAVAILABLE` if none answers.
    */
   readonly lookUp: (options?: CallOptions) => Promise<Done | undefined>
@@ -50,7 +51,7 @@ export class CommandOutcomeUnknownError extends ProposalOutcomeUnknownError {
 export interface SentCommandsOptions extends DoneContext {
   /** Undefined without an identity. */
   readonly session: SessionOptions | undefined
-  /** The error's functions call it. It works even if the handle was closed. */
+  /** The methods of the error call these two, which work even after the handle was closed. */
   readonly resume: (bytes: Uint8Array) => Promise<Done>
   readonly lookUp: (bytes: Uint8Array) => Promise<Done | undefined>
 }
@@ -62,7 +63,7 @@ export class SentCommands {
     this.#options = options
   }
 
-  /** @param command - its number among the commands that were handed in together. */
+  /** @param command - its index among the commands that were enqueued together. */
   errorOf({ bundle: { signed, body }, firstCommand, cause }: BundleOutcomeUnknownError, command: number) {
     const bytes = encode(sentCommand, { version: 1, signed, body, command: firstCommand + command })
     return Object.assign(this.#errorOf(bytes), { cause })
@@ -89,7 +90,7 @@ export class SentCommands {
     return this.#sending(bytes, options, () => this.#resume(bytes))
   }
 
-  /** A call that ends early says nothing about the command, which was sent before. */
+  /** If the call ends early, the outcome of the command is still unknown. */
   async #sending(bytes: Uint8Array, options: CallOptions, send: () => Promise<Done>): Promise<Done> {
     try {
       return await withDeadline(this.#options.replicas.clock, options, send)
@@ -145,7 +146,7 @@ export class SentCommands {
     return settled(this.#options, client, heads[command]!, outcome)
   }
 
-  /** For the log that the bundle names. */
+  /** The session options for the log that the bundle names. */
   async #sessionOf(bundle: CommandBundle): Promise<SessionOptions> {
     const { session } = this.#options
     if (session === undefined) throw identityMissing()

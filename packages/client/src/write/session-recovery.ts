@@ -1,12 +1,12 @@
 /**
- * Finds out what happened to a bundle after one replica has claimed that its session is over (docs/internals/architecture.md
- * "Sessions").
+ * Session recovery: finds out what happened to a bundle after one replica has claimed that its session has ended
+ * (docs/internals/architecture.md "Sessions").
  *
- * Nobody signs a refusal. A faulty leader can append a bundle and claim that its session has expired. If the commands
- * then went into a new session, they would count twice. So the other replicas are asked for the last answer in the
- * session. Either one of them has signed for these bytes, or enough of them know that the bytes can never be applied,
- * because the session has ended or other bytes used the sequence. If the session is still open, a bundle that must be
- * rejected first uses the sequence up.
+ * Refusals are not signed. A faulty leader can append a bundle and claim that its session has expired. If the commands
+ * then went into a new session, they would be applied twice. So the other replicas are asked for the last answer in the
+ * session. Either one of them has signed an answer for these bytes, or enough of them claim that the bytes can never be
+ * applied, because the session has ended or other bytes have used the sequence. If the session is still open, the
+ * client first uses up the sequence with a bundle that must be rejected.
  *
  * Invariant: `unused` means that none of these bytes was applied or ever will be.
  */
@@ -47,7 +47,7 @@ export type Sent = readonly [Uint8Array, ...Uint8Array[]]
 
 interface SequenceQuestion extends Pick<CommandBundle, 'client' | 'session' | 'firstSequence'> {
   readonly sent: Sent
-  /** The log of the bundles, if it has ended. Those who are asked have its sessions as they were at its end. */
+  /** The log of the bundles, if it has ended. The replicas that are asked have its sessions in their final state. */
   readonly ended?: LogView | undefined
 }
 
@@ -78,7 +78,7 @@ export type SequenceOutcome =
   | { readonly outcome: 'unknown' }
 
 /**
- * One replica's answer. `open`: the sequence can still be used. `forgotten`: it cannot, and the replica no longer knows
+ * One replica's claim. `open`: the sequence can still be used. `forgotten`: it cannot, and the replica no longer knows
  * the last answer in the session.
  */
 type Claim = Exclude<SequenceOutcome, { outcome: 'unknown' }> | { readonly outcome: 'open' | 'forgotten' } | undefined
@@ -107,14 +107,15 @@ async function resolveInLog(
   const alone = members.length === 1
   // No other replica can have seen the bytes, and this one could deny everything.
   if (alone && !maybeAppended) return { outcome: 'unused' }
-  // Fewer than half of n replicas may lie, and the one that refused may be among them. Then this many answers of others
-  // include an honest one.
+  // Fewer than half of the replicas may lie, and the one that refused may be among them. So this many claims of other
+  // replicas include an honest one.
   const claimsNeeded = Math.max(1, Math.floor((members.length - 1) / 2))
   const notFrom = alone || replicas.closed.aborted ? undefined : replicaAt(refusedBy, replicas)
   for (let attempt = 0; !replicas.closed.aborted; attempt++) {
     if (refusal.error.code === 'ERR_SIGNATURE') {
       await findPresentKey(identity, view).catch((error: unknown) => {
-        // Another process has the key. What was sent before may have been applied, which the others can still say.
+        // Another process has the key. An earlier attempt may have been applied, which the other replicas can still
+        // report.
         if (!maybeAppended || !(error instanceof CipherlogError)) throw error
       })
     }
@@ -161,7 +162,7 @@ async function resolveInSuccessor(
   return { outcome: 'unknown' }
 }
 
-/** Undefined: no replica could say, or the successor does not answer yet. */
+/** Returns undefined if no replica could name a successor, or if the successor does not answer yet. */
 async function successorOf(view: LogView): Promise<OpenLog | undefined> {
   try {
     return await view.logs.successorOf(view)
@@ -249,7 +250,7 @@ function replicaAt(address: string, replicas: Replicas): string {
   return peerKey === undefined ? address : toHex(peerKey)
 }
 
-/** Undefined: this replica has not reached the session yet, or its version does not say enough. */
+/** Returns undefined if this replica has not reached the session yet, or if its software does not report enough. */
 async function claimOf(
   { client, session, firstSequence, sent, ended }: SequenceQuestion,
   address: string,
@@ -268,8 +269,7 @@ async function claimOf(
   const here = open.find(({ number }) => number === session)
   if (here !== undefined && here.lastSequence < firstSequence)
     return { outcome: ended === undefined ? 'open' : 'unused' }
-  // The session is open and has no answer. The replica's version reports none, and it may have applied exactly these
-  // bytes.
+  // The session is open, but the replica's software reports no last answer. It may have applied exactly these bytes.
   if (last === undefined) return here === undefined ? { outcome: 'forgotten' } : undefined
   return { outcome: 'unused' }
 }

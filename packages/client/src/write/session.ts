@@ -26,11 +26,11 @@ import { RejectedError } from '../model/errors.ts'
 import { checkMayWrite, findPresentKey, type Identity } from '../keys/identity.ts'
 import { sealTogether, type Command } from './seal-bundle.ts'
 
-/** An opening is applied at once or not at all. */
+/** How long a signed opening is valid. It is applied at once or not at all. */
 const openingMsMax = 600_000
 /** Other processes and handles of the same client take numbers too, many at once if they start together. */
 const attemptsMax = 10
-/** A group follows a key event within about a second. */
+/** A group syncs a key event within about a second. */
 const syncMs = 250
 /**
  * A replica may name any high-water mark. A greater jump than this is a lie that would use the numbers up. An honest
@@ -83,8 +83,8 @@ export class ClientSession {
     for (let attempt = 1; ; attempt++) {
       await checkMayWrite(identity, view)
       const { highWaterMark } = await replicas.read((connection) => connection.session(identity.client))
-      // Clients that lost a number try again at the same time. The log only takes rising numbers, so each adds a random
-      // number, and the higher its number, the later it is sent.
+      // Clients that lost the race for a number retry at the same time. The log accepts only rising numbers, so each
+      // client adds a random amount, and waits longer the higher its number is.
       const lot = attempt === 1 ? 0 : random.bytes(1)[0]!
       if (lot > 0) await sleep(clock, (lot * attempt) / 4)
       const number = numberAfter(highWaterMark, view.trusted.session) + lot
@@ -106,7 +106,7 @@ export class ClientSession {
         const code = errorCode(error)
         if ((code !== 'ERR_SESSION_EXPIRED' && code !== 'ERR_SIGNATURE') || attempt >= attemptsMax) throw error
         if (code === 'ERR_SIGNATURE') {
-          // The client has changed its key a moment ago, and a group may hear of it later.
+          // The client changed its key a moment ago, and a group may sync that later.
           await sleep(clock, syncMs)
           await findPresentKey(identity, view)
         }
@@ -177,8 +177,8 @@ function numberAfter(claimed: number, remembered: number): number {
 function signOpening(number: number, { view, identity, clock, random }: SessionOptions): Uint8Array {
   const { registry, batchRecord } = view.current
   const { treeSize, rootHash } = view.trusted.head!
-  // The bytes differ by chance. If two handles signed the same bytes in one millisecond, both would take the session
-  // for their own.
+  // Randomness makes the bytes differ. If two handles signed the same bytes in one millisecond, both would consider the
+  // session their own.
   const [high = 0, low = 0] = random.bytes(2)
   const opening = encode(sessionOpening, {
     version: formatVersion,

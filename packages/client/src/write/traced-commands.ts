@@ -1,6 +1,7 @@
 /**
- * Spans of commands, if this process has traces: one for each caller, until it has its answer, and one for each bundle on its
- * way. Callers share bundles. So a bundle is part of the trace of the first one, and linked to the others.
+ * Trace spans of commands, if this process is traced: one for each caller until it has its answer, and one for each
+ * bundle in flight. Callers share bundles, so a bundle belongs to the trace of the first caller and is linked to the
+ * others.
  */
 import { isSampled, tracing } from '@cipherlog/api/tracing'
 
@@ -29,7 +30,7 @@ export function traced<C extends Caller>(caller: C): C {
   }
 }
 
-/** @param send - gets the `traceparent` to hand on, if there is one. */
+/** @param send - gets the `traceparent` to propagate, if there is one. */
 export function sendTraced<T>(
   callers: readonly Pick<Caller, 'traceparent'>[],
   send: (traceparent?: string) => Promise<T>,

@@ -1,9 +1,9 @@
 /**
  * Takes a command from the application's call to its verdict.
  *
- * A command that is sealed again is a new command. So that is done only if the old one was finally rejected: because
- * its key version no longer accepts writes, or because its envelope is not on the log. It is then sealed once more
- * under the present registry, or a few times more if erasures take its envelopes. Every other rejection goes to the caller.
+ * Sealing a command again creates a new command. So it is done only after a final rejection of the old one, because its
+ * key version no longer accepts writes or its envelope is not on the log. The command is then sealed once more under
+ * the current registry, or a few more times if erasures remove its envelopes. Every other rejection goes to the caller.
  */
 import { encode, type Random, type TimedClock } from '@cipherlog/core'
 import { commandArguments, verdicts, type CommandArguments, type TrustPolicy } from '@cipherlog/format'
@@ -60,22 +60,27 @@ export interface WriterOptions {
   readonly router: Router | undefined
   readonly trustPolicy: TrustPolicy
   readonly random: Random
-  /** Its name keys hide names and idempotency keys. */
+  /** Its name keys blind names and idempotency keys. */
   readonly keyring: Keyring
   readonly sent: SentCommands
   readonly proposeMsMax: number
 }
 
-/** Data for the idempotency key of a command that seals its content by itself. */
+/** The idempotency key of a command that seals its own content. */
 export interface Keyed {
   readonly idempotencyKey: string | undefined
-  /** Equal for equal commands. It tells a repetition from another command under the same key. */
+  /**
+   * Returns equal bytes for equal commands, to distinguish a repetition from a different command under the same key.
+   */
   readonly content: () => Uint8Array
   /** The command's other arguments. */
   readonly others?: CommandArguments | undefined
 }
 
-/** Attempts of a write under a subject. One `eraseSubject` sends several commands, and each can take a new envelope. */
+/**
+ * The maximum number of attempts of a write under a subject. One `eraseSubject` sends several commands, and each can
+ * remove a new envelope.
+ */
 const subjectAttemptsMax = 8
 
 const attemptsMaxOf = ({ subject }: WriteTarget): number => (subject === undefined ? 2 : subjectAttemptsMax)
@@ -89,7 +94,9 @@ export class Writer {
   readonly nameKeyBarrier: NameKeyBarrier
   /** Queues updates of the same name, which must not overlap. */
   readonly queue = new NamedQueue()
-  /** Settles once all earlier contents are handed in; undefined if they are. A later content must not overtake them. */
+  /**
+   * Settles once all earlier contents are enqueued, so that a later one cannot overtake them. Undefined if they are.
+   */
   #enqueueing: Promise<void> | undefined
 
   constructor(options: WriterOptions) {
@@ -141,13 +148,13 @@ export class Writer {
     return contentSecrets(this.identity, this.#options.keyring, this.cluster)
   }
 
-  /** The content of a value, as readers of this log know it. Throws as {@link encodeContent}. */
+  /** Encodes a value in a form that the readers of this log support. Throws as {@link encodeContent}. */
   encode(name: string, value: Value, partition?: string): Uint8Array {
     return encodeContent(name, value, this.view.current.registry.rulesVersion, partition)
   }
 
   /**
-   * Writes to `place` within the limits of a call. What was not sent when they are reached never will be.
+   * Writes to `target` under the deadline of a call. A command that is unsent at the deadline is never sent.
    * @throws CipherlogError `ERR_TIMEOUT`, `ERR_ABORTED` if nothing was sent; CommandOutcomeUnknownError otherwise.
    */
   within<T>(options: CallOptions, target: WriteTarget, write: (target: WriteTarget) => Promise<T>): Promise<T> {
@@ -172,7 +179,8 @@ export class Writer {
   }
 
   /**
-   * Hands the command in at once if everything for sealing is known: a promise for each step takes as long as sealing.
+   * Enqueues the command synchronously if its context is cached, because a promise for each step costs as much as
+   * sealing.
    */
   #writeContent(target: WriteTarget, content: Uint8Array, args?: Uint8Array): Promise<Done> {
     const prepare = (context: SealContext): Promise<Prepared> => this.#prepareContent(target, content, context, args)
@@ -203,7 +211,7 @@ export class Writer {
     return isForgotten !== true && (log === undefined || log === this.view.logs.at(() => routingKeyOf(namespace, key)))
   }
 
-  /** @param write - waits for `before` to hand in, and calls `handedIn` then. */
+  /** @param write - must wait for `before`, enqueue its commands, and then call `enqueued`. */
   #inOrder<T>(write: (before: Promise<void>, enqueued: () => void) => T): T {
     const { promise, resolve } = Promise.withResolvers<void>()
     const before = this.#enqueueing ?? Promise.resolve()
@@ -264,14 +272,14 @@ export class Writer {
   ): Promise<Prepared> {
     const contentKey = await this.#contentKeyFor(context, target)
     const command = openCommand(target, content, context, contentKey, args)
-    // No await from here until the commands are handed in, so that the envelope's own command comes before any other
-    // that names it.
+    // Nothing is awaited from here until the commands are enqueued, so that the envelope's own command precedes every
+    // command that names it.
     return { command, contentKey, envelopeCommand: contentKey.takeCommand() }
   }
 
   /**
-   * @param first - for the first attempt: the known answer of the log, and the function to call when the command is
-   *   handed in, or will never be.
+   * @param first - for the first attempt: the log's answer if it is already known, and a function to call once the
+   *   command is enqueued or has failed.
    */
   async #write(
     target: WriteTarget,
@@ -289,7 +297,7 @@ export class Writer {
     }
   }
 
-  /** Whether the command was rejected for its envelope or key version, and another one would be taken. */
+  /** Whether the command was rejected because of its envelope or key version, so that sealing it again can succeed. */
   async #wasOvertaken(
     { log, verdict, leaf }: CommandOutcome,
     { keyset, keyEpoch }: ActiveVersion,
@@ -343,7 +351,9 @@ export class Writer {
     })
   }
 
-  /** Puts the envelope of a new content key on the log by itself, so that it stays whatever becomes of other commands. */
+  /**
+   * Sends the envelope of a new content key separately, so that it is applied whatever happens to the other commands.
+   */
   #enqueueEnvelope({ keyset, keyEpoch }: ActiveVersion, contentKey: ContentKey): void {
     const { envelopes, router } = this.#options
     const command = contentKey.takeCommand()
@@ -376,7 +386,7 @@ export class Writer {
     return answered
   }
 
-  /** The commands are handed in when it returns. */
+  /** Enqueues the commands synchronously, and then waits for the answer. */
   async #enqueue(context: SealContext, prepared: Prepared, limits?: Deadline): Promise<Answered> {
     const { envelopes } = this.#options
     const { command, envelopeCommand, contentKey } = prepared
@@ -408,7 +418,7 @@ export class Writer {
     }
   }
 
-  /** @param command - its number among those that were handed in together. */
+  /** @param command - its index among the commands that were enqueued together. */
   #errorOf(error: unknown, command: number): unknown {
     return error instanceof BundleOutcomeUnknownError ? this.#options.sent.errorOf(error, command) : error
   }
