@@ -72,8 +72,10 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
         continue
       }
       await guarded(step.op, async () => {
-        await (kind === 'read' ? take(scene, step).catch(record) : take(scene, step))
+        // A stall could also hit a change that is running, and take it past its deadline.
+        await (kind === 'read' ? take(scene, step, change === undefined).catch(record) : take(scene, step))
         await change
+        change = undefined
         await scene.close(['fresh'])
       })
     }
@@ -94,19 +96,19 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
   return failures
 }
 
-async function take(scene: Scene, step: Step): Promise<void> {
-  const { kind, run } = operations[step.op]!
+async function take(scene: Scene, step: Step, mayStall = false): Promise<void> {
+  const { run } = operations[step.op]!
   const { wire } = scene.cluster
   const { stalls } = wire
-  if (kind === 'read') wire.mayStall = true
+  wire.mayStall = mayStall
   try {
     await run(scene, step as never)
   } catch (error) {
     // A call that stalls may take a read past its deadline. The read may then fail, but it must not give a wrong answer.
-    if (kind !== 'read' || wire.stalls === stalls || error instanceof AssertionError) throw error
-    await take(scene, step)
+    if (!mayStall || wire.stalls === stalls || error instanceof AssertionError) throw error
+    await take(scene, step, mayStall)
   } finally {
-    if (kind === 'read') wire.mayStall = false
+    if (mayStall) wire.mayStall = false
   }
   for (const list of scene.kept.lists.values()) list.lasting = list.lasting.filter((each) => scene.model.get(each))
 }

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { toHex, type CipherlogError } from '@cipherlog/core'
+import { suites } from '@cipherlog/format'
 import { flipped, anyBytes } from '../fixtures/test-bytes.fixture.ts'
 import { Keyring } from '../keys/keyring.ts'
 import { inMemory } from './trusted-state.ts'
@@ -84,6 +85,26 @@ describe('connecting', () => {
     staleAnswers = 7
     await expect(log.connect()).resolves.toBeDefined()
     expect(staleAnswers).toBeLessThan(0)
+  })
+
+  test('an entry is found although a proof that began before it was published is still running', async () => {
+    const { testLog, operator, connect, keyset } = await testWorld(await testGenesis({ replicas: 1 }))
+    const { view } = await connect()
+    const [answered, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+    testLog.intercept = async (_call, next) => {
+      testLog.intercept = (_later, answer) => answer()
+      const old = await next()
+      answered.resolve()
+      await released.promise
+      return old
+    }
+    const running = view.refresh()
+    await answered.promise
+    await operator.createNamespace({ name: 'late', machine: 'kv', suite: suites.hpkeXwing, keyset })
+    const found = view.find(({ registry }) => registry.namespace('late'))
+    released.resolve()
+    expect((await running).registry.namespace('late')).toBeUndefined()
+    expect(await found).toBeDefined()
   })
 
   test.each(['lastLeaf', 'policyChain'] as const)('a flipped bit in the %s is noticed', async (part) => {

@@ -175,6 +175,8 @@ export class RegistryView implements LogView {
   async find<T>(select: (view: ProvenView) => T | undefined): Promise<T | undefined> {
     const { replicas } = this.#options
     let found = select(await this.fresh())
+    // A proof that is already running may have begun before the entry was published.
+    if (found === undefined && this.#refreshing !== undefined) found = select(await this.#refreshing)
     for (let asked = 0; found === undefined && asked < replicas.addresses.length; asked++) {
       if (asked > 0) replicas.next(replicas.preferred)
       found = select(await this.refresh())

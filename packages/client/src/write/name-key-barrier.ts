@@ -1,19 +1,29 @@
-/** Retries and orders writes of names while the name key is being replaced (docs/reference/protocol.md "Name keys"). */
-import { errorCode } from '@cipherlog/core'
+/** Writes of names while the name key is replaced (docs/reference/protocol.md "Name keys"). */
+import { verdicts } from '@cipherlog/format'
+import { RejectedError } from '../model/errors.ts'
 import { type LogView } from '../verify/log-view.ts'
+import { parsePosition } from '../verify/positions.ts'
 
 /** The maximum number of attempts. Each retry means that the name key was replaced once more. */
 const attemptsMax = 20
 
-/** Repeats a write under the newest name key if the key was replaced while the write was in flight. */
-export function underNameKey<T>(writer: { readonly view: LogView }, write: () => Promise<T>, attempt = 1): Promise<T> {
-  const { view } = writer
-  const { length } = view.current.registry.nameKeys
+/**
+ * Writes again under the newest name key if that was replaced on the way.
+ * @param nameKeys - number of name keys that the client knew when it blinded the name of the first attempt.
+ */
+export function underNameKey<T>(
+  { view }: { readonly view: LogView },
+  write: () => Promise<T>,
+  nameKeys = view.current.registry.nameKeys.length,
+  attempt = 1,
+): Promise<T> {
   return write().catch(async (error: unknown) => {
-    const isOvertaken = errorCode(error) === 'ERR_REJECTED_NAME_KEY' && attempt < attemptsMax
-    const newer = isOvertaken ? await view.find(({ registry }) => registry.nameKeys[length]) : undefined
-    if (newer === undefined) throw error
-    return underNameKey(writer, write, attempt + 1)
+    if (!(error instanceof RejectedError) || error.verdict !== verdicts.nameKey || attempt === attemptsMax) throw error
+    // A cluster with one log rejects the old key before it has published the new one. Groups sync only published keys.
+    const { origin, leaf } = parsePosition(error.position)
+    if (origin === view.trusted.origin) await view.past(leaf)
+    if ((await view.find(({ registry }) => registry.nameKeys[nameKeys])) === undefined) throw error
+    return underNameKey({ view }, write, undefined, attempt + 1)
   })
 }
 
@@ -44,7 +54,7 @@ export class NameKeyBarrier {
   /** As {@link underNameKey}. */
   take<T>(write: () => Promise<T>): Promise<T> {
     const phase = this.#phaseOf(this.#view.current.registry.nameKeys.length)
-    const begin = (): Promise<T> => underNameKey({ view: this.#view }, write)
+    const begin = (): Promise<T> => underNameKey({ view: this.#view }, write, phase.nameKeys)
     const written = phase.before === undefined ? begin() : phase.before.then(begin)
     phase.open++
     const end = (): void => {
