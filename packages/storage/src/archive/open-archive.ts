@@ -14,4 +14,4 @@ export function openArchive(location: string, signal?: AbortSignal): Archive {
   return withoutZeros(s3Archive({ url: location, credentials: readCredentials, signal }), location)
 }
 
-export const isBucket = (location: string): boolean => /^https?:\/\//.test(location)
+const isBucket = (location: string): boolean => /^https?:\/\//.test(location)

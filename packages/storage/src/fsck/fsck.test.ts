@@ -104,7 +104,7 @@ describe('fsck()', () => {
     expect([progress.includes('state 500/500'), progress.at(-1)]).toEqual([true, 'trail 3/3'])
   })
 
-  it('tells what the next start mends from what peers must give', async () => {
+  it('tells what the next start repairs from what peers must give', async () => {
     const mended = await check((directory) => flip(path.join(directory, refs), 540))
     expect(mended.problems).toMatchObject([{ store: 'wal', path: segmentNames(0).refs, remedy: 'start' }])
     const header = await check((directory) => flip(path.join(directory, wal), 540))

@@ -185,7 +185,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
         expect(second).toBe(first)
       }))
 
-    it('fetches chunks in any order, goes on after a restart, and refuses what the manifest does not name', () =>
+    it('fetches chunks in any order, continues after a restart, and refuses what the manifest does not name', () =>
       on(async (store, reopen) => {
         const source = await openMemorySnapshots()
         const snapshot = await source.write(headOf(5), from(large))
@@ -291,7 +291,7 @@ describe('a snapshot on a damaged disk', () => {
     expect(disk.paths()).toEqual([])
   })
 
-  it('made wrong by whoever took it is refused when it is read', async () => {
+  it('made wrong by the replica that took it is refused when it is read', async () => {
     const pair = encodeSnapshotPair([utf8('a'), utf8('1')])
     for (const [bytes, pairs] of [
       [pair.subarray(1), 1],
@@ -365,7 +365,7 @@ describe('snapshots through a power loss', () => {
     expect(found).toBeLessThan(operations)
   })
 
-  it('never takes a chunk for good that the disk lost, at any write or sync of fetching', async () => {
+  it('never counts a chunk that the disk lost as stored, at any write or sync of fetching', async () => {
     const source = await openMemorySnapshots()
     const snapshot = await source.write(headOf(9), from(large))
     let resumed = 0

@@ -173,7 +173,7 @@ it('a snapshot takes the place of a joined state, and nothing is left of the oth
   await rm(directory, { recursive: true })
 })
 
-it('nothing of the other state is left once everything is taken over, without a restart and whoever reads meanwhile', async () => {
+it('nothing of the other state is left once everything is taken over, without a restart and despite concurrent readers', async () => {
   const directory = await mkdtemp(path.join(tmpdir(), 'joined-'))
   const at = path.join(directory, 'state')
   const other = await createLevelStateStore(path.join(directory, 'right'))

@@ -180,7 +180,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       expect(() => store.iterate(none)).toThrow(/closed/)
     })
 
-    it('gives way to a whole new state at once, which goes on from there', async () => {
+    it('gives way to a whole new state at once, which continues from there', async () => {
       for (const text of ['a', 'b', 'c']) put(store, text, 'old')
       await store.persist(store.checkpoint())
       put(store, 'd', 'frozen')
@@ -345,7 +345,7 @@ describe('createLevelStateStore()', () => {
     const next = await store.prepareReplacement(pairsOf(['b'], 'new'))
     await next.store.close()
     await store.close()
-    // Written, not in force; then with half a generation file beside it.
+    // Written, not active; then with half a generation file beside it.
     await writeFile(path.join(at, 'generation.tmp'), '1')
     expect(await names()).toEqual(['0', '1', 'generation.tmp'])
     store = await createLevelStateStore(at)

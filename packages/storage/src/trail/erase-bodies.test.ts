@@ -110,7 +110,7 @@ describe('on a real disk', () => {
   })
   afterAll(() => rm(root, { recursive: true }))
 
-  it('gives the room of erased bodies back, and keeps the length of the file', async () => {
+  it('frees the space of erased bodies, and keeps the length of the file', async () => {
     // Bodies of the fixture are short, so the pack's table and many bodies share blocks: the leaves before are large ones.
     const { leaves: large } = makeLeaves(300, undefined, 2000)
     const trail = await openFileTrail(root, 0)
@@ -148,7 +148,7 @@ describe('on a real disk', () => {
     await trail.close()
   })
 
-  it('takes no room for them in a trail that is fetched, in an archive, or in a copy', async () => {
+  it('takes no space for them in a trail that is fetched, in an archive, or in a copy', async () => {
     const { folder, trail, bodies, tree, full } = await largeTrail('original')
     await trail.erase(bodies)
     const [fetched, archive, copy] = ['fetched', 'archive', 'copy'].map((name) => path.join(root, name)) as [

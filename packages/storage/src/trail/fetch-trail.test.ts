@@ -42,7 +42,7 @@ describe('fetchTrail()', () => {
     expect(await filesOn(disk)).toEqual(await filesOn(original))
   })
 
-  it('goes on where it was cut off, and has no checkpoint before it is whole', async () => {
+  it('continues where it was cut off, and has no checkpoint before it is whole', async () => {
     const original = diskSource(await publishedTrail(700))
     const asked: string[] = []
     const failing: TrailSource = {
@@ -63,7 +63,7 @@ describe('fetchTrail()', () => {
     await trail.close()
   })
 
-  it('mends a trail of which files are missing or were changed', async () => {
+  it('repairs a trail of which files are missing or were changed', async () => {
     const original = await publishedTrail(700)
     const disk = await publishedTrail(700)
     await disk.remove(tilePath(0, 1))
@@ -105,7 +105,7 @@ describe('beginTrail()', () => {
     expect(await filesOn(disk)).toEqual(await filesOn(await publishedTrail(700)))
   })
 
-  it('goes on from an earlier end of the same log', async () => {
+  it('continues from an earlier end of the same log', async () => {
     const disk = await publishedTrail(300)
     const [original, asked] = [diskSource(await publishedTrail(700)), [] as string[]]
     const trail = await beginTrail(disk, treeOf(700), original)

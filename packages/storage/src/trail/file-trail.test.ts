@@ -511,7 +511,7 @@ describe('the trail on a failing disk', () => {
 })
 
 describe('openFileTrail()', () => {
-  it('has the files of its memory twin, and goes on after a restart', async () => {
+  it('has the files of its memory twin, and continues after a restart', async () => {
     const root = await mkdtemp(path.join(tmpdir(), 'cipherlog-trail-'))
     const directory = path.join(root, 'a', 'trail')
     let trail = await openFileTrail(directory, 0)

@@ -69,7 +69,7 @@ async function fillAll(trail: TrailStore, source: TrailSource): Promise<void> {
 const sizes = [1, 2, 255, 256, 257, 300, 511, 512, 513, 768, 1000]
 
 describe('a trail that begins with a snapshot', () => {
-  it.each(sizes)('at %i leaves goes on, publishes and proves, and knows what is not here', async (size) => {
+  it.each(sizes)('at %i leaves continues, publishes and proves, and knows what is not here', async (size) => {
     const original = await wholeTrail(1300)
     const disk = createMemoryDisk()
     await installMemoryTrail(disk, manifestAt(size), from(await edgeOf(original.trail, size)))
@@ -108,7 +108,7 @@ describe('a trail that begins with a snapshot', () => {
     expect([again.trailFrom, again.checkpoint()]).toEqual([trailFromOf(size), note(1290)])
   })
 
-  it.each(sizes)('at %i leaves is the original byte for byte once it is filled, whoever filled it', async (size) => {
+  it.each(sizes)('at %i leaves is the original byte for byte once it is backfilled, from any source', async (size) => {
     const original = await wholeTrail(1300)
     const disk = createMemoryDisk()
     await installMemoryTrail(disk, manifestAt(size), from(await edgeOf(original.trail, size)))
@@ -239,7 +239,7 @@ describe('a trail that begins with a snapshot', () => {
     expect(await codeOf(again.readBody(300))).toBe('ERR_TRAIL_NOT_HERE')
   })
 
-  it('refuses any file of a source that is missing or differs, and goes on with another source', async () => {
+  it('refuses any file of a source that is missing or differs, and continues with another source', async () => {
     const original = await wholeTrail(800)
     const disk = createMemoryDisk()
     await installMemoryTrail(disk, manifestAt(600), from(await edgeOf(original.trail, 600)))

@@ -105,7 +105,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(await wal.read(group, 1, 3, 1e6)).toEqual(entries(1, 1, 3).entries)
     })
 
-    it('forgets a truncated suffix for good', async () => {
+    it('forgets a truncated suffix permanently', async () => {
       await wal.open()
       await wal.append(entries(1, 1, 5))
       await wal.append({ ...entries(2, 3, 4), truncateFrom: 3 })
@@ -198,7 +198,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
         const emptied = (await reopen({ segmentBytes: 600 })).group(other)
         expect(emptied).toMatchObject({ baseIndex: 0, refs: [], hardState: { ...hardState, commit: 0 } })
       }
-      // It goes on with a snapshot, in the same term or a later one.
+      // It continues with a snapshot, in the same term or a later one.
       const snapshot = { index: 5, term: 2, time: 7 }
       await wal.append({ group: other, snapshot, hardState: { ...hardState, commit: 5 }, entries: [], fencingTerm: 3 })
       expect((await reopen({ segmentBytes: 600 })).group(other)).toMatchObject({ baseIndex: 5, baseTerm: 2, refs: [] })
@@ -335,7 +335,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(listOf((await reopen()).group(other))).toEqual(['1/1', '1/2', '1/3', '1/4', '1/5'])
     })
 
-    it('purge() keeps what groups still need, in every state of the log, and appends go on meanwhile', async () => {
+    it('purge() keeps what groups still need, in every state of the log, and appends continue meanwhile', async () => {
       const other = new Uint8Array(16).fill(1)
       await wal.open()
       expect(await wal.purge()).toBe(true)
@@ -455,7 +455,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       })
     })
 
-    it('in doubt after a lost header: keeps what is known, learns the rest again, and goes on once settled', async () => {
+    it('in doubt after a lost header: keeps what is known, learns the rest again, and continues once settled', async () => {
       await wal.open()
       await wal.append({ ...entries(2, 1, 5), hardState: { term: 2, votedFor: peer, commit: 1 } })
       await wal.append({ ...entries(2, 6, 6), hardState: { term: 3, votedFor: peer, commit: 1 }, fencingTerm: 3 })
@@ -560,7 +560,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect((await reopen()).group(group)).toEqual(settled)
     })
 
-    it('scrub() finds what was damaged in cold segments, mends headers, and names holes once', async () => {
+    it('scrub() finds what was damaged in cold segments, repairs headers, and names holes once', async () => {
       await reopen({ segmentBytes: 1000 })
       for (let index = 1; index <= 12; index++) await wal.append(entries(1, index, index))
       await wal.close()
@@ -591,7 +591,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect((await wal.scrub(1e6)).headersLost).toBe(0)
     })
 
-    it('reads and repairs segments of version 1, and goes on in version 2', async () => {
+    it('reads and repairs segments of version 1, and continues in version 2', async () => {
       const log = [
         { hardState: { term: 3, votedFor: peer, commit: 2 } },
         ...[1, 2, 3].map((index) => ({ entry: entry(index, 3) })),

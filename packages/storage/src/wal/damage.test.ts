@@ -68,7 +68,7 @@ function scribble(disk: MemoryDisk, path: string, from: number, to: number, rand
   })
 }
 
-describe('a damaged log is mended, has holes, is in doubt or refused, and never loses anything silently', () => {
+describe('a damaged log is repaired, has holes, is in doubt or refused, and never loses anything silently', () => {
   it('with scribbles in up to five places', async () => {
     const total = await survive(250, async (disk, random) => {
       const paths = disk.paths()

@@ -92,7 +92,7 @@ describe('a power loss while segment and doublewrite file are both being written
 })
 
 describe('damage to the newest entries before the refs file has their headers', () => {
-  /** Power fails at the first write to the refs file after entry `first`. Later entries stand in two files. */
+  /** Power fails at the first write to the refs file after entry `first`. Later entries are in two files. */
   async function withoutHeaders(): Promise<{ disk: MemoryDisk; acknowledged: number }> {
     const disk = createMemoryDisk()
     const { refs } = segmentNames(0)

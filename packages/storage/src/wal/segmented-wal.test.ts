@@ -337,7 +337,7 @@ describe('the write-ahead log on a failing disk', () => {
 })
 
 describe('the write-ahead log on a damaged disk', () => {
-  it('mends every single bit flip, or reports a hole that a repair mends, and never loses an acknowledged append', async () => {
+  it('repairs every single bit flip, or reports a hole that a repair fills, and never loses an acknowledged append', async () => {
     const outcomes = { same: 0, hole: 0, vote: 0 }
     const stride = byForm(3, 1)
     const disk = createMemoryDisk()
@@ -509,7 +509,7 @@ describe('the write-ahead log on a damaged disk', () => {
     expect(contents.group(group)).toMatchObject({ hardState: { term: 4, votedFor: peer, commit: 0 }, doubt: undefined })
   })
 
-  it('makes a segment header anew when its copy is gone too, and refuses a segment of which nothing can be read', async () => {
+  it('rebuilds a segment header when its copy is gone too, and refuses a segment of which nothing can be read', async () => {
     const disk = createMemoryDisk()
     await wholeLife(disk)
     const files = Object.values(segmentNames(0))

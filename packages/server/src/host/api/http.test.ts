@@ -545,7 +545,7 @@ describe('API server, streams', () => {
     expect(new Set(tags).size).toBe(201)
   })
 
-  it('answers on gRPC streams too, while the client goes on sending', async () => {
+  it('answers on gRPC streams too, while the client keeps sending', async () => {
     const { grpc } = await start()
     let next = (_request: { kind: number; signed: Uint8Array; tag: bigint }): void => {}
     async function* requests() {
@@ -607,7 +607,7 @@ describe('API server, streams', () => {
     }
   })
 
-  it('has a client connect anew before what broke off fills a connection', async () => {
+  it('has a client reconnect before what broke off fills a connection', async () => {
     const { address } = await start()
     const settings = { initialWindowSize: 2 * 65_536 }
     const session = connectHttp2(`https://127.0.0.1:${address.port}`, { rejectUnauthorized: false, settings })

@@ -62,7 +62,7 @@ describe('proposeStream()', () => {
     expect(answers[2]!.outcome.value).toMatchObject({ code: 'ERR_SEQUENCE_GAP', refused: true })
   })
 
-  it('stops reading at its bound of proposals in flight and goes on when answers are taken', async () => {
+  it('stops reading at its bound of proposals in flight and continues when answers are taken', async () => {
     const { start, asked, read, gone } = open()
     const { ended } = start(endless())
     await eventually(() => expect(read()).toBe(2048))

@@ -51,7 +51,7 @@ export const enoughWitnesses: [(data: WitnessNumbers) => boolean, { path: string
 ]
 
 /** Two groups of witnesses of this size have one in common, so no two histories can both have enough signatures. */
-export function witnessMajority(count: number): number {
+function witnessMajority(count: number): number {
   return Math.floor(count / 2) + 1
 }
 

@@ -34,7 +34,7 @@ describe('createThreadedEvaluator()', () => {
     expect(await whole).toEqual(expected)
   })
 
-  it('fails for good: what it is asked afterwards, and what waited, gets the same fault', async () => {
+  it('fails permanently: what it is asked afterwards, and what waited, gets the same fault', async () => {
     evaluator = createThreadedEvaluator()
     const bad = new Uint8Array(113 + 16 * 2 * 4096)
     const [first, second] = [0, 1].map(() => evaluator.add(suite, bad, copies([bad]))) as [

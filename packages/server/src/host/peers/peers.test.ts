@@ -466,7 +466,7 @@ describe('peer transport, dialling', () => {
     expect(left.received).toEqual([])
   })
 
-  it('drops frames when its queue is full, takes one longer than the queue, and goes on once there is room', async () => {
+  it('drops frames when its queue is full, takes one longer than the queue, and continues once there is space', async () => {
     const reader = new PeerFrameReader()
     const delivered: PeerFrame[] = []
     const raw = await startRaw(b, (socket) => {

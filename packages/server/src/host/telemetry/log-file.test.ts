@@ -17,19 +17,19 @@ test('a full log moves up, and the oldest goes; no line is cut', async () => {
   expect((await readdir(folder)).sort()).toEqual(['node.log', 'node.log.1', 'node.log.2', 'node.log.3', 'node.log.4'])
   expect(await read('node.log')).toBe('line 28\nline 29\n')
   expect(await read('node.log.4')).toBe('line 20\nline 21\n')
-  // A restart goes on where the file ends.
+  // A restart continues where the file ends.
   new LogFile(join(folder, 'node.log'), 20).write('line 30\n')
   expect(await read('node.log')).toBe('line 30\n')
 })
 
-test('a line that is longer than a file still stands in one', async () => {
+test('a line that is longer than a file is still written to one', async () => {
   const log = new LogFile(join(folder, 'node.log'), 20)
   log.write('a'.repeat(100))
   log.write('b')
   expect([await read('node.log.1'), await read('node.log')]).toEqual(['a'.repeat(100), 'b'])
 })
 
-test('a log that another program moved away goes on in a new file', async () => {
+test('a log that another program moved away continues in a new file', async () => {
   const log = new LogFile(join(folder, 'node.log'), 1000)
   log.write('a')
   await rename(join(folder, 'node.log'), join(folder, 'moved'))
@@ -48,7 +48,7 @@ test('older logs stay if there is no present one to set aside', async () => {
   expect(await readdir(folder)).toHaveLength(4)
 })
 
-test('what the disk does not take goes to standard error, and the node goes on', async () => {
+test('what the disk does not take goes to standard error, and the node keeps running', async () => {
   const log = new LogFile(join(folder, 'node.log'), 2)
   const said = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
   try {

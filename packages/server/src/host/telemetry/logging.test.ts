@@ -39,7 +39,7 @@ describe('createLogger()', () => {
     })
   })
 
-  it('goes on in the file that is open if no new one can be opened', async () => {
+  it('continues in the file that is open if no new one can be opened', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-logging-'))
     const [before, moved] = [join(folder, 'logs'), join(folder, 'moved')]
     try {
