@@ -1,6 +1,6 @@
 /**
  * A TypeDoc plugin that reduces the reference to what applications need: the exports of each entry, and every type that
- * these exports use. Deprecated aliases and machinery are only listed by name.
+ * these exports use. Exports that are deprecated or machinery are only listed by name.
  */
 import {
   Comment,
@@ -12,11 +12,10 @@ import {
   type Context,
   type DeclarationReflection,
   type Reflection,
-  type SignatureReflection,
 } from 'typedoc'
 
 /** Interfaces between Cipherlog's own parts. Tests and tools reach them through public types, but applications do not. */
-const machineryTypes = /^(?:Admi\w+|Codec|CommandPlace|Connection|ClusterClient|Dial|Proposal|Replicator|WriteTarget)$/
+const machineryTypes = /^(?:Admi\w+|Codec|Connection|ClusterClient|Dial|Proposal|Replicator|WriteTarget)$/
 
 /** A class that no entry exports is machinery too, except for these. */
 const classesForApplications = /^(?:LowLevel|Registry)$/
@@ -49,7 +48,9 @@ export function load(app: Application): void {
 function prune({ project }: Context, exported: ReadonlySet<Reflection>): void {
   const needed = new Set<Reflection>()
   const references = makeRecursiveVisitor({
-    reference: ({ reflection }) => reflection !== undefined && keep(reflection),
+    reference({ reflection }) {
+      if (reflection !== undefined) keep(reflection)
+    },
     reflection: ({ declaration }) => keep(declaration),
   })
   function isMachinery(reflection: Reflection): boolean {
@@ -58,19 +59,20 @@ function prune({ project }: Context, exported: ReadonlySet<Reflection>): void {
     return isUnexportedClass ? !classesForApplications.test(reflection.name) : machineryTypes.test(reflection.name)
   }
   function keep(reflection: Reflection): void {
-    if (needed.has(reflection) || isMachinery(reflection)) return
+    if (needed.has(reflection) || isMachinery(reflection) || reflection.isDeprecated()) return
     // Applications cannot construct a class that no entry exports.
     if (reflection.kindOf(ReflectionKind.Constructor) && !exported.has(reflection.parent!)) return
     needed.add(reflection)
     if (reflection.isReference()) return keep(reflection.getTargetReflectionDeep())
-    const { type, extendedTypes = [] } = reflection as SignatureReflection & DeclarationReflection
+    const { type, extendedTypes = [] } = reflection as Reflection &
+      Pick<DeclarationReflection, 'type' | 'extendedTypes'>
     for (const each of [type, ...extendedTypes]) each?.visit(references)
     reflection.traverse(keep)
   }
 
   for (const reflection of exported) {
     const isForApplications = applicationExports[reflection.parent!.name]?.test(reflection.name) ?? true
-    if (isForApplications && !reflection.isDeprecated()) keep(reflection)
+    if (isForApplications) keep(reflection)
   }
   for (const entry of project.children!) {
     const omitted = entry.children!.filter((child) => exported.has(child) && !needed.has(child))
@@ -80,7 +82,7 @@ function prune({ project }: Context, exported: ReadonlySet<Reflection>): void {
     listNames(entry, 'Deprecated names, which still work', deprecated)
   }
   for (const reflection of Object.values(project.reflections)) {
-    const isOptional = isTopLevel(reflection) || reflection.kindOf(ReflectionKind.Constructor)
+    const isOptional = isTopLevel(reflection) || reflection.kindOf(ReflectionKind.SomeMember)
     if (isOptional && !needed.has(reflection)) project.removeReflection(reflection)
     else if (isTopLevel(reflection) && !exported.has(reflection)) markUnexported(reflection)
   }

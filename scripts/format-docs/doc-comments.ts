@@ -23,7 +23,7 @@ function textOf(comment: string): string {
 }
 
 /** Texts of the doc comments that stand at a position. */
-export function docCommentsBefore(source: ts.SourceFile, position: number): string[] {
+function docCommentsBefore(source: ts.SourceFile, position: number): string[] {
   const text = source.getFullText()
   return (ts.getLeadingCommentRanges(text, position) ?? [])
     .map(({ pos, end }) => text.slice(pos, end))

@@ -63,10 +63,10 @@ function headingsOf(page: string): string[] {
   )
 }
 
-/** Anchors as GitHub makes them: a repeated one gets a number. */
+/** Anchors of headings as GitHub makes them, where a repeated one gets a number, and those that are written in HTML. */
 function anchorsOf(page: string): string[] {
   const seen = new Map<string, number>()
-  return headingsOf(page).map((title) => {
+  const ofHeadings = headingsOf(page).map((title) => {
     const anchor = title
       .toLowerCase()
       .replaceAll(/[^\p{L}\p{N}\s_-]/gu, '')
@@ -75,4 +75,5 @@ function anchorsOf(page: string): string[] {
     seen.set(anchor, before + 1)
     return before === 0 ? anchor : `${anchor}-${before}`
   })
+  return [...ofHeadings, ...(page.match(/(?<=<a id=")[^"]+/g) ?? [])]
 }
