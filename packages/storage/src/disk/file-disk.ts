@@ -6,7 +6,7 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { type DirectoryEntry, type Disk, type DiskFile } from './disk.ts'
 
-/** Turns a call with a callback into a promise. */
+/** Converts a call with a callback into a promise. */
 function call<T>(start: (done: (error: Error | null, result?: T) => void) => void): Promise<T> {
   return new Promise((resolve, reject) => {
     start((error, result) => (error === null || error === undefined ? resolve(result as T) : reject(error)))

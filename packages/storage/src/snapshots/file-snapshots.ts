@@ -447,7 +447,7 @@ async function prepareFolder(disk: Disk, folder: string): Promise<void> {
   await disk.makeDirectory(folder)
 }
 
-/** Turns an error of `work` into `ERR_STORAGE_FAILED`. */
+/** Converts an error of `work` into `ERR_STORAGE_FAILED`. */
 async function guarded<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work()

@@ -228,7 +228,7 @@ export class OverlayStateStore implements StateStore {
   }
 }
 
-/** Turns an error of `work` into `ERR_STORAGE_FAILED`. */
+/** Converts an error of `work` into `ERR_STORAGE_FAILED`. */
 async function guarded<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work()

@@ -99,7 +99,7 @@ function printable(value: unknown, depth: number): unknown {
   )
 }
 
-/** Turns a JSON line of pino into `12:00:01.123 warn  sentence  field=value`. */
+/** Converts a JSON line of pino into `12:00:01.123 warn  sentence  field=value`. */
 function prettyLine(line: string): string {
   const { level, time, msg, ...fields } = JSON.parse(line) as Record<string, unknown>
   const rest = Object.entries(fields).map(

@@ -1,4 +1,4 @@
-/** Turns the events and the state of the pipeline into Prometheus series. */
+/** Converts the events and the state of the pipeline into Prometheus series. */
 import { Gauge, type Registry } from 'prom-client'
 import { verdictName, verdicts } from '@cipherlog/format'
 import { type ProofVerifier } from '@cipherlog/proof'
