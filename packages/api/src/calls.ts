@@ -1,7 +1,7 @@
 /**
- * What a replica is asked and what it says, in the words of client and server alike.
+ * The requests and responses of a replica's API, as types that client and server share.
  *
- * Clients take every answer for a claim until they have verified it.
+ * Clients treat every answer as a claim until they have verified it.
  */
 
 export interface Proposal {
@@ -13,7 +13,7 @@ export interface Proposal {
   readonly body: Uint8Array
   /** Asks the replica to close a batch soon. */
   readonly receipt: boolean
-  /** Of the work that it is a part of, if that is recorded (tracing.ts). */
+  /** The trace context of the calling work, if it is traced (tracing.ts). */
   readonly traceparent?: string | undefined
 }
 
@@ -21,7 +21,7 @@ export interface ProposalAnswer {
   /** CBOR [applied, signature]. */
   readonly applied: Uint8Array
   readonly duplicate: boolean
-  /** As {@link followedHeader} says it. */
+  /** The value of {@link followedHeader}. */
   readonly followed?: number | undefined
 }
 
@@ -62,8 +62,9 @@ export const groupHeader = 'cipherlog-group'
 export const witnessedHeader = 'cipherlog-witnessed'
 
 /**
- * HTTP header of an answer about a group: decimal number of the newest key event that the group follows. The client's next
- * bundle names a key event that is at least as new. So no group has that bundle before a backup and its cause behind it.
+ * HTTP header of a group's responses: the decimal number of the newest key event that the group has synced. The client's
+ * next bundle names a key event that is at least as new. So a backup never holds a bundle without the earlier writes that
+ * led to it.
  */
 export const followedHeader = 'cipherlog-followed'
 
@@ -73,7 +74,7 @@ export interface SignedReader {
   readonly client: Uint8Array
   /** Milliseconds, by the client's clock. */
   readonly time: number
-  /** TLS key of the replica that is asked, 32 bytes; undefined: the signature is good for any. */
+  /** TLS key of the replica that receives the request, 32 bytes. If undefined, the signature is valid for any replica. */
   readonly replica?: Uint8Array | undefined
   /** 64 bytes. */
   readonly signature: Uint8Array
@@ -159,7 +160,7 @@ export interface ListQuery extends KnownLeaves {
   readonly namespace: string
   /** Only stored keys that start with these bytes. */
   readonly prefix: Uint8Array
-  /** Begins behind this stored key, which need not exist; empty: at the first. */
+  /** The page starts after this stored key, which need not exist. If empty, it starts at the first key. */
   readonly after: Uint8Array
   /** 1 to {@link valuesMax}. */
   readonly max: number
@@ -169,7 +170,7 @@ export interface ListQuery extends KnownLeaves {
 export interface ListedValues {
   /** In order of stored key. */
   readonly values: readonly ProvenCommand[]
-  /** The stored key behind which the next page begins; undefined: there are no more. */
+  /** The `after` of the next page; undefined on the last page. */
   readonly next: Uint8Array | undefined
   readonly appliedLeafCount: number
 }
@@ -177,8 +178,8 @@ export interface ListedValues {
 export interface HistoryQuery extends KnownLeaves {
   readonly namespace: string
   readonly key: Uint8Array
-  /** Only commands before this place; undefined: all. */
-  readonly before?: CommandPlace | undefined
+  /** Only commands before this position; undefined: all. */
+  readonly before?: CommandPosition | undefined
   /** 1 to {@link valuesMax}. */
   readonly max: number
   readonly linearizable: boolean
@@ -187,14 +188,14 @@ export interface HistoryQuery extends KnownLeaves {
 export interface KeyHistory {
   /** Applied commands that wrote or deleted the key, the newest first. */
   readonly values: readonly ProvenCommand[]
-  /** The place before which the search goes on; undefined: nothing is left. There may be no command in between. */
-  readonly next: CommandPlace | undefined
+  /** The `before` of the next request; undefined if nothing is left. The rest may turn out to hold no command. */
+  readonly next: CommandPosition | undefined
   readonly appliedLeafCount: number
 }
 
 export interface CellsQuery {
   readonly namespace: string
-  /** Begins behind this stored key, which need not exist; empty: at the first. */
+  /** The page starts after this stored key, which need not exist. If empty, it starts at the first key. */
   readonly after: Uint8Array
   /** 1 to {@link valuesMax}. */
   readonly max: number
@@ -211,14 +212,14 @@ export interface ListedKey {
 export interface ListedCells {
   /** In order of stored key. */
   readonly cells: readonly ListedKey[]
-  /** There are cells behind the last one. */
+  /** More cells follow the last one. */
   readonly more: boolean
   readonly appliedLeafCount: number
 }
 
 export interface EnvelopesQuery {
   readonly namespace: string
-  /** Begins behind this id, which need not exist; empty: at the first. */
+  /** The page starts after this id, which need not exist. If empty, it starts at the first id. */
   readonly after: Uint8Array
   /** 1 to {@link valuesMax}. */
   readonly max: number
@@ -235,7 +236,7 @@ export interface ListedEnvelope {
 export interface ListedEnvelopes {
   /** In order of id. */
   readonly envelopes: readonly ListedEnvelope[]
-  /** The id behind which the next page begins; undefined: there are no more. */
+  /** The `after` of the next page; undefined on the last page. */
   readonly next: Uint8Array | undefined
 }
 
@@ -248,7 +249,7 @@ export interface ProvenCell {
 
 export interface ClientSessions {
   readonly highWaterMark: number
-  /** Undefined if the replica's version does not say. */
+  /** Undefined if the replica's version does not report it. */
   readonly open?: readonly { readonly number: number; readonly lastSequence: number }[] | undefined
   /** CBOR [applied, signature]: the last answer in the requested session, if the replica knows it. */
   readonly lastAnswer?: Uint8Array | undefined
@@ -261,12 +262,16 @@ export interface KeyQuery {
   readonly idempotencyKey: Uint8Array
 }
 
-export interface CommandPlace {
+/** The position of a command in a log. */
+export interface CommandPosition {
   /** Generation of the leaf. */
   readonly generation: number
   readonly leaf: number
   readonly command: number
 }
+
+/** @deprecated Use {@link CommandPosition}. */
+export type CommandPlace = CommandPosition
 
 export interface WatchedLeaf extends Omit<StoredLeaf, 'wraps'> {
   readonly leaf: number
@@ -276,7 +281,7 @@ export interface LeafRange {
   readonly fromLeaf: number
   /** Undefined: all leaves. */
   readonly namespace: string | undefined
-  /** Default: the newest. For one before a restore, the iteration ends after the last leaf. */
+  /** Default: the newest. For a generation before a restore, the iteration ends after its last leaf. */
   readonly generation?: number | undefined
   /** Number of leaves that the log must have. If a quorum knows fewer, the call ends with `ERR_NOT_FOUND`. */
   readonly knownSize?: number | undefined

@@ -1,10 +1,10 @@
 /**
- * Errors of the API. A {@link CipherlogError} travels as its stable code, its sentence and its details, in an
- * `ErrorDetail` beside a Connect error (unary calls) or inside an answer (streams). The client gets an error of the
- * class for which callers decide: refused, not leader, outcome unknown.
+ * Errors of the API. A {@link CipherlogError} travels as its stable code, its message and its details, in an `ErrorDetail`
+ * beside a Connect error (unary calls) or inside an answer (streams). The client gets an error of the class for which
+ * callers decide: refused, not leader, outcome unknown.
  *
- * Invariant: only {@link RefusedError}s and errors whose code stands in {@link classes} leave the process with their
- * text. Other errors may name files, memory or keys of the host. They become a fixed sentence, and the server logs the
+ * Invariant: only {@link RefusedError}s and errors whose code is listed in {@link classes} leave the process with their
+ * text. Other errors may name files, memory or keys of the host. They become a fixed message, and the server logs the
  * original.
  */
 import { create } from '@bufbuild/protobuf'
@@ -54,12 +54,12 @@ const classOf = (code: string) =>
   classes.find(([prefix]) => (prefix.endsWith('_') ? code.startsWith(prefix) : code === prefix))
 
 const codePattern = /^ERR_[A-Z0-9_]{1,60}$/
-/** Largest length of a sentence or detail from a peer. Longer ones are cut. */
+/** Largest length of a message or detail from a peer. Longer ones are truncated. */
 const textLengthMax = 1024
 const detailsMax = 32
 
-/** The sentence in place of an internal error. */
-const internalMessage = 'The replica could not answer because of a fault of its own; its log says which.'
+/** The message that replaces an internal error. */
+const internalMessage = 'The replica could not answer because of an internal error; see its log output.'
 
 /** The detail for `error`. Uint8Arrays in `details` become hex, other values text. */
 export function toErrorDetail(error: unknown): ErrorDetail {
@@ -144,11 +144,11 @@ export function fromConnectError(error: unknown): CipherlogError {
   const connectError = ConnectError.from(error)
   const detail = connectError.findDetails(ErrorDetailSchema)[0]
   if (detail !== undefined) return fromErrorDetail(detail, connectError)
-  // Nodes serve files too. For a call that they do not know they answer as for a file that cannot be written.
+  // Nodes also serve files, so they answer an unknown call like a write to a read-only file.
   const isUnknownCall = connectError.code === Code.Unknown && connectError.rawMessage === 'HTTP 405'
   const [code, message] = withoutDetail.get(isUnknownCall ? Code.Unimplemented : connectError.code) ?? [
     'ERR_INTERNAL',
-    'The endpoint answered with an error that is not one of a replica; check its address.',
+    'The endpoint answered with an error that does not come from a replica; check its address.',
   ]
   return new CipherlogError(code, message, {
     cause: connectError,

@@ -103,6 +103,7 @@ export {
   valuesMax,
   type ClientSessions,
   type CommandPlace,
+  type CommandPosition,
   type FoundValues,
   type GroupNode,
   type HistoryQuery,

@@ -1,7 +1,7 @@
 /**
- * Messages of `ProposeStream` in the Connect protocol (https://connectrpc.com/docs/protocol/#streaming-request): one
- * byte of flags, four of length, the message. Nearly all that a replica is asked travels so, and the general way costs
- * several times as much for each message. The generated code is the twin: both read and write the same bytes.
+ * Messages of `ProposeStream` in the Connect protocol (https://connectrpc.com/docs/protocol/#streaming-request): one byte
+ * of flags, four of length, the message. Nearly all requests to a replica use this stream, and the generic Connect code
+ * costs several times as much per message. The generated code is the reference: both read and write the same bytes.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf'
 import { base64Encode, BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire'
@@ -34,18 +34,18 @@ export interface EnvelopeMessage {
 }
 
 /**
- * Puts messages together from whatever pieces arrive. A message is kept for as long as the log needs it, so it never
- * holds on to a receive buffer of more than twice its length.
+ * Reassembles messages from chunks of any size. A message is kept for as long as the log needs it, so it never holds on to
+ * a receive buffer of more than twice its length.
  */
 export class EnvelopeReader {
   readonly #bytesMax: number
   #pieces: Uint8Array[] = []
-  /** In `#pieces`. */
+  /** The number of bytes in `#pieces`. */
   #length = 0
   /** Length at which the next message, or its head, is whole. */
   #wanted = headBytes
 
-  /** @param bytesMax - of one message; known before anything is kept for it. */
+  /** @param bytesMax - the limit for one message, which is checked before the message is buffered. */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax
   }
@@ -57,7 +57,7 @@ export class EnvelopeReader {
 
   /** @throws DecodeError `ERR_DECODE_ENVELOPE` */
   *read(piece: Uint8Array): Generator<EnvelopeMessage> {
-    // Sockets give Buffers, which some encoders take for something else.
+    // Sockets deliver Buffers, which some encoders treat differently from Uint8Arrays.
     this.#pieces.push(plainBytes(piece))
     this.#length += piece.length
     while (this.#length >= this.#wanted) {
@@ -122,7 +122,7 @@ export function readProposeRequest(bytes: Uint8Array): ProposeRequest {
   return request
 }
 
-/** An answer, or what was refused. */
+/** Encodes an answer or a refusal. */
 export function writeProposeResponse(response: ProposeResponse): Uint8Array {
   const { tag, outcome } = response
   if (outcome.case !== 'answer') return envelope(0, [toBinary(ProposeResponseSchema, response)])
@@ -176,7 +176,7 @@ export function writeEnd(error?: unknown): Uint8Array {
   return envelope(endFlag, [utf8(JSON.stringify({ error: { code: name, message: rawMessage, details: values } }))])
 }
 
-/** Calls `take` for each field; what it does not take is skipped. @returns whether it took all. */
+/** Calls `take` for each field, and skips those that it does not take. @returns whether it took all. */
 function eachField(bytes: Uint8Array, take: (reader: BinaryReader, field: number) => boolean): boolean {
   return readable(() => {
     const reader = new BinaryReader(bytes)
@@ -191,7 +191,7 @@ function eachField(bytes: Uint8Array, take: (reader: BinaryReader, field: number
   })
 }
 
-/** What the library throws about bytes from outside is of no fixed class. */
+/** The protobuf library throws errors of no fixed class for malformed input. */
 function readable<T>(read: () => T): T {
   try {
     return read()
@@ -200,7 +200,7 @@ function readable<T>(read: () => T): T {
   }
 }
 
-/** A bundle has a hundred kilobytes and more, so its parts are copied once. */
+/** A bundle can have a hundred kilobytes or more, so its parts are copied only once. */
 function envelope(flags: number, message: readonly Uint8Array[]): Uint8Array {
   const head = new Uint8Array(headBytes)
   head[0] = flags

@@ -1,4 +1,4 @@
-/** Commands with their proofs as messages, and back. A leaf that several commands share is sent once. */
+/** Converts commands with their proofs to and from messages. A leaf that several commands share is sent once. */
 import { create } from '@bufbuild/protobuf'
 import { concatBytes, DecodeError, plainBytes } from '@cipherlog/core'
 import { type ProvenCommand, type ProvenLeaf } from './calls.ts'
@@ -49,7 +49,7 @@ export function fromProvenCommands(
   if (message === undefined) return []
   const leaves = message.leaves.map(({ generation, leaf, record, signed, checkpoint, proof }): ProvenLeaf => {
     const note = checkpoint === 0 ? undefined : (message.checkpoints[checkpoint - 1] ?? malformed('lacks a checkpoint'))
-    if (proof.length % hashBytes !== 0) malformed('has half a hash')
+    if (proof.length % hashBytes !== 0) malformed('has a truncated hash')
     const hashes = Array.from({ length: proof.length / hashBytes }, (_, i) =>
       proof.subarray(i * hashBytes, (i + 1) * hashBytes),
     )

@@ -1,8 +1,9 @@
 /**
- * Traces by OpenTelemetry. A process has them if its owner registers an SDK before the log or node starts. Otherwise nothing is
- * loaded, and each place that could be traced costs one comparison.
+ * Tracing with OpenTelemetry. It is on if the application registers an SDK before the log or node starts. Otherwise
+ * nothing is loaded, and each trace point costs one comparison.
  *
- * An API finds only SDKs of its own minor version or a newer one. So package.json allows the versions that today's SDKs do.
+ * The OpenTelemetry API finds only SDKs of its own minor version or a newer one. So package.json allows the same API
+ * versions as current SDKs.
  *
  * Invariant: ids of traces travel beside signed bytes, in the form of W3C Trace Context (`traceparent`), and never in them.
  */
@@ -20,7 +21,7 @@ let found: Tracing | undefined
 /** Undefined if this process has no traces. */
 export const tracing = (): Tracing | undefined => found
 
-/** To be called before {@link tracing}: looks whether an SDK was registered. */
+/** Checks whether an SDK was registered. Call it before {@link tracing}. */
 export async function findTracing(): Promise<void> {
   if (found !== undefined || !(registered in globalThis)) return
   found = new Tracing(await import('@opentelemetry/api'))
@@ -29,15 +30,15 @@ export async function findTracing(): Promise<void> {
 export interface TracedWork {
   readonly name: string
   readonly kind?: 'client' | 'server' | undefined
-  /** `traceparent` of the work that this is a part of; default: that in which the caller runs. */
+  /** The `traceparent` of the parent span; default: the caller's active span. */
   readonly parent?: string | undefined
   /** `traceparent` of other work that waits for this. */
   readonly links?: readonly string[] | undefined
 }
 
-/** Work that ends elsewhere. */
+/** A span that is ended by a later call. */
 export interface OpenSpan {
-  /** Also of a span that is not recorded; see {@link isSampled}. */
+  /** Set even if the span is not recorded; see {@link isSampled}. */
   readonly traceparent: string | undefined
   end(): void
 }
@@ -51,7 +52,7 @@ export class Tracing {
     this.#tracer = api.trace.getTracer(instrumentation)
   }
 
-  /** Of the span in which the caller runs. Undefined if nobody records that. */
+  /** The `traceparent` of the caller's active span. Undefined if that span is not recorded. */
   get traceparent(): string | undefined {
     const { header } = this
     return header !== undefined && isSampled(header) ? header : undefined
@@ -62,7 +63,7 @@ export class Tracing {
     return traceparentOf(this.#api.trace.getActiveSpan())
   }
 
-  /** For lines of a log, with the names that OpenTelemetry gives them. */
+  /** The ids for log lines, under their OpenTelemetry names. */
   get ids(): { readonly trace_id: string; readonly span_id: string } | undefined {
     const context = this.#api.trace.getActiveSpan()?.spanContext()
     return context && { trace_id: context.traceId, span_id: context.spanId }
@@ -90,7 +91,7 @@ export class Tracing {
     })
   }
 
-  /** Records a step that has just ended, if the work that it is a part of is recorded. */
+  /** Records a step that has just ended, if its parent span is recorded. */
   ended(name: string, durationMs: number, parent = this.traceparent): void {
     if (parent === undefined) return
     const now = systemClock.now()
@@ -131,7 +132,7 @@ function traceparentOf(span: OpenTelemetry.Span | undefined): string | undefined
   return /^0+$/.test(traceId) ? undefined : `00-${traceId}-${spanId}-0${traceFlags & sampledFlag}`
 }
 
-/** Undefined if the text, which may be anybody's, is no `traceparent`. */
+/** Undefined if the text, which is untrusted, is not a `traceparent`. */
 function spanContextOf(traceparent: string): OpenTelemetry.SpanContext | undefined {
   const [, traceId, spanId, flags] =
     /^00-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})$/.exec(traceparent) ?? []

@@ -26,9 +26,9 @@ import { watchLog, type AuditWatchers } from './watch.ts'
 
 export interface AuditOptions extends AuditWatchers {
   readonly trustPolicy: TrustPolicy
-  /** Default: in this thread, about 10 ms for each proof. The audit does not close it. */
+  /** Default: verifies in this thread, at about 10 ms per proof. The audit does not close it. */
   readonly verifier?: ProofVerifier
-  /** Verifies signatures of clients beside this thread, where that is faster: in browsers by `besideByWebCrypto`. */
+  /** Verifies client signatures off this thread, where that is faster. Browsers use `besideByWebCrypto`. */
   readonly signatures?: VerifyBeside
   /** An application's own state machines. They must be the modules that its replicas run. */
   readonly machines?: readonly StateMachine[]
@@ -38,15 +38,15 @@ export interface AuditOptions extends AuditWatchers {
    */
   readonly olderGenerations?: readonly TrailSource[]
   /**
-   * Trails of the groups of a cluster with many logs, in any order, with those from before a restore. Copy them before that
-   * of the root log, because they build on it. A group whose trail is missing is named in the report, which is then not
+   * Trails of the groups of a cluster with many logs, in any order, with those from before a restore. Copy them before the
+   * root log's trail, because they build on it. A group whose trail is missing is named in the report, which is then not
    * `complete`.
    */
   readonly groups?: readonly TrailSource[]
   /** Checkpoints of this log that the auditor has verified before. The trail must extend each. */
   readonly earlier?: readonly Seen[]
   /**
-   * False: only files are checked (signed checkpoint, tree, digests), in a fraction of the time. The report is then not
+   * If false, only files are checked (signed checkpoint, tree, digests), in a fraction of the time. The report is then not
    * `complete`.
    */
   readonly replay?: boolean
@@ -183,12 +183,12 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
       }
     } else {
       const message = sound
-        ? 'Verdicts and sums were not computed again, as asked: they are the word of the cosigners.'
-        : 'Files are damaged, so verdicts and sums were not computed again: mend the trail from another copy.'
+        ? 'Verdicts and sums were not recomputed, as requested, so they rest on the signatures of the cosigners.'
+        : 'Files are damaged, so verdicts and sums were not recomputed. Repair the trail from another copy.'
       remarks.finding('not replayed', 'leaf 0', message)
     }
   }
-  // The groups of a cluster with many logs may have erased what stands in the root log.
+  // In a cluster with many logs, groups may have erased values that are stored in the root log.
   const hasGroups = tally.leaves['checkpoints of groups'] !== undefined
   const isWhole = !hasGroups || [...(groups?.values() ?? [])].every(({ report }) => report.treeSize > 0)
   const erasedCount = erased.finish(remarks, !isWhole || (hasGroups && groups === undefined))
@@ -229,7 +229,7 @@ async function replayOlder(
     const generation = i === 0 ? 0 : starts[i - 1]!.start.generation
     const source = sources[i]
     if (source === undefined) {
-      const message = `The trail of generation ${generation} was not handed in, so what generation ${start.generation} goes on from, and all verdicts since, are the word of operators and cosigners.`
+      const message = `The trail of generation ${generation} was not provided, so the initial state of generation ${start.generation} and all verdicts since rest on the signatures of operators and cosigners.`
       remarks.finding('older generation not at hand', `generation ${generation}`, message)
       return 'not at hand'
     }

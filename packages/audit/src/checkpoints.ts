@@ -50,7 +50,7 @@ export async function openTrustedTree(
     known.push(rootOf(trustPolicy.start, 'The start of the trust policy'))
   for (const seen of earlier) known.push(rootOf(seen, 'A checkpoint verified before'))
 
-  // Outside witnesses sign later than the quorum, so two notes may differ. The one that the witnesses have signed is
+  // Outside witnesses sign later than the quorum, so the two notes may differ. The one that the witnesses have signed is
   // audited.
   const quorum =
     trustPolicy.witnessesRequired === 0
@@ -79,12 +79,12 @@ export async function openTrustedTree(
     if (other !== accepted)
       known.push({ size: other.size, rootHash: other.rootHash, source: 'The checkpoint in this file', where })
     if (other.size <= accepted.size) continue
-    const message = `Its ${other.size} leaves wait for the outside witnesses; audited are the ${accepted.size} that they have signed.`
+    const message = `The outside witnesses have not signed its ${other.size} leaves yet. The audit covers the ${accepted.size} that they have signed.`
     remarks.finding('not witnessed yet', where, message)
   }
   for (const { size, source, where } of known) {
     if (size <= accepted.size || where.startsWith('checkpoint') || where.startsWith('policy-chain')) continue
-    const message = `${source} has ${size} leaves, this trail only ${accepted.size}: it is an older one; fetch the newest.`
+    const message = `${source} has ${size} leaves, but this trail has only ${accepted.size}. The trail is an older one; fetch the newest.`
     remarks.problem('ERR_AUDIT_ROLLED_BACK', where, message)
   }
   return { policy, signedGenesis, links, checkpoint: accepted, known }
@@ -113,10 +113,10 @@ function verifyNote(
   const checkpoint = attemptNote(note, where, remarks, () => {
     const verified = policy.verifyCheckpoint(note)
     if (verified.origin === policy.origin) return verified
-    const message = `The checkpoint is of ${verified.origin}, the policy chain leads to ${policy.origin}.`
+    const message = `The checkpoint belongs to ${verified.origin}, but the policy chain leads to ${policy.origin}.`
     throw new PolicyError('ERR_POLICY_GENERATION', message)
   })
-  if (checkpoint !== undefined) noteUncountedLines(note, checkpoint.unknownLines, where, remarks)
+  if (checkpoint !== undefined) reportIgnoredLines(note, checkpoint.unknownLines, where, remarks)
   return checkpoint
 }
 
@@ -137,7 +137,7 @@ function transitionRoot(policy: PolicyView, link: PolicyChainLink, i: number, re
       cosigners: [...sets.flatMap(({ cosigners }) => cosigners), ...policy.trustPolicy.witnesses.map(parseVkey)],
     }),
   )
-  if (opened !== undefined) noteUncountedLines(note, opened.unknownLines, where, remarks)
+  if (opened !== undefined) reportIgnoredLines(note, opened.unknownLines, where, remarks)
   if (generation !== policy.generation) return undefined
   const { transitionSize, transitionRoot } = policy.cosignerSets[i + 1]!
   return { size: transitionSize!, rootHash: transitionRoot!, source: 'The transition checkpoint in this link', where }
@@ -160,7 +160,7 @@ function attemptNote<T>(note: string, where: string, remarks: Remarks, check: ()
 }
 
 /** Reports the lines of a verified note that were ignored. */
-function noteUncountedLines(note: string, unknown: readonly NoteSignature[], where: string, remarks: Remarks): void {
+function reportIgnoredLines(note: string, unknown: readonly NoteSignature[], where: string, remarks: Remarks): void {
   const { signatures } = parseNote(note)
   const firstLine = firstSignatureLine(note)
   const unknownKeys = new Set(unknown.map(keyOf))
@@ -187,7 +187,7 @@ function lineOf(note: string, is: (signature: NoteSignature) => boolean): number
   return at === -1 ? undefined : firstSignatureLine(note) + at
 }
 
-/** Counted from 1, behind the text and the blank line. */
+/** The line number, counted from 1, after the text and the blank line. */
 function firstSignatureLine(note: string): number {
   return parseNote(note).text.split('\n').length + 1
 }

@@ -8,11 +8,11 @@ export function describeDifference(expected: Uint8Array, actual: Uint8Array): st
   const kind = kindOf(actual)
   if ((kind === leafKinds.batchRecord) !== (kindOf(expected) === leafKinds.batchRecord)) {
     return kind === leafKinds.batchRecord
-      ? 'A batch record stands where the rules give another leaf.'
-      : 'The batch is full, so a batch record must stand here.'
+      ? 'The trail has a batch record where the rules give a different leaf.'
+      : 'The batch is full, so this leaf must be a batch record.'
   }
   if (kind === leafKinds.batchRecord) {
-    return `The batch record has another ${fieldsThatDiffer(decode(batchRecord, expected), decode(batchRecord, actual))} than the rules give.`
+    return `The batch record has a different ${fieldsThatDiffer(decode(batchRecord, expected), decode(batchRecord, actual))} than the rules give.`
   }
   const [given, recorded] = [decode(leafRecord, expected), decode(leafRecord, actual)]
   const command = (given.verdicts ?? []).findIndex((verdict, i) => verdict !== recorded.verdicts?.[i])
@@ -20,7 +20,7 @@ export function describeDifference(expected: Uint8Array, actual: Uint8Array): st
     const [was, is] = [given.verdicts![command]!, recorded.verdicts[command]!].map(verdictName)
     return `Command ${command} is recorded as ${is}, the rules give ${was}.`
   }
-  return `The record has another ${fieldsThatDiffer(given, recorded)} than the rules give.`
+  return `The record has a different ${fieldsThatDiffer(given, recorded)} than the rules give.`
 }
 
 function fieldsThatDiffer(a: object, b: object): string {

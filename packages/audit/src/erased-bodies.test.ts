@@ -21,11 +21,11 @@ const bundleOf = (...heads: CommandHead[]): CommandBundle => ({ generation: 0, h
 const { applied, rejected } = { applied: verdicts.applied, rejected: 1 }
 
 /** What an audit says of missing bodies: of key 1 in leaf 3, and of another command. */
-function audited(forgetful: boolean, other: CommandHead, verdict: number, last: CommandHead): string[] {
+function audited(hasRetention: boolean, other: CommandHead, verdict: number, last: CommandHead): string[] {
   const bodies = new ErasedBodies()
   bodies.see(3, bundleOf(put(1), other), [applied, verdict], [0, 1])
   bodies.see(5, bundleOf(put(1), last), [applied, applied], [])
-  if (forgetful) bodies.seeEvent({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } })
+  if (hasRetention) bodies.seeEvent({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } })
   const remarks = new Remarks()
   bodies.finish(remarks, false)
   return [...remarks.problems, ...remarks.findings].map(

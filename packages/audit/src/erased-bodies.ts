@@ -2,11 +2,11 @@
  * Bodies that a trail lacks because they were erased. An erased body is zeros. It is accepted if a later command on the log
  * erased its key, or the subject of its envelope; otherwise it is missing, and that is a problem.
  *
- * An erased envelope takes all bodies under it, also those behind the erasure: of rejected commands, of the rest of the batch
- * (rules 3), and of a group that got the envelope later and was merged with the one that erased it.
+ * Erasing an envelope covers all bodies under it, including those after the erasure: bodies of rejected commands, of the
+ * rest of the batch (rules 3), and of a group that got the envelope later and was merged with the one that erased it.
  *
- * The erasure may stand in another trail: that of a group which went on from this log, or of a later generation. So all
- * trails of an audit share one of these, and the answer comes at the end.
+ * The erasure may be in the trail of a successor group or of a later generation. So all trails of an audit share one
+ * instance, and missing bodies are judged at the end.
  */
 import { CipherlogError, decode, DecodeError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
@@ -23,16 +23,19 @@ import {
 import { envelopeOperation, eraseOperation, rewrapIn } from '@cipherlog/machine'
 import { type Remarks } from './report.ts'
 
-interface Place {
+interface Position {
   readonly generation: number
   readonly leaf: number
   readonly command: number
 }
 
-interface MissingBody extends Place {
+interface MissingBody extends Position {
   readonly namespace: string
-  /** A record without a name, a deletion, a rejected command, or a value that expires: nothing needs to replace it. */
-  readonly canFall: boolean
+  /**
+   * The body may expire without being replaced: it belongs to a record without a name, a deletion, a rejected command, or
+   * a value with an expiry.
+   */
+  readonly canExpire: boolean
   readonly key: string | undefined
   readonly envelope: string | undefined
 }
@@ -42,24 +45,26 @@ export class ErasedBodies {
   isBeforeOlderTrails = false
   readonly #missing: MissingBody[] = []
   /** The newest erasure of each key and of each subject. */
-  readonly #erasures = new Map<string, Place>()
-  /** Namespaces that do not keep everything, or did not once. */
-  readonly #forgetful = new Set<string>()
-  /** The newest command on each key of which a body is missing. */
-  readonly #newest = new Map<string, Place | undefined>()
+  readonly #erasures = new Map<string, Position>()
+  /** Namespaces that have, or once had, a retention limit. */
+  readonly #withRetention = new Set<string>()
+  /** The newest command on each key that has a missing body. */
+  readonly #newest = new Map<string, Position | undefined>()
   /** Subjects by the ids of their envelopes. */
   readonly #subjects = new Map<string, string>()
   /** Where each envelope with a subject was first put on a log. */
-  readonly #envelopes = new Map<string, Place>()
+  readonly #envelopes = new Map<string, Position>()
   /** Subjects that the open batch erases. Trails are read one after the other, and each ends with a batch record. */
   readonly #erasedInBatch = new Set<string>()
-  /** What restores have not brought back. */
+  /** The erasures that restores have listed, whose values were not restored. */
   readonly #listed: { generation: number; names: ReadonlySet<string>; subjects: ReadonlySet<string> }[] = []
 
   /** Generation of the last bundle. */
   #generation = 0
 
-  /** @param generation - of the first log that began with these erasures: they are of all logs before it. */
+  /**
+   * @param generation - the generation of the first log that began with these erasures. They apply to all logs before it.
+   */
   seeListed(generation: number, { names, subjects }: ListedErasures): void {
     this.#listed.push({
       generation,
@@ -68,13 +73,14 @@ export class ErasedBodies {
     })
   }
 
-  /** A key event. */
+  /** Records a key event. */
   seeEvent(operation: KeyOperation): void {
-    if (operation.type === 'setRetention') this.#forgetful.add(operation.namespace)
-    if (operation.type === 'createNamespace' && operation.retention !== undefined) this.#forgetful.add(operation.name)
+    if (operation.type === 'setRetention') this.#withRetention.add(operation.namespace)
+    if (operation.type === 'createNamespace' && operation.retention !== undefined)
+      this.#withRetention.add(operation.name)
   }
 
-  /** A batch record. The erasure of a subject covers all envelopes before the end of its batch. */
+  /** Records the end of a batch. The erasure of a subject covers all envelopes before the end of its batch. */
   seeBatchEnd(leaf: number): void {
     for (const subject of this.#erasedInBatch) {
       const erasure = this.#erasures.get(subject)!
@@ -83,7 +89,7 @@ export class ErasedBodies {
     this.#erasedInBatch.clear()
   }
 
-  /** @param zeroed - as `zeroedCommands` says. */
+  /** @param zeroed - the result of `zeroedCommands`. */
   see(leaf: number, { generation, heads }: CommandBundle, decided: readonly number[], zeroed: readonly number[]): void {
     this.#generation = generation
     for (const command of zeroed) {
@@ -91,7 +97,7 @@ export class ErasedBodies {
       const expires = args !== undefined && argumentsIn(args)?.expiry !== undefined
       this.#missing.push({
         ...{ generation, leaf, command, namespace },
-        canFall: key === undefined || op === 'delete' || expires || decided[command] !== verdicts.applied,
+        canExpire: key === undefined || op === 'delete' || expires || decided[command] !== verdicts.applied,
         key: key && keyName(namespace, key),
         envelope: envelope && toHex(envelope),
       })
@@ -102,23 +108,23 @@ export class ErasedBodies {
       if (suite !== suites.hpkeXwing || decided[command] !== verdicts.applied) continue
       const onKey = key && keyName(namespace, key)
       if (onKey !== undefined && (this.isBeforeOlderTrails || this.#newest.has(onKey))) {
-        const [before, place] = [this.#newest.get(onKey), { generation, leaf, command }]
-        if (before === undefined || isBefore(before, place)) this.#newest.set(onKey, place)
+        const [before, position] = [this.#newest.get(onKey), { generation, leaf, command }]
+        if (before === undefined || isBefore(before, position)) this.#newest.set(onKey, position)
       }
       if (op === envelopeOperation && args !== undefined) {
         const subject = rewrapIn({ args }) === undefined ? decode(keyEnvelope, args).subject : undefined
         if (subject === undefined) continue
         const id = toHex(labelledHash(labels.envelopeId, args))
         this.#subjects.set(id, subjectName(keyset, subject))
-        const [before, place] = [this.#envelopes.get(id), { generation, leaf, command }]
-        if (before === undefined || isBefore(place, before)) this.#envelopes.set(id, place)
+        const [before, position] = [this.#envelopes.get(id), { generation, leaf, command }]
+        if (before === undefined || isBefore(position, before)) this.#envelopes.set(id, position)
       } else if (op === eraseOperation) {
         const subject = args && argumentsIn(args)?.subject
         const name = key === undefined ? subject && subjectName(keyset, subject) : keyName(namespace, key)
         if (name === undefined) continue
         const before = this.#erasures.get(name)
-        const place = { generation, leaf, command }
-        if (before === undefined || isBefore(before, place)) this.#erasures.set(name, place)
+        const position = { generation, leaf, command }
+        if (before === undefined || isBefore(before, position)) this.#erasures.set(name, position)
         if (key === undefined) this.#erasedInBatch.add(name)
       }
     }
@@ -130,7 +136,7 @@ export class ErasedBodies {
    * @returns the number of erased bodies.
    */
   finish(remarks: Remarks, lacksTrails: boolean): number {
-    let [erased, fallen] = [0, 0]
+    let [erased, expired] = [0, 0]
     for (const missing of this.#missing) {
       const subject = missing.envelope === undefined ? undefined : this.#subjects.get(missing.envelope)
       const added = missing.envelope === undefined ? undefined : this.#envelopes.get(missing.envelope)
@@ -140,13 +146,13 @@ export class ErasedBodies {
         this.#isListed(since, undefined, subject) ||
         this.#isErasedAfter(missing, missing.key) ||
         this.#isErasedAfter(since, subject)
-      const { generation, leaf, command, namespace, canFall } = missing
+      const { generation, leaf, command, namespace, canExpire } = missing
       const newest = missing.key === undefined ? undefined : this.#newest.get(missing.key)
-      const isReplaced = canFall || (newest !== undefined && isBefore(missing, newest))
+      const isReplaced = canExpire || (newest !== undefined && isBefore(missing, newest))
       // No two logs of a cluster have the same generation.
       const where = generation === 0 ? `leaf ${leaf}` : `generation ${generation}, leaf ${leaf}`
       if (isErased) erased++
-      else if (this.#forgetful.has(namespace) && isReplaced) fallen++
+      else if (this.#withRetention.has(namespace) && isReplaced) expired++
       else if (lacksTrails) {
         const message = `The ciphertext of command ${command} is gone. The trail of another group may hold its erasure.`
         remarks.finding('erased', where, message)
@@ -157,8 +163,8 @@ export class ErasedBodies {
         })
       }
     }
-    if (fallen > 0) {
-      const message = `${fallen} old ${fallen === 1 ? 'record has' : 'records have'} fallen out of namespaces that do not keep everything, and could not be checked again.`
+    if (expired > 0) {
+      const message = `${expired} old ${expired === 1 ? 'record has' : 'records have'} expired under the retention of a namespace, and could not be checked again.`
       remarks.finding('erased', 'this log', message)
     }
     if (erased > 0) {
@@ -168,12 +174,12 @@ export class ErasedBodies {
     return erased
   }
 
-  #isErasedAfter(place: Place, name: string | undefined): boolean {
+  #isErasedAfter(position: Position, name: string | undefined): boolean {
     const erasure = name === undefined ? undefined : this.#erasures.get(name)
-    return erasure !== undefined && isBefore(place, erasure)
+    return erasure !== undefined && isBefore(position, erasure)
   }
 
-  #isListed({ generation }: Place, key: string | undefined, subject: string | undefined): boolean {
+  #isListed({ generation }: Position, key: string | undefined, subject: string | undefined): boolean {
     return this.#listed.some(
       (listed) =>
         generation < listed.generation &&
@@ -196,5 +202,5 @@ function argumentsIn(args: Uint8Array): CommandArguments | undefined {
 const keyName = (namespace: string, key: Uint8Array): string => `${namespace} ${toHex(key)}`
 const subjectName = (keyset: Uint8Array, subject: Uint8Array): string => `${toHex(keyset)}/${toHex(subject)}`
 
-const isBefore = (a: Place, b: Place): boolean =>
+const isBefore = (a: Position, b: Position): boolean =>
   (a.generation - b.generation || a.leaf - b.leaf || a.command - b.command) < 0

@@ -18,7 +18,7 @@ export interface FilesOptions {
   readonly onLeaf?: LogWatch['files']
 }
 
-/** The first pass. Returns whether all files fit each other. The signed root is checked separately. */
+/** The first pass. Returns whether all files are consistent. The signed root is checked separately. */
 export async function checkFiles(
   reader: TrailReader,
   trusted: Pick<TrustedTree, 'checkpoint' | 'known'>,
@@ -43,12 +43,12 @@ export async function checkFiles(
         const checked = checkLeaf(leaf, tally, remarks)
         sound &&= checked.sound
         const recorded = checked.sound ? recordOf(leaf) : undefined
-        if (whole) chain?.see(leaf.index, checked.kind, leaf.signed, isSetAside(recorded))
+        if (whole) chain?.see(leaf.index, checked.kind, leaf.signed, isQuarantined(recorded))
         if (recorded?.kind === leafKinds.quarantine) {
           quarantines.push({ signed: leaf.signed, logIndex: recorded.logIndex })
         }
         if (leaf.index === size - 1 && checked.kind !== leafKinds.batchRecord) {
-          remarks.problem('ERR_AUDIT_CHECKPOINT', 'checkpoint', `Its last leaf, ${leaf.index}, is no batch record.`)
+          remarks.problem('ERR_AUDIT_CHECKPOINT', 'checkpoint', `Its last leaf, ${leaf.index}, is not a batch record.`)
         }
         next = leaf.index + 1
         await onLeaf(leaf, checked.sound)
@@ -68,7 +68,7 @@ function recordOf({ record }: { readonly record: Uint8Array }): LeafRecord | und
   return kindOf(record) === leafKinds.batchRecord ? undefined : decode(leafRecord, record)
 }
 
-function isSetAside(record: LeafRecord | undefined): boolean {
+function isQuarantined(record: LeafRecord | undefined): boolean {
   return record?.verdicts?.includes(verdicts.quarantined) === true
 }
 
@@ -81,7 +81,7 @@ function findBeyond(reader: TrailReader, size: number): void {
     if (tile.index * tileWidthMax < Math.floor(size / span)) continue
     for (const width of widths) {
       const file = width === tileWidthMax ? path : `${path}.p/${width}`
-      reader.remarks.finding('beyond the checkpoint', file, 'The file holds what no checkpoint covers yet.')
+      reader.remarks.finding('beyond the checkpoint', file, 'The file holds leaves that no checkpoint covers yet.')
     }
   }
 }

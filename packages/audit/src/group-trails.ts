@@ -2,8 +2,8 @@
  * Audits the trails of groups beside that of their root log. The root log's directory says which groups there are and who
  * signs for them. Each group begins with the state that the logs before it ended with, so every first state is computed too.
  *
- * After a restore, the directory still has the groups from before. They are audited with the generation of the root log in
- * which they ended.
+ * After a restore, the directory still lists the groups from before. They are audited with the generation of the root log
+ * in which they ended.
  */
 import { decode, emptyBytes, equalBytes, toHex, utf8ToString } from '@cipherlog/core'
 import { type VerifyBeside } from '@cipherlog/crypto/signature'
@@ -48,12 +48,12 @@ interface GivenTrail {
 /** The given trails by the origin that their checkpoint names. */
 export type GroupTrails = ReadonlyMap<string, GivenTrail>
 
-/** What is known of the groups of a cluster, by their ids in hex, in the order in which they began. */
+/** The audit results of a cluster's groups, by id in hex, in the order in which the groups began. */
 export type AuditedGroups = ReadonlyMap<
   string,
   {
     readonly report: AuditedGroup
-    /** Undefined if the group was not computed again. */
+    /** Undefined if the group was not replayed. */
     readonly result?: ReplayResult
   }
 >
@@ -84,7 +84,7 @@ export async function auditGroups(
     if (audited.has(group)) continue
     const trail = trails.get(originOfGroup(ledger.registry, entry))
     if (trail === undefined) {
-      const message = 'The trail of this group was not handed in, so nothing is known of its data.'
+      const message = 'The trail of this group was not provided, so its data was not checked.'
       options.remarks.finding('group not at hand', `group ${group}`, message)
       audited.set(group, { report: reportOf(entry) })
       continue
@@ -116,7 +116,7 @@ export async function openGroupTrails(sources: readonly TrailSource[], remarks: 
   return trails
 }
 
-/** What the group begins with; undefined if a log before it was not replayed to its end. */
+/** The initial state of the group; undefined if a predecessor was not replayed to its end. */
 async function beginning(
   { group }: GroupEntry,
   before: readonly (ReplayResult | undefined)[],
@@ -134,7 +134,7 @@ async function beginning(
     const right = states.find((state) => state !== log!.state)
     return { state: await copyOf(log!.state!), successor, right, root }
   }
-  // The root log names those that go on from a group which a restore has ended, or operators.
+  // The successors of a group that a restore has ended are named by the root log or by the operators.
   const restored = ledger.successors.find(isNext) ?? restoredSuccessor(ledger.registry, group)
   if (restored === undefined || states[0] === undefined) return undefined
   const state = await copyOf(states[0])
@@ -153,7 +153,7 @@ async function copyOf(state: State): Promise<State> {
   return copy
 }
 
-/** @param end - where a restore ended the group. The rest of the trail counts for nothing. */
+/** @param end - where a restore ended the group. The rest of the trail is ignored. */
 async function auditGroup(
   entry: GroupEntry,
   { reader, note }: GivenTrail,
@@ -163,10 +163,10 @@ async function auditGroup(
 ): Promise<{ readonly report: AuditedGroup; readonly result?: ReplayResult }> {
   const { remarks } = reader
   const recorded = end ?? entry.recorded
-  // Comes before the signatures are checked, because members that have left the group may have made those of an old trail.
+  // Checked before the signatures, because an old trail may be signed by members that have since left the group.
   const { size } = parseCheckpoint(parseNote(note).text)
   if (recorded !== undefined && recorded.treeSize > size) {
-    const message = `The root log has recorded ${recorded.treeSize} leaves, this trail has only ${size}: it is an older one; fetch the newest.`
+    const message = `The root log has recorded ${recorded.treeSize} leaves, but this trail has only ${size}. The trail is an older one; fetch the newest.`
     remarks.problem('ERR_AUDIT_ROLLED_BACK', 'checkpoint', message)
   }
   const checkpoint = remarks.attempt('checkpoint', () => verifyGroupCheckpoint(registry, entry, note))
@@ -179,8 +179,8 @@ async function auditGroup(
   const watch = watchLog(watchers, checkpoint.size, `group ${toHex(entry.group)}`)
   const { sound, quarantines } = await checkFiles(reader, { checkpoint, known }, { tally, onLeaf: watch.files })
   if (!sound || start === undefined) {
-    const why = sound ? 'the log before this group was not computed to its end' : 'files are damaged'
-    remarks.finding('not replayed', 'leaf 0', `Verdicts and sums were not computed again, because ${why}.`)
+    const why = sound ? 'the predecessor of this group was not replayed to its end' : 'files are damaged'
+    remarks.finding('not replayed', 'leaf 0', `Verdicts and sums were not recomputed, because ${why}.`)
     return { report: reportOf(entry, { checkpoint, tally }) }
   }
   const { cluster } = registry

@@ -54,7 +54,8 @@ export function checkLeaf(leaf: TrailLeaf, tally: Tally, remarks: Remarks): { ki
     if (kind === leafKinds.batchRecord) {
       decode(batchRecord, leaf.record)
       tally.erased.seeBatchEnd(leaf.index)
-      if (leaf.signed.length > 0) throw digestError('Nobody signs a batch record, but the pack has bytes for it.')
+      if (leaf.signed.length > 0)
+        throw digestError('Batch records are not signed, but the pack has signed bytes for this one.')
       checkNoBody(leaf)
       return
     }
@@ -105,10 +106,10 @@ function checkBodies({ index, signed, body }: TrailLeaf, decided: readonly numbe
   throw new CipherlogError('ERR_AUDIT_BODY', message)
 }
 
-/** Only bundles have bodies. Nobody has signed bytes beside another leaf. */
+/** Only bundles have bodies. No signature covers body bytes of any other leaf. */
 function checkNoBody({ body }: TrailLeaf): void {
   if (body === undefined || body.length === 0) return
-  throw new CipherlogError('ERR_AUDIT_BODY', `${body.length} bytes of bodies stand beside a leaf that has none.`)
+  throw new CipherlogError('ERR_AUDIT_BODY', `The pack has ${body.length} bytes of bodies for a leaf that has none.`)
 }
 
 function digestError(message: string): CipherlogError {

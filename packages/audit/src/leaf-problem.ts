@@ -1,4 +1,4 @@
-/** A fault of a leaf that becomes a problem in the report. It is never a fault of this machine. */
+/** A fault in a leaf, which becomes a problem in the report. It is never a failure of the auditing host. */
 import { CipherlogError, InvariantViolation } from '@cipherlog/core'
 
 export class LeafProblem extends CipherlogError {

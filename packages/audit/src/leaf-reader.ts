@@ -1,4 +1,4 @@
-/** Reads single leaves for people who look around in a trail. Nothing is verified here; `auditTrail` does that. */
+/** Reads single leaves, for browsing a trail. Nothing is verified here; `auditTrail` does that. */
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { openPack, readRun, type Pack } from './packs.ts'
 import { Remarks } from './report.ts'

@@ -50,14 +50,18 @@ describe('trailDirectory()', () => {
   test('a pipe in a file’s place is named, and reading it does not hang', async () => {
     execFileSync('mkfifo', [join(directory, 'policy-chain')])
     expect(await listed()).toContainEqual({ path: 'policy-chain', bytes: undefined })
-    await expect(trailDirectory(directory).read('policy-chain', 0, 8)).rejects.toThrow(unreadable(/no plain file/))
+    await expect(trailDirectory(directory).read('policy-chain', 0, 8)).rejects.toThrow(
+      unreadable(/no longer a regular file/),
+    )
   })
 
   test('a folder named like a tile is no file; what is in it is listed', async () => {
     await mkdir(join(directory, 'tile/0/001'))
     await writeFile(join(directory, 'tile/0/001/000'), 'x')
     expect((await listed()).map(({ path }) => path)).toEqual(['checkpoint', 'tile/0/000', 'tile/0/001/000'])
-    await expect(trailDirectory(directory).read('tile/0/001', 0, 8)).rejects.toThrow(unreadable(/no plain file/))
+    await expect(trailDirectory(directory).read('tile/0/001', 0, 8)).rejects.toThrow(
+      unreadable(/no longer a regular file/),
+    )
   })
 
   test('what vanished or shrank since it was listed is a typed error that names it', async () => {

@@ -35,7 +35,8 @@ export function trailDirectory(directory: string): TrailSource {
           const path = folder === '' ? name : `${folder}/${name}`
           if (isDirectory) pending.push(path)
           else files.push({ path, bytes: isFile ? await sizeOf(locate(path)) : undefined })
-          if (files.length > filesMax) throw sourceError(directory, `holds more than ${filesMax} files: it is no trail`)
+          if (files.length > filesMax)
+            throw sourceError(directory, `holds more than ${filesMax} files, so it is not a trail`)
         }
       }
       return files
@@ -44,7 +45,7 @@ export function trailDirectory(directory: string): TrailSource {
       try {
         const file = await open(locate(path), openFlags)
         try {
-          if (!(await file.stat()).isFile()) throw sourceError(path, 'is no plain file any more')
+          if (!(await file.stat()).isFile()) throw sourceError(path, 'is no longer a regular file')
           const bytes = new Uint8Array(length)
           let at = 0
           while (at < length) {

@@ -46,7 +46,7 @@ describe('parsePackTable()', () => {
   })
 
   test('data must lie inside the file and be no larger than a leaf’s may be', () => {
-    refuses(() => parse([5], 1, { fileBytes: 2052 }), /slot 0 lies behind the end/)
+    refuses(() => parse([5], 1, { fileBytes: 2052 }), /slot 0 extends past the end/)
     expect(() => parse([100], 1)).not.toThrow()
     refuses(() => parse([3, 101], 2), /slot 1 has 101 bytes/)
   })

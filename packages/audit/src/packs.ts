@@ -42,8 +42,8 @@ export function parsePackTable(
     const length = readU32(table, slot * 8 + 4)
     if (slot <= leaves) offsets.push(end)
     if (offset !== (length === 0 ? 0 : end)) throw malformed(`the data of slot ${slot} does not follow the one before`)
-    if (length > slotBytesMax) throw malformed(`slot ${slot} has ${length} bytes, at most ${slotBytesMax} make sense`)
-    if (end + length > fileBytes) throw malformed(`the data of slot ${slot} lies behind the end of the file`)
+    if (length > slotBytesMax) throw malformed(`slot ${slot} has ${length} bytes, above the limit of ${slotBytesMax}`)
+    if (end + length > fileBytes) throw malformed(`the data of slot ${slot} extends past the end of the file`)
     end += length
   }
   if (leaves === tileWidthMax) offsets.push(end)
@@ -72,7 +72,7 @@ export async function openPack(
     return 'missing'
   }
   if (fileBytes < packTableBytes) {
-    remarks.problem('ERR_AUDIT_PACK', path, 'The pack is malformed: its table is cut off.')
+    remarks.problem('ERR_AUDIT_PACK', path, 'The pack is malformed: its table is truncated.')
     return undefined
   }
   const table = await reader.range(path, 0, packTableBytes)
@@ -80,13 +80,13 @@ export async function openPack(
     table && remarks.attempt(path, () => parsePackTable(table, { fileBytes, leaves, slotBytesMax: slotBytesMax[kind] }))
   if (parsed === undefined) return undefined
   if (parsed.usedBeyond) {
-    const message = `What follows the ${leaves} leaves under the checkpoint is not covered yet.`
+    const message = `The data after the ${leaves} leaves under the checkpoint is not covered yet.`
     remarks.finding('beyond the checkpoint', path, message)
   }
   return { path, offsets: parsed.offsets }
 }
 
-/** Cuts `leaves` leaves into runs [from, to) whose data is read at once. */
+/** Splits `leaves` leaves into runs [from, to) whose data is read at once. */
 export function runsOf(packs: readonly Pack[], leaves: number): [from: number, to: number][] {
   const runs: [number, number][] = []
   const bytesOf = (from: number, to: number): number =>

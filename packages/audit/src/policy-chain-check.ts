@@ -1,7 +1,7 @@
 /**
- * Checks that the policy chain agrees with the log about the cosigners: each link stands at its leaf, no link is
- * missing, and each transition size ends the first batch after its event. The chain alone cannot show that
- * (docs/reference/protocol.md "Cosigner sets").
+ * Checks that the policy chain agrees with the log about the cosigners: each link is at its leaf, no link is missing, and
+ * each transition size ends the first batch after its event. The chain alone cannot show that (docs/reference/protocol.md
+ * "Cosigner sets").
  */
 import { CipherlogError, equalBytes } from '@cipherlog/core'
 import { leafKinds } from '@cipherlog/format'
@@ -23,7 +23,7 @@ export class PolicyChainCheck {
     this.#links = new Map(
       links.flatMap(({ leafIndex, event }, i) => {
         const { generation, transitionSize } = policy.cosignerSets[i + 1]!
-        // Links of older generations stand in other trails. A group start is leaf 0.
+        // Links of older generations are in other trails. A group start is leaf 0.
         if (generation !== policy.generation || transitionSize === undefined) return []
         return [[leafIndex, { event, transitionSize }] as const]
       }),
@@ -31,25 +31,25 @@ export class PolicyChainCheck {
   }
 
   /**
-   * Checks the next leaf. Leaves come in order and without gaps. @param setAside - its leaf record says that it had no
+   * Checks the next leaf. Leaves come in order and without gaps. @param isQuarantined - its leaf record says that it had no
    * effect.
    */
-  see(leaf: number, kind: number, signed: Uint8Array, setAside: boolean): void {
+  see(leaf: number, kind: number, signed: Uint8Array, isQuarantined: boolean): void {
     const link = this.#links.get(leaf)
     if (leaf === 0 && !equalBytes(signed, this.#first)) {
-      this.#problem(leaf, 'This leaf is another genesis or group start than that of the policy chain.')
+      this.#problem(leaf, 'This leaf does not match the genesis or group start in the policy chain.')
     }
     if (link !== undefined && (kind !== leafKinds.keyEvent || !equalBytes(signed, link.event))) {
-      this.#problem(leaf, 'The policy chain has another event here than this leaf.')
+      this.#problem(leaf, 'The policy chain has a different event for this leaf.')
     } else if (link !== undefined) {
       this.#waiting.set(leaf, link.transitionSize)
-    } else if (kind === leafKinds.keyEvent && !setAside && setsCosigners(signed)) {
+    } else if (kind === leafKinds.keyEvent && !isQuarantined && setsCosigners(signed)) {
       this.#problem(leaf, 'The policy chain leaves out this change of cosigners.')
     }
     if (kind !== leafKinds.batchRecord) return
     for (const [event, size] of this.#waiting) {
       if (size !== leaf + 1) {
-        this.#problem(event, `Its batch ends at size ${leaf + 1}, the transition checkpoint has size ${size}.`)
+        this.#problem(event, `Its batch ends at size ${leaf + 1}, but the transition checkpoint has size ${size}.`)
       }
     }
     this.#waiting.clear()
@@ -59,7 +59,7 @@ export class PolicyChainCheck {
   finish(size: number): void {
     for (const leaf of this.#links.keys()) {
       if (leaf < size) continue
-      const message = `The policy chain names leaf ${leaf}, the checkpoint covers ${size} leaves yet.`
+      const message = `The policy chain names leaf ${leaf}, but the checkpoint covers only ${size} leaves so far.`
       this.#remarks.finding('beyond the checkpoint', 'policy-chain', message)
     }
   }

@@ -20,7 +20,7 @@ const checksMax = 2048
 
 /**
  * Verifies the proofs of the first of these leaves in one call.
- * @returns the number of leaves that were read. The next call continues behind them.
+ * @returns the number of leaves that were read. The next call continues after them.
  */
 export async function verifyAhead(
   registry: Registry,

@@ -2,9 +2,9 @@
  * Replays single leaves through the ledger. Every leaf record, verdict, batch root and state root must be equal, byte
  * for byte.
  *
- * The replay takes from a leaf the signed bytes, and log index and log time, which nothing else determines. It computes
- * and compares everything else. From the first bundle on whose bodies are missing, as in the public trail of a private
- * cluster, it also takes verdicts and state roots, for which the cosigners are then trusted.
+ * The replay takes only the signed bytes, log index and log time from a leaf, and recomputes and compares everything else.
+ * Once it meets a bundle without bodies, as in the public trail of a private cluster, it also takes verdicts and state
+ * roots from the leaves, and so trusts the cosigners for them.
  */
 import { decode, emptyBytes, encode, equalBytes, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
@@ -68,7 +68,7 @@ export interface OlderGeneration {
   readonly policyChain: Uint8Array
 }
 
-/** A quarantine of the trail, with the log index at which it stands. */
+/** A quarantine in the trail, with its log index. */
 export interface FoundQuarantine {
   readonly signed: Uint8Array
   readonly logIndex: number
@@ -79,9 +79,9 @@ export interface ReplayStart {
   readonly machines: readonly StateMachine[]
   /** A verifier with a cache, so that proofs can be verified ahead. */
   readonly verifier: ProofVerifier
-  /** Verifies signatures beside this thread. */
+  /** Verifies signatures off this thread. */
   readonly signatures?: VerifyBeside | undefined
-  /** The quarantines of the whole trail. They decide about leaves before them. */
+  /** The quarantines of the whole trail. They affect earlier leaves. */
   readonly quarantines: readonly FoundQuarantine[]
   /** Set for a generation above 0. */
   readonly older?: OlderGeneration | undefined
@@ -89,15 +89,15 @@ export interface ReplayStart {
   readonly group?: BeginningGroup | undefined
 }
 
-/** What a group begins with. */
+/** The initial state of a group. */
 export interface BeginningGroup {
-  /** A copy of the state with which the log before it ended. */
+  /** A copy of the final state of its predecessor. */
   readonly state: State
-  /** What that log says of the group. */
+  /** The predecessor's record of this group. */
   readonly successor: Successor
-  /** If the group was made of two: the state with which the right one ended. */
+  /** For a merged group, the final state of the right predecessor. */
   readonly right?: State | undefined
-  /** The root log, which has the key events that the group follows. */
+  /** The root log, which holds the key events that the group syncs. */
   readonly root: { readonly registry: Registry; readonly roots: ReadonlyMap<number, string> }
 }
 
@@ -115,7 +115,7 @@ export class Replay {
   #rootHash: Uint8Array | undefined
   /** Proofs of leaves below this one have been verified ahead. */
   #lookedTo = 0
-  /** Signatures of leaves below this one too. */
+  /** Signatures of leaves below this one have been verified ahead. */
   #signedTo = 0
   /** Bodies were missing, so verdicts and state roots are those of the cosigned records. */
   trustsVerdicts = false
@@ -123,10 +123,10 @@ export class Replay {
   leavesReplayed = 0
   proofsChecked = 0
 
-  /** Roots by size, in hex, from where the log has a directory. Groups name them. */
+  /** Roots in hex by tree size, once the log has a directory. Groups refer to them. */
   readonly roots = new Map<number, string>()
-  /** Leaves that were set aside by a quarantine that is not in this trail. */
-  readonly setAsideOnTrust: number[] = []
+  /** Leaves that are recorded as quarantined, although this trail does not hold their quarantine. */
+  readonly quarantinedOnTrust: number[] = []
   /** SHA-256 of the wraps of each envelope that was applied, by hex of its id. */
   readonly wrapDigests = new Map<string, Uint8Array>()
 
@@ -168,7 +168,7 @@ export class Replay {
       throw new LeafProblem(await byTheRules(() => describeDifference(expected.record, leaf.record)))
     }
     if (!equalBytes(expected.signed, leaf.signed)) {
-      throw new LeafProblem('The pack holds other signed bytes than this leaf is about.')
+      throw new LeafProblem('The signed bytes in the pack do not belong to this leaf.')
     }
     if (!this.trustsVerdicts) this.leavesReplayed++
   }
@@ -182,20 +182,20 @@ export class Replay {
       const recorded = isBatchRecord ? await byTheRules(() => decode(batchRecord, leaf.record)) : undefined
       return [await this.#close(ledger, recorded)]
     }
-    const { kind, place, recorded } = await byTheRules(() => {
+    const { kind, stamp, recorded } = await byTheRules(() => {
       const { kind, verdicts: recorded = [], ...record } = decode(leafRecord, leaf.record)
-      return { kind, place: placeOf(ledger, record), recorded }
+      return { kind, stamp: stampOf(ledger, record), recorded }
     })
     const isBundle = kind === leafKinds.commandBundle
     this.trustsVerdicts ||=
       isBundle && leaf.body === undefined && (await byTheRules(() => announcedBodyBytes(leaf.signed))) > 0
     const onTrust = isBundle && this.trustsVerdicts ? { verdictsOnTrust: recorded } : {}
-    await byTheRules(() => this.#trustQuarantine(ledger, leaf, place))
+    await byTheRules(() => this.#trustQuarantine(ledger, leaf, stamp))
     const plan = await byTheRules(() => {
       const { signed } = leaf
       const body = kind === leafKinds.registry ? this.#eventsSince(ledger, leaf) : (leaf.body ?? emptyBytes)
       const erased = isBundle && !this.trustsVerdicts ? erasedIn(ledger, signed, body) : []
-      const plan = ledger.plan({ kind, signed, body, wrapsIncluded: false, erased, ...onTrust }, place)
+      const plan = ledger.plan({ kind, signed, body, wrapsIncluded: false, erased, ...onTrust }, stamp)
       if (plan.outcome === 'refused') throw plan.error
       if (plan.outcome === 'duplicate') throw new LeafProblem(`The leaf repeats leaf ${plan.answer.leaf}.`)
       const commands = plan.opened?.bundle.heads.length
@@ -206,7 +206,7 @@ export class Replay {
     })
     const proofsGood = await this.#verifier.verify(plan.proofs)
     this.proofsChecked += plan.proofs.length
-    const made = ledger.apply(kind, plan, proofsGood, place)
+    const made = ledger.apply(kind, plan, proofsGood, stamp)
     this.#noteWraps(leaf, made.verdicts)
     return [made]
   }
@@ -225,11 +225,11 @@ export class Replay {
     }
     for (const { signed: quarantine, logIndex } of quarantines) ledger.lookAhead(quarantine, logIndex)
     this.#ledger = ledger
-    this.#noteRoot(closed)
+    this.#recordRoot(closed)
     return [leaf, closed.leaf]
   }
 
-  /** The key events that a group took over with this leaf. Its trail leaves them out, because the root log has them. */
+  /** The key events that a group synced with this leaf. Its trail leaves them out, because the root log has them. */
   #eventsSince({ registry }: Ledger, { signed }: TrailLeaf): Uint8Array {
     const { root } = this.#start.group!
     const { rootBatchRecord, tlogProof } = decode(registryLeaf, decode(unsignedLeaf, signed)[0])
@@ -237,11 +237,11 @@ export class Replay {
     const { number } = decode(batchRecord, rootBatchRecord).registryHead
     const known = root.roots.get(size)
     if (known === undefined || number > root.registry.head.number) {
-      const message = `It follows a root log of ${size} leaves, which the trail of the root log does not have; copy that trail last.`
+      const message = `The group synced with a root log of ${size} leaves, which the root log's trail does not reach; copy that trail last.`
       throw new LeafProblem(message, 'ERR_AUDIT_ROLLED_BACK')
     }
     if (known !== toHex(rootHash)) {
-      const message = `The root log showed the group another tree of ${size} leaves; keep both: they show a fork.`
+      const message = `The root log showed the group a different tree of ${size} leaves. Keep both trails: they prove a fork.`
       throw new LeafProblem(message, 'ERR_AUDIT_FORK')
     }
     const events = []
@@ -250,15 +250,15 @@ export class Replay {
   }
 
   /**
-   * Accepts a leaf that was set aside although the trail has no quarantine for it: the checkpoint may not cover the
-   * quarantine yet. The report says that the cosigners are trusted here.
+   * Accepts a leaf that is recorded as quarantined although the trail has no quarantine for it: the checkpoint may not
+   * cover the quarantine yet. The report says that the cosigners are trusted here.
    */
   #trustQuarantine(ledger: Ledger, { index, record }: TrailLeaf, { logIndex }: EntryStamp): void {
     const { digest, verdicts: recorded = [] } = decode(leafRecord, record)
     const entry = { index: logIndex, digest }
     if (!recorded.includes(verdicts.quarantined) || ledger.isQuarantined(entry)) return
     ledger.quarantineOnTrust(entry)
-    this.setAsideOnTrust.push(index)
+    this.quarantinedOnTrust.push(index)
   }
 
   #noteWraps({ record, signed }: TrailLeaf, decided: readonly number[]): void {
@@ -270,22 +270,22 @@ export class Replay {
     })
   }
 
-  /** @param recorded - the batch record of the trail; undefined if another leaf stands in its place. */
+  /** @param recorded - the batch record of the trail; undefined if the trail has a different leaf there. */
   async #close(ledger: Ledger, recorded: BatchRecord | undefined): Promise<Leaf> {
     // The rules close a full batch with its last entry. Any other batch record is an entry of its own.
-    const place =
+    const stamp =
       recorded === undefined || ledger.batchDue
         ? { logIndex: ledger.appliedIndex, logTime: ledger.logTime }
-        : await byTheRules(() => placeOf(ledger, recorded))
-    const closed = await ledger.close(place, this.trustsVerdicts ? recorded : undefined)
+        : await byTheRules(() => stampOf(ledger, recorded))
+    const closed = await ledger.close(stamp, this.trustsVerdicts ? recorded : undefined)
     if (closed === undefined) throw new LeafProblem('The batch record closes a batch without leaves.')
-    this.#noteRoot(closed)
-    // A long trail may have any number of values that expire.
+    this.#recordRoot(closed)
+    // Expired values are removed, because a long trail may have any number of them.
     if (closed.snapshotDue) for await (const _ of ledger.deleteExpired());
     return closed.leaf
   }
 
-  #noteRoot({ size, rootHash }: ClosedBatch): void {
+  #recordRoot({ size, rootHash }: ClosedBatch): void {
     this.#rootHash = rootHash
     if (this.#ledger?.directory !== undefined) this.roots.set(size, toHex(rootHash))
   }
@@ -302,7 +302,7 @@ function erasedIn({ registry }: Ledger, signed: Uint8Array, body: Uint8Array): n
 }
 
 /** Every entry has a log index of its own, and a log time that is not earlier than the one before. */
-function placeOf({ appliedIndex, logTime: before }: Ledger, { logIndex, logTime }: EntryStamp): EntryStamp {
+function stampOf({ appliedIndex, logTime: before }: Ledger, { logIndex, logTime }: EntryStamp): EntryStamp {
   if (logIndex <= appliedIndex) throw new LeafProblem(`Log index ${logIndex} does not follow ${appliedIndex}.`)
   if (logTime < before) throw new LeafProblem(`Log time goes back from ${before} to ${logTime}.`)
   return { logIndex, logTime }

@@ -43,7 +43,7 @@ export interface ReplayResult {
   readonly ledger: Ledger | undefined
   /** Root of the tree at the last batch record that was replayed. */
   readonly rootHash: Uint8Array | undefined
-  /** Roots of the tree by its size at each batch record, in hex, from where the log has a directory. */
+  /** Roots in hex by tree size at each batch record, once the log has a directory. */
   readonly roots: ReadonlyMap<number, string>
   /** SHA-256 of each envelope's wraps, by hex of its id. */
   readonly wrapDigests: ReadonlyMap<string, Uint8Array>
@@ -67,7 +67,7 @@ export async function replay(
   const result = (complete: boolean): ReplayResult => ({
     leavesReplayed: ledger.leavesReplayed,
     proofsChecked: ledger.proofsChecked,
-    complete: complete && ledger.setAsideOnTrust.length === 0,
+    complete: complete && ledger.quarantinedOnTrust.length === 0,
     state: complete ? ledger.state : undefined,
     ledger: complete ? ledger.ledger : undefined,
     rootHash: ledger.rootHash,
@@ -101,8 +101,9 @@ export async function replay(
       return result(false)
     }
   }
-  for (const leaf of ledger.setAsideOnTrust) {
-    const message = 'It was set aside by a quarantine that this checkpoint does not cover; audit a newer trail.'
+  for (const leaf of ledger.quarantinedOnTrust) {
+    const message =
+      'The leaf is recorded as quarantined, but this checkpoint does not cover the quarantine; audit a newer trail.'
     reader.remarks.finding('quarantine not covered yet', `leaf ${leaf}`, message)
   }
   if (ledger.trustsVerdicts) return result(false)

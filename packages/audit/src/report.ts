@@ -13,7 +13,7 @@ export type FindingCode =
   | 'repeated signature line'
   /** A partial tile differs from the larger file that replaces it. */
   | 'redundant file differs'
-  /** The file does not belong to a trail, or is no plain file. It was not read. */
+  /** The file does not belong to a trail, or is not a regular file. It was not read. */
   | 'unknown file'
   /** Leaves that the checkpoint does not cover yet, so nothing proves them. Normal in a live trail. */
   | 'beyond the checkpoint'
@@ -26,8 +26,8 @@ export type FindingCode =
   /** A newer checkpoint still lacks signatures of the outside witnesses that the trust policy demands. */
   | 'not witnessed yet'
   /**
-   * Commands were set aside by a quarantine that the checkpoint does not cover yet. Until then the cosigners are
-   * trusted.
+   * Commands are recorded as quarantined, but the checkpoint does not cover the quarantine yet. Until then the cosigners
+   * are trusted.
    */
   | 'quarantine not covered yet'
   /** The trail of an older generation was not given, so the start of the newest one was not computed again. */
@@ -48,7 +48,7 @@ export interface AuditRemark {
 export interface AuditReport {
   /** True if nothing is wrong; findings may remain. */
   readonly valid: boolean
-  /** True if every verdict, sum and root was computed again, and the cosigners were trusted in nothing. */
+  /** True if every verdict, sum and root was recomputed, so that nothing rests on trust in the cosigners. */
   readonly complete: boolean
   readonly origin: string | undefined
   readonly cluster: string | undefined
@@ -65,7 +65,7 @@ export interface AuditReport {
   /** Number of leaves whose records were computed again from the signed bytes. */
   readonly leavesReplayed: number
   readonly proofsChecked: number
-  /** Number of sealed values that were erased, so that nobody can check them again. */
+  /** Number of sealed values that were erased, and can no longer be checked. */
   readonly erased: number
   readonly problems: readonly AuditRemark[]
   readonly findings: readonly AuditRemark[]
@@ -73,11 +73,11 @@ export interface AuditReport {
   readonly groups?: readonly AuditedGroup[]
 }
 
-/** What an audit found of a group's trail. Its problems and findings are in the report, under the id of the group. */
+/** The audit result of a group's trail. Its problems and findings are in the report, under the id of the group. */
 export interface AuditedGroup {
   /** 32 hex digits. */
   readonly group: string
-  /** Leaves of the audited tree; 0 if there is no trail, or none that counts. */
+  /** Leaves of the audited tree; 0 if the trail is missing or was not accepted. */
   readonly treeSize: number
   /** Lowercase hex. */
   readonly rootHash: string | undefined
@@ -127,15 +127,15 @@ export class Remarks {
   }
 
   problem(code: string, where: string, message: string): void {
-    if (this.#note('problem', { code, where, message })) this.#problemCount++
+    if (this.#record('problem', { code, where, message })) this.#problemCount++
   }
 
   finding(code: FindingCode, where: string, message: string): void {
-    if (this.#note('finding', { code, where, message })) this.#findingCount++
+    if (this.#record('finding', { code, where, message })) this.#findingCount++
   }
 
   /** Returns false for a repeated remark, because a file may be read twice. */
-  #note(kind: 'problem' | 'finding', { code, where, message }: AuditRemark): boolean {
+  #record(kind: 'problem' | 'finding', { code, where, message }: AuditRemark): boolean {
     const to = kind === 'problem' ? this.#problems : this.#findings
     if (to.length >= remarksMax) return true
     const remark = { code, where: printable(where), message: printable(message) }

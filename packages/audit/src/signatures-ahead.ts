@@ -1,5 +1,5 @@
 /**
- * Verifies the signatures of many leaves at once, beside the thread of the audit, before the replay needs them.
+ * Verifies the signatures of many leaves at once, off the audit's thread, before the replay needs them.
  *
  * Invariant: this only fills the cache of good signatures, whose keys hold all inputs of a check. A wrong guess costs time and
  * changes no verdict.

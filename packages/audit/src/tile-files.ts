@@ -34,7 +34,7 @@ export function hashRow(level: number): TileRow {
       if (bytes.length % hashBytes !== 0) {
         throw new DecodeError(
           'ERR_AUDIT_TILE',
-          `The tile has ${bytes.length} bytes, which are no hashes of ${hashBytes}.`,
+          `The tile has ${bytes.length} bytes, which is not a multiple of ${hashBytes}.`,
         )
       }
       return Array.from({ length: bytes.length / hashBytes }, (_, i) =>
@@ -95,7 +95,7 @@ export async function readTile(
   const items = bytes && reader.remarks.attempt(path, () => row.parse(bytes))
   if (items === undefined) return undefined
   if (items.length !== stored) {
-    const message = `The file holds ${items.length} ${row.items}, its name says ${stored}.`
+    const message = `The file holds ${items.length} ${row.items}, but its name says ${stored}.`
     reader.remarks.problem('ERR_AUDIT_TILE', path, message)
     return undefined
   }
@@ -116,7 +116,7 @@ export async function compareFiles(
 ): Promise<void> {
   const widths = reader.widthsOf(row.path(index))
   if (widths.at(-1)! > width) {
-    const message = `Only the first ${width} ${row.items} are covered by the checkpoint yet.`
+    const message = `Only the first ${width} ${row.items} are covered by the checkpoint so far.`
     reader.remarks.finding('beyond the checkpoint', row.path(index, widths.at(-1)!), message)
   }
   let longest = items
@@ -127,7 +127,7 @@ export async function compareFiles(
     if (bytes === undefined) continue
     const found = await readQuietly(reader, row, { path, bytes, width: stored })
     if (found === undefined || !commonPrefix(found, longest)) {
-      const message = `It does not say what ${readPath} says of the same ${row.items}; verifiers do not use it.`
+      const message = `Its ${row.items} differ from those in ${readPath}; verifiers do not use it.`
       reader.remarks.finding('redundant file differs', path, message)
     } else if (found.length > longest.length) {
       longest = found

@@ -35,9 +35,9 @@ export class TrailReader {
   #note(path: string, bytes: number | undefined): void {
     const tile = topFiles.has(path) ? undefined : tileOf(path)
     if (bytes === undefined && this.#source.sizeOf === undefined) {
-      this.remarks.finding('unknown file', path, 'It is no plain file that can be read, and was not looked at.')
+      this.remarks.finding('unknown file', path, 'It is not a readable regular file, and was ignored.')
     } else if (tile === undefined && !topFiles.has(path)) {
-      this.remarks.finding('unknown file', path, 'The file does not belong to a trail and was not looked at.')
+      this.remarks.finding('unknown file', path, 'The file does not belong to a trail and was ignored.')
     } else if (!this.#bytes.has(path)) {
       this.#bytes.set(path, bytes)
       if (tile !== undefined) this.#noteTile(path, tile)
@@ -83,7 +83,7 @@ export class TrailReader {
   async whole(path: string, bytesMax: number): Promise<Uint8Array | undefined> {
     const bytes = this.#bytes.get(path)!
     if (bytes > bytesMax) {
-      this.remarks.problem('ERR_AUDIT_LIMIT', path, `The file has ${bytes} bytes, at most ${bytesMax} make sense.`)
+      this.remarks.problem('ERR_AUDIT_LIMIT', path, `The file has ${bytes} bytes, above the limit of ${bytesMax}.`)
       return undefined
     }
     return this.range(path, 0, bytes)

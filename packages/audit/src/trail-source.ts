@@ -6,13 +6,13 @@
  */
 import { CipherlogError } from '@cipherlog/core'
 
-/** What stands under a path. */
+/** A file in the listing of a trail. */
 export interface TrailFile {
   /** Relative to the trail's root, parts joined by `/`. */
   readonly path: string
   /**
-   * Size of the file. Undefined if it is no plain file (a link, a pipe) or not accessible: it is then never read. From a
-   * source with `sizeOf`, undefined means that `sizeOf` is asked.
+   * Size of the file. Undefined if it is not a regular file (a link, a pipe) or not accessible: it is then never read.
+   * From a source with `sizeOf`, undefined means that `sizeOf` is asked.
    */
   readonly bytes: number | undefined
 }

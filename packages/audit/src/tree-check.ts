@@ -22,7 +22,7 @@ export interface KnownRoot {
 }
 
 /** The message of both passes for a wrong root. */
-export const wrongRoot = 'The leaf records and tiles fit each other, but they do not add up to the signed root.'
+export const wrongRoot = 'The leaf records and tiles are consistent, but they do not add up to the signed root.'
 
 /** Nodes of a tile level that were not compared with a file yet. */
 interface OpenTile {
@@ -90,7 +90,10 @@ export class TreeCheck {
     return records?.items
   }
 
-  /** The leaf hashes on which leaf records and tile agree. If they differ, those that fit the hashes above them. */
+  /**
+   * The leaf hashes on which the leaf records and the tile agree. If they differ, the version that matches the hashes
+   * above it.
+   */
   async #agree(
     index: number,
     computed: readonly Uint8Array[],
@@ -117,8 +120,8 @@ export class TreeCheck {
   }
 
   /**
-   * Finds the version of a tile that leads to the hash above it. That hash stands in level 1 for a full tile, and is
-   * the root otherwise.
+   * Finds the version of a tile that leads to the hash above it. That hash is in level 1 for a full tile, and is the root
+   * otherwise.
    */
   async #fits(
     index: number,
@@ -170,7 +173,7 @@ export class TreeCheck {
     this.#remarks.problem(
       'ERR_AUDIT_FORK',
       where,
-      `${source} names another root for size ${size} (${toHex(rootHash)}) than this trail has (${toHex(root)}): history was rewritten; keep both.`,
+      `${source} has the root ${toHex(rootHash)} for size ${size}, but this trail has ${toHex(root)}: history was rewritten; keep both.`,
     )
   }
 
@@ -182,7 +185,7 @@ export class TreeCheck {
     this.#remarks.problem('ERR_AUDIT_ROOT', 'checkpoint', wrongRoot)
   }
 
-  /** @param open - the known nodes of the tile. They are fewer than its width if a leaf behind it is missing. */
+  /** @param open - the known nodes of the tile. They are fewer than its width if a leaf under it is missing. */
   async #compareUpper(level: number, { index, nodes }: OpenTile): Promise<void> {
     const row = hashRow(level)
     const width = tileWidth(level, index, this.#size)

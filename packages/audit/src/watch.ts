@@ -1,20 +1,20 @@
-/** What a caller can see of an audit while it runs, and where it can hold it. */
+/** The callbacks through which a caller observes and pauses a running audit. */
 import { type AuditRemark } from './report.ts'
 import { type TrailLeaf } from './trail-leaves.ts'
 
 export interface AuditProgress {
   /** `files`: tiles, records and digests; `replay`: rules, proofs and sums. */
   readonly step: 'files' | 'replay'
-  /** Leaves. */
+  /** The number of leaves that are done. */
   readonly done: number
   readonly total: number
-  /** Another log than the audited one, as remarks name it: `generation 0`, or `group` with its id. */
+  /** Set for a log other than the audited one, and named as in remarks: `generation 0`, or `group` with its id. */
   readonly log?: string
 }
 
 /** A leaf as the trail has it. */
 export interface AuditedLeaf extends TrailLeaf {
-  /** False: it has a problem of its own, which is in the report. */
+  /** False if the leaf has a problem of its own, which is in the report. */
   readonly sound: boolean
   /** As in {@link AuditProgress}. */
   readonly log?: string

@@ -501,7 +501,7 @@ describe('somebody with the keys of all replicas', () => {
     const expected = {
       code: 'ERR_AUDIT_REPLAY',
       where: `leaf ${full}`,
-      message: expect.stringContaining('must stand here'),
+      message: expect.stringContaining('must be a batch record'),
     }
     expect((await audit(files)).problems).toContainEqual(expected)
     files.delete('tile/body/000')

@@ -1,31 +1,30 @@
 /**
- * Picks the nodes of a key: a {@link Choice} puts all nodes into an order for that key, and the first ones are taken so
- * that they spread over the zones. The same nodes give the same answer in whichever order they are listed.
+ * Picks the nodes for a key. A {@link Choice} ranks all nodes for that key, and the first ones are taken so that they
+ * spread over the zones. The result does not depend on the order in which the nodes are listed.
  */
 import { rendezvousHash } from './rendezvous-hash.ts'
 
-/** A node as far as a choice looks at it. */
+/** The properties of a node that a choice uses. */
 export interface ChosenNode {
   readonly id: string
-  /** What fails together: a rack, a site. Nodes without one share a zone. */
+  /** The failure domain, such as a rack or a site. All nodes without a zone share one. */
   readonly zone?: string
-  /** How much it takes beside others, above 0 and at most 1,000; without it 1. Jump hash knows no weights. */
+  /** The node's capacity relative to others, above 0 and at most 1,000; default 1. Jump hash ignores weights. */
   readonly weight?: number
   /**
-   * When the node came, in any unit. Only jump hash reads it: it numbers the nodes, and little moves only if a new node
-   * gets the last number.
+   * When the node joined, in any unit. Only jump hash uses it, to number the nodes: few keys move only if a new node gets
+   * the last number.
    */
   readonly since?: number
 }
 
 /**
- * One way to choose. It is called once for a list of nodes, and the function that it gives once for each key. That one
- * lists the nodes in the order in which the key would have them; it may leave nodes out. It has to depend on nothing but
- * its arguments, or two programs will disagree.
+ * A placement strategy. It is called once for a list of nodes, and returns a function that ranks the nodes for a key, best
+ * first. The ranking may leave nodes out. It must depend only on its arguments, or two programs will disagree.
  */
 export type Choice = <Node extends ChosenNode>(nodes: readonly Node[]) => (key: string) => Iterable<Node>
 
-/** @returns the nodes of a key, the one that it would have first in front; fewer than `count` if there are fewer */
+/** @returns the nodes for a key, best first; fewer than `count` if there are not enough */
 export type Chooser<Node extends ChosenNode> = (key: string, count?: number) => readonly Node[]
 
 const weightMax = 1000
@@ -57,14 +56,15 @@ export function chooser<Node extends ChosenNode>(
   const sizes = [...zoneSizes.values()]
   const orderOf = choice(sorted)
   return (key, count = 1) => {
-    if (!Number.isSafeInteger(count) || count < 0) throw new RangeError(`The count ${count} is no number of nodes.`)
+    if (!Number.isSafeInteger(count) || count < 0)
+      throw new RangeError(`The count ${count} is not a valid number of nodes.`)
     return spread(orderOf(key), sizes, Math.min(count, sorted.length))
   }
 }
 
 /**
- * `count` nodes: the first of each zone, then the second of each, and so on, each time in the order of the key. Stops
- * reading `order` when nothing behind can be taken.
+ * Takes `count` nodes: the first of each zone, then the second of each, and so on, always in the key's order. Stops
+ * reading `order` once no later node can be taken.
  */
 function spread<Node extends ChosenNode>(
   order: Iterable<Node>,

@@ -6,8 +6,8 @@ import { type Choice } from './chooser.ts'
 import { fnv1a64, splitMix64 } from './hash.ts'
 
 /**
- * Costs a key little with thousands of nodes; the shares differ more than with the other choices.
- * @param pointsPerNode - of a node of weight 1. Shares differ by about 1 / √points.
+ * Lookups stay cheap with thousands of nodes, but the shares are less even than with the other choices.
+ * @param pointsPerNode - the points of a node of weight 1. Shares differ by about 1 / √points.
  */
 export function hashRing(pointsPerNode = 128): Choice {
   if (!Number.isSafeInteger(pointsPerNode) || pointsPerNode < 1 || pointsPerNode > pointsMax) {

@@ -1,7 +1,7 @@
 /**
- * The hash behind every choice: FNV-1a (64 bits, over UTF-8), then the steps of SplitMix64. Any language can repeat it,
- * so programs in several languages choose the same nodes. It is no defence against people who pick their keys so that
- * all of them meet on one node.
+ * The hash behind every choice: FNV-1a (64 bits, over UTF-8), then the steps of SplitMix64. Any language can repeat it, so
+ * programs in several languages choose the same nodes. It does not defend against keys that are chosen to collide on one
+ * node.
  */
 import { utf8 } from '@cipherlog/core'
 

@@ -1,4 +1,4 @@
-/** Which nodes a key gets: hash ring, jump hash, rendezvous hash, or a function of your own; spread over zones. */
+/** Chooses the nodes for a key, across zones: by hash ring, jump hash, rendezvous hash, or a function of your own. */
 export { chooser, type Choice, type Chooser, type ChosenNode } from './chooser.ts'
 export { hashRing } from './hash-ring.ts'
 export { jumpHash, jumpBucket } from './jump-hash.ts'

@@ -1,6 +1,6 @@
 /**
  * Jump hash: Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (arXiv:1406.2294). It numbers the
- * nodes, so little moves only if the newest node comes last and goes first.
+ * nodes, so few keys move only if nodes are added and removed at the end.
  */
 import { type Choice, type ChosenNode } from './chooser.ts'
 import { fnv1a64, splitMix64 } from './hash.ts'
@@ -12,7 +12,8 @@ import { fnv1a64, splitMix64 } from './hash.ts'
  * @returns from 0 to `buckets - 1`
  */
 export function jumpBucket(key: bigint, buckets: number): number {
-  if (!Number.isSafeInteger(buckets) || buckets < 1) throw new RangeError(`${buckets} is no number of buckets.`)
+  if (!Number.isSafeInteger(buckets) || buckets < 1)
+    throw new RangeError(`${buckets} is not a valid number of buckets.`)
   let state = key
   let bucket = 0
   for (let next = 0; next < buckets;) {
@@ -23,13 +24,13 @@ export function jumpBucket(key: bigint, buckets: number): number {
   return bucket
 }
 
-/** The evenest choice, without memory for each node. Give nodes their `since`, and remove the newest first. */
+/** The most even choice, and it needs no memory per node. Give nodes their `since`, and remove the newest first. */
 export const jumpHash: Choice = (nodes) => {
   const numbered = nodes.toSorted((a, b) => sinceOf(a) - sinceOf(b))
   return function* (key) {
     const hash = fnv1a64(key)
     const left = new Set(numbered)
-    // SplitMix64 comes to every number of 64 bits, so each node has its turn.
+    // SplitMix64 reaches every 64-bit number, so every node is eventually drawn.
     for (let i = 0; left.size > 0; i++) {
       const node = numbered[jumpBucket(splitMix64(hash, i), numbered.length)]!
       if (left.delete(node)) yield node

@@ -1,6 +1,6 @@
 /**
- * Rendezvous hashing: each node draws a number for the key, and the highest ones win. A node that comes takes only what
- * it wins, and what a node had goes to all others alike.
+ * Rendezvous hashing: each node draws a number for the key, and the highest ones win. A new node takes only the keys that
+ * it wins, and the keys of a removed node spread evenly over the others.
  *
  * Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998). With weights as in Schindelhauer and
  * Schomaker, "Weighted Distributed Hash Tables" (2005): a node of weight 2 gets twice as many keys.
@@ -8,7 +8,10 @@
 import { type Choice } from './chooser.ts'
 import { fnv1a64, splitMix64 } from './hash.ts'
 
-/** Even, and the least that can move; each key costs a hash a node. The best choice for up to some hundred nodes. */
+/**
+ * Gives even shares and moves the fewest keys. A lookup costs one hash per node. The best choice for up to a few hundred
+ * nodes.
+ */
 export const rendezvousHash: Choice = (nodes) => {
   const seeds = nodes.map(({ id }) => fnv1a64(id))
   return (key) => {

@@ -6,12 +6,12 @@ const gibibytes = (bytes: number): string => `${(bytes / 2 ** 30).toFixed(1)} Gi
 export function splitLarge(draft: Draft): void {
   const { stateBytesMax } = draft.settings
   for (const group of draft.groups.filter(({ view }) => view.stateBytes > stateBytesMax)) {
-    const why = `it holds ${gibibytes(group.view.stateBytes)}, and the most is ${gibibytes(stateBytesMax)}`
+    const why = `it holds ${gibibytes(group.view.stateBytes)}, and the limit is ${gibibytes(stateBytesMax)}`
     split(draft, group, why)
   }
 }
 
-/** @returns whether the group is split, or says why not */
+/** @returns whether the group is split. If not, the reason is added to the draft. */
 export function split(draft: Draft, group: DraftGroup, why: string): boolean {
   const { view, order, members } = group
   const about = { group: view.id }
@@ -42,19 +42,19 @@ export function mergeCold(draft: Draft): void {
     if (count <= countMin) return
     const right = left.view.to === undefined ? undefined : rightOf.get(left.view.to)
     if (right === undefined) continue
-    // Half of what is split, so that the new group is not split again soon.
+    // The limit is half of the size at which a group is split, so that the merged group is not split again soon.
     if (left.view.stateBytes + right.view.stateBytes > settings.stateBytesMax / 2) continue
     const about = { group: left.view.id }
     const [id, other] = [left.view.id, right.view.id]
     const busy = left.order ?? right.order
     if (busy !== undefined) {
-      // Two cold neighbours may be the right and the left one of two pairs: then this pair waits without a word.
+      // A group may belong to two cold pairs. If it is already being merged, this pair waits and no reason is reported.
       if (busy.kind !== 'merge') draft.not('merge', 'orderOpen', about, `${busy.group} is asked to ${textOf(busy)}.`)
     } else if (
       left.members.length !== right.members.length ||
       !left.members.every((one) => right.members.includes(one))
     ) {
-      draft.not('merge', 'otherMembers', about, `It and its neighbour ${other} are cold, but have other members.`)
+      draft.not('merge', 'otherMembers', about, `It and its neighbour ${other} are cold, but have different members.`)
     } else if (left.members.some(({ alive }) => !alive)) {
       draft.not('merge', 'away', about, `It and its neighbour ${other} are cold, but a member is silent.`)
     } else {

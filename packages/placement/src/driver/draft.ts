@@ -1,6 +1,6 @@
 /**
- * A plan in the making: the cluster as it will be once every open order is done. Each new order changes it, so that two
- * orders of one plan never count on the same room.
+ * A plan under construction: the cluster as it will be once every open order is done. Each new order updates it, so that
+ * two orders of one plan never count on the same capacity.
  */
 import { type ChosenNode } from '../choices/index.ts'
 import { boundedGroup, boundedNode } from './reports.ts'
@@ -20,9 +20,9 @@ import {
 
 export interface DraftNode {
   readonly view: NodeView
-  /** It reported within `awayMs`. */
+  /** The node has reported within `awayMs`. */
   readonly alive: boolean
-  /** Its groups have to go elsewhere, and why. */
+  /** Why the node's groups must move elsewhere, if they must. */
   readonly leaves: 'lost' | 'retired' | undefined
   readonly groups: Set<DraftGroup>
   load: number
@@ -35,7 +35,7 @@ export interface DraftGroup {
   readonly sinceMs: number
   members: readonly DraftNode[]
   leader: DraftNode | undefined
-  /** Its open order, of this plan or before. */
+  /** The group's open order, from this plan or an earlier one. */
   order: Order | undefined
   /** Its load has been measured since it changed. */
   settled: boolean
@@ -43,11 +43,11 @@ export interface DraftGroup {
   movedMs: number | undefined
 }
 
-/** What is ordered, and for people why. */
+/** The goal of an order, and its explanation for people. */
 interface Motive {
   readonly wish: Wish
   readonly why: string
-  /** The node for which it is done, if it is not for the group. */
+  /** The node that the order relieves, if its goal is not about the group. */
   readonly node?: string
 }
 
@@ -56,7 +56,7 @@ export class Draft {
   readonly settings: PlacementSettings
   readonly nodes: ReadonlyMap<string, DraftNode>
   readonly groups: readonly DraftGroup[]
-  /** Nodes that can have groups, now. */
+  /** The nodes that can host groups now. */
   readonly usable: readonly DraftNode[]
   readonly #orders: (Order & { why: string })[] = []
   readonly #transfers: (Transfer & { why: string })[] = []
@@ -70,7 +70,7 @@ export class Draft {
     this.settings = settings
     const nodes = new Map(view.nodes.map((node) => [node.id, draftNode(boundedNode(node), view.nowMs, settings)]))
     const nodeOf = (id: string): DraftNode => {
-      // Struck off the list while it had groups.
+      // The node was removed from the list while it still had groups.
       const unlisted = { id, zone: '', retired: true, seenMs: 0, freeBytes: 0 }
       const node = nodes.get(id) ?? draftNode(unlisted, view.nowMs, settings)
       nodes.set(id, node)
@@ -106,13 +106,13 @@ export class Draft {
     this.usable = [...nodes.values()].filter(({ alive, leaves }) => alive && leaves === undefined)
   }
 
-  /** What a group costs a member. */
+  /** The load that a group puts on one member. */
   loadOn({ view, leader }: DraftGroup, member: DraftNode): number {
     const { groupLoad } = this.settings
     return member === leader ? Math.max(view.leaderLoad, groupLoad) : Math.max(view.followerLoad, groupLoad / 2)
   }
 
-  /** The nodes that the choice allows a group, in its order. */
+  /** The nodes that the choice allows for a group, best first. */
   orderOf(group: DraftGroup): readonly DraftNode[] {
     this.#orderOf ??= this.settings.choice(this.usable.map(({ view }) => view).sort((a, b) => (a.id < b.id ? -1 : 1)))
     let order = this.#ordersOf.get(group)
@@ -124,8 +124,8 @@ export class Draft {
   }
 
   /**
-   * Gives an order, or says why not.
-   * @param urgent - it may be the last one that is allowed at a time
+   * Issues an order, or records why it cannot.
+   * @param urgent - the order may use the whole limit of open orders
    * @returns whether it was given
    */
   order(group: DraftGroup, order: Order, { wish, why, node }: Motive, urgent = false): boolean {
@@ -173,7 +173,7 @@ export class Draft {
     return true
   }
 
-  /** Something would be good to do, and is not done. */
+  /** Records a change that is desirable but not made, with the reason. */
   not(
     wish: Wish,
     obstacle: Obstacle,
@@ -215,7 +215,7 @@ export class Draft {
     const gone = goes === undefined ? undefined : this.nodes.get(goes)
     if (gone !== undefined && gone.groups.delete(group)) {
       gone.load -= this.loadOn(group, gone)
-      // Its files are there until the order is done.
+      // The leaving member keeps its files until the order is done.
       if (group.leader === gone) group.leader = came
     }
     if (came !== undefined && !came.groups.has(group)) {
@@ -241,11 +241,11 @@ function draftNode(view: NodeView, nowMs: number, { awayMs, lostMs }: PlacementS
   }
 }
 
-/** As in "it would …". */
+/** Describes an order with a verb phrase, as in "it would …". */
 export function textOf(order: Order): string {
   if (order.kind === 'split') return `split ${order.group}`
   if (order.kind === 'merge') return `merge ${order.group} with ${order.with}`
   const { group, comes, goes } = order
   if (goes === undefined) return `add ${comes} to ${group}`
-  return comes === undefined ? `take ${goes} out of ${group}` : `put ${comes} in the place of ${goes} in ${group}`
+  return comes === undefined ? `remove ${goes} from ${group}` : `replace ${goes} with ${comes} in ${group}`
 }

@@ -1,6 +1,6 @@
 /**
- * The placement driver: from a view of the cluster to orders, as a pure function. The root log's leader calls it every
- * some seconds, records the orders, and hands the memory back with the next view.
+ * The placement driver: from a view of the cluster to orders, as a pure function. The root log's leader calls it every few
+ * seconds, records the orders, and passes the memory back with the next view.
  *
  * Lost nodes come first, then groups that are too large, then load, and cold groups last.
  */

@@ -1,4 +1,6 @@
-/** Keeps groups whole: replaces members on lost and retired nodes, and adds what the least of members and zones asks for. */
+/**
+ * Repairs groups: replaces members on lost and retired nodes, and adds members to reach the minimum of members and zones.
+ */
 import { textOf, type Draft, type DraftGroup, type DraftNode } from './draft.ts'
 import { findRoom, shareOf, zonesOf, least } from './room.ts'
 import { type Move, type Wish } from './view.ts'
@@ -16,7 +18,7 @@ function repairGroup(draft: Draft, group: DraftGroup, hasQuorum: boolean): void 
   const { view, members, leader, order } = group
   const { membersMin, zonesMin } = draft.settings
   const about = { group: view.id }
-  // Lost ones first: a retired one still votes. A leader goes last.
+  // Lost members are replaced first, because a retired one still votes. The leader is replaced last.
   const goes = least(
     members.filter(({ leaves }) => leaves !== undefined),
     (member) => (member.alive ? 1 : 0) + (member === leader ? 0.5 : 0),
@@ -36,7 +38,7 @@ function repairGroup(draft: Draft, group: DraftGroup, hasQuorum: boolean): void 
   }
   if (order !== undefined) return draft.not(wish, 'orderOpen', about, `It is asked to ${textOf(order)}.`)
   if (!hasQuorum) {
-    return draft.not(wish, 'noQuorum', about, 'Most of its members are gone. Begin it anew with restoreGroup.')
+    return draft.not(wish, 'noQuorum', about, 'Most of its members are gone. Restore it with restoreGroup.')
   }
   const leaves = goes ?? (wish === 'zones' ? doubled(group) : undefined)
   const staying = members.filter((member) => member !== leaves)
@@ -51,12 +53,12 @@ function repairGroup(draft: Draft, group: DraftGroup, hasQuorum: boolean): void 
     draft.order(group, { kind: 'move', group: view.id, ...change }, { wish, why }, true)
   const gone = leaves === undefined ? {} : { goes: leaves.view.id }
   if (!('obstacle' in comes)) move({ comes: comes.view.id, ...gone })
-  // A retired node shall become free even if no other can take its place.
+  // A retired node is drained even if no other node can replace it.
   else if (goes?.leaves === 'retired' && staying.length >= membersMin && zonesOf(staying) >= zonesMin) move(gone)
   else draft.not(wish, comes.obstacle, about, `It should get a member, because ${why}. ${comes.says}`)
 }
 
-/** Of the members that share their zone, the busiest that does not lead. */
+/** The busiest follower among the members that share a zone. */
 function doubled({ members, leader }: DraftGroup): DraftNode | undefined {
   const shared = members.filter((one) => members.some((other) => other !== one && other.view.zone === one.view.zone))
   return least(shared, (member) => (member === leader ? 0 : -1 - shareOf(member)))
@@ -64,5 +66,5 @@ function doubled({ members, leader }: DraftGroup): DraftNode | undefined {
 
 function awayText({ view, settings }: Draft, { view: node }: DraftNode): string {
   const [silent, lost] = [view.nowMs - node.seenMs, settings.lostMs].map((ms) => `${Math.round(ms / 1000)} s`)
-  return `${node.id} is silent for ${silent}. It is replaced after ${lost}.`
+  return `${node.id} has been silent for ${silent}. It is replaced after ${lost}.`
 }

@@ -1,11 +1,11 @@
-/** Keeps what nodes report within limits, so that one faulty node cannot spoil the plan for all others. */
+/** Clamps the reports of nodes, so that one faulty node cannot spoil the plan for all others. */
 import { type GroupView, type NodeView } from './view.ts'
 
-/** As much as a hundred ordinary nodes can do. */
+/** The capacity of a hundred ordinary nodes. */
 const loadMax = 100
 const bytesMax = 2 ** 53
 
-/** What is no number counts as 0: no load, no space. */
+/** A value that is not a number counts as 0: no load, no space. */
 const within = (value: number, max: number): number => (value > 0 ? Math.min(value, max) : 0)
 
 export const boundedNode = (node: NodeView): NodeView => ({

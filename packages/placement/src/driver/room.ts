@@ -1,11 +1,11 @@
-/** Finds the node that takes a new member, or says of all nodes why they cannot. */
+/** Finds a node for a new member, or explains why no node can take one. */
 import { type Draft, type DraftGroup, type DraftNode } from './draft.ts'
 import { type Obstacle } from './view.ts'
 
-/** Load as a share of what the node can do. */
+/** Load as a share of the node's capacity. */
 export const shareOf = ({ load, view }: DraftNode): number => load / (view.weight ?? 1)
 
-/** What nodes that can have groups do on average. */
+/** The average share of the nodes that can host groups. */
 export function averageShare({ usable }: Draft): number {
   const sum = (of: (node: DraftNode) => number): number => usable.reduce((total, node) => total + of(node), 0)
   return sum(({ load }) => load) / sum(({ view }) => view.weight ?? 1)
@@ -13,8 +13,8 @@ export function averageShare({ usable }: Draft): number {
 
 export const zonesOf = (members: readonly DraftNode[]): number => new Set(members.map(({ view }) => view.zone)).size
 
-/** What keeps a node from fetching a group now, or undefined. */
-export function hindrance(draft: Draft, node: DraftNode, { members, view }: DraftGroup): string | undefined {
+/** The reason why a node cannot fetch a group now, or undefined. */
+export function obstacleOf(draft: Draft, node: DraftNode, { members, view }: DraftGroup): string | undefined {
   const { arrivalsMax, freeBytesMin } = draft.settings
   if (members.includes(node)) return 'members already'
   if (node.leaves !== undefined) return node.leaves
@@ -26,9 +26,9 @@ export function hindrance(draft: Draft, node: DraftNode, { members, view }: Draf
 const fetching = 'fetching other groups'
 
 /**
- * The node for a new member beside `staying`: in a new zone if one has room, then as the choice has it among those that
- * do not get more than their part.
- * @param newZone - nothing else will do
+ * Picks the node for a new member beside `staying`. It prefers a new zone, and then follows the choice among the nodes
+ * that would not exceed their fair share.
+ * @param newZone - only a node in a new zone is acceptable
  */
 export function findRoom(
   draft: Draft,
@@ -42,7 +42,7 @@ export function findRoom(
   const needsZone = newZone || taken.size < settings.zonesMin
   const allowed = draft.orderOf(group)
   const hindranceOf = (node: DraftNode): string | undefined =>
-    hindrance(draft, node, group) ??
+    obstacleOf(draft, node, group) ??
     (!allowed.includes(node) ? 'not allowed by the choice' : needsZone && !addsZone(node) ? 'in its zones' : undefined)
   const fit = allowed.filter((node) => hindranceOf(node) === undefined)
   const after = (node: DraftNode): number => shareOf(node) + group.view.followerLoad / (node.view.weight ?? 1)

@@ -6,9 +6,9 @@ const minute = 60 * second
 const gibibyte = 2 ** 30
 
 export interface PlacementSettings {
-  /** Gives no orders, and says what it would do. Orders by hand still work. */
+  /** The driver issues no orders, and reports what it would do. Manual orders still work. */
   readonly paused: boolean
-  /** Groups get at least so many members, in so many zones. */
+  /** Each group gets at least this many members, in at least `zonesMin` zones. */
   readonly membersMin: number
   readonly zonesMin: number
 
@@ -17,42 +17,42 @@ export interface PlacementSettings {
   /** A node that is silent for this long is replaced. */
   readonly lostMs: number
 
-  /** Open orders at a time. Keeping groups whole may use all of them, everything else half. */
+  /** The limit of open orders. Repairs may use all of them, and everything else half. */
   readonly ordersMax: number
   /** New members that one node fetches at a time. */
   readonly arrivalsMax: number
-  /** What a node keeps free when a member is added. */
+  /** The disk space that a node must have left after a member is added. */
   readonly freeBytesMin: number
 
-  /** A group with more is split: so much a node can fetch in about a minute. */
+  /** A larger group is split. A node can fetch this much in about a minute. */
   readonly stateBytesMax: number
-  /** A node that does more is too busy: spreading begins at a smaller difference, and a large group may be split. */
+  /** A node with a higher load is too busy: spreading begins at a smaller difference, and a large group may be split. */
   readonly busyLoad: number
-  /** A group that costs less is not split for its load: small groups make small bundles. */
+  /** A group with a lower load is not split for its load, because small groups make small bundles. */
   readonly splitLoadMin: number
 
-  /** Spreading begins when a node does so much more or less than the average, as a share of the average, … */
+  /** Spreading begins when a node's load differs from the average by this share of the average. */
   readonly spreadBegin: number
-  /** … and ends when no node does more or less than this. */
+  /** Spreading ends when no node differs from the average by more than this share. */
   readonly spreadEnd: number
   /** Smaller differences, as a share of an ordinary node, are left alone. */
   readonly spreadLoadMin: number
-  /** A group counts for at least so much, and half of it where it is not led, so that sleeping groups spread by number. */
+  /** The least load that a group counts for (half of it on followers), so that idle groups spread by their number. */
   readonly groupLoad: number
-  /** A group is left alone after a change until reports show it. Lost nodes do not wait for that. */
+  /** After a change, a group is left alone for this long, until reports reflect it. Lost nodes are replaced regardless. */
   readonly settleMs: number
 
-  /** A group is moved for the load of its nodes once in this time. Each move copies all of it. */
+  /** A group is moved to spread load at most once in this time, because each move copies all its data. */
   readonly moveAgainMs: number
 
-  /** Neighbours are merged if both cost less … */
+  /** Neighbours are merged only if the load of both is below this. */
   readonly coldLoad: number
-  /** … for this long, so that a quiet night changes nothing, … */
+  /** How long both must stay below `coldLoad`, so that a quiet night changes nothing. */
   readonly coldMs: number
-  /** … and there are more groups than this for each node. */
+  /** Groups are merged only while there are more than this many per node. */
   readonly groupsPerNodeMin: number
 
-  /** Among nodes that have room, the nodes that a group would have first. */
+  /** Ranks the nodes that have capacity for a group. */
   readonly choice: Choice
 }
 
@@ -82,7 +82,7 @@ export const placementDefaults: PlacementSettings = {
 
 /**
  * `settings`, with the defaults for what it leaves out. `Infinity` switches a limit off.
- * @throws RangeError if a number is none or is negative, or if two of them contradict each other
+ * @throws RangeError if a value is not a number or is negative, or if two values contradict each other
  */
 export function settingsFrom(settings: Partial<PlacementSettings>): PlacementSettings {
   const all = { ...placementDefaults, ...settings }
@@ -93,9 +93,11 @@ export function settingsFrom(settings: Partial<PlacementSettings>): PlacementSet
     }
   }
   const { membersMin, zonesMin, spreadBegin, spreadEnd } = all
-  if (zonesMin > membersMin) throw new RangeError(`${membersMin} members cannot lie in ${zonesMin} zones.`)
+  if (zonesMin > membersMin) throw new RangeError(`${membersMin} members cannot cover ${zonesMin} zones.`)
   if (spreadEnd > spreadBegin) {
-    throw new RangeError(`Spreading cannot end at ${spreadEnd} if it begins at ${spreadBegin}: groups would wander.`)
+    throw new RangeError(
+      `Spreading cannot end at ${spreadEnd} if it begins at ${spreadBegin}: groups would move back and forth.`,
+    )
   }
   return all
 }

@@ -1,15 +1,16 @@
 /**
- * Spreads load and leaders: another leader where that is enough, another member where it is not, and a split where one
- * group alone is too much for its node.
+ * Spreads load and leaders. It transfers leadership where that is enough, moves a member where it is not, and splits a
+ * group that alone overloads its node.
  *
- * Two rules keep groups from wandering. Spreading begins at a large difference and ends at a small one. And a change has
- * to leave the node that gets more well below what the other one had, so that its opposite never follows.
+ * Two rules keep groups from moving back and forth. Spreading begins at a large difference and ends at a small one. And a
+ * change must leave the receiving node well below the giving node's earlier load, so that the opposite change never
+ * follows.
  */
 import { split } from './divide.ts'
 import { type Draft, type DraftGroup, type DraftNode } from './draft.ts'
 import { averageShare, hindrance, least, shareOf, zonesOf } from './room.ts'
 
-/** `from` gives its part in `group` to `to`: only the lead if both are members. */
+/** `from` hands its role in `group` to `to`. If both are members, only leadership moves. */
 interface Change {
   readonly group: DraftGroup
   readonly from: DraftNode
@@ -20,7 +21,7 @@ interface Change {
 
 const percent = (share: number): string => `${Math.round(share * 100)} %`
 
-/** @returns whether spreading goes on */
+/** @returns whether spreading continues */
 export function spread(draft: Draft): boolean {
   const { settings, usable, view } = draft
   if (usable.length < 2) return false
@@ -30,7 +31,7 @@ export function spread(draft: Draft): boolean {
   const offOf = (node: DraftNode): number => Math.abs(shareOf(node) - average)
   const isTooBusy = (node: DraftNode): boolean => shareOf(node) > settings.busyLoad
   let goesOn = view.memory?.spreading === true
-  // A node that cannot be helped does not make others move for small differences.
+  // A node that cannot be relieved must not cause moves between other nodes for small differences.
   const isOff = (node: DraftNode): boolean =>
     offOf(node) > (goesOn ? end : begin) || (isTooBusy(node) && shareOf(node) - average > (begin + end) / 2)
 
@@ -59,16 +60,16 @@ export function spread(draft: Draft): boolean {
 }
 
 const workOf = (node: DraftNode, average: number): string =>
-  `${node.view.id} does ${percent(shareOf(node))}, and the average is ${percent(average)}`
+  `${node.view.id} has a load of ${percent(shareOf(node))}, and the average is ${percent(average)}`
 
-/** Changes of its groups are under way, or do not show in the load yet. */
+/** Whether changes of the node's groups are under way, or do not show in the load yet. */
 const waits = ({ groups }: DraftNode): boolean =>
   [...groups].some(({ order, settled }) => order !== undefined || !settled)
 
 const isFree = ({ order, settled, members }: DraftGroup): boolean =>
   order === undefined && settled && members.every(({ alive, leaves }) => alive && leaves === undefined)
 
-/** Another leader for one of its groups, which copies nothing. */
+/** The best leadership transfer among the node's groups. A transfer copies no data. */
 function bestTransfer(draft: Draft, node: DraftNode, margin: number): Change | undefined {
   const changes = [...node.groups].filter(isFree).flatMap((group): Change[] => {
     const { leader: from } = group
@@ -82,7 +83,7 @@ function bestTransfer(draft: Draft, node: DraftNode, margin: number): Change | u
   return bestFirst(changes)[0]
 }
 
-/** Another member for a group: from `node` to the idlest node that can take one, or from the busiest one to `node`. */
+/** The best move of a member: from `node` to the idlest node that can take one, or from the busiest node to `node`. */
 function bestMove(draft: Draft, node: DraftNode, average: number, margin: number): Change | undefined {
   const gives = shareOf(node) > average
   const others = draft.usable
@@ -101,11 +102,11 @@ function bestMove(draft: Draft, node: DraftNode, average: number, margin: number
   return undefined
 }
 
-/** Those that help, by how much they do. */
+/** The changes that help, largest gain first. */
 const bestFirst = (changes: readonly Change[]): Change[] =>
   changes.filter(({ gain }) => gain > 0).sort((a, b) => b.gain - a.gain)
 
-/** How much evener two nodes are after `load` has gone from one to the other; 0 if the other one gets too much. */
+/** How much more even two nodes are after `load` moves from one to the other; 0 if the receiver would get too much. */
 function gainOf(from: DraftNode, to: DraftNode, load: number, margin: number): number {
   const [fromWeight, toWeight] = [from.view.weight ?? 1, to.view.weight ?? 1]
   const after = (to.load + load) / toWeight
@@ -114,7 +115,7 @@ function gainOf(from: DraftNode, to: DraftNode, load: number, margin: number): n
   return squares(from.load, to.load) - squares(from.load - load, to.load + load)
 }
 
-/** The group has to lie in as many zones as before, on a node that the choice allows and that has room. */
+/** A move must keep the group's number of zones, and go to a node that the choice allows and that has capacity. */
 function mayMove(draft: Draft, group: DraftGroup, from: DraftNode, to: DraftNode): boolean {
   const { movedMs = -Infinity } = group
   if (draft.view.nowMs - movedMs < draft.settings.moveAgainMs) return false
@@ -129,13 +130,16 @@ function apply(draft: Draft, { group, from, to }: Change, why: string, { view: {
   return draft.order(group, order, { wish: 'spread', why, node: id })
 }
 
-/** Nothing can be moved: splits the largest group of a node that is too busy, or says why the node stays as it is. */
+/**
+ * For when nothing can be moved. Splits the largest group of a node that is too busy, or records why the node stays as it
+ * is.
+ */
 function explain(draft: Draft, node: DraftNode, average: number, margin: number): void {
   const { busyLoad, splitLoadMin } = draft.settings
   const about = { node: node.view.id }
   const does = workOf(node, average)
   if (waits(node)) {
-    // Its open orders are known already.
+    // The open orders already explain the node's state.
     if ([...node.groups].some(({ order }) => order !== undefined)) return
     return draft.not('spread', 'settling', about, `${does}. A change of its groups has to show in the load first.`)
   }

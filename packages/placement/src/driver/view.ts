@@ -1,49 +1,49 @@
-/** What the placement driver sees of the cluster, and what it orders. Ids are any strings; `groups` uses lowercase hex. */
+/** The input and the output of the placement driver. Ids are any strings; `groups` uses lowercase hex. */
 import { type ChosenNode } from '../choices/index.ts'
 
-/** A node that operators have listed. Its `weight` says how much it can do; an ordinary node has 1. */
+/** A node that operators have listed. Its `weight` is its capacity; an ordinary node has 1. */
 export interface NodeView extends ChosenNode {
   readonly zone: string
-  /** It shall have no groups any more. */
+  /** The node is to be drained of its groups. */
   readonly retired?: boolean
-  /** Its newest report. Of a node that has not reported to this driver yet: when the driver began. */
+  /** The time of its newest report or, if it has not reported to this driver yet, the time at which the driver started. */
   readonly seenMs: number
   readonly freeBytes: number
-  /** What it does beside the groups of this view, such as the root log. As `leaderLoad`. */
+  /** Its load outside the groups of this view, such as the root log. In the unit of `leaderLoad`. */
   readonly otherLoad?: number
 }
 
 /** A group that serves a range; neither the root log nor a group that has ended. */
 export interface GroupView {
   readonly id: string
-  /** The first place of its range, and the first behind it; without `to` the range has no end. */
+  /** The first routing key of its range. `to` is the first key after the range; without it the range has no end. */
   readonly from: string
   readonly to?: string
   readonly members: readonly string[]
   readonly leader?: string
   /**
-   * What it costs the node that leads it, as a share of what an ordinary node can do: over the last minute, or since it
-   * leads. A successor without a measure has half of its predecessor's.
+   * The load on the leader's node, as a share of an ordinary node's capacity, over the last minute or since it became the
+   * leader. A successor without a measurement counts for half of its predecessor's load.
    */
   readonly leaderLoad: number
   /** The same for each other member. */
   readonly followerLoad: number
-  /** The values in its range: only what a split divides. */
+  /** The size of the values in its range, which is the part that a split divides. */
   readonly stateBytes: number
-  /** What a new member has to store. */
+  /** The disk space that a new member needs. */
   readonly diskBytes: number
   /** Where its leader would split it. Absent if nothing can be divided, such as a single partition. */
   readonly splitAt?: string
-  /** The order that it has not answered yet, whoever gave it. */
+  /** The order that it has not answered yet, from the driver or from an operator. */
   readonly order?: Order
 }
 
 export interface ClusterView {
   readonly nowMs: number
   readonly nodes: readonly NodeView[]
-  /** All orders of earlier plans are in it, even if they are a second old. */
+  /** Must reflect all orders of earlier plans, however recent. */
   readonly groups: readonly GroupView[]
-  /** That of the last plan of this driver. Without it the driver watches for `settleMs` before it spreads load. */
+  /** The memory from this driver's last plan. Without it the driver observes for `settleMs` before it spreads load. */
   readonly memory?: Memory
 }
 
@@ -60,7 +60,7 @@ export interface Merge {
   readonly with: string
 }
 
-/** One member for another; or one more, or one fewer. If `goes` leads the group, `comes` shall lead it afterwards. */
+/** Replaces, adds or removes one member. If `goes` is the leader, `comes` becomes the leader afterwards. */
 export interface Move {
   readonly kind: 'move'
   readonly group: string
@@ -68,16 +68,16 @@ export interface Move {
   readonly goes?: string
 }
 
-/** What the root log records. */
+/** An order, as the root log records it. */
 export type Order = Split | Merge | Move
 
-/** Asks the leader of a group to transfer leadership to another member. That is no order, and no log records it. */
+/** Asks the leader of a group to transfer leadership to another member. This is not an order, and no log records it. */
 export interface Transfer {
   readonly group: string
   readonly to: string
 }
 
-/** What the driver needs again for its next plan. It can be lost: then some things begin later. */
+/** The state that the driver needs for its next plan. Losing it only delays some changes. */
 export interface Memory {
   /** Load is being spread, until the difference is small. */
   readonly spreading: boolean
@@ -85,20 +85,20 @@ export interface Memory {
 }
 
 export interface GroupMemory {
-  /** The driver first saw the group, or changed it last. */
+  /** When the driver first saw the group, or last changed it. */
   readonly sinceMs: number
-  /** Since then the group has had hardly any load. */
+  /** Since when the group has had almost no load. */
   readonly coldSinceMs?: number
-  /** It was last moved to spread load. */
+  /** When the group was last moved to spread load. */
   readonly movedMs?: number
-  /** The member that was asked to lead. Until reports show it, the driver counts with it. */
+  /** The member that was asked to lead. The driver assumes that it leads until reports arrive. */
   readonly leader?: string
 }
 
-/** What would be good to do. */
+/** The goal of a change. */
 export type Wish = 'replace' | 'add' | 'zones' | 'split' | 'spread' | 'merge'
 
-/** Why it is not done. `says` has the numbers. */
+/** The reason why a change is not made. `says` has the numbers. */
 export type Obstacle =
   /** Placement is paused. */
   | 'paused'
@@ -110,17 +110,17 @@ export type Obstacle =
   | 'away'
   /** The group has lost its majority: only `restoreGroup` helps. */
   | 'noQuorum'
-  /** No node can take a member. */
+  /** No node can take a new member. */
   | 'noNode'
   /** All nodes are too busy. */
   | 'noRoom'
-  /** What there is to move or to split would not make the load more even. */
+  /** No possible move or split would make the load more even. */
   | 'nothingHelps'
   /** Recent changes do not show in the load yet. */
   | 'settling'
   /** The group cannot be divided. */
   | 'noSplitPoint'
-  /** Neighbours have other members. */
+  /** The neighbours have different members. */
   | 'otherMembers'
 
 export interface Reason {
@@ -133,11 +133,11 @@ export interface Reason {
 }
 
 export interface Plan {
-  /** For each the reason that led to it. At most one for each group. */
+  /** Each order with its reason. At most one per group. */
   readonly orders: readonly (Order & { readonly why: string })[]
   readonly transfers: readonly (Transfer & { readonly why: string })[]
-  /** What is not done, and why. */
+  /** The changes that are not made, and why. */
   readonly reasons: readonly Reason[]
-  /** For the next view. */
+  /** Pass it in with the next view. */
   readonly memory: Memory
 }
