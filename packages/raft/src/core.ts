@@ -26,7 +26,7 @@ export class Core {
   readonly log: RaftLog
   readonly writes: PendingWrites
   readonly clock: HostClock
-  /** Effects of the present step. */
+  /** Effects of the current step. */
   readonly out = new Outbox()
 
   readonly election: Election

@@ -1,5 +1,5 @@
 /**
- * Who leads: timeouts, campaigns, votes, and the changes of role (Raft §3.4, §3.6.1, §9.6).
+ * Leader election: timeouts, campaigns, votes, and the changes of role (Raft §3.4, §3.6.1, §9.6).
  *
  * Invariants: the term never decreases; a vote is given once per term and leaves once it is durable; a term has one
  * leader; only a voter with every committed change of membership applied campaigns; a candidate counts its own vote once
@@ -28,7 +28,8 @@ export class Election {
   #role: Role = 'follower'
   #leaderId: PeerId | undefined
   /**
-   * Ticks since the leader was heard or the last campaign began. On a leader: ticks since it last checked its quorum.
+   * Ticks since the last message from the leader or the last campaign began. On a leader: ticks since it last checked its
+   * quorum.
    */
   elapsed = 0
   #timeout = 0
@@ -43,7 +44,7 @@ export class Election {
     return this.#term
   }
 
-  /** Whom this replica voted for in its term. */
+  /** The replica that got this replica's vote in the current term. */
   get votedFor(): PeerId | undefined {
     return this.#votedFor
   }
@@ -56,7 +57,7 @@ export class Election {
     return this.#leaderId
   }
 
-  /** After a restart, with what the disk holds. */
+  /** Starts from the state on disk. */
   start({ term, votedFor }: HardState): void {
     this.#term = term
     this.#votedFor = votedFor
@@ -87,7 +88,7 @@ export class Election {
     if (led) this.#core.transfer.ledNoMore()
   }
 
-  /** An append, a snapshot or a heartbeat of our term came from `leaderId`, who leads it. */
+  /** An append, a snapshot or a heartbeat of our term came from `leaderId`, which leads that term. */
   follow(leaderId: PeerId): void {
     invariant(this.#role !== 'leader' && (this.#leaderId ?? leaderId) === leaderId, 'Two leaders in one term', {
       term: this.#term,
@@ -136,8 +137,8 @@ export class Election {
   }
 
   /**
-   * Votes are refused while a leader is known to be alive (Raft §4.2.3). A leader counts as hearing itself. If the
-   * leader reads by lease, a replica that has just started may have promised silence before, and so refuses too.
+   * Votes are refused while a leader is known to be alive (Raft §4.2.3). A leader counts itself as alive. If the leader
+   * reads by lease, a replica that has just started may have promised before its restart not to vote, and so refuses too.
    */
   get hearsLeader(): boolean {
     const { config, clock } = this.#core
@@ -237,8 +238,8 @@ export class Election {
   }
 
   /**
-   * The refuser may know that more entries are committed. Those that this log holds are committed here too. If they
-   * change the voters, this campaign had the wrong ones.
+   * The refusing replica may know that more entries are committed. Those that this log holds are committed here too. If
+   * they change the voters, this campaign had the wrong ones.
    */
   #learnCommit({ commit = 0, commitTerm = 0 }: PreVoteRespMessage | VoteRespMessage): void {
     const core = this.#core
@@ -253,11 +254,10 @@ export class Election {
     this.#role = 'candidate'
     this.#votedFor = core.id
     core.reads.fail()
-    // The own vote counts like any other, once it is durable.
+    // A candidate's own vote counts like any other, once it is durable.
     core.out.hold({ type: 'voteResp', from: core.id, to: core.id, term: this.#term, granted: true })
-    // A question for votes does not promise a vote, so it need not wait for the own vote (etcd). But it promises the
-    // log. A grant that arrives after a crash must not elect a replica that has lost the entries for which it was
-    // given.
+    // A vote request does not promise a vote, so it need not wait for the candidate's own vote (etcd). But it promises the
+    // log. A grant that arrives after a crash must not elect a replica that has lost the entries for which it was given.
     const isLogDurable = core.writes.durableIndex === core.log.lastIndex
     for (const to of this.#others()) {
       const request = { type: 'vote' as const, to, ...this.#request(this.#term), ...(transfer ? { transfer } : {}) }
@@ -271,9 +271,9 @@ export class Election {
     const result = jointVoteResult(reconfiguration.confState, this.#votes)
     if (result === 'lost') this.becomeFollower(this.#term, undefined)
     else if (result === 'won' && this.#role === 'preCandidate') this.#becomeCandidate(false)
-    // The election is won only once the own vote is durable, whoever else has voted. Otherwise a leader that crashes
-    // and forgets its term could be elected in the same term again, by voters that rightly repeat their votes, and use
-    // its indexes twice.
+    // The election is won only once the candidate's own vote is durable, regardless of the other votes. Otherwise a leader
+    // that crashes and forgets its term could be elected in the same term again, by voters that rightly repeat their
+    // votes, and use its indexes twice.
     else if (result === 'won' && this.#votes.get(id) === true) this.#becomeLeader()
   }
 

@@ -81,10 +81,10 @@ export class Following {
   }
 
   /**
-   * Drops entries that this leader has and cannot send. The payload of the first one is damaged, and so many voters
-   * said *in this term* that they do not have the entry that the others are no majority. So the entry is committed
-   * nowhere. No earlier leader can commit it any more, because those voters listen to none. Its index may be used
-   * again, but not in this term, so the leader steps down first.
+   * Drops entries that this leader has and cannot send. The payload of the first one is damaged, and so many voters said
+   * *in this term* that they do not have the entry that the others are not a majority. So the entry is committed nowhere.
+   * No earlier leader can commit it any more, because those voters ignore earlier terms. Its index may be used again, but
+   * not in this term, so the leader steps down first.
    */
   abandon(from: number): void {
     const { role, commit, log, term, election } = this.#core

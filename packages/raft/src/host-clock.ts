@@ -1,6 +1,6 @@
 /**
- * The host's time, which comes with its inputs. Ticks are for timeouts, the wall clock for stamps, and the monotonic
- * clock for leases. The monotonic clock runs on while the process is paused.
+ * The host's time, which comes with its inputs. Ticks are for timeouts, the wall clock for stamps, and the monotonic clock
+ * for leases. The monotonic clock keeps running while the process is paused.
  */
 import { type Input } from './types.ts'
 

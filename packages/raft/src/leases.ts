@@ -2,8 +2,8 @@
  * Lease reads (Raft §6.4.1): a quorum that answers a heartbeat promises to refuse votes for an election timeout. During
  * this time a leader answers reads alone.
  *
- * Invariant: the lease begins when the heartbeat *left*. It is compared with the time at which the read was asked, by a
- * clock that runs on while the process is paused. So after a pause the lease is over (etcd#20418). Heartbeats are
+ * Invariant: the lease begins when the heartbeat *was sent*. It is compared with the time at which the read was asked, by
+ * a clock that keeps running while the process is paused. So after a pause the lease is over (etcd#20418). Heartbeats are
  * numbered, so an answer names its heartbeat.
  */
 import { type Core } from './core.ts'
@@ -18,10 +18,10 @@ export interface LeasesDump {
 export class Leases {
   readonly #core: Core
   /**
-   * Times at which heartbeats left, by number, in ms of the monotonic clock. Oldest first, and none older than a lease.
+   * Times at which heartbeats were sent, by number, in ms of the monotonic clock. Oldest first, and none older than a lease.
    */
   readonly #sent = new Map<number, number>()
-  /** By peer, the time at which the newest heartbeat left that the peer has answered. */
+  /** By peer, the send time of the newest heartbeat that the peer has answered. */
   readonly #acknowledged = new Map<PeerId, number>()
 
   constructor(core: Core) {
@@ -32,7 +32,7 @@ export class Leases {
     return this.#core.config.leaseMs > 0
   }
 
-  /** Records that heartbeats of `number` leave now. */
+  /** Records that the heartbeats with `number` are sent now. */
   left(number: number): void {
     const { clock, config } = this.#core
     const { monotonicMs } = clock

@@ -2,8 +2,9 @@
  * The log's refs in memory: 55 bytes an entry in typed arrays, so a million entries cost 55 MB.
  *
  * Entries are `base.index + 1 … lastIndex` without gaps; terms never decrease along the log (so searches by term are
- * binary). Of the base, which was compacted or came in a snapshot, index, term and log time are known: it is committed.
- * Chunks keep growth from copying. What is on disk is not known here: see pending-writes.ts.
+ * binary). The base was compacted or came in a snapshot, so it is committed; only its index, term and log time are known.
+ * The log is stored in chunks, so that growing it copies nothing. What is on disk is not known here: see
+ * pending-writes.ts.
  */
 import { fromHex, invariant, toHex } from '@cipherlog/core'
 import { type ConfChange } from './membership.ts'
@@ -86,7 +87,7 @@ export class RaftLog {
     return this.#commit
   }
 
-  /** The machine holds what the entries up to here say; behind the base while a snapshot is being installed. */
+  /** The last applied index. It is below the base while a snapshot is being installed. */
   get applied(): number {
     return this.#applied
   }
@@ -132,8 +133,8 @@ export class RaftLog {
   }
 
   /**
-   * The last but one entry that changes membership; 0 if there is none. It is committed, because its leader appended
-   * the last one only after that.
+   * The second to last entry that changes membership; 0 if there is none. It is committed, because its leader appended the
+   * last one only after that.
    */
   get committedChange(): number {
     return this.#changes.at(-2)?.index ?? 0

@@ -7,7 +7,7 @@
 import { fromHex, toHex } from '@cipherlog/core'
 import { isU32 } from './numbers.ts'
 
-/** A replica: 32 lowercase hex digits of 12 random bytes ‖ u32 incarnation. An id belongs to one disk for ever. */
+/** A replica: 32 lowercase hex digits of 12 random bytes ‖ u32 incarnation. An id is never reused on another disk. */
 export type PeerId = string
 
 /** The members. `learnersNext` still vote in the outgoing configuration, and become learners when it ends. */

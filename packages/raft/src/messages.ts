@@ -124,7 +124,7 @@ export interface ReadIndexRespMessage extends Envelope {
   readonly index: number
 }
 
-/** A proposal before it has a place in the log. */
+/** A proposal that has no log index yet. */
 export interface ProposedEntry {
   readonly kind: number
   readonly bytes: number

@@ -1,9 +1,9 @@
 /**
  * Writes that the disk has not acknowledged yet, and the messages that wait for them.
  *
- * Invariant: entries up to `durableIndex` are on disk *with their present content*. A truncation lowers this bound at
- * once, for finished writes and for those under way. So an acknowledgement of overwritten entries does not count for
- * their successors (the ABA problem of etcd's asynchronous storage writes). Writes finish in order.
+ * Invariant: entries up to `durableIndex` are on disk *with their current content*. A truncation lowers this bound at
+ * once, for finished writes and for those under way. So an acknowledgement of overwritten entries does not count for their
+ * successors (the ABA problem of etcd's asynchronous storage writes). Writes finish in order.
  */
 import { invariant } from '@cipherlog/core'
 import { dumpSnapshot, loadSnapshot, type SnapshotDump, type SnapshotMeta } from './membership.ts'

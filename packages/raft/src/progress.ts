@@ -177,7 +177,7 @@ export class Progress {
     return true
   }
 
-  /** Messages in flight may be lost. Probes again behind the last known match, or behind the offered snapshot. */
+  /** Messages in flight may be lost. Probes again after the last known match, or after the offered snapshot. */
   becomeProbe(): void {
     this.#enter('probe', Math.max(this.#match, this.#pendingSnapshot) + 1)
     this.#sentCommit = Math.min(this.#sentCommit, this.#next - 1)

@@ -116,7 +116,7 @@ export class Proposals {
   #refusal(entry: ProposedEntry): DropReason | undefined {
     const { transfer, reconfiguration } = this.#core
     if (transfer.target !== undefined) return 'transferring'
-    // With `stepDownOnRemoval` off, a removed leader stays in office but accepts no proposals.
+    // With `stepDownOnRemoval` off, a removed leader remains the leader but accepts no proposals.
     if (!reconfiguration.members.includes(this.#core.id)) return 'not-leader'
     if (entry.change !== undefined) {
       const reason = reconfiguration.refusal(entry.change)

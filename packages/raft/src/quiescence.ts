@@ -1,9 +1,9 @@
 /**
  * Idle groups stop their heartbeats and timers, as in dragonboat and TiKV, so that one process can hold many groups.
  *
- * A leader with nothing to do, whose members all hold and know everything, announces that it falls silent. A follower
- * with the same last index then sleeps. Any input but a tick wakes a replica: a proposal, a read, a message, a lost
- * connection.
+ * A leader with nothing to do, whose members all have every entry and know the commit index, announces that the group is
+ * quiescent. A follower with the same last index then sleeps. Any input but a tick wakes a replica: a proposal, a read, a
+ * message, a lost connection.
  *
  * Invariant: sleep only delays. A replica that slept never votes, leads or reads because of time that it did not count.
  */

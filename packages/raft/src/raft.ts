@@ -36,7 +36,7 @@ import {
   membershipKind,
 } from './types.ts'
 
-/** A Raft object between two steps as plain JSON: {@link Raft.fromDump} makes a twin of it. */
+/** A Raft object between two steps as plain JSON: {@link Raft.fromDump} restores a copy from it. */
 export interface RaftDump {
   readonly core: CoreDump
   readonly announcedCommit: number
@@ -83,7 +83,7 @@ export class Raft {
     this.#written = { ...hardState }
   }
 
-  /** A twin of the dumped object. Both behave the same from here on if `config.random` does. */
+  /** A copy of the dumped object. Both behave the same from here on if `config.random` does. */
   static fromDump(config: RaftConfig, dump: RaftDump): Raft {
     return new Raft(config, dump)
   }
@@ -115,8 +115,8 @@ export class Raft {
   }
 
   /**
-   * The configurations that may decide about entries up to `end`, as far as this log tells: the one in force, and one more for
-   * each change of membership behind it and before `end`, in that order.
+   * The configurations that may decide about entries up to `end`, as far as this log tells: the active one, and one more
+   * for each change of membership after it and before `end`, in that order.
    */
   possibleConfStates(end: number): readonly ConfState[] {
     return this.#core.reconfiguration.possibleBefore(end)
@@ -139,7 +139,7 @@ export class Raft {
     return this.#core.quiescence.asleep
   }
 
-  /** The present state, for people, metrics and decisions of the shell. */
+  /** The current state, for people, metrics and decisions of the shell. */
   get status(): RaftStatus {
     const core = this.#core
     const { log, writes, reconfiguration, election, replication } = core
@@ -437,12 +437,16 @@ export class Raft {
       commit,
       lastIndex,
     })
-    invariant(applied <= announced && announced <= this.#core.committedHere, 'What was committed is so no longer', {
-      applied,
-      announced,
-      commit,
-      durableIndex,
-    })
+    invariant(
+      applied <= announced && announced <= this.#core.committedHere,
+      'A committed entry is no longer committed',
+      {
+        applied,
+        announced,
+        commit,
+        durableIndex,
+      },
+    )
     invariant(log.base.index <= applied || writes.installing, 'The log begins after what is applied', {
       base: log.base.index,
       applied,

@@ -2,13 +2,13 @@
  * Linearizable reads without log entries (Raft §6.4), in batches. One round of heartbeats confirms leadership for every
  * read that arrived before the round began.
  *
- * Rounds are numbered, and heartbeats carry the number of the present round. So an answer proves that the peer accepted
- * the leader *after* that round began. At most one round is under way. Reads that arrive meanwhile wait for the next
- * one, so no answer to an older question serves a newer read.
+ * Rounds are numbered, and heartbeats carry the number of the current round. So an answer proves that the peer accepted
+ * the leader *after* that round began. At most one round is under way. Reads that arrive meanwhile wait for the next one,
+ * so no answer to an older heartbeat serves a newer read.
  */
 import { type PeerId } from './membership.ts'
 
-/** The replica that asked, this one or another, and its context for the question. */
+/** The replica that requested a read, which may be this one, and its context. */
 export interface ReadRequest {
   readonly from: PeerId
   readonly context: number
@@ -38,7 +38,7 @@ export class ReadOnly {
   #round: Round | undefined
   #lastNumber = 0
 
-  /** Number of the present round; 0 if there is none. */
+  /** Number of the current round; 0 if there is none. */
   get context(): number {
     return this.#round?.number ?? 0
   }

@@ -2,9 +2,8 @@
  * Linearizable reads: by a round of heartbeats, by lease, or through the leader (Raft §6.4).
  *
  * Invariants: a leader answers with an index only after it has committed an entry in its term, and after a quorum has
- * confirmed it or under its lease. A follower numbers its questions and never uses a number twice, not even after a
- * restart. An answer counts only for the newest question of its context, so an answer to an old question serves no new
- * read.
+ * confirmed it or under its lease. A follower numbers its requests and never uses a number twice, not even after a
+ * restart. An answer counts only for the newest request of its context, so an answer to an old request serves no new read.
  */
 import { type Core } from './core.ts'
 import { type PeerId } from './membership.ts'
@@ -22,7 +21,7 @@ export interface ReadsDump {
 export class Reads {
   readonly #core: Core
   readonly #readOnly = new ReadOnly()
-  /** On a follower: contexts of this replica, by the number of the question to the leader. */
+  /** On a follower: contexts of this replica, by the number of the request to the leader. */
   readonly #asked = new Map<number, number>()
   #lastQuestion = 0
 
@@ -30,7 +29,7 @@ export class Reads {
     this.#core = core
   }
 
-  /** Answers to questions from before a restart may still arrive. */
+  /** Answers to requests from before a restart may still arrive. */
   start(): void {
     this.#lastQuestion = Math.floor(this.#core.config.random() * 2 ** 20) * 2 ** 32
   }
@@ -39,7 +38,7 @@ export class Reads {
     return this.#readOnly.idle
   }
 
-  /** Handles a question of the shell. */
+  /** Handles a read request of the shell. */
   ask({ context, lease, monotonicMs }: Extract<Input, { type: 'readIndex' }>): void {
     const core = this.#core
     if (core.role !== 'leader') return this.#askLeader(context)
@@ -51,7 +50,7 @@ export class Reads {
     this.beginRound()
   }
 
-  /** Handles a question of another replica. */
+  /** Handles a read request of another replica. */
   handleRequest({ from, context }: ReadIndexMessage): void {
     if (this.#core.role !== 'leader') return
     this.#readOnly.add({ from, context })

@@ -74,8 +74,9 @@ export class Reconfiguration {
   }
 
   /**
-   * The configuration in force, and what each later change before entry `end` makes of it: one of them decides elsewhere, and
-   * cannot be told from here. It is one of the last two, because a change is appended once the one before has taken effect.
+   * The active configuration, followed by the result of each later change before entry `end`. This replica cannot tell
+   * which of them the others use. It is one of the last two, because a change is appended only once the one before has
+   * taken effect.
    */
   possibleBefore(end: number): readonly ConfState[] {
     const { log } = this.#core
@@ -202,7 +203,7 @@ export class Reconfiguration {
   }
 }
 
-/** What a change that some leader has checked makes of `confState`. */
+/** Applies a change that a leader has already validated. */
 function changed(confState: ConfState, change: ConfChange): ConfState {
   const result = changeConf(confState, change)
   invariant('confState' in result, 'A change of membership in the log cannot be applied', {

@@ -4,7 +4,7 @@
  *
  * Invariants: an entry is committed when it is of the leader's term and a quorum of the configuration holds it durably.
  * The leader counts only if it votes, and only up to its own durable index. A heartbeat never tells a peer to commit an
- * entry that the peer has not acknowledged. Messages of replicas that are no members change no progress.
+ * entry that the peer has not acknowledged. Messages of replicas that are not members change no progress.
  */
 import { invariant } from '@cipherlog/core'
 import { type Core } from './core.ts'
@@ -283,7 +283,7 @@ export class Replication {
     return true
   }
 
-  /** The offer, or the acknowledgement, may be lost. A probe behind the snapshot finds out. */
+  /** The offer, or the acknowledgement, may be lost. A probe after the snapshot finds out. */
   #retrySnapshots(): void {
     const { config, clock } = this.#core
     for (const [id, progress] of this.#peers) {

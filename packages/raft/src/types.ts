@@ -2,7 +2,7 @@
  * Inputs, effects, configuration and status of the Raft core.
  *
  * The core never sees a payload, only an {@link EntryRef}. So these types show that the servers order entries that they
- * cannot read. Words are those of the Raft dissertation (Ongaro, 2014), cited below as "Raft §", and of etcd's raft.
+ * cannot read. Terms are those of the Raft dissertation (Ongaro, 2014), cited below as "Raft §", and of etcd's raft.
  */
 import { type ConfChange, type ConfState, type PeerId, type SnapshotMeta } from './membership.ts'
 import { type Message } from './messages.ts'
@@ -53,7 +53,10 @@ export interface HardState {
  */
 export interface RaftConfig {
   readonly id: PeerId
-  /** A follower campaigns if it hears no leader for this many ticks, or up to twice as many at random (Raft §3.4). */
+  /**
+   * A follower campaigns if it receives nothing from a leader for this many ticks, or up to twice as many at random (Raft
+   * §3.4).
+   */
   readonly electionTicks: number
   /** A leader sends heartbeats at this interval of ticks; less than `electionTicks`. */
   readonly heartbeatTicks: number
@@ -78,20 +81,21 @@ export interface RaftConfig {
   /** Uniform in [0, 1). Decides only election timeouts and the first number of read contexts. */
   readonly random: () => number
 
-  // Options that etcd's raft lacks or also has as options. The defaults stand here.
+  // Optional settings, each with its default.
 
   /**
-   * Preference for leadership, from 0. A replica refuses its vote to one of lower priority whose log is not longer. 0.
+   * Preference for leadership, from 0. A replica refuses its vote to one of lower priority whose log is not longer.
+   * Default: 0.
    */
   readonly priority?: number
   /**
-   * A refused vote names an entry that the refuser knows to be committed. Without this, a group can wait for ever for
-   * the vote of a replica that knows it is no longer a member and has the longest log (raft-rs). true.
+   * A refused vote names an entry that the sender knows to be committed. Without this, a group can wait forever for the
+   * vote of a replica that knows it is no longer a member and has the longest log (raft-rs). Default: true.
    */
   readonly commitInRefusals?: boolean
-  /** A follower sends proposals to its leader instead of dropping them. false. */
+  /** A follower sends proposals to its leader instead of dropping them. Default: false. */
   readonly forwardProposals?: boolean
-  /** A follower or learner asks its leader for the index of a read instead of failing it. false (etcd: always). */
+  /** A follower or learner asks its leader for the index of a read instead of failing it. Default: false (etcd: always). */
   readonly forwardReads?: boolean
   /**
    * Time in ms of the monotonic clock for which a leader may answer reads alone after a quorum has answered a
@@ -107,23 +111,23 @@ export interface RaftConfig {
    */
   readonly snapshotRetryTicks?: number
   /**
-   * The host steps `applyConfChange` when it applies a membership entry, as in etcd. Otherwise the core applies the
-   * change once its entry is committed and durable here. false.
+   * The host steps `applyConfChange` when it applies a membership entry, as in etcd. Otherwise the core applies the change
+   * once its entry is committed and durable here. Default: false.
    */
   readonly confChangeOnApply?: boolean
-  /** A leader that is no longer a voter steps down. true. */
+  /** A leader that is no longer a voter steps down. Default: true. */
   readonly stepDownOnRemoval?: boolean
-  /** Refuse changes that would leave no quorum of answering voters, or make a voter of a lagging peer. true. */
+  /** Refuse changes that would leave no quorum of answering voters, or make a voter of a lagging peer. Default: true. */
   readonly confChangeGuard?: boolean
   /**
-   * Refuse a change while an earlier one has not taken effect, or if the configuration does not allow it. true. If it
-   * is false (etcd's DisableConfChangeValidation, for hosts that check when they apply), `confChangeOnApply` must be
+   * Refuse a change while an earlier one has not taken effect, or if the configuration does not allow it. Default: true.
+   * If it is false (etcd's DisableConfChangeValidation, for hosts that check when they apply), `confChangeOnApply` must be
    * set.
    */
   readonly confChangeValidation?: boolean
   /**
-   * With `confChangeGuard`: largest distance of a peer's last index from the commit index at which it may become a
-   * voter. 1000.
+   * With `confChangeGuard`: largest distance of a peer's last index from the commit index at which it may become a voter.
+   * Default: 1000.
    */
   readonly caughtUpEntries?: number
 }
@@ -167,7 +171,7 @@ export interface Proposal {
 
 /**
  * Inputs of the core. `clockMs` is this host's wall clock in whole ms, which is used for stamps and never for timeouts.
- * `monotonicMs` is a clock that never goes back and runs on while the process is paused.
+ * `monotonicMs` is a clock that never goes back and keeps running while the process is paused.
  *
  * The shell must check a message before it steps it, because the core cannot. It must authenticate `from` and decode
  * the message within its limits. For an `append` or `propose` it must have all payloads and check each against `bytes`,
@@ -197,10 +201,10 @@ export type Input =
   /** Only with `confChangeOnApply`, in log order and before `applied`; undefined: the host rejects this change. */
   | { readonly type: 'applyConfChange'; readonly change: ConfChange | undefined }
   /**
-   * Asks for the index of a linearizable read. `context` comes back in `readReady` or `readFailed`. With `forwardReads`
-   * a follower asks its leader once. The shell asks again, with the same or another context, and only the newest
-   * question is answered. The shell bounds the number of open questions. With `lease` and the present `monotonicMs`,
-   * the leader may answer at once while it has a lease.
+   * Asks for the index of a linearizable read. `context` comes back in `readReady` or `readFailed`. With `forwardReads` a
+   * follower asks its leader once. The shell asks again, with the same or another context, and only the newest request is
+   * answered. The shell bounds the number of open requests. With `lease` and the current `monotonicMs`, the leader may
+   * answer at once while it has a lease.
    */
   | { readonly type: 'readIndex'; readonly context: number; readonly lease?: boolean; readonly monotonicMs?: number }
   /** Campaign now instead of waiting for the election timeout. */
@@ -212,8 +216,8 @@ export type Input =
   /** Stop leading. */
   | { readonly type: 'stepDown' }
   /**
-   * To a leader: the payload of entry `index` is damaged here, and so many voters have said in this term that they do
-   * not have that entry that the others are no majority. The leader steps down and drops this entry and all later ones.
+   * To a leader: the payload of entry `index` is damaged here, and so many voters have said in this term that they do not
+   * have that entry that the others are not a majority. The leader steps down and drops this entry and all later ones.
    */
   | { readonly type: 'abandon'; readonly index: number }
   /** Do not refuse votes because of the last known leader (etcd's MsgForgetLeader). Ignored with leases. */
@@ -243,13 +247,13 @@ export type DropReason =
 /** Reasons why a transfer of leadership failed. */
 export type TransferFailure =
   | 'not-leader'
-  /** The target is no voter, or is this replica. */
+  /** The target is not a voter, or is this replica. */
   | 'not-a-voter'
   /** Another transfer replaced this one. */
   | 'superseded'
   /** The target did not become leader within an election timeout. */
   | 'timeout'
-  /** Leadership went to another replica than the target. */
+  /** Leadership went to a replica other than the target. */
   | 'lost-leadership'
 
 /**
@@ -305,7 +309,7 @@ export type Effect =
   | { readonly type: 'lost'; readonly proposalId: number }
   | { readonly type: 'leaderChanged'; readonly leaderId: PeerId | undefined; readonly term: number }
   | { readonly type: 'roleChanged'; readonly role: Role; readonly term: number }
-  /** `to` leads. */
+  /** The transfer succeeded: `to` is the leader. */
   | { readonly type: 'transferred'; readonly to: PeerId }
   | { readonly type: 'transferFailed'; readonly to: PeerId; readonly reason: TransferFailure }
 

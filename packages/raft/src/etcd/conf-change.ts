@@ -24,7 +24,7 @@ export const confChangeTransitions = [
 export type ConfChangeType = (typeof confChangeTypes)[number]
 export type ConfChangeTransition = (typeof confChangeTransitions)[number]
 
-/** Node 0 is no node: the step has no effect. */
+/** Node 0 means no node: the step has no effect. */
 export interface ConfChangeSingle {
   readonly type: ConfChangeType
   readonly nodeId: number
@@ -76,7 +76,7 @@ export function confChangesToString(changes: readonly ConfChangeSingle[]): strin
   return changes.map(({ type, nodeId }) => `${letterOf(type)}${nodeId}`).join(' ')
 }
 
-/** A replica that never exists: removing it changes nothing. */
+/** A placeholder replica: removing it changes nothing. */
 const nobody: PeerId = 'f'.repeat(32)
 
 /**
@@ -126,7 +126,7 @@ export function unmarshalConfChange(version: 1 | 2, data: Uint8Array): ConfChang
   const fields = readFields(data)
   const number = (id: number): number => {
     const value = fields.findLast((field) => field.id === id)?.value ?? 0
-    if (typeof value !== 'number') throw malformed(`field ${id} is no number`)
+    if (typeof value !== 'number') throw malformed(`field ${id} is not a number`)
     return value
   }
   const contextOf = (id: number) => {
@@ -136,11 +136,11 @@ export function unmarshalConfChange(version: 1 | 2, data: Uint8Array): ConfChang
   if (version === 1) return { version, type: oneOf(confChangeTypes, number(2)), nodeId: number(3), ...contextOf(4) }
   const changes = fields.flatMap(({ id, value }) => {
     if (id !== 2) return []
-    if (!(value instanceof Uint8Array)) throw malformed('a step is no message')
+    if (!(value instanceof Uint8Array)) throw malformed('a step is not a message')
     const step = readFields(value)
     const field = (wanted: number): number => {
       const found = step.findLast((candidate) => candidate.id === wanted)?.value ?? 0
-      if (typeof found !== 'number') throw malformed(`field ${wanted} of a step is no number`)
+      if (typeof found !== 'number') throw malformed(`field ${wanted} of a step is not a number`)
       return found
     }
     return [{ type: oneOf(confChangeTypes, field(1)), nodeId: field(2) }]
@@ -150,12 +150,12 @@ export function unmarshalConfChange(version: 1 | 2, data: Uint8Array): ConfChang
 
 function oneOf<T>(values: readonly T[], at: number): T {
   const value = values[at]
-  if (value === undefined) throw malformed(`${at} is no known type or transition`)
+  if (value === undefined) throw malformed(`${at} is not a known type or transition`)
   return value
 }
 
 function malformed(what: string): EtcdError {
-  return new EtcdError('ERR_RAFT_CONF_CHANGE', `A change of membership cannot be read (${what}); propose it anew.`)
+  return new EtcdError('ERR_RAFT_CONF_CHANGE', `A change of membership cannot be read (${what}); propose it again.`)
 }
 
 function writeVarint(bytes: number[], value: number): void {

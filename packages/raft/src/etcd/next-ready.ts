@@ -20,7 +20,7 @@ export interface States {
 
 export class NextReady {
   readonly messages: Message[] = []
-  /** Messages that vouch for the next write and leave with it. */
+  /** Messages that depend on the next write and are handed out with it. */
   readonly afterAppend: Message[] = []
   readonly readStates: ReadState[] = []
   snapshot: Snapshot | undefined

@@ -2,12 +2,12 @@
  * etcd's `RawNode` over the core: the same calls, the same `Ready`, so that what was written for etcd's raft can be
  * replayed on it. It is for scenarios and comparison; a server drives the core itself.
  *
- * etcd keeps what a step wants written or said until the host asks for a `Ready`; so does the view. Invariants: what
- * vouches for a write leaves with that write, as responses of `MsgStorageAppend` or in a `Ready` whose entries are
- * written first; the core hears that a write is durable when `advance` is called, or when a message that the write
- * released comes back; of an earlier term it hears nothing (etcd's answer to the ABA problem).
+ * Like etcd, the view buffers a step's writes and messages until the host asks for a `Ready`. Invariants: a message that
+ * depends on a write is handed out with that write, as a response of `MsgStorageAppend` or in a `Ready` whose entries are
+ * written first. The core learns that a write is durable when `advance` is called, or when a message that the write
+ * released comes back. It learns nothing about writes of an earlier term (etcd's answer to the ABA problem).
  *
- * Where it differs from etcd is listed in README.md.
+ * README.md lists the differences from etcd.
  */
 import { invariant } from '@cipherlog/core'
 import {
@@ -60,14 +60,14 @@ const responseTypes: ReadonlySet<MessageType> = new Set([
   ...(['MsgPreVoteResp', 'MsgStorageAppendResp', 'MsgStorageApplyResp'] as const),
 ])
 
-/** What etcd lets wait for the next write, since it vouches for what is written. */
+/** The message types that etcd holds until the next write, because they depend on it. */
 const afterAppendTypes: ReadonlySet<MessageType> = new Set(['MsgAppResp', 'MsgVoteResp', 'MsgPreVoteResp', 'MsgVote'])
 
 const noData = new Uint8Array(0)
 
 type Payload = Pick<Entry, 'type' | 'data'>
 
-/** What `advance` says about a `Ready`. */
+/** The parts of a `Ready` that `advance` acknowledges. */
 interface Handed {
   readonly ioId: number
   readonly snapshot: Snapshot | undefined
@@ -84,18 +84,18 @@ export class RawNode {
 
   #next: NextReady
 
-  /** What the core will send by itself when a write is durable; it was handed out with the write already. */
+  /** Messages that the core will send once a write is durable, but that were already handed out with that write. */
   readonly #handedOut = new WeakSet<CoreMessage>()
   /** The newest write of the core, and how many messages were seen to wait for it. */
   #ioId = 0
   #held = 0
-  /** Being written. */
+  /** The snapshot that is being written. */
   #installing: Snapshot | undefined
   #handed: Handed | undefined
 
   #lastProposal = 0
   #lastRead = 0
-  /** Whose reads the core answers. */
+  /** The callers' contexts of pending reads, by the core's context. */
   readonly #reads = new Map<number, Uint8Array>()
   #offered: Snapshot = emptySnapshot
 
@@ -163,7 +163,7 @@ export class RawNode {
       throw new EtcdError('ERR_RAFT_LOCAL_MESSAGE', `A replica does not take a ${type} from another; drop it.`)
     }
     if (responseTypes.has(type) && !isLocal && !this.#members().includes(from)) {
-      throw new EtcdError('ERR_RAFT_PEER_NOT_FOUND', `A ${type} came from ${from}, which is no member; drop it.`)
+      throw new EtcdError('ERR_RAFT_PEER_NOT_FOUND', `A ${type} came from ${from}, which is not a member; drop it.`)
     }
     if (term !== 0 && term < this.#raft.term) return this.#stepStale(message)
     switch (type) {
@@ -215,12 +215,12 @@ export class RawNode {
     this.#step({ type: 'snapshotStatus', peer: toPeerId(id), ok })
   }
 
-  /** Hands leadership to `id`; a follower passes the wish on. */
+  /** Transfers leadership to `id`. A follower forwards the request to its leader. */
   transferLeader(id: number): void {
     this.#transferLeader(id, messageOf({ type: 'MsgTransferLeader', from: id, to: this.id }))
   }
 
-  /** A follower takes up with any candidate; ignored where reads are lease based. */
+  /** Lets a follower vote for any candidate at once. Ignored if reads use leases. */
   forgetLeader(): void {
     if (this.#config.readOnlyOption !== 'ReadOnlyLeaseBased') this.#step({ type: 'forgetLeader' })
   }
@@ -235,7 +235,8 @@ export class RawNode {
   }
 
   /**
-   * What is to be done; with asynchronous storage writes as messages to the two threads, else `advance` must follow.
+   * Returns the pending work. With asynchronous storage writes it comes as messages to the two threads; otherwise
+   * `advance` must follow.
    * @throws {@link RangeError} if `advance` was not called for the one before.
    */
   ready(): Ready {
@@ -265,7 +266,7 @@ export class RawNode {
   }
 
   /**
-   * What `ready` gave has been written and applied. Not with asynchronous storage writes.
+   * Acknowledges that the last `Ready` is written and applied. Not used with asynchronous storage writes.
    * @throws {@link RangeError} if there is nothing to advance.
    */
   advance(): void {
@@ -298,14 +299,14 @@ export class RawNode {
     return { ...this.basicStatus(), config: toConfState(status.confState), progress }
   }
 
-  /** How many ticks without a leader it will wait; drawn anew when its state changes. */
+  /** Sets the election timeout in ticks. A new one is drawn when the state changes. */
   setRandomizedElectionTimeout(ticks: number): void {
     const dump = this.#raft.dump()
     const election = { ...dump.core.election, timeout: ticks }
     this.#raft = Raft.fromDump(this.#coreConfig, { ...dump, core: { ...dump.core, election } })
   }
 
-  // What the core says
+  // Effects of the core
 
   #step(input: Input, source?: Message, payload?: Payload): Extract<Effect, { type: 'dropped' }> | undefined {
     this.#followStorage()
@@ -326,7 +327,7 @@ export class RawNode {
     return dropped
   }
 
-  /** The core wants something written: remember payloads, and what is new. */
+  /** Handles an append effect: records the payloads, and which entries are new. */
   #written(
     effect: Extract<Effect, { type: 'append' }>,
     source: Message | undefined,
@@ -369,7 +370,7 @@ export class RawNode {
     else this.#next.messages.push(said)
   }
 
-  /** A question for votes waits only if the core lets it wait. */
+  /** A vote request waits for the write only if the core holds it. */
   #waits(message: CoreMessage, said: Message): boolean {
     if (said.type === 'MsgVote') return this.#raft.heldBy(this.#ioId).some((held) => held === message)
     return afterAppendTypes.has(said.type)
@@ -382,7 +383,7 @@ export class RawNode {
     this.#next.readStates.push({ index, requestCtx })
   }
 
-  // What the core is told
+  // Inputs to the core
 
   #propose({ type, data }: Payload, forwarded?: Message): void {
     const { role, leaderId } = this.#raft.status
@@ -421,7 +422,7 @@ export class RawNode {
     }
   }
 
-  /** Of an earlier term: what etcd answers, and nothing else happens. */
+  /** Answers a message of an earlier term as etcd does, without any other effect. */
   #stepStale({ type, from, snapshot, ioId }: Message): void {
     const { checkQuorum, preVote } = this.#coreConfig
     const answer = { from: this.id, to: from, term: this.#raft.term }
@@ -434,7 +435,7 @@ export class RawNode {
     }
   }
 
-  /** One that does not name this replica is not for it (etcd's `restore`). */
+  /** Ignores a snapshot whose configuration does not include this replica (etcd's `restore`). */
   #stepSnapshot(message: Message): void {
     const { snapshot = emptySnapshot, from, to, term } = message
     const { confState, index } = snapshot.metadata
@@ -442,7 +443,7 @@ export class RawNode {
     if (index > 0 && (known || namesReplica(confState, this.id))) {
       return this.#stepCore(message)
     }
-    // The sender leads, that much is true.
+    // The message still shows that the sender is the leader.
     this.#stepCore(messageOf({ type: 'MsgHeartbeat', from, to, term }))
     const answered = this.#next.messages.pop()
     invariant(answered?.type === 'MsgHeartbeatResp', 'A heartbeat was not answered')
@@ -450,7 +451,7 @@ export class RawNode {
     this.#next.afterAppend.push(messageOf({ type: 'MsgAppResp', from: to, to: from, term, index: commit, commit }))
   }
 
-  /** From a client, or from a follower whose client asked. */
+  /** Handles a read from a local client, or one that a follower has forwarded. */
   #stepReadIndex(message: Message): void {
     const { role, leaderId, commit, term } = this.#raft.status
     const isOurs = message.from === 0 || message.from === this.id
@@ -510,7 +511,7 @@ export class RawNode {
     }
   }
 
-  // What is handed out
+  // Output to the host
 
   #storageMessages(
     entries: readonly Entry[],
@@ -546,7 +547,10 @@ export class RawNode {
     return messages
   }
 
-  /** Up to where committed entries may be applied: not before they are written, unless `advance` says both at once. */
+  /**
+   * The highest committed index that may be applied. Entries must be written first, unless `advance` acknowledges both at
+   * once.
+   */
   #appliable(): number {
     const { commit, durableIndex } = this.#raft.status
     return this.#config.asyncStorageWrites === true ? Math.min(commit, durableIndex) : commit
@@ -601,7 +605,7 @@ function changeOf({ type, data }: Payload) {
   return toCoreChange(unmarshalConfChange(type === 'EntryConfChange' ? 1 : 2, data))
 }
 
-/** A leader is as far as its own disk. */
+/** A leader's own progress is its durable index. */
 function ownProgress({ durableIndex, confState, id }: RaftStatus): Progress {
   return {
     match: durableIndex,

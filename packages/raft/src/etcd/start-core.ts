@@ -49,7 +49,7 @@ export function startCore(coreConfig: RaftConfig, { storage }: Config, applied: 
   }
   const raft = new Raft(coreConfig, persisted)
   if (hardState.term >= lastTerm) return raft
-  // etcd starts from a snapshot of a later term than the hard state's; the core has to be talked into that.
+  // etcd starts from a snapshot of a later term than the hard state's; the core accepts that only through a dump.
   const dump = raft.dump()
   const { term } = hardState
   return Raft.fromDump(coreConfig, {

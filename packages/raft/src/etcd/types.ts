@@ -16,7 +16,7 @@ export type MessageType = (typeof messageTypes)[number]
 
 export type EntryType = 'EntryNormal' | 'EntryConfChange' | 'EntryConfChangeV2'
 
-/** Before it has a place in the log, term and index are 0. */
+/** An entry's term and index are 0 until it is appended. */
 export interface Entry {
   readonly term: number
   readonly index: number
