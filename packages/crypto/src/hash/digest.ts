@@ -39,8 +39,8 @@ export function hmacSha256(key: Uint8Array, ...parts: readonly Uint8Array[]): Ui
 }
 
 /**
- * The joined parts behind `start` bytes that the caller fills. Short ones stand in {@link scratch}, so the result is
- * valid until the next call.
+ * Joins the parts after `start` bytes that the caller fills. Short results are in {@link scratch}, so a result is valid
+ * only until the next call.
  */
 function joined(start: number, parts: readonly Uint8Array[]): Uint8Array {
   let length = start

@@ -24,14 +24,9 @@ const permutations = new Map<number, PoseidonFn>()
 function permutationFor(inputCount: number): PoseidonFn {
   let permutation = permutations.get(inputCount)
   if (permutation === undefined) {
-    const options = {
-      Fp: field,
-      t: inputCount + 1,
-      roundsFull: fullRounds,
-      roundsPartial: partialRounds[inputCount - 1]!,
-      sboxPower: 5,
-    }
-    permutation = poseidonPermutation({ ...options, ...grainGenConstants(options) })
+    const [t, roundsFull, roundsPartial, sboxPower] = [inputCount + 1, fullRounds, partialRounds[inputCount - 1]!, 5]
+    const { mds, roundConstants } = grainGenConstants({ Fp: field, t, roundsFull, roundsPartial, sboxPower })
+    permutation = poseidonPermutation({ Fp: field, t, roundsFull, roundsPartial, sboxPower, mds, roundConstants })
     permutations.set(inputCount, permutation)
   }
   return permutation

@@ -1,9 +1,9 @@
 /**
- * Key-switching keys (docs/reference/protocol.md "Rekey"). SEAL makes one that leads from s′² to s′, for multiplications. The library
- * has no function for other ones. So that one is changed here: what it says of s′² it then says of the older key s.
+ * Key-switching keys (docs/reference/protocol.md "Rekey"). SEAL can only make the key that switches from s′² to s′, for
+ * multiplications. This file rewrites that key so that it switches from the older key s instead.
  *
- * Part i holds P·s′² under data modulus i, where P is the special prime, in the form of SEAL's fast transform. So there
- * P·(s − s′²) is added, value by value.
+ * Part i holds P·s′² under data modulus i, where P is the special prime, in NTT form. So P·(s − s′²) is added to it, value
+ * by value.
  */
 import { bfvSuites, keySwitchParts, type BfvSuiteNumber } from '../evaluate/bfv/index.ts'
 import { sealHeaderBytes } from '../evaluate/bfv/suites.ts'

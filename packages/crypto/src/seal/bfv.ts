@@ -30,8 +30,8 @@ export interface BfvClient {
   /**
    * Encrypts up to n signed values. The remaining slots are 0.
    * @returns `bfvSuites[suite].ciphertextBytes` bytes that pass the gate.
-   * @throws RangeError on too many values, or on one that is no integer or outside ±(t − 1)/2, because SEAL would wrap
-   *   it; {@link VerificationError} `ERR_GATE_*` on a bad public key.
+   * @throws RangeError on too many values, or on one that is not an integer or is outside ±(t − 1)/2, because SEAL would
+   *   wrap it; {@link VerificationError} `ERR_GATE_*` on a bad public key.
    */
   encrypt(input: { readonly publicKey: Uint8Array; readonly values: readonly number[] | BigInt64Array }): Uint8Array
   /**
@@ -41,14 +41,15 @@ export interface BfvClient {
    */
   decrypt(input: { readonly secretKey: Uint8Array; readonly ciphertext: Uint8Array }): BigInt64Array
   /**
-   * Opens several sums, which costs half as much as one by one. `noiseBudget` has the bits of noise that each can still take
-   * before it opens to something else. It is for the reader alone: that of a crafted ciphertext shows something about the key.
-   * Throws as {@link BfvClient.decrypt}.
+   * Opens several sums, which costs half as much as one by one. `noiseBudget` has the bits of noise that each can still
+   * take before it opens to something else. Keep it from writers: the budget of a crafted ciphertext leaks information
+   * about the key. Throws as {@link BfvClient.decrypt}.
    */
   openEach(input: { readonly secretKey: Uint8Array; readonly ciphertexts: readonly Uint8Array[] }): OpenedVector[]
   /**
-   * A key-switching key that leads sums from one secret key to another. Everybody may see it. But who has the newer secret
-   * key can compute the older one from it, so give it away only if the readers of the newer one may read the older one too.
+   * A key-switching key that moves sums from one secret key to another. It may be public. But anyone who has the newer
+   * secret key can compute the older one from it, so publish it only if the readers of the newer one may read the older
+   * one too.
    * @throws RangeError if the suite has no special prime (bfv-2048), or on a key of another length.
    */
   makeKeySwitch(input: { readonly from: Uint8Array; readonly to: Uint8Array }): Uint8Array
@@ -100,7 +101,7 @@ function createClient(seal: MainModule, suite: BfvSuiteNumber): BfvClient {
     }
   }
 
-  /** @param see - sees the slots of each, before the next is opened. */
+  /** @param see - called with the slots of each sum, before the next is opened. */
   function open<T>(
     { secretKey: secretKeyBytes, ciphertexts }: Parameters<BfvClient['openEach']>[0],
     see: (slots: BigInt64Array, noiseBudget: () => number) => T,
@@ -159,7 +160,8 @@ function createClient(seal: MainModule, suite: BfvSuiteNumber): BfvClient {
 
     makeKeySwitch({ from, to }) {
       if (specialModulus === undefined) throw new RangeError(`sums of ${name} cannot be moved to another key`)
-      // The template is made for this key alone and never leaves memory: beside it, the result would show both keys.
+      // The template is made for this key alone and never leaves memory: together with the result, it would reveal both
+      // keys.
       const template = withHandles((keep) => {
         const secretKey = keep(new seal.SecretKey())
         secretKey.loadFromArray(context, plainBytes(to))

@@ -20,28 +20,31 @@ const nonceZero = new Uint8Array(12)
 /** No UTF-8 text has this byte. */
 const filler = 0xff
 
-/** What a writer and the readers of a key version share. */
+/** The key agreement between a writer and the readers of a key version. */
 export interface CellNameAgreement {
-  /** The writer's public key, 64 bytes, which stands beside each name. */
+  /** The writer's public key, 64 bytes, which is stored with each name. */
   readonly ephemeral: Uint8Array
   /** Secret, 64 bytes. */
   readonly shared: Uint8Array
 }
 
 /**
- * For a writer.
+ * The writer's side of the agreement.
  * @param publicKey - ElGamal key of the readers, 64 bytes.
  * @param secretKey - any secret of the client, such as its signing key.
  * @throws DecodeError if the public key is not valid.
  */
 export function agreeWithReaders(publicKey: Uint8Array, secretKey: Uint8Array): CellNameAgreement {
-  // A key in a token gives no secret but its signatures, which are always the same, and nobody else ever asks for this one.
+  // A key in a token yields no secret except its signatures. They are deterministic, and this one is never published.
   const secret = isExternalKey(secretKey) ? sha256(signLabelled(secretKey, labels.cellName, publicKey)) : secretKey
   const own = derivedKey(secret, [publicKey])
   return { ephemeral: own.publicKey, shared: product(own.secretKey, publicKey) }
 }
 
-/** For a reader. @throws DecodeError if the ephemeral key, which is attacker-controlled, is not valid. */
+/**
+ * The reader's side of the agreement. @throws DecodeError if the ephemeral key, which is attacker-controlled, is not
+ * valid.
+ */
 export function agreeWithWriter(secretKey: Uint8Array, ephemeral: Uint8Array): CellNameAgreement {
   return { ephemeral, shared: product(secretKey, ephemeral) }
 }
@@ -52,7 +55,10 @@ function product(secretKey: Uint8Array, point: Uint8Array): Uint8Array {
   return encodeElgamalPoint(checked.multiply(elgamalSecretScalar(secretKey)).toAffine())
 }
 
-/** The ElGamal key pair for names that belongs to a secret key of another suite: whoever has that one has this one. */
+/**
+ * Derives the ElGamal key pair for names from a secret key of another suite, so every holder of that key can open the
+ * names.
+ */
 export function cellNameKeyOf(secretKey: Uint8Array): ElgamalKeyPair {
   return derivedKey(secretKey, [])
 }

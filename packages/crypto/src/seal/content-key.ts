@@ -1,6 +1,6 @@
 /**
- * Derives from a content key the commitment that makes all readers of an envelope agree on one key, and from a name key
- * blinded names.
+ * Derives the commitment to a content key, which makes all readers of an envelope agree on one key, and blinds names with
+ * a name key.
  */
 import { native } from '#symmetric'
 import { CborWriter, emptyBytes, majorType } from '@cipherlog/core'
@@ -44,7 +44,7 @@ export function commitContentKey(input: {
 const nameWriter = new CborWriter(2048)
 const nameLabel = labelledBytes(labels.name)
 const partitionLabel = labelledBytes(labels.partition)
-/** Bytes that stand before the stored key of each name in a partition. */
+/** The length of the prefix of each stored key in a partition. */
 const partitionBytes = 16
 
 /**
@@ -52,8 +52,8 @@ const partitionBytes = 16
  * names from servers, but equal names have equal bytes, so equality and frequency remain visible.
  *
  * In a partition it is P ‖ version ‖ HMAC(nameKey, label `name`, CBOR[cluster, namespace, name, partition]), 49 bytes,
- * where P is the first half of HMAC(partitionKey, label `partition`, CBOR[cluster, namespace, partition]). So all names of a
- * partition stand together, and servers see which ones these are.
+ * where P is the first half of HMAC(partitionKey, label `partition`, CBOR[cluster, namespace, partition]). So all names of
+ * a partition are adjacent, and servers see which ones these are.
  * @param input.partitionKey - the name key with which the namespace began; default: `nameKey`.
  * @throws RangeError if a name key is not 32 bytes or the version not 0 to 255.
  */
@@ -100,7 +100,7 @@ function writeMac(
   nameWriter.text(namespace)
   for (const text of texts) nameWriter.text(text)
   const message = nameWriter.finishView()
-  // One call instead of two hashes: a name is hidden for each command.
+  // One call instead of two hashes: every command blinds a name.
   if (native === undefined) to.set(hmacSha256(nameKey, message), at)
   // It writes the last 32 bytes.
   else native.hmacSha256(nameKey, message, at + 32 === to.length ? to : to.subarray(at, at + 32))

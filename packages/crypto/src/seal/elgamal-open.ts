@@ -20,7 +20,7 @@ const rangeMax = 2n ** 64n
  *   merely returned.
  * @param input.from - lower bound of the sum, also below 0; default 0.
  * @param input.max - upper bound, at most `from` + 2^64.
- * @param input.near - where the sum probably is. If the range is above 2^54, a sum near it is found in 4 s all the same.
+ * @param input.near - where the sum probably is. If the range is above 2^54, a sum near it is found in 4 s nevertheless.
  *   Default `from`.
  * @param input.onProgress - called regularly with the chance that the sum would have been found by now, 0 to 1. An error
  *   that it throws ends the search.

@@ -38,7 +38,7 @@ interface Program {
   search(steps: number, slotMask: number): number
 }
 
-/** Place k of a window is the center plus this number of steps. */
+/** Index k of a window is the center plus this number of steps. */
 const stepsTo = (place: number): bigint => BigInt(place % 2 === 1 ? (place + 1) / 2 : -place / 2)
 
 /** Callers share the program, so no clock of theirs times it. Browsers have no timer for 0 ms. */
@@ -110,7 +110,7 @@ class SumFinder {
     if (count < 0) return [center - BigInt(count) * this.#stride, center + BigInt(count) * this.#stride]
     const found = new Uint32Array(memory.buffer, foundAt(), 2 * count)
     return Array.from({ length: count }, (_, i) => {
-      // What is left of the message at this place is the table's point or its negative.
+      // The remainder of the message at this index is the table's point or its negative.
       const [place, number] = [found[2 * i]!, found[2 * i + 1]! - 1]
       const left = BigInt(Math.floor(number / windowSize) * windowSize + stepsPerWindow + 1)
       const point = left + stepsTo(number % windowSize)
@@ -150,11 +150,11 @@ class SumFinder {
 
 let finder: { readonly windows: number; readonly made: Promise<SumFinder> } | undefined
 let walks: Promise<SumWalks> | undefined
-/** Each program has one place for its work, so searches take turns. */
+/** Each program has one work area, so searches run one at a time. */
 let before: Promise<unknown> = Promise.resolve()
 
 /**
- * Finds m, `from` ≤ m ≤ `max`, in `message` = m·G. What a search needs is kept for the next one.
+ * Finds m, `from` ≤ m ≤ `max`, in `message` = m·G. The tables of a search are kept for the next one.
  * @param onProgress - called regularly with the chance that m would have been found by now, 0 to 1. An error that it
  *   throws ends the search.
  */

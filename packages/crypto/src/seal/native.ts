@@ -5,7 +5,7 @@
 import { constants } from 'node:os'
 import { fileURLToPath } from 'node:url'
 
-/** What the binary offers. */
+/** The functions of the binary. */
 export interface Native {
   /** SHA-256 of the source that it was built from. */
   readonly source: string

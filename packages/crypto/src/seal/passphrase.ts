@@ -62,7 +62,7 @@ export async function sealWithPassphrase(input: {
 
 /**
  * The `logN` that {@link sealWithPassphrase} made these bytes with. It is authentic once they have been opened.
- * @throws {@link DecodeError} if they are no such record.
+ * @throws {@link DecodeError} if they are not such a record.
  */
 export function passphraseCostOf(sealed: Uint8Array): number {
   return decodeSealed(sealed).logN
@@ -72,8 +72,8 @@ const decodeSealed = (sealed: Uint8Array) => decode(sealedRecord, sealed, cipher
 
 /**
  * Opens what {@link sealWithPassphrase} made.
- * @throws {@link CipherlogError} `ERR_PASSPHRASE` if the passphrase is wrong or the bytes were altered;
- * {@link DecodeError} if they are no such record or its cost is out of bounds; `ERR_UNSUPPORTED_RUNTIME` outside Node.
+ * @throws {@link CipherlogError} `ERR_PASSPHRASE` if the passphrase is wrong or the bytes were altered; {@link
+ *   DecodeError} if they are not such a record or its cost is out of bounds; `ERR_UNSUPPORTED_RUNTIME` outside Node.
  */
 export async function openWithPassphrase(input: {
   readonly passphrase: string

@@ -16,8 +16,8 @@ import { openFailed } from './open-failed.ts'
 type Bytes = ArrayBufferLike | ArrayBufferView
 
 /**
- * The library's own HKDF and AES ask WebCrypto, which takes a turn of the thread pool for each of ten short inputs. These
- * compute at once. So the order of events never depends on threads, and a simulator can repeat it.
+ * The library's own HKDF and AES use WebCrypto, which takes a round trip to the thread pool for each of ten short inputs.
+ * These classes compute synchronously. So the order of events never depends on threads, and a simulator can repeat it.
  */
 class Hkdf extends HkdfSha256 {
   override extract(salt: Bytes, ikm: Bytes): Promise<ArrayBuffer> {

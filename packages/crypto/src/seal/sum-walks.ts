@@ -4,7 +4,7 @@
  *
  * A walk goes from point to point. The point itself decides which step s·G comes next, so two walks that meet stay
  * together. A walk ends at a distinguished point. The table knows the ends of walks that began all over −2^53·G to 2^53·G.
- * Walks from M meet one of them soon and end at the same point. The steps on both ways tell m.
+ * Walks from M meet one of them soon and end at the same point. The steps of both walks then give m.
  *
  * A walk takes P and −P for the same point, so each point of the table's walks serves two sums. The walks are computed by
  * native/sum-walks.c, in WebAssembly. scripts/sum-table.ts makes the table.
@@ -29,7 +29,7 @@ const walkCount = 32
 const startDistance = 1_000_000_007n
 /** Steps of each walk between turns of the event loop, about 15 ms. */
 const stepsPerTurn = 1024
-/** A search ends after so many times the steps that it takes on average. It misses one sum in e^24. */
+/** A search ends after this many times the steps that it takes on average. It misses one sum in e^24. */
 const patience = 24
 
 export interface SumRange {
@@ -39,7 +39,7 @@ export interface SumRange {
   readonly near?: bigint
 }
 
-/** What sum-table.ts exports. */
+/** The exports of sum-table.ts. */
 export interface SumTable {
   /** In base64, as {@link decodeTable} reads them. */
   readonly entries: string
@@ -122,7 +122,7 @@ export class SumWalks {
     }
     offsets.forEach((_, walk) => begin(walk))
 
-    // One in so many starts is near m, wherever it is.
+    // One in this many starts is near m, wherever m is.
     const share = regionsOf(range) === 1 ? 1 : 2 * regionsOf(range)
     const average = (share * Number(reach)) / this.#covered
     for (let steps = 0; steps < patience * average;) {

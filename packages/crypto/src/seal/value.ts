@@ -18,10 +18,10 @@ const lengthBytes = 4
 const tagBytes = 16
 const nonceZero = new Uint8Array(12)
 
-/** Where a content stands in the room for its sealed value. */
+/** The offset of the content in the buffer of its sealed value. */
 export const contentAt: number = saltBytes + lengthBytes
 
-/** How long a content of so many bytes is once it is sealed. */
+/** The size of a sealed value whose content has `contentBytes` bytes. */
 export function sealedBytes(contentBytes: number): number {
   return saltBytes + padme(lengthBytes + contentBytes) + tagBytes
 }
@@ -54,8 +54,8 @@ export interface ValuesInPlace {
   /** The bytes whose labelled hash is the context H of each value, one after the other. */
   readonly contexts: Uint8Array
   /**
-   * Three numbers for each value: where its context ends; where it starts in `body`; and the length of its content,
-   * which stands there already, {@link contentAt} bytes further on.
+   * Three numbers for each value: where its context ends; where it starts in `body`; and the length of its content, which
+   * is already there, {@link contentAt} bytes further on.
    */
   readonly places: Uint32Array
   /** Gets the sealed values; the rest of it stays as it is. */
@@ -64,7 +64,7 @@ export interface ValuesInPlace {
 }
 
 /**
- * Seals many values: natively where {@link native} is there, which takes an eighth of the time.
+ * Seals many values: natively where {@link native} is available, which takes an eighth of the time.
  * @returns SHA-256 of each sealed value, 32 bytes, one after the other.
  * @throws RangeError if the numbers do not fit each other; as {@link sealValue}.
  */
@@ -106,7 +106,7 @@ export function sealValuesInJavaScript(
   }
 }
 
-/** @param sealed - of just the right length, the content in its place. */
+/** @param sealed - has exactly the sealed length, and already holds the content at {@link contentAt}. */
 function sealInPlace(
   contentKey: Uint8Array,
   context: Uint8Array,

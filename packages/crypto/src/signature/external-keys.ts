@@ -1,8 +1,8 @@
 /**
- * Signing keys that never leave their place: hardware or a key service. A reference of 32 bytes stands for such a key
- * wherever the seed of another one would, in keyrings and files too. So all code that signs takes both kinds.
+ * Signing keys that never leave their token: hardware or a key service. A reference of 32 bytes replaces the seed of such
+ * a key everywhere, including keyrings and files. So all code that signs accepts both kinds.
  *
- * Invariant: a reference is never taken for a seed. Its first half says what it is, and a random seed begins so with a
+ * Invariant: a reference is never mistaken for a seed. Its first half is a fixed prefix, which a random seed has with a
  * chance of 2^-128.
  */
 import { CipherlogError, concatBytes, equalBytes, toHex, utf8 } from '@cipherlog/core'
@@ -26,14 +26,14 @@ export function useExternalKey(key: ExternalKey): Uint8Array {
   return reference
 }
 
-/** Whether these 32 bytes stand for a key elsewhere. */
+/** Whether these 32 bytes are a reference to an external key. */
 export function isExternalKey(secretKey: Uint8Array): boolean {
   return secretKey.length === 32 && equalBytes(secretKey.subarray(0, mark.length), mark)
 }
 
 /**
- * The key that a reference stands for; undefined for a seed.
- * @throws CipherlogError `ERR_TOKEN` if this process has not opened the place of the key.
+ * The key that a reference names; undefined for a seed.
+ * @throws CipherlogError `ERR_TOKEN` if this process has not opened the token of the key.
  */
 export function externalKey(secretKey: Uint8Array): ExternalKey | undefined {
   if (!isExternalKey(secretKey)) return undefined
@@ -46,9 +46,9 @@ export function externalKey(secretKey: Uint8Array): ExternalKey | undefined {
 }
 
 /**
- * The seed itself, for what needs more than signatures.
- * @param what - needs it, such as `TLS`.
- * @throws CipherlogError `ERR_TOKEN` if the key cannot leave its place.
+ * The seed itself, for uses that need more than signatures.
+ * @param what - the use that needs it, such as `TLS`.
+ * @throws CipherlogError `ERR_TOKEN` if the key cannot leave its token.
  */
 export function seedOf(secretKey: Uint8Array, what: string): Uint8Array {
   if (!isExternalKey(secretKey)) return secretKey

@@ -3,9 +3,9 @@
  * prime-order subgroup and not the identity; S < L; R is not the identity; and encode(S·B − k·A) equals the R bytes,
  * without cofactor.
  *
- * R ≠ identity stands in no RFC. Newer versions of Node and WebCrypto refuse an R of small order
- * (https://github.com/nodejs/node/pull/64026), and older versions of Node do not. Only one such point, the identity,
- * can satisfy the equation for a checked A. So refusing it here makes all versions agree. No honest nonce is 0.
+ * R ≠ identity is not in any RFC. Newer versions of Node and WebCrypto refuse an R of small order
+ * (https://github.com/nodejs/node/pull/64026), and older versions of Node do not. Only one such point, the identity, can
+ * satisfy the equation for a checked A. So refusing it here makes all versions agree. No honest nonce is 0.
  *
  * Invariant: every implementation gives the same result for the same bytes, so replicas and auditors agree. That is why
  * `verify` returns false for a bad key, even where a library would accept it.
@@ -19,7 +19,7 @@ import { type Label } from '../hash/labels.ts'
 import { externalKey } from './external-keys.ts'
 
 export interface SigningKeyPair {
-  /** The 32-byte seed (RFC 8032 calls it the private key), or the reference of a key elsewhere (external-keys.ts). */
+  /** The 32-byte seed (RFC 8032 calls it the private key), or a reference to an external key (external-keys.ts). */
   readonly secretKey: Uint8Array
   /** The 32-byte encoding of A. */
   readonly publicKey: Uint8Array
@@ -44,7 +44,7 @@ export function generateSigningKey(random: Random): SigningKeyPair {
   return { secretKey, publicKey: publicKeyOf(secretKey) }
 }
 
-/** The 32-byte public key of a 32-byte seed, or of a key elsewhere. @throws RangeError on another length. */
+/** The 32-byte public key of a 32-byte seed, or of an external key. @throws RangeError on another length. */
 export function publicKeyOf(secretKey: Uint8Array): Uint8Array {
   return externalKey(secretKey)?.publicKey.slice() ?? publicKeyOfSeed(checkedSeed(secretKey))
 }
@@ -111,12 +111,12 @@ export interface LabelledSignature {
   readonly signature: Uint8Array
 }
 
-/** Verifies 64-byte signatures beside this thread, by the rule of this module if the key is valid. */
+/** Verifies 64-byte signatures off this thread, by the rule of this module if the key is valid. */
 export type VerifyBeside = (publicKey: Uint8Array, message: Uint8Array, signature: Uint8Array) => Promise<boolean>
 
 /**
- * Verifies signatures that {@link verifyLabelled} will be asked about soon. Good ones are remembered. Others are verified again
- * when they are asked for, so a fault of the other library makes no signature bad.
+ * Verifies signatures that {@link verifyLabelled} will be asked about soon. Good ones are remembered. Others are verified
+ * again when they are asked for, so a fault of the other library cannot reject a valid signature.
  */
 export async function verifyAhead(signatures: readonly LabelledSignature[], beside: VerifyBeside): Promise<void> {
   await Promise.all(

@@ -1,6 +1,6 @@
 /**
- * Ed25519 of a browser's WebCrypto (https://wicg.github.io/webcrypto-secure-curves/). It works in threads of its own and takes a
- * tenth of noble's time, but only answers later.
+ * Ed25519 of a browser's WebCrypto (https://wicg.github.io/webcrypto-secure-curves/). It works in threads of its own and
+ * takes a tenth of noble's time, but is asynchronous.
  *
  * The specification leaves open whether the cofactor counts (RFC 8032 §5.1.7). So a library is used only if it refuses a signature
  * that holds with the cofactor alone.

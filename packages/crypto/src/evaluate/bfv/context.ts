@@ -22,7 +22,7 @@ export function createSealContext(seal: MainModule, suite: BfvSuite): SEALContex
 }
 
 /**
- * The text of an exception of SEAL. C++ exceptions arrive as `WebAssembly.Exception`, which is no Error and whose
+ * The text of an exception of SEAL. C++ exceptions arrive as `WebAssembly.Exception`, which is not an Error and whose
  * message is an array [type, text].
  */
 export function sealErrorText(thrown: unknown): string {

@@ -23,8 +23,8 @@ export interface BfvEvaluator {
    */
   add(sum: Uint8Array | undefined, ...ciphertexts: readonly Uint8Array[]): Uint8Array
   /**
-   * The sums under another key, as a key-switching key leads there: 3 bits of noise budget less. Throws as
-   * {@link BfvEvaluator.add}.
+   * Moves the sums to another key with a key-switching key, which costs 3 bits of noise budget. Throws as {@link
+   * BfvEvaluator.add}.
    */
   switchKey(keySwitch: Uint8Array, sums: readonly Uint8Array[]): Uint8Array[]
 }
@@ -52,7 +52,7 @@ export function createEvaluator(seal: MainModule, suite: BfvSuiteNumber): BfvEva
   const saved = (sum: InstanceType<MainModule['Ciphertext']>): Uint8Array => {
     const bytes = new Uint8Array(sum.saveToArray(seal.ComprModeType.none) as Uint8Array)
     invariant(bytes.length === ciphertextBytes, `a sum under ${name} has ${bytes.length} bytes`)
-    // A sum with another header would give this replica another state root than the others.
+    // A sum with a different header would give this replica a different state root from the others.
     invariant(hasBfvSumHeader(suite, bytes), 'this version of SEAL saves sums unlike 4.1; install node-seal 7.0.0')
     return bytes
   }

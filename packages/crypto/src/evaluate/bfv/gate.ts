@@ -100,8 +100,8 @@ export function inspectBfvPublicKey(suite: BfvSuiteNumber, bytes: Uint8Array): v
 }
 
 /**
- * A checked sum (c0, c1) as (c0, 0, c1): what was encrypted under the key s is then the part that goes with s² of another
- * key, and a key-switching key replaces it.
+ * A checked sum (c0, c1) as (c0, 0, c1): this moves c1 into the position of the quadratic term, which relinearisation with
+ * a key-switching key then replaces.
  */
 export function withoutLinearPart(suite: BfvSuiteNumber, sum: Uint8Array): Uint8Array {
   const { name, n, dataModuli, parmsId } = bfvSuites[suite]
@@ -140,7 +140,7 @@ export function keySwitchBytes(suite: BfvSuiteNumber): number {
 }
 
 /**
- * Checks the form of a key-switching key. No check can show where it leads.
+ * Checks the form of a key-switching key. No check can show which key it switches to.
  * @throws {@link VerificationError} as {@link inspectBfvPublicKey}.
  */
 export function inspectKeySwitch(suite: BfvSuiteNumber, bytes: Uint8Array): void {

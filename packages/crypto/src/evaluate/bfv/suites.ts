@@ -1,6 +1,6 @@
 /**
- * The BFV parameter sets (suites 3 to 5; docs/reference/protocol.md "BFV parameters"), with 128-bit security by SEAL's tables.
- * The moduli stand here as numbers, because SEAL's own functions would choose other primes or another order.
+ * The BFV parameter sets (suites 3 to 5; docs/reference/protocol.md "BFV parameters"), with 128-bit security by SEAL's
+ * tables. The moduli are listed here as numbers, because SEAL's own functions would choose other primes or another order.
  */
 import { blake2b256 } from '../../hash/digest.ts'
 

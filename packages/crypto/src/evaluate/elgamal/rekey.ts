@@ -18,7 +18,7 @@ import { babyJubjubOrder, decodeElgamalPoint, elgamalPointBytes, encodeElgamalPo
 
 const { Point } = babyjubjub
 
-/** What the proof of a rekey is about. */
+/** The statement that the proof of a rekey proves. */
 export interface ElgamalRekeyStatement {
   /** PK ‖ PK′, 128 bytes: keys that were checked when they were registered. */
   readonly keys: Uint8Array

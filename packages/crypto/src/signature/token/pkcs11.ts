@@ -1,6 +1,7 @@
 /**
- * The calls of PKCS #11 2.40 that a token is used with (https://docs.oasis-open.org/pkcs11/pkcs11-base/v2.40/), as the package
- * `pkcs11js` offers them, and their numbers. Whoever has a token installs that package; a test has a twin in memory.
+ * The calls of PKCS #11 2.40 that a token is used with (https://docs.oasis-open.org/pkcs11/pkcs11-base/v2.40/), as the
+ * package `pkcs11js` offers them, and their numbers. Users of a token install that package; tests use an implementation in
+ * memory.
  */
 
 export type Handle = Buffer
@@ -48,7 +49,7 @@ export interface Pkcs11 {
   C_Decrypt(session: Handle, data: Buffer, out: Buffer): Buffer
 }
 
-/** Answers that have a remedy of their own. */
+/** The return values that get their own handling or message. */
 export const answers = {
   pinIncorrect: 0xa0,
   pinInvalid: 0xa1,

@@ -1,4 +1,4 @@
-/** Errors of a token. All have the code `ERR_TOKEN`; those that may pass without a change of the settings are marked. */
+/** Errors of a token. All have the code `ERR_TOKEN`; transient ones are marked as outages. */
 import { CipherlogError } from '@cipherlog/core'
 import { answers } from './pkcs11.ts'
 
@@ -10,7 +10,7 @@ const pinAdvice: Readonly<Record<number, string>> = {
   [answers.pinLocked]: ': it is locked after too many wrong ones. The token’s administrator can set a new one',
 }
 
-/** Whether the token is away or has failed. False for a wrong PIN or URI, which another attempt does not correct. */
+/** Whether the token is absent or has failed. False for a wrong PIN or URI, which another attempt does not correct. */
 export function isTokenOutage(error: unknown): error is CipherlogError {
   return error instanceof CipherlogError && error.code === 'ERR_TOKEN' && error.details['isOutage'] === true
 }
@@ -19,7 +19,7 @@ export function tokenOutage(message: string, cause?: unknown): CipherlogError {
   return new CipherlogError('ERR_TOKEN', message, { cause, details: { isOutage: true } })
 }
 
-/** Calls the token's library. @param expected - an answer that is no error. */
+/** Calls the token's library. @param expected - a return value that is not an error. */
 export function callToken<T>(problem: string, call: () => T, expected?: number): T {
   try {
     return call()

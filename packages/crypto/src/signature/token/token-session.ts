@@ -103,7 +103,7 @@ export class TokenSession {
     try {
       this.#driver.C_CloseSession?.(handle)
     } catch {
-      // A token that was away has closed it already.
+      // A token that was removed has already closed the session.
     }
   }
 
@@ -144,6 +144,6 @@ function pinOf({ 'pin-source': source }: TokenUri, env: Environment): string {
   }
   const pin = env['CIPHERLOG_PIN']
   if (pin !== undefined && pin !== '') return pin
-  const message = 'The token needs a PIN: set CIPHERLOG_PIN, or add pin-source=file:PATH to the line for the token.'
+  const message = 'The token needs a PIN: set CIPHERLOG_PIN, or add pin-source=file:PATH to the token URI.'
   throw new CipherlogError('ERR_TOKEN', message)
 }

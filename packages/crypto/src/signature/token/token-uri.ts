@@ -1,5 +1,5 @@
 /**
- * A line that names a token and its driver, as a PKCS #11 URI (RFC 7512):
+ * Parses the PKCS #11 URI (RFC 7512) that names a token and its driver:
  *
  *     pkcs11:token=cipherlog?module-path=/usr/lib/softhsm/libsofthsm2.so&pin-source=file:/etc/cipherlog/pin
  */
@@ -52,4 +52,4 @@ function parts(text: string, separator: string, known: readonly string[]): Reado
   return found
 }
 
-const problem = (what: string) => new CipherlogError('ERR_TOKEN', `The line for the token ${what}.`)
+const problem = (what: string) => new CipherlogError('ERR_TOKEN', `The token URI ${what}.`)

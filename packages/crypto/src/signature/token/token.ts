@@ -39,7 +39,7 @@ import { callToken, tokenOutage } from './token-errors.ts'
 import { TokenSession } from './token-session.ts'
 import { parseTokenUri, type TokenUri } from './token-uri.ts'
 
-/** Named in the token, so that people know whose keys these are. */
+/** The labels of the keys in the token, which show people that the keys belong to Cipherlog. */
 const labels = { signing: 'cipherlog signing key', file: 'cipherlog file key' } as const
 /** All TPMs have keys of this size. */
 const fileKeyBits = 2048
@@ -49,7 +49,7 @@ const sealedMark = utf8('cipherlog: sealed to a token\n')
 const sealedFile = record('sealed-to-token', {
   /** The content key under the token's RSA key (OAEP). */
   wrappedKey: [0, bytes(128, 1024)],
-  /** Of the RSA key's modulus: which key opens it. */
+  /** The hash of the RSA key's modulus, which identifies the key that opens the file. */
   keyId: [1, bytes(32)],
   /** AES-256-GCM with nonce 0, since the key is used once; the tag comes last. */
   ciphertext: [2, bytes(16, 67_108_864)],
@@ -62,11 +62,11 @@ export interface TokenOptions {
   readonly clock?: Pick<Clock, 'monotonic'>
 }
 
-/** Tokens that are open in this process, by their lines: a login counts against the PIN's attempts. */
+/** The tokens that are open in this process, by URI. They are reused because a login counts against the PIN's attempts. */
 const open = new Map<string, Token>()
 
 /**
- * Opens the token that a line names, once in a process, and makes its signing keys usable.
+ * Opens the token that a URI names, once per process, and makes its signing keys usable.
  * @param uri - see token-uri.ts.
  * @throws CipherlogError `ERR_TOKEN`: the text says whether driver, token or PIN is wrong.
  */
@@ -95,7 +95,7 @@ export class Token {
     if (this.hasEd25519) this.#useSigningKeys()
   }
 
-  /** Makes an Ed25519 key that never leaves the token. @returns its reference, which takes the place of a seed. */
+  /** Makes an Ed25519 key that never leaves the token. @returns its reference, which is used instead of a seed. */
   newSigningKey(): Uint8Array {
     if (!this.hasEd25519) throw this.#error('has no Ed25519 keys; leave the keys in a file that the token seals')
     const reference = this.#session.use(() => {
