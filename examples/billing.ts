@@ -19,7 +19,7 @@ await own.cipherlog('import', 'usage', file, ...fields)
 // Fjord Foods complained, and gets 5.00 back.
 await usage.add(-500n, { cell: 'fjord-foods' })
 
-// Who has used something stands in the log, and only readers of the sums can read the names.
+// The log records which customers have usage, but only readers of the sums can decrypt their names.
 let total = 0n
 for await (const { name, value, count, position } of usage.list({ values: true })) {
   const [whole, cents] = [value / 100n, String(value % 100n).padStart(2, '0')]

@@ -1,6 +1,6 @@
 /**
  * Customer records of a web shop, behind an HTTP API made with Fastify. Two people may edit the same record: the second
- * one is told, and loses nothing.
+ * write is refused, so no change is lost.
  *
  *     npx node examples/customers.ts
  */

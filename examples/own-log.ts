@@ -1,7 +1,7 @@
 /**
- * The log of an example: a cluster of one node, made for this run and removed after it, by the commands that you would
- * type. If `CIPHERLOG_DIR` names the folder of a cluster, the example uses that one. An application of yours begins with
- * `Cipherlog.open()` instead.
+ * Sets up the log for an example: a cluster of one node, which is created for this run with the commands that you would
+ * type, and removed afterwards. If `CIPHERLOG_DIR` names the folder of a cluster, the example uses that cluster. Your own
+ * application calls `Cipherlog.open()` instead.
  */
 import { execFile } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
@@ -16,14 +16,14 @@ const program = fileURLToPath(new URL('../dist/bin/cipherlog.js', import.meta.ur
 
 export interface OwnLog extends AsyncDisposable {
   readonly log: Cipherlog
-  /** Of the cluster, with room for files of the example. */
+  /** The folder of the cluster. The example may store its own files there. */
   readonly folder: string
   readonly passphrase: string
   /** Runs `cipherlog …` for this log. @returns what it prints. */
   cipherlog(...args: string[]): Promise<string>
 }
 
-/** @param namespaces - machine by name, such as `{ customers: 'kv' }`. */
+/** @param namespaces - the machine of each namespace, such as `{ customers: 'kv' }`. */
 export async function openOwnLog(namespaces: Readonly<Record<string, 'kv' | 'log' | 'counter'>>): Promise<OwnLog> {
   const { CIPHERLOG_DIR: given, CIPHERLOG_PASSPHRASE: passphrase = randomUUID() } = process.env
   const folder = given ?? (await mkdtemp(join(tmpdir(), 'cipherlog-example-')))

@@ -1,6 +1,6 @@
 /**
- * Seats of a theatre. Nobody gets a seat that somebody else has, a reservation ends by itself, and a payment changes the
- * seat and the number of sold seats together or not at all.
+ * Seats of a theatre. Nobody gets a seat that somebody else has, a reservation expires, and a payment changes the seat and
+ * the number of sold seats together or not at all.
  *
  *     npx node examples/seats.ts
  */

@@ -1,6 +1,6 @@
 /**
  * Contacts that a team shares. Alice reads them with keys of her own, old ones and new ones. When her laptop is lost, it
- * reads nothing that is written from then on.
+ * cannot read anything that is written afterwards.
  *
  *     npx node examples/team.ts
  */
@@ -33,7 +33,7 @@ let count = 0
 for await (const { value } of alice.kv<Contact>('contacts').list()) if (value.city === 'Oslo') count++
 console.log('contacts in Oslo, as Alice reads them:', count)
 
-// The laptop is lost. Its client is revoked, and the key is replaced.
+// The laptop is lost. Its client is revoked, and the key is rotated.
 await cipherlog('clients', 'revoke', 'alice', '--reason', 'laptop lost', '--yes')
 await log.kv<Contact>('contacts').put('contact-new', { name: 'Ben', city: 'Bern' })
 const error: unknown = await alice

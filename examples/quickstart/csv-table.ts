@@ -12,7 +12,7 @@ export interface TableRow<Column extends string> {
 }
 
 const separators = [',', ';', '\t', '|'] as const
-/** Lines in which the names of the columns are looked for: a report's title may stand above them. */
+/** The number of lines that are searched for the header, because a report's title may come first. */
 const headerLinesMax = 20
 
 interface Row {
@@ -23,7 +23,7 @@ interface Row {
 /**
  * @param columns - those that are needed; letter case and spaces in the file's names do not matter.
  * @param file - named in errors.
- * @throws StepFailed with the line, on a column that is missing or stands twice, and on quotes that do not fit.
+ * @throws StepFailed with the line, on a column that is missing or appears twice, and on unbalanced quotes.
  */
 export function readTable<Column extends string>(
   text: string,
@@ -50,7 +50,7 @@ export function readTable<Column extends string>(
     const problem = !names.includes(column)
       ? 'is missing'
       : names.indexOf(column) !== names.lastIndexOf(column)
-        ? 'stands there twice'
+        ? 'appears twice'
         : ''
     if (problem === '') continue
     const found = header.cells.map((name) => JSON.stringify(name)).join(', ')
@@ -104,13 +104,13 @@ function parseRows(text: string, separator: string, file: string): Row[] {
     if (!(error instanceof CsvError)) throw error
     const unclosed = error.code === 'CSV_QUOTE_NOT_CLOSED'
     const lines = text.split(/\r\n|\r|\n/)
-    // The row that was begun stands behind the last whole one and empty lines.
+    // The unfinished row starts after the last complete row and any empty lines.
     const line = unclosed
       ? lines.findIndex((one, i) => i >= lastLine && one.trim() !== '') + 1
       : Number(error['lines']) - surplus
     const problem = unclosed
       ? 'a field begins with a quotation mark that nothing closes'
-      : 'a quotation mark stands inside a field'
+      : 'a quotation mark is inside a field'
     throw new StepFailed(`${file}:${line}: ${problem}; write the field in quotes, and each mark in it twice`)
   }
 }

@@ -1,8 +1,7 @@
 /**
- * The whole promise in one go: three replicas that cannot read what they replicate, proofs checked before apply, a
- * crash in the middle, a rotated key, a revoked client, a tampering host caught, and an auditor who confirms it all
- * offline. Real processes, real cryptography, real input; every step is checked, and the exit code is 0 only if
- * every one held.
+ * An end-to-end demonstration: three replicas that cannot read what they replicate, proofs that are checked before they
+ * are applied, a crash, a key rotation, a revoked client, a tampering host that is caught, and an offline audit. It uses
+ * real processes, cryptography and input. Every step is checked, and the exit code is 0 only if all pass.
  *
  *     npm run quickstart                     with examples/data/usage-events.csv
  *     npm run quickstart -- --input FILE     with your own file of the same columns
@@ -56,14 +55,14 @@ function readOptions(): { readonly input?: string; readonly keep: boolean } {
   }
 }
 
-/** What the steps hand on to each other. */
+/** The state that the steps share. */
 interface Scene {
   readonly directory: string
   readonly passphrase: string
   readonly profile: Profile
   readonly nodes: readonly NodeFiles[]
   readonly running: NodeProcess[]
-  /** What the nodes' own processes saw on their connections. */
+  /** The folder in which the nodes record the traffic on their connections. */
   readonly spyFolder: string
   readonly log: Cipherlog
   readonly operator: Operator
@@ -170,8 +169,8 @@ async function createScene({ doing, fact }: Step): Promise<Scene> {
 }
 
 /**
- * Each node that `start` starts writes down what passes through its connections, so that the last step can look for
- * plaintext there. This process, which holds the keys, does not.
+ * Each node that `start` starts records the traffic on its connections, so that the last step can look for plaintext
+ * there. This process, which holds the keys, does not.
  */
 async function watched<T>(spyFolder: string, start: () => Promise<T>): Promise<T> {
   process.env['SPY_FOLDER'] = spyFolder

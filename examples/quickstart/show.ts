@@ -1,4 +1,4 @@
-/** How the quickstart looks: one line per step, a bar while it works, a tick when it held. */
+/** The output of the quickstart: one line per step, a progress bar while it runs, and a tick when it passes. */
 import { stderr, stdout } from 'node:process'
 import { styleText } from 'node:util'
 
@@ -39,10 +39,10 @@ export async function step<T>(title: string, run: (step: Step) => Promise<T>): P
   }
 }
 
-/** A step did not show what it says, or its input is wrong: the message says all. */
+/** A step failed its check, or its input is invalid. The message is complete without a stack trace. */
 export class StepFailed extends Error {}
 
-/** Throws unless `condition` holds: a step that did not show what it says must not pass. */
+/** Throws unless `condition` holds, so that a step cannot pass without proving its claim. */
 export function require(condition: boolean, problem: string): asserts condition {
   if (!condition) throw new StepFailed(problem)
 }

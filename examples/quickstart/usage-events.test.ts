@@ -119,9 +119,9 @@ describe('readUsageEvents() says what is wrong, and where', () => {
     ],
     ['no account', withField(1, ''), 'own.csv:3: account: it is empty'],
     [
-      'a character that nobody sees',
+      'an invisible character',
       withField(1, 'Huber\u0000'),
-      'own.csv:3: account: it holds a character that nobody sees, U+0000; delete it',
+      'own.csv:3: account: it holds an invisible character, U+0000; delete it',
     ],
     ['a space without a width', withField(2, 'sc\u200ban'), /^own\.csv:3: operation: .*, U\+200B;/],
     ['a mark of the writing direction', withField(1, '\u202aHuber'), /^own\.csv:3: account: .*, U\+202A;/],

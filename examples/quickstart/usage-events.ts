@@ -1,7 +1,7 @@
 /**
- * Usage events from a CSV file with the columns time, account, operation, units, amount_cents and latency_ms. The file
- * is somebody's own, as Excel, another program or a person saved it: what its form leaves open is settled here, and
- * what is wrong in it is said with line and column, before anything else happens.
+ * Usage events from a CSV file with the columns time, account, operation, units, amount_cents and latency_ms. The file may
+ * come from Excel, another program or a person. Variations of the format are normalised here, and errors are reported with
+ * line and column before anything else happens.
  */
 import { readFile, stat } from 'node:fs/promises'
 import { CipherlogError, decodeFileText } from '@cipherlog/core'
@@ -24,7 +24,7 @@ type Column = (typeof columns)[number]
 const eventsMax = 100_000
 /** Room for 100,000 lines with many columns more than are read. */
 const fileBytesMax = 256 * 1024 * 1024
-/** All amounts together: opening a sum takes some seconds for each 10^12. */
+/** The limit for the total of all amounts, because opening a sum takes a few seconds per 10^12. */
 const totalCentsMax = 999_999_999_999
 /** What one proof covers: the circuit `sealed-amount-32` has 32 bits. */
 const provenCentsMax = 2n ** 32n - 1n
@@ -67,7 +67,7 @@ function eventOf({ fields }: TableRow<Column>, where: string): UsageEvent {
   const time = utcTime(fields.time)
   if (time === undefined) {
     throw new StepFailed(
-      `${where}: time: ${JSON.stringify(fields.time)} names no moment; write date, time and zone like 2026-11-03T08:07:00Z or 2026-11-03T09:07:00+01:00`,
+      `${where}: time: ${JSON.stringify(fields.time)} is not a valid time; write date, time and zone like 2026-11-03T08:07:00Z or 2026-11-03T09:07:00+01:00`,
     )
   }
   if (fields.account === '') throw new StepFailed(`${where}: account: it is empty`)
@@ -82,17 +82,17 @@ function eventOf({ fields }: TableRow<Column>, where: string): UsageEvent {
 }
 
 /**
- * Control characters, spaces without a width, and marks of the writing direction, which Windows copies along: two names
+ * Control characters, zero-width spaces and direction marks, which Windows includes in copied text. With them, two names
  * that look the same would be two accounts.
  */
 const unseen = /[^\P{Cc}\t\r\n]|[\u00ad\u200b\u200e\u200f\u202a-\u202e\u2060\u2066-\u2069\ufeff]/u
 
-/** One name, however its letters are composed and its spaces were copied. */
+/** Normalises a name, so that its Unicode form and its kinds of spaces do not matter. */
 function plain(text: string, where: string): string {
   const found = unseen.exec(text)?.[0]
   if (found !== undefined) {
     const code = found.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')
-    throw new StepFailed(`${where}: it holds a character that nobody sees, U+${code}; delete it`)
+    throw new StepFailed(`${where}: it contains an invisible character, U+${code}; delete it`)
   }
   return text.normalize().replaceAll(/\p{Zs}/gu, ' ')
 }
@@ -104,7 +104,7 @@ function count(text: string, max: number, where: string): number {
   const remedy = /^\d(?:[.,]\d+)?E\+?\d+$/i.test(text)
     ? 'a spreadsheet has rounded it: format the column as a number without decimals, and save again'
     : 'write digits only, such as 1999'
-  throw new StepFailed(`${where}: ${JSON.stringify(text)} is no whole number from 0 to ${max}; ${remedy}`)
+  throw new StepFailed(`${where}: ${JSON.stringify(text)} is not a whole number from 0 to ${max}; ${remedy}`)
 }
 
 /** `2026-11-02T08:07:11Z` → `2026-11-02T08`. */

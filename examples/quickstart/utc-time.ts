@@ -11,7 +11,7 @@ export function utcTime(text: string): string | undefined {
   const [, year, month, day, hour, minute, second = '00', fraction = '', utc, sign, offsetHour, offsetMinute] = match
   const local = `${year}-${month}-${day}T${hour}:${minute}:${second}`
   const date = new Date(`${local}Z`)
-  // A day that does not exist is another one after parsing, or none.
+  // A day that does not exist parses as a different day, or not at all.
   if (Number.isNaN(date.getTime()) || date.toISOString().slice(0, 19) !== local) return undefined
   if (utc !== undefined) return `${local}${fraction}Z`
   if (Number(offsetHour) > 23 || Number(offsetMinute) > 59) return undefined

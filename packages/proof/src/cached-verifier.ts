@@ -10,8 +10,8 @@ import { verificationKeyDigest } from './groth16/engine.ts'
 import { verifierVersion, type ProofCheck, type ProofVerifier } from './verifier.ts'
 
 /**
- * `verifier` with a cache of the last `entriesMax` answers, about 150 bytes each. The answer that was unused for
- * longest goes first. Closing it closes `verifier`.
+ * `verifier` with a cache of the last `entriesMax` answers, about 150 bytes each. The least recently used answer is
+ * evicted first. Closing it closes `verifier`.
  */
 export function cachedVerifier(verifier: ProofVerifier, entriesMax: number): ProofVerifier {
   if (!Number.isSafeInteger(entriesMax) || entriesMax < 1)

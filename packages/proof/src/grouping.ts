@@ -6,24 +6,24 @@ import { type ProofCheck } from './verifier.ts'
 export interface Group {
   readonly verificationKey: Uint8Array
   readonly items: readonly BatchItem[]
-  /** Place of each item in the call. */
-  readonly places: readonly number[]
+  /** The index of each item in the call. */
+  readonly indexes: readonly number[]
 }
 
 /** Groups of at most `itemsMax` checks with equal keys; within a group in the order of the call. */
 export function groupByKey(checks: readonly ProofCheck[], itemsMax: number): Group[] {
-  const groups: { verificationKey: Uint8Array; items: BatchItem[]; places: number[] }[] = []
+  const groups: { verificationKey: Uint8Array; items: BatchItem[]; indexes: number[] }[] = []
   const open = new Map<string, (typeof groups)[number]>()
   checks.forEach(({ verificationKey, statement, proof }, place) => {
     const name = toHex(verificationKey)
     let group = open.get(name)
     if (group === undefined || group.items.length >= itemsMax) {
-      group = { verificationKey, items: [], places: [] }
+      group = { verificationKey, items: [], indexes: [] }
       open.set(name, group)
       groups.push(group)
     }
     group.items.push({ statement, proof })
-    group.places.push(place)
+    group.indexes.push(place)
   })
   return groups
 }
@@ -39,7 +39,7 @@ export function inOrder(
   stopAtFirstFailure: boolean,
 ): boolean[] {
   const byPlace = new Array<boolean | undefined>(count)
-  groups.forEach((group, g) => answers[g]!.forEach((answer, i) => (byPlace[group.places[i]!] = answer)))
+  groups.forEach((group, g) => answers[g]!.forEach((answer, i) => (byPlace[group.indexes[i]!] = answer)))
   const out: boolean[] = []
   for (const answer of byPlace) {
     invariant(answer !== undefined, 'A proof was left without an answer.')

@@ -11,7 +11,7 @@ import { type BatchItem, type Groth16Engine } from './groth16/engine.ts'
 import { nobleEngine } from './groth16/noble.ts'
 import { checkEach } from './groth16/search.ts'
 
-/** Increased with every release that could give another answer than an earlier one. Every cache key contains it. */
+/** Increased with every release that could give a different answer from an earlier one. Every cache key contains it. */
 export const verifierVersion = 1
 
 /** One proof of one statement under one key. */
@@ -21,9 +21,9 @@ export interface ProofCheck {
    * of a rekey (rekey.ts).
    */
   readonly verificationKey: Uint8Array
-  /** Public signals, 32 bytes big-endian each, below r; of a rekey context and points. Built by the verifier. */
+  /** Public signals, 32 bytes big-endian each, below r; for a rekey, its context and points. Built by the verifier. */
   readonly statement: Uint8Array
-  /** Hostile bytes. A proof has 128, that of a rekey 64. */
+  /** Untrusted bytes: 128 for a Groth16 proof, 64 for the proof of a rekey. */
   readonly proof: Uint8Array
 }
 
@@ -35,8 +35,8 @@ export interface VerifyOptions {
 export interface ProofVerifier {
   /**
    * Returns one boolean for each check, in order: whether the proof holds. Proof bytes that do not decode are false.
-   * Rejects with a `DecodeError` `ERR_PROOF_*` if a key or statement is malformed. Any other rejection is a fault of
-   * this machine and no verdict.
+   * Rejects with a `DecodeError` `ERR_PROOF_*` if a key or statement is malformed. Any other rejection is a failure of the
+   * host, not a verdict.
    */
   verify(checks: readonly ProofCheck[], options?: VerifyOptions): Promise<readonly boolean[]>
   /** Ends the threads. Pending and later calls reject with `ERR_PROOF_CLOSED`. */

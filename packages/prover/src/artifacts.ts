@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
-/** Where the compiled circuits and proving keys are, and how they are loaded: never before their hashes are checked. */
+/** Finds and loads the compiled circuits and proving keys. No file is used before its hash is checked. */
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { manifestCircuit, readArtifact, readCircuitManifest } from '@cipherlog/proof/artifacts'
@@ -36,7 +36,7 @@ export async function ceremonyCircuits(directory = defaultArtifactsDirectory): P
 }
 
 /**
- * The proving key that a ceremony has made for a circuit. The caller knows the file by its hash.
+ * The proving key that a ceremony has made for a circuit. The caller has checked the file's hash.
  * @throws {@link CipherlogError} `ERR_CEREMONY_FILE` if it has none.
  */
 export async function provingKeyOf(ceremony: Uint8Array, circuit: string, directory: string): Promise<Uint8Array> {
@@ -46,7 +46,7 @@ export async function provingKeyOf(ceremony: Uint8Array, circuit: string, direct
   return new Uint8Array(found.file)
 }
 
-/** What a thread needs to prove. */
+/** The files that a thread needs to prove. */
 export interface CircuitArtifacts {
   readonly wasm: Uint8Array
   readonly provingKey: Uint8Array

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
-/** What the prover and its threads say to each other. */
+/** The messages between the prover and its threads. */
 import { type CircuitArtifacts } from './artifacts.ts'
 import { type CircuitInput } from './sealed-amount.ts'
 

@@ -21,9 +21,9 @@ export interface Prover {
    * Proves that a ciphertext holds an amount below 2^bits, for one command; the proof (128 bytes) is verified before
    * it is returned.
    * @throws RangeError, {@link DecodeError} on a bad witness; {@link CipherlogError} `ERR_PROVE_MISMATCH` (the
-   * ciphertext is another one's), `ERR_PROVE_KEY` (other verification key), `ERR_PROVE_BUSY` (queue full),
-   * `ERR_PROVE_ABORTED`, `ERR_PROVE_CLOSED`, `ERR_PROVE_FAILED`, `ERR_PROOF_ARTIFACT`, `ERR_PROOF_MANIFEST`,
-   * `ERR_CEREMONY_FILE`.
+   *   ciphertext does not match the witness), `ERR_PROVE_KEY` (other verification key), `ERR_PROVE_BUSY` (queue full),
+   *   `ERR_PROVE_ABORTED`, `ERR_PROVE_CLOSED`, `ERR_PROVE_FAILED`, `ERR_PROOF_ARTIFACT`, `ERR_PROOF_MANIFEST`,
+   *   `ERR_CEREMONY_FILE`.
    */
   proveSealedAmount(witness: SealedAmountWitness, options?: ProveOptions): Promise<Uint8Array>
   /** The verification key (288 bytes) that this prover's proofs verify under. */
@@ -45,7 +45,7 @@ interface Pending {
 
 interface Thread {
   readonly worker: Worker
-  /** The artifacts that it has, one for each circuit. */
+  /** The artifacts that the thread has, one for each circuit. */
   readonly artifacts: Map<string, CircuitArtifacts>
   running: Pending | undefined
 }
@@ -77,7 +77,10 @@ class SnarkjsProver implements Prover {
     if (signal?.aborted) throw abortedError(signal)
     if (this.#closed) throw closedError()
     if (this.#queue.length >= queuedMax) {
-      throw new CipherlogError('ERR_PROVE_BUSY', `${queuedMax} proofs wait already; ask again when some are done.`)
+      throw new CipherlogError(
+        'ERR_PROVE_BUSY',
+        `${queuedMax} proofs are already queued; try again when some are done.`,
+      )
     }
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>()
     const pending: Pending = { job: { circuit: circuit.id, input, statement }, artifacts, onProgress, resolve, reject }
@@ -105,7 +108,7 @@ class SnarkjsProver implements Prover {
     await Promise.all([...this.#threads].map((thread) => this.#end(thread, closedError())))
   }
 
-  /** Those of this release, or of the ceremony that made the key that the cluster accepts. */
+  /** Returns the artifacts of this release, or those of the ceremony that made the cluster's key. */
   async #artifactsFor(
     circuit: string,
     verificationKey: Uint8Array | undefined,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
-/** What the prover of `sealed-amount` must know, and how it becomes the circuit's input. */
+/** The witness of `sealed-amount`, and its conversion to the circuit's input. */
 import { CipherlogError, bytesToBigint } from '@cipherlog/core'
 import { circuits, type Circuit } from '@cipherlog/proof'
 
@@ -24,11 +24,11 @@ export type ProveStage = 'queued' | 'witness' | 'proving' | 'checked'
 
 export interface ProveOptions {
   readonly onProgress?: ((stage: ProveStage) => void) | undefined
-  /** Gives up: a queued proof is forgotten, a running one ends with its thread. */
+  /** Aborts the proof: a queued one is dropped, and a running one ends with its thread. */
   readonly signal?: AbortSignal | undefined
   /**
-   * Gives the file of the ceremony that made the cluster's keys, known by its hash. It is asked for once, if the cluster
-   * accepts another key than the one of this release.
+   * Returns the file of the ceremony that made the cluster's keys, after checking its hash. It is called once, if the
+   * cluster's key differs from this release's.
    */
   readonly ceremony?: (() => Promise<Uint8Array>) | undefined
 }

@@ -13,7 +13,7 @@ declare module 'snarkjs' {
     warn(message: string): void
     error(message: string): void
   }
-  /** Of ffjavascript. Points are affine with coordinates in Montgomery form, or sums of them. */
+  /** A group of ffjavascript. Points are affine with coordinates in Montgomery form, or sums of them. */
   interface Group {
     isValid(point: Uint8Array): boolean
     isZero(point: Uint8Array): boolean

@@ -12,17 +12,17 @@ import { type ThreadAnswer, type ThreadJob } from './messages.ts'
 
 /** Pages of 64 KiB that a witness program starts with; snarkjs would reserve 2 GiB. */
 const witnessMemoryPages = 64
-/** Where witness[1], the public signal, stands in a wtns file over BN254: header 12, section 1 12 + 40, section 2 12. */
+/** The offset of witness[1], the public signal, in a wtns file over BN254: header 12, section 1 12 + 40, section 2 12. */
 const publicSignalAt = 76 + 32
 
 const port = parentPort!
 const artifactsOf = new Map<string, CircuitArtifacts>()
 
-// snarkjs prints a failed assertion before it throws it; who called the prover gets the error. This console is the
-// thread's own, and piping the thread's output instead would keep the process alive while it is idle.
+// snarkjs prints a failed assertion before it throws it; the prover's caller gets the error. This console is the thread's
+// own, and piping the thread's output instead would keep the process alive while it is idle.
 for (const method of ['log', 'info', 'warn', 'error'] as const) console[method] = () => {}
 
-// First of all, because web-worker, below snarkjs, listens to the same port and would take the first job from us.
+// Registered first, because web-worker, below snarkjs, listens to the same port and would take the first job from us.
 port.on('message', (job: ThreadJob) => void prove(job).then(answer))
 const loaded = loadSnarkjs()
 

@@ -1,7 +1,7 @@
 /**
  * Signs checkpoints: the log's line (type 01), a replica's cosignature line (type 04), and the note of both.
  *
- * The caller must make sure that a size gets one root for ever, and must persist size and root before it signs.
+ * The caller must make sure that it never signs two roots for one size, and must persist size and root before it signs.
  */
 import { publicKeyOf, sign } from '@cipherlog/crypto/signature'
 import { utf8 } from '@cipherlog/core'
@@ -21,7 +21,7 @@ export interface SigningKey {
  * The log's signature line, newline included.
  * @param checkpointText - as `formatCheckpoint` makes it.
  * @param key - named like the checkpoint's origin.
- * @throws {@link DecodeError} `ERR_DECODE_CHECKPOINT` if the text is no checkpoint.
+ * @throws {@link DecodeError} `ERR_DECODE_CHECKPOINT` if the text is not a checkpoint.
  * @throws RangeError if the name is not the origin.
  */
 export function signCheckpoint(checkpointText: string, { name, secretKey }: SigningKey): string {
@@ -34,7 +34,7 @@ export function signCheckpoint(checkpointText: string, { name, secretKey }: Sign
 /**
  * A cosigner's signature line, newline included.
  * @param key - its `timeSeconds` is the time of the cosignature, in seconds since the Unix epoch.
- * @throws {@link DecodeError} `ERR_DECODE_CHECKPOINT` if the text is no checkpoint.
+ * @throws {@link DecodeError} `ERR_DECODE_CHECKPOINT` if the text is not a checkpoint.
  */
 export function cosignCheckpoint(
   checkpointText: string,

@@ -1,5 +1,5 @@
 /**
- * Places of the tree's nodes in tiles (https://c2sp.org/tlog-tiles).
+ * Positions of the tree's nodes in tiles (https://c2sp.org/tlog-tiles).
  *
  * Tile level L holds the nodes of tree level 8·L, 256 in each tile. The levels between are computed from them.
  */
@@ -16,7 +16,7 @@ export interface TileSlot {
   readonly slot: number
 }
 
-/** The place of node (`level`, `index`) in a tile; undefined if tiles do not hold its level. */
+/** The position of node (`level`, `index`) in a tile; undefined if tiles do not hold its level. */
 export function tileSlot(level: number, index: number): TileSlot | undefined {
   if (level % tileHeight !== 0) return undefined
   return { tileLevel: level / tileHeight, tileIndex: Math.floor(index / tileWidthMax), slot: index % tileWidthMax }

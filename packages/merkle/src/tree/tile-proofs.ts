@@ -30,7 +30,7 @@ export function inclusionProof(leafIndex: number, treeSize: number, readTile: Re
   return inclusionFrom(leafIndex, treeSize, new FoldedTiles(readTile))
 }
 
-/** Makes inclusion proofs for many leaves of one growing tree. Tiles that were used last stay in memory. */
+/** Makes inclusion proofs for many leaves of one growing tree. Recently used tiles stay in memory. */
 export class InclusionProofs {
   readonly #tiles: FoldedTiles
 
@@ -147,7 +147,7 @@ class FoldedTile {
 class FoldedTiles {
   readonly #readTile: ReadTile
   readonly #max: number
-  /** The one that was used last comes last. */
+  /** The most recently used tile comes last. */
   readonly #tiles = new Map<string, { readonly width: number; readonly tile: Promise<FoldedTile> }>()
 
   constructor(readTile: ReadTile, max = Infinity) {

@@ -42,7 +42,7 @@ export function parseAddCheckpoint(request: Uint8Array): AddCheckpoint {
   } catch (cause) {
     throw malformed('is not UTF-8', cause)
   }
-  // The first blank line ends the proof. The note behind it has its own.
+  // The first blank line ends the proof. The note after it has its own.
   const end = text.indexOf('\n\n')
   if (end < 0) throw malformed('has no blank line before its checkpoint')
   const [first, ...hashes] = text.slice(0, end).split('\n')

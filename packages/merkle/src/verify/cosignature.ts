@@ -16,7 +16,7 @@ export function cosignatureMessage(checkpointText: string, timeSeconds: number):
   return utf8(`cosignature/v1\ntime ${formatDecimal(timeSeconds)}\n${checkpointText}`)
 }
 
-/** The part of a cosignature line behind the key id: u64 time in seconds, big-endian, and the 64-byte signature. */
+/** The part of a cosignature line after the key id: u64 time in seconds, big-endian, and the 64-byte signature. */
 export function formatTimedSignature(timeSeconds: number, signature: Uint8Array): Uint8Array {
   const out = new Uint8Array(timeBytes + signature.length)
   writeU64(out, 0, timeSeconds)
@@ -47,7 +47,7 @@ export function verifyCosignature(checkpointText: string, key: VerifierKey, time
 export function badSignature(key: VerifierKey, what: string): VerificationError {
   return new VerificationError(
     'ERR_VERIFY_NOTE_SIGNATURE',
-    `The signature line of ${key.name} ${what}; do not use the note, and keep it: someone made it.`,
+    `The signature line of ${key.name} ${what}; do not use the note, but keep it as evidence.`,
     { details: { name: key.name, keyId: keyId(key) } },
   )
 }

@@ -1,5 +1,5 @@
 /**
- * Inclusion proofs (RFC 9162 §2.1.3.2): a leaf hash stands at an index of the tree with a given size and root.
+ * Inclusion proofs (RFC 9162 §2.1.3.2): a leaf hash is at an index of the tree with a given size and root.
  *
  * The root does not fix the size: many proofs also hold for size + 1. Take size and root from one signed checkpoint
  * (`openCheckpoint`), and never from the party that sends the proof.
@@ -15,14 +15,14 @@ export interface InclusionProof {
   readonly treeSize: number
   /** 32 bytes. */
   readonly leafHash: Uint8Array
-  /** The siblings on the way up, the leaf's own first; 32 bytes each. */
+  /** The siblings on the path to the root, the leaf's own first; 32 bytes each. */
   readonly proof: readonly Uint8Array[]
 }
 
-/** One step of the way up from a leaf. */
+/** One step on the path from a leaf to the root. */
 export interface InclusionStep {
   readonly sibling: Uint8Array
-  /** Whether the sibling stands left of the node below. */
+  /** Whether the sibling is to the left of the node below. */
   readonly siblingIsLeft: boolean
   /** Hash of both. */
   readonly parent: Uint8Array
@@ -31,7 +31,7 @@ export interface InclusionStep {
 /**
  * The root that follows from a proof. Index and size determine the number of hashes (RFC 9162 §2.1.3.1), so it is
  * checked before anything is hashed.
- * @param onStep - called for each step, for those who show the way.
+ * @param onStep - called for each step, so that a caller can display the path.
  * @returns 32 bytes, to be compared with a checkpoint's root of the same `treeSize`.
  * @throws {@link VerificationError} `ERR_VERIFY_INCLUSION` if the index is outside the tree, the number of hashes is
  *   wrong, or a hash is not 32 bytes.
@@ -74,13 +74,13 @@ export function rootFromInclusionProof(
 }
 
 /**
- * Checks that the leaf hash stands at its index in the tree with this size and root.
+ * Checks that the leaf hash is at its index in the tree with this size and root.
  * @throws {@link VerificationError} `ERR_VERIFY_INCLUSION` if it does not; `details` names the leaf and the root.
  */
 export function verifyInclusion(claim: InclusionProof & { readonly rootHash: Uint8Array }): void {
   const root = rootFromInclusionProof(claim)
   if (!equalBytes(root, claim.rootHash)) {
-    throw refused(`The proof for leaf ${claim.leafIndex} leads to another root than the checkpoint's`, {
+    throw refused(`The proof for leaf ${claim.leafIndex} does not lead to the checkpoint's root`, {
       leafIndex: claim.leafIndex,
       treeSize: claim.treeSize,
       rootHash: toHex(claim.rootHash),

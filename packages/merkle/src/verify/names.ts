@@ -1,8 +1,8 @@
 /**
  * Names under which logs and replicas sign: an origin, and a cosigner name for each replica.
  *
- * Invariant: an origin belongs to one cluster, group and generation for ever. So whatever a client trusts under an
- * origin never comes to mean another log.
+ * Invariant: an origin permanently belongs to one cluster, group and generation. So what a client trusts under an origin
+ * can never refer to another log.
  */
 import { toHex } from '@cipherlog/core'
 import { formatDecimal } from './decimal.ts'

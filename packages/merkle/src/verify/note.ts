@@ -19,7 +19,7 @@ export interface NoteSignature {
   readonly name: string
   /** Key id, 8 lowercase hex digits. */
   readonly keyId: string
-  /** Bytes behind the key id: 64 for type 01, time ‖ 64 for type 04. At least one. */
+  /** Bytes after the key id: 64 for type 01, time ‖ 64 for type 04. At least one. */
   readonly signature: Uint8Array
 }
 
@@ -141,6 +141,6 @@ function malformed(what: string, cause?: unknown): DecodeError {
 function tooLarge(): DecodeError {
   return new DecodeError(
     'ERR_DECODE_LIMIT',
-    `A signed note takes at most ${noteBytesMax} bytes; this is no checkpoint.`,
+    `A signed note takes at most ${noteBytesMax} bytes; this is not a checkpoint.`,
   )
 }

@@ -1,7 +1,7 @@
 /**
  * Offline proofs (https://c2sp.org/tlog-proof), files ending in `.tlog-proof`: index, inclusion proof, checkpoint.
  *
- * Size and root of the tree stand in the checkpoint, and nowhere else in the proof.
+ * Size and root of the tree are in the checkpoint, and nowhere else in the proof.
  */
 import { DecodeError, fromBase64, toBase64, utf8, utf8ToString } from '@cipherlog/core'
 import { formatDecimal, parseDecimal } from './decimal.ts'
@@ -75,7 +75,7 @@ export function parseTlogProof(file: string | Uint8Array): TlogProof {
 }
 
 /**
- * Opens the checkpoint inside a proof and verifies that the leaf stands in its tree, at the proof's index.
+ * Opens the checkpoint inside a proof and verifies that the leaf is in its tree, at the proof's index.
  * @param proof - as parsed, or the file itself.
  * @param leafHash - hash of the leaf, 32 bytes, computed by the caller.
  * @returns the opened checkpoint. The caller decides whether enough cosigners signed it.

@@ -78,7 +78,7 @@ export interface CompressedKey {
 }
 
 /**
- * Cuts proof bytes into compressed points.
+ * Splits proof bytes into compressed points.
  * @throws {@link DecodeError} `ERR_PROOF_LENGTH` unless 128 bytes, `ERR_PROOF_FLAGS` on top bits 00 or 01
  * (uncompressed, infinity), `ERR_PROOF_COORDINATE` on one not below p.
  */
@@ -89,7 +89,7 @@ export function cutProof(bytes: Uint8Array): CompressedProof {
   return { a: cutG1(bytes, 0, 'A'), b: cutG2(bytes, 32, 'B'), c: cutG1(bytes, 96, 'C') }
 }
 
-/** Cuts the bytes of a verification key into compressed points. @throws {@link DecodeError} as {@link cutProof}. */
+/** Splits the bytes of a verification key into compressed points. @throws {@link DecodeError} as {@link cutProof}. */
 export function cutVerificationKey(bytes: Uint8Array): CompressedKey {
   const icCount = (bytes.length - 224) / 32
   if (!Number.isInteger(icCount) || icCount < 1 || icCount > publicSignalsMax + 1) {
@@ -136,7 +136,9 @@ export function decodeProof(bytes: Uint8Array): Groth16Proof {
   return { a: liftG1(a, 'A'), b: liftG2(b, 'B'), c: liftG1(c, 'C') }
 }
 
-/** The 128 bytes of a proof. @throws {@link DecodeError} as {@link decodeProof} if a point is none that it would accept. */
+/**
+ * The 128 bytes of a proof. @throws {@link DecodeError} as {@link decodeProof} if a point is not one that it would accept.
+ */
 export function encodeProof(proof: Groth16Proof): Uint8Array {
   const out = new Uint8Array(proofBytes)
   writeG1(out, 0, proof.a, 'A')

@@ -1,6 +1,6 @@
 /**
- * Groth16 (https://eprint.iacr.org/2016/260) on noble's BN254: the slow, readable twin of the mcl engine. It also runs
- * in browsers. About 24 to 45 ms for one proof, 8 ms each in a batch of 32.
+ * Groth16 (https://eprint.iacr.org/2016/260) on noble's BN254: the slow, readable reference of the mcl engine. It also
+ * runs in browsers. About 24 to 45 ms for one proof, 8 ms each in a batch of 32.
  */
 import { concatBytes, DecodeError } from '@cipherlog/core'
 import { type WeierstrassPoint } from '@noble/curves/abstract/weierstrass.js'

@@ -1,5 +1,5 @@
 /**
- * Known answers in hexadecimal: a development key of `sealed-amount-32`, which may differ from the present one; a proof
+ * Known answers in hexadecimal: a development key of `sealed-amount-32`, which may differ from the current one; a proof
  * that snarkjs 0.7.6 made under it; the statement that it proves; another statement; and the proof with a B outside the
  * subgroup (the first such point of the twist, by real x).
  */

@@ -40,7 +40,7 @@ export async function createWorkerVerifier({ threads }: WorkerVerifierOptions): 
       if (checksPending + checks.length > checksPendingMax) {
         throw new CipherlogError(
           'ERR_PROOF_BUSY',
-          `${checksPending} proofs wait already; ask again when they are done.`,
+          `${checksPending} proofs are already queued; try again when they are done.`,
         )
       }
       checksPending += checks.length
@@ -83,7 +83,7 @@ interface Thread {
   idle: boolean
 }
 
-/** First in, first out, with one job per thread at a time. If a thread dies, the whole pool fails for good. */
+/** First in, first out, with one job per thread at a time. If a thread dies, the whole pool fails permanently. */
 class Pool {
   readonly #threads: Thread[] = []
   readonly #queue: Pending[] = []

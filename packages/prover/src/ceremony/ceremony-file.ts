@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
 /**
- * The file that goes from one person to the next, and in the end is the transcript: it holds the powers of tau, and for
- * each circuit its proving key, with what each person has added. A cluster names it by its SHA-256.
+ * The ceremony file, which passes from one participant to the next and finally is the transcript. It holds the powers of
+ * tau and each circuit's proving key, with every contribution. A cluster identifies it by its SHA-256.
  *
  * Invariant: everybody has contributed to each proving key in the same order, and nobody twice.
  */
@@ -18,13 +18,13 @@ import {
   type ProvingKey,
 } from './sections.ts'
 
-/** Called with what is done now, and how much of it, 0 to 1, where that is known. */
+/** Called with the current step and, if known, its progress from 0 to 1. */
 export type OnCeremonyProgress = (step: string, fraction?: number) => void
 
 /** Larger than any ceremony for the circuits of this version, which takes 9.2 MB. */
 export const ceremonyBytesMax = 16 * 1024 * 1024
 export const peopleMax = 32
-/** A name of a person in a ceremony. */
+/** The name of a participant. */
 export const namePattern = /^[\p{L}\p{N} ._-]{1,32}$/u
 
 const contents = record('ceremony', {
@@ -99,7 +99,7 @@ export const sha256 = (...parts: readonly Uint8Array[]): Uint8Array => {
   return new Uint8Array(hash.digest())
 }
 
-/** What each person has added to the proving keys, all of them together. */
+/** Each participant's contributions to all proving keys together. */
 export function keyContributions({ provingKeys }: Pick<Ceremony, 'provingKeys'>): Contribution[] {
   return (provingKeys[0]?.contributions ?? []).map(({ name }, i) => ({
     name,
@@ -111,7 +111,7 @@ function parsed(file: Uint8Array): CeremonyContents {
   try {
     return decode(contents, file, ceremonyBytesMax)
   } catch (cause) {
-    throw badFile('is damaged, or is none', cause)
+    throw badFile('is damaged, or is not a ceremony file', cause)
   }
 }
 

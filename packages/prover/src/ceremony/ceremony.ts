@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
 /**
- * The ceremony that makes proving keys nobody can forge proofs with, as long as one of its people forgets their secret.
- * Each adds a secret to the powers of tau, and then to the proving key of every circuit. Kohlweiss, Maller, Siim and
- * Volkhov show in "Snarky Ceremonies" (2021) that no random beacon is needed at the end.
+ * The ceremony that creates the proving keys. Proofs cannot be forged as long as one participant discards their secret.
+ * Each participant adds a secret to the powers of tau, and then to the proving key of every circuit. Kohlweiss, Maller,
+ * Siim and Volkhov show in "Snarky Ceremonies" (2021) that no random beacon is needed at the end.
  *
- * The last one at the powers of tau is the first one at the proving keys. So with two people the file goes from the first
- * to the second and back. It is checked before a secret is added, and never trusted.
+ * The last contributor to the powers of tau is the first contributor to the proving keys. So with two people the file goes
+ * from the first to the second and back. It is checked before a secret is added, and never trusted.
  */
 // A program that imports these sources has compiler settings of its own, which do not name the declarations.
 /// <reference path="../snarkjs.d.ts" />
@@ -36,9 +36,12 @@ export interface CeremonyOptions {
 }
 
 export interface ContributeOptions extends CeremonyOptions {
-  /** Under which everybody finds this person's part: 1 to 32 letters, digits, spaces, dots, hyphens or underscores. */
+  /**
+   * The name under which this participant's contribution is listed: 1 to 32 letters, digits, spaces, dots, hyphens or
+   * underscores.
+   */
   readonly name: string
-  /** Added to what the system's source of randomness gives. */
+  /** Mixed into the system's randomness. */
   readonly entropy?: Uint8Array | undefined
   /**
    * The hashes of this person's earlier contributions, from their own records. A file that has any other contribution
@@ -46,23 +49,25 @@ export interface ContributeOptions extends CeremonyOptions {
    * Default: the contribution that this process has made under the name.
    */
   readonly ownHashes?: readonly Uint8Array[] | undefined
-  /** Keeps the file after each part, so that nothing is lost if the next one is aborted. */
+  /** Saves the file after each phase, so that nothing is lost if the next one is aborted. */
   readonly save: (file: Uint8Array) => Promise<void>
 }
 
-/** Where a ceremony stands. */
+/** The progress of a ceremony. */
 export interface CeremonyState {
   readonly people: number
   readonly powersOfTau: readonly Contribution[]
   readonly provingKeys: readonly Contribution[]
-  /** Who has contributed to the powers of tau alone; undefined while people are missing there. */
+  /**
+   * The participants who have contributed only to the powers of tau so far. Undefined until all have contributed to those.
+   */
   readonly missing: readonly string[] | undefined
   readonly isComplete: boolean
 }
 
-/** What a cluster accepts. */
+/** The result of a complete ceremony, which a cluster can accept. */
 export interface CeremonyResult extends CeremonyState {
-  /** Of the file. */
+  /** The hash of the file. */
   readonly sha256: Uint8Array
   readonly circuits: readonly {
     readonly id: string
@@ -72,7 +77,7 @@ export interface CeremonyResult extends CeremonyState {
   }[]
 }
 
-/** Reads how far a ceremony is. @throws CipherlogError `ERR_CEREMONY_FILE` */
+/** Reads the progress of a ceremony. @throws CipherlogError `ERR_CEREMONY_FILE` */
 export function ceremonyState(file: Uint8Array, circuits: readonly CeremonyCircuit[]): CeremonyState {
   return stateOf(decodeCeremony(file, circuits))
 }
@@ -89,9 +94,9 @@ export async function beginCeremony(people: number, { circuits }: CeremonyOption
 }
 
 /**
- * Adds the secrets of one person, as far as it is their turn, and forgets them. The last one at the powers of tau also
- * prepares the proving keys, which takes a minute.
- * @returns where the ceremony stands then.
+ * Adds one participant's secrets to each phase in which it is their turn, and discards the secrets. The last contributor
+ * to the powers of tau also prepares the proving keys, which takes a minute.
+ * @returns the progress of the ceremony afterwards.
  * @throws CipherlogError `ERR_CEREMONY_FILE` if the file is damaged or hostile, or has a contribution under this name that
  *   `ownHashes` lacks; `ERR_CEREMONY_TURN` if it is another's turn.
  */
@@ -176,7 +181,7 @@ export async function verifyCeremony(
   })
 }
 
-/** Says whose turn it is, for people. */
+/** Describes whose contribution is missing. */
 export function waitingFor({ people, powersOfTau, missing }: CeremonyState): string {
   if (missing !== undefined) return `it waits for ${missing.join(', ')}`
   const count = people - powersOfTau.length

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
-/** Has snarkjs check the numbers of a ceremony, after its layout and its points have been checked. */
+/** Verifies the numbers of a ceremony with snarkjs, after its layout and its points have been checked. */
 import type * as Snarkjs from 'snarkjs'
 import { type Ceremony, type OnCeremonyProgress } from './ceremony-file.ts'
 import { checkPoints } from './check-points.ts'
@@ -20,7 +20,7 @@ export async function checkCeremony(
   onProgress('Checking the powers of tau')
   const of = (from: ReadonlyMap<number, Uint8Array>, ids: readonly number[]) => ids.map((id) => from.get(id)!)
   await checkPoints(curve, { g1: of(sections, [2, 4, 5]), g2: of(sections, [3, 6]) })
-  // Nothing has been added at the beginning, and snarkjs demands that something has.
+  // A new file has no contributions yet, and snarkjs rejects such a file.
   if (contributions.length > 0) await checked('powers of tau', (logger) => powersOfTau.verify(copy(tau), logger))
   for (const { circuit, file: key, sections: parts } of ceremony.provingKeys) {
     onProgress(`Checking the key of ${circuit.id}`)
@@ -34,7 +34,10 @@ export async function checkCeremony(
   }
 }
 
-/** @param verify - of snarkjs: it throws, or resolves with false after it has told the logger or the console why. */
+/**
+ * @param verify - a call of snarkjs. It throws, or resolves with false after writing the reason to the logger or the
+ * console.
+ */
 async function checked(what: string, verify: (logger: Snarkjs.SnarkjsLogger) => Promise<boolean>): Promise<void> {
   const found: string[] = []
   const note = (message: string) => void found.push(message)
@@ -56,7 +59,7 @@ let users = 0
 
 export async function withSnarkjs<T>(use: (snarkjs: typeof Snarkjs, curve: Snarkjs.Curve) => Promise<T>): Promise<T> {
   let curve: Snarkjs.Curve | undefined
-  // First of all, so that another call does not end the curve that this one is about to get.
+  // Counted first, so that another call does not terminate the curve that this one is about to get.
   users++
   try {
     const snarkjs = await import('snarkjs')

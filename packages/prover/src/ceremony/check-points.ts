@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
 /**
- * Whoever contributes multiplies the points of the file by new secrets, and hands the result on. On a point outside the
- * group the result would tell the secret (invalid curve and small subgroup attacks), and snarkjs looks at none. So every
- * point that is multiplied is checked before.
+ * A participant multiplies the points of the file by new secrets, and passes the result on. For a point outside the group,
+ * the result would reveal the secret (invalid curve and small subgroup attacks), and snarkjs checks no points. So every
+ * point is checked before it is multiplied.
  */
 import { randomBytes } from 'node:crypto'
 import { type Curve, type Group } from 'snarkjs'
@@ -49,4 +49,4 @@ function isBelowOrder(point: Uint8Array, start: number): boolean {
   return false
 }
 
-const outside = () => badFile('has points outside the group, which could reveal the secret of who contributes')
+const outside = () => badFile('has points outside the group, which could reveal the secret of a participant')

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
 /**
- * How far snarkjs is with preparing powers of tau. It transforms four lists of points, each for every size up to the
- * largest, and names each in what it logs: `tauG2: fft 12 mix start: 0/4`.
+ * Estimates the progress of snarkjs in preparing the powers of tau. snarkjs transforms four lists of points, each for
+ * every size up to the largest, and names each in what it logs: `tauG2: fft 12 mix start: 0/4`.
  */
 import { type SnarkjsLogger } from 'snarkjs'
 

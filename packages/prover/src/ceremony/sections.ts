@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
 /**
- * The files of snarkjs, as far as they must be looked at before snarkjs reads them
- * (https://github.com/iden3/binfileutils): a type, a version, and sections with an id and a size. snarkjs believes the
- * numbers in them, and a few bytes would keep it busy for ever. So the layout is checked here first.
+ * Checks the layout of snarkjs files before snarkjs reads them (https://github.com/iden3/binfileutils): a type, a version,
+ * and sections with an id and a size. snarkjs trusts these numbers, so a few crafted bytes could keep it busy forever.
  *
  * Invariant: a file that passed has exactly the sections that its kind has, once each, with the sizes that its numbers
  * demand, and no contribution of another kind than a person's.
@@ -17,7 +16,7 @@ export const fieldOrder = fromHex('47fd7cd8168c203c8dca7168916a81975d588181b6455
 /** r, the order of its groups, little-endian. */
 const groupOrder = fromHex('010000f093f5e1439170b97948e833285d588181b64550b829a031e1724e6430')
 
-/** What one person has added. */
+/** The contribution of one participant. */
 export interface Contribution {
   readonly name: string
   /** SHA-256 of everything that the file says about it. */
@@ -39,7 +38,7 @@ export interface ProvingKey {
 export function badFile(problem: string, cause?: unknown): CipherlogError {
   return new CipherlogError(
     'ERR_CEREMONY_FILE',
-    `The file of the ceremony ${problem}; get it anew from the one who had it before you.`,
+    `The file of the ceremony ${problem}; get it again from the previous participant.`,
     { cause },
   )
 }
@@ -141,11 +140,11 @@ function checkSizes(
 }
 
 interface ContributionLayout {
-  /** Where the section has the number of contributions. */
+  /** The offset of the number of contributions in the section. */
   readonly start: number
-  /** Where a contribution has its type. */
+  /** The offset of the type in a contribution. */
   readonly typeAt: number
-  /** Where it has a saved state of BLAKE2b, with a position in a block. */
+  /** The offset of a contribution's saved BLAKE2b state, which includes a position in a block. */
   readonly hashStateAt?: number
 }
 
@@ -167,7 +166,7 @@ function contributionsOf(
     if (!isPerson || view.getUint32(nameAt - 6, true) !== end - nameAt + 2 || end > section.length) throw broken
     if (hashStateAt !== undefined && view.getUint32(at + hashStateAt + 200, true) > 128) throw broken
     const sha256 = new Uint8Array(createHash('sha256').update(section.subarray(at, end)).digest())
-    // Not UTF-8: then it is no name, which is found later.
+    // Invalid UTF-8 gives an invalid name, which a later check refuses.
     contributions.push({ name: new TextDecoder().decode(section.subarray(nameAt, end)), sha256 })
     at = end
   }
