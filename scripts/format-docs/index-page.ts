@@ -46,7 +46,7 @@ const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, cov
 }
 
 const errors: readonly (readonly [code: string, meaning: string])[] = [
-  ['ERR_DECODE_TYPE', 'an item of another CBOR type stands where this one is expected'],
+  ['ERR_DECODE_TYPE', 'an item does not have the expected CBOR type'],
   ['ERR_DECODE_TRUNCATED', 'the bytes end inside the value'],
   ['ERR_DECODE_TRAILING', 'bytes follow the value'],
   [
@@ -89,17 +89,17 @@ CDDL (RFC 8610), its limits, an annotated example and what a decoder refuses. Al
 generated: \`node scripts/format-docs.ts\`.
 
 ${table(
-  ['page', 'what'],
+  ['page', 'contents'],
   entries.map(({ page, summary }) => [`[${page}](${page}.md)`, summary]),
 )}
 
 ## Encoding
 
-Deterministic CBOR (RFC 8949 §4.2.1), of which only this exists: unsigned integers up to 2^53-1, byte strings, text
+Deterministic CBOR (RFC 8949 §4.2.1), limited to unsigned integers up to 2^53-1, byte strings, text
 strings (UTF-8), arrays, maps with integer keys, booleans.
 
 - Integers and lengths are in their shortest form; lengths are definite.
-- Map keys are ascending. In the CDDL a field's name stands in the comment beside its key.
+- Map keys are ascending. In the CDDL a field's name is in the comment beside its key.
 - An absent optional field is left out, never null. Unknown fields are refused: a new field is a new version.
 - A signed object is a byte string inside an array with its signatures, carried as it was signed.
 - A decoder checks every length against its limit and against the input before it allocates, and refuses bytes after the
@@ -117,7 +117,7 @@ ${table(
 \`test/conformance/vectors/formats.json\` holds at least one valid encoding of every format with its value, and mutations
 that a decoder must refuse with the code beside them: bytes \`[at, at + remove)\` replaced by \`insert\`. They come from one
 small cluster with fixed keys, so that its signatures, hashes and checkpoints can be verified too; ciphertexts and proofs
-in them are stand-ins of the right length.
+in them are placeholders of the right length.
 
 ## Labels
 

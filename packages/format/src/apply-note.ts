@@ -1,7 +1,7 @@
 /**
- * Apply note: a replica records the entries at which it stopped, so that it does not stop at the same entry for ever.
- * The note is a file in the replica's data directory. It is never signed or sent. A replica that loses it stops three
- * more times.
+ * Apply note: a replica records the entries at which it stopped, so that it does not stop at the same entry forever. The
+ * note is a file in the replica's data directory. It is never signed or sent. A replica that loses it stops three more
+ * times.
  */
 import { boolean, constant, record, text, uint, type TypeOf } from '@cipherlog/core'
 import { digest, formatVersion } from './common.ts'
@@ -23,7 +23,7 @@ export const applyNote = record(
     version: [0, constant(formatVersion)],
     /** Where the last run began: the applied index of its state store. */
     from: [1, uint()],
-    /** False while the run goes on, and so also after a run that was killed. */
+    /** False while the run is in progress, and therefore also after a run that was killed. */
     ended: [2, boolean()],
   },
   { entry: [3, stoppedEntry] },

@@ -1,8 +1,8 @@
 /**
- * Backups hold the trail up to a published checkpoint, and the wraps of content keys, which no trail holds. The wraps
- * stand in files of their own. A backup holds no key of a replica and no signed head.
+ * Backups hold the trail up to a published checkpoint, and the wraps of content keys, which no trail holds. The wraps are
+ * stored in separate files. A backup holds no key of a replica and no signed head.
  *
- * In a cluster with many logs, a backup has the trail of each. The key event `backup` says where they are cut.
+ * In a cluster with many logs, a backup has the trail of each. The key event `backup` marks the backup point in each.
  */
 import { array, bytes, record, type TypeOf } from '@cipherlog/core'
 import { digest } from './common.ts'

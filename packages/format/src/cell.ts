@@ -18,7 +18,7 @@ export const cellDigestInput = tuple(
   bytes(0, keyBytesMax),
   array(sliceDigestInput, storedSlicesMax),
 )
-/** CBOR [number]: the digest of a removed cell, which keeps its place in the tree; label `cell`. */
+/** CBOR [number]: the digest of a removed cell, which keeps its index in the tree; label `cell`. */
 export const tombstoneInput = tuple(uint())
 /** CBOR [previous chain, leaf, command, weight, SHA-256 of the ciphertext]; label `cell-chain`. */
 export const chainInput = tuple(digest, uint(), uint(255), uint(), digest)
@@ -47,7 +47,7 @@ export const storedCell = record('cell', {
 export type StoredCell = TypeOf<typeof storedCell>
 export type StoredSlice = TypeOf<typeof storedSlice>
 
-/** A cell as a reader gets it: with its place among all cells and its path to the state root. */
+/** A cell as a reader gets it: with its index among all cells and its path to the state root. */
 export const cellProof = record('cell-proof', {
   cell: [1, storedCell],
   /** Number of cells under the state root. */

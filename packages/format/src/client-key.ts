@@ -4,13 +4,16 @@ import { clusterId, id16, publicKey, signature } from './common.ts'
 
 export const changeClientKey = record('change-client-key', {
   client: [1, id16],
-  /** The new key. Nobody has used it before. */
+  /** The new key, which must never have been used. */
   publicKey: [2, publicKey],
   possession: [3, signature],
-  /** By the present key, over {@link clientKeyClaim}. So operators alone cannot name a key that they hold. */
+  /**
+   * A signature by the current key over {@link clientKeyClaim}, so that operators alone cannot install a key that they
+   * hold.
+   */
   signature: [4, signature],
 })
 export type ChangeClientKey = TypeOf<typeof changeClientKey>
 
-/** What the present key signs, with label `client-key`: CBOR [cluster, client, new key]. */
+/** The message that the current key signs, with label `client-key`: CBOR [cluster, client, new key]. */
 export const clientKeyClaim = tuple(clusterId, id16, publicKey)

@@ -1,6 +1,7 @@
 /**
- * Command arguments: fields of a built-in state machine's command that are not part of its content. They stand in the
- * head's `args`, so the command's context and every proof cover them. Rules 3 and newer. At least one is there.
+ * Command arguments: fields of a built-in state machine's command that are not part of its content. They are stored in the
+ * head's `args`, so the command's context and every proof cover them. Rules 3 and newer. At least one field must be
+ * present.
  */
 import { bytes, choice, record, refine, text, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { commandsPerBundleMax, keyBytesMax } from './command-bundle.ts'
@@ -26,8 +27,8 @@ export const idempotentContentInput = tuple(
 )
 
 /**
- * What must hold for the newest value of the command's key, or the command changes nothing. Without `position`, the key
- * must have no value. Namespaces of machine `kv` only.
+ * A condition on the newest value of the command's key. If it fails, the command changes nothing. Without `position`, the
+ * key must have no value. Only for namespaces of machine `kv`.
  */
 const condition = record(
   'condition',
@@ -43,13 +44,13 @@ const condition = record(
       }),
     ],
     /**
-     * Another stored key of the same name, from earlier versions, which spelled some names otherwise. The newest value
-     * of both keys counts. A key that another group serves has none.
+     * A second stored key of the same name, because earlier versions used another Unicode form for some names. The newer
+     * value of the two keys counts. A key that another group serves is treated as having no value.
      */
     otherKey: [2, bytes(1, keyBytesMax)],
     /**
-     * In place of `position`, for a name whose value stands under an earlier name key: nothing was ever written under the
-     * command's key, and log time is below this one, at which the earlier value expires.
+     * Replaces `position` for a name whose value is stored under an earlier name key. It requires that nothing was ever
+     * written under the command's key, and that log time is before this time, at which the earlier value expires.
      */
     unwrittenUntil: [3, timeMs],
   },
@@ -64,23 +65,23 @@ export const cellNameKeyInput = tuple(bytes(64), bytes(1, keyBytesMax))
  * compare it with the stored key.
  */
 export const sealedCellName = record('sealed-cell-name', {
-  /** Of the key version. */
+  /** The epoch of the key version. */
   keyEpoch: [1, uint(0xffff_ffff, 1)],
-  /** The writer's point x ‖ y. It has one for all names under a key version. */
+  /** The writer's point x ‖ y. A writer uses one point for all names under a key version. */
   ephemeral: [2, bytes(64)],
-  /** AES-256-GCM with nonce 0. The name is filled up with bytes FF to 64, 128, 256, 512 or 1,024. */
+  /** AES-256-GCM with nonce 0. The name is padded with FF bytes to 64, 128, 256, 512 or 1,024. */
   name: [3, bytes(64 + 16, 1024 + 16)],
 })
 export type SealedCellName = TypeOf<typeof sealedCellName>
 
-/** When the written value expires: at a log time, or so long after the log time of its bundle. Machine `kv` only. */
+/** When the written value expires: at a log time, or a duration after the log time of its bundle. Machine `kv` only. */
 const expiry = choice('expiry', {
   at: [1, record('expiry-at', { time: [1, timeMs] })],
   after: [2, record('expiry-after', { ms: [1, uint(Number.MAX_SAFE_INTEGER, 1)] })],
 })
 export type Expiry = TypeOf<typeof expiry>
 
-/** The log time at which a value expires. @param logTime - of the bundle that writes it. */
+/** The log time at which a value expires. @param logTime - the log time of the bundle that writes it. */
 export function expiryTime(expiry: Expiry, logTime: number): number {
   return Math.min(expiry.type === 'at' ? expiry.time : logTime + expiry.ms, timeMsMax)
 }
@@ -106,9 +107,9 @@ export const commandArguments = refine(
       ],
       condition: [2, condition],
       expiry: [3, expiry],
-      /** For those who list cells. Machines with cells only. */
+      /** Lets readers list cells by name. Only for machines with cells. */
       cellName: [4, sealedCellName],
-      /** Of an erasure without a key: the subject in its envelopes. */
+      /** For an erasure without a key: the subject whose envelopes are erased. */
       subject: [5, bytes(1, 64)],
     },
   ),

@@ -146,7 +146,10 @@ export function joinTrailBodies(bodies: readonly CommandBodies[]): Uint8Array {
   return concatBytes(...bodies.flatMap((body) => [body.ciphertext, body.proof].filter((part) => part !== undefined)))
 }
 
-/** Cuts `joined` by the lengths that the heads state. Digests are not checked here. @throws DecodeError `ERR_DECODE_BODY` if the lengths don't add up. */
+/**
+ * Splits `joined` by the lengths that the heads state. Digests are not checked here. @throws DecodeError `ERR_DECODE_BODY`
+ * if the lengths don't add up.
+ */
 export function splitBodies(
   heads: readonly CommandHead[],
   joined: Uint8Array,
@@ -164,7 +167,7 @@ export function splitBodies(
   if (total !== joined.length) {
     throw new DecodeError(
       'ERR_DECODE_BODY',
-      `The heads announce ${total} bytes of bodies, ${joined.length} came; send each body whole, in order.`,
+      `The heads announce ${total} bytes of bodies, but ${joined.length} arrived; send each body whole, in order.`,
     )
   }
   return heads.map((head) => ({
@@ -177,8 +180,8 @@ export function splitBodies(
 export type BodyPart = keyof CommandBodies
 
 /**
- * The first body that does not have the digest in its head: this decides everywhere whether bodies are those that were signed.
- * @param only - the only command that is looked at; default: all.
+ * Finds the first body that does not have the digest in its head. Every check of bodies against what was signed uses this.
+ * @param only - check only this command; default: all.
  */
 export function findWrongBody(
   heads: readonly CommandHead[],

@@ -1,6 +1,6 @@
 /**
- * A replica's word that erased records are gone from its disk. Its answer key signs it, with label `statement`. Nobody can
- * check that from outside, so the statement says who is to blame.
+ * A replica's signed claim that erased records are gone from its disk. Its answer key signs it, with label `statement`.
+ * The claim cannot be verified from outside, but it makes the replica accountable.
  */
 import { bytes, constant, record, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { clusterId, formatVersion, groupId, peerId, signature, timeMs } from './common.ts'
@@ -11,7 +11,7 @@ export const erasureStatement = record('erasure-statement', {
   group: [2, groupId],
   generation: [3, uint()],
   replica: [4, peerId],
-  /** What was erased up to this leaf, and in the logs before this one, is gone. */
+  /** Everything that was erased up to this leaf, and in the logs before this one, is gone. */
   leaf: [5, uint()],
   /** By the replica's clock. */
   time: [6, timeMs],

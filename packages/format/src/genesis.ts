@@ -2,7 +2,7 @@
  * Genesis: leaf 0 of group 0, the root of all trust. `cluster` = SHA-256 of its bytes.
  *
  * It is stored and published as CBOR [genesis bytes, proofs of possession]. Each proof is a signature under label `pop`
- * over CBOR [cluster, role, key], by an operator, recovery or answer key that the genesis lists. The proofs stand
+ * over CBOR [cluster, role, key], by an operator, recovery or answer key that the genesis lists. The proofs are stored
  * beside the genesis because they sign its hash.
  */
 import { array, bytes, constant, enumeration, record, text, tuple, uint, type TypeOf } from '@cipherlog/core'
@@ -13,7 +13,7 @@ export const modes = { development: 1, production: 2 } as const
 /** Cluster and origin names: a C2SP origin without a scheme. */
 export const clusterName = text(128, /^[a-z0-9.-]+(\/[a-z0-9.-]+)*$/)
 
-/** Limits stand in the log and not in a node's configuration, because every replica must decide alike. */
+/** Limits are in the log and not in a node's configuration, because every replica must make the same decisions. */
 export const limits = record('limits', {
   /** Open sessions of one client. One more closes the session whose last bundle is oldest. */
   sessionsPerClientMax: [1, uint(1024, 1)],
@@ -31,7 +31,7 @@ export const limits = record('limits', {
   /** While writers wait for receipts, the leader makes marks at most this often. */
   batchIntervalMs: [6, uint(60_000, 1)],
   /**
-   * A snapshot is due at the first batch record after each multiple of this many leaves. From rules 3 on one is also due
+   * A snapshot is due at the first batch record after each multiple of this many leaves. From rules 3 on, one is also due
    * after 10,240 times as many bytes of leaves, once a tile has begun.
    */
   snapshotEveryLeaves: [7, uint(1_000_000_000, 1)],
@@ -85,5 +85,5 @@ export const possession = tuple(uint(3, 1), uint(15), signature)
 export const signedGenesis = tuple(bytes(1, 262_144), array(possession, 64))
 export type SignedGenesis = TypeOf<typeof signedGenesis>
 
-/** What a key signs to prove that its holder has the secret: CBOR [cluster, role, key], label `pop`. */
+/** The message that a key signs to prove that its holder has the secret: CBOR [cluster, role, key], label `pop`. */
 export const possessionClaim = tuple(digest, uint(5, 1), bytes(32))

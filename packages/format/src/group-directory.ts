@@ -1,11 +1,12 @@
 /**
  * The directory of a cluster with many logs: one entry for each group. The root log keeps it, and the root over its
- * entries stands in the root log's batch records. Clients believe range, members and end of a group by its entry alone.
+ * entries is in the root log's batch records. Clients take the range, the members and the end of a group only from its
+ * entry.
  */
 import { array, bytes, choice, constant, record, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { cosignerMember, cosignerSet, digest, formatVersion, groupId, peerId, seen, timeMs } from './common.ts'
 
-/** Namespace ‖ 00 ‖ stored key. A group serves the places of an interval, in the order of their bytes. */
+/** A routing key: namespace ‖ 00 ‖ stored key. A group serves one range of routing keys, in byte order. */
 export const place = bytes(0, 641)
 
 /** State root algorithm 3: the RFC 6962 root over the encoded entries of the directory, in order of their numbers. */
@@ -14,18 +15,18 @@ export const directoryRootAlgorithm = 3
 /** Orders count from 1. */
 const orderNumber = uint(Number.MAX_SAFE_INTEGER, 1)
 
-/** What an order asks for. */
+/** The change that an order requests. */
 export const orderedChange = choice('ordered-change', {
-  /** Two successors: one ends before this place, and the other begins with it. */
+  /** Two successors: one ends before this routing key, and the other begins with it. */
   split: [1, record('ordered-split', { at: [1, place] })],
-  /** One successor takes the data of this group too, which is the next in order of range. */
+  /** One successor takes the data of both this group and the named one, whose range comes next. */
   merge: [2, record('ordered-merge', { with: [1, groupId] })],
-  /** Exchanges one node. */
+  /** Replaces, adds or removes one node. */
   move: [3, record('ordered-move', {}, { comes: [1, peerId], goes: [2, peerId] })],
 })
 export type OrderedChange = TypeOf<typeof orderedChange>
 
-/** Entry 0 is the root log with the data that it had before it handed them over. */
+/** Entry 0 describes the root log, with the data that it held before the hand-over. */
 export const groupEntry = record(
   'group-entry',
   {
@@ -34,25 +35,25 @@ export const groupEntry = record(
     generation: [3, uint()],
     /** One more than the highest of its predecessors; 0 for the root log. */
     height: [4, uint()],
-    /** First place of the range. */
+    /** The first routing key of the range. */
     from: [5, place],
     members: [7, cosignerSet],
   },
   {
-    /** First place behind the range. Absent: the range has no end. */
+    /** The first routing key after the range. Absent: the range has no end. */
     to: [6, place],
     /** The newest checkpoint that the root log has recorded. */
     recorded: [8, seen],
-    /** The order that waits for the group's answer. The group learns of it by this entry. */
+    /** The order that waits for the group's answer. The group learns of it from this entry. */
     order: [
       9,
       record(
         'open-order',
         { number: [1, orderNumber], change: [2, orderedChange] },
         {
-          /** Of a move: the node that comes, with the keys that it had when the order was given. */
+          /** For a move: the joining node, with the keys that it had when the order was given. */
           member: [3, cosignerMember],
-          /** Of a split or merge: the generation of the first successor. A second one has the next. */
+          /** For a split or merge: the generation of the first successor. A second one has the next. */
           generation: [4, uint(Number.MAX_SAFE_INTEGER, 1)],
         },
       ),
@@ -67,7 +68,7 @@ export type GroupEntry = TypeOf<typeof groupEntry>
 
 /** An entry with its path to the state root: the entry's sibling first. */
 export const entryProof = record('entry-proof', {
-  /** The encoded entry: what the tree hashes. */
+  /** The encoded entry, as the tree hashes it. */
   entry: [1, bytes(1, 4096)],
   /** Number of entries under the root. */
   entryCount: [2, uint(Number.MAX_SAFE_INTEGER, 1)],

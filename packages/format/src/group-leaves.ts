@@ -1,6 +1,6 @@
 /**
- * Leaves by which the root log and the groups know of each other. Nobody signs them: each replica checks their content,
- * and they stand in the trail as CBOR [bytes].
+ * Leaves through which the root log and the groups exchange information. They are not signed: each replica checks their
+ * content, and the trail stores them as CBOR [bytes].
  */
 import { array, boolean, bytes, constant, record, text, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { digest, formatVersion, groupId } from './common.ts'
@@ -11,14 +11,14 @@ import { leafRecordBytesMax } from './leaf-record.ts'
 /** The slot of an unsigned leaf in `tile/bundle`. */
 export const unsignedLeaf = tuple(bytes(1, 4_800_000))
 
-/** In a group: the word of the root log. Key events are in force in the group from this leaf on. */
+/** In a group: an attestation of the root log. Its key events are active in the group from this leaf on. */
 export const registryLeaf = record(
   'registry-leaf',
   {
     version: [0, constant(formatVersion)],
     /**
-     * It names the newest key event and the root over the directory. It is the last leaf of the checkpoint in `tlogProof`,
-     * or an earlier one if the group has to catch up in steps.
+     * This batch record names the newest key event and the root over the directory. It is the last leaf of the checkpoint
+     * in `tlogProof`, or an earlier one if the group has to catch up in steps.
      */
     rootBatchRecord: [1, bytes(1, 1024)],
     tlogProof: [2, text(131_072)],
@@ -34,20 +34,23 @@ export type RegistryLeaf = TypeOf<typeof registryLeaf>
 
 /**
  * The signed key events since the last such leaf, in order: the body of a `registry` entry. The group's trail does not
- * hold them, because that of the root log does.
+ * hold them, because the root log's trail does.
  */
 export const followedEvents = array(bytes(1, keyEventBytesMax + 4096), 65_536, 1)
 
-/** In a group: the answer to an order of the root log. A `handOver` leaf ends the log, a `members` leaf exchanges nodes. */
+/**
+ * In a group: the answer to an order of the root log. A `handOver` leaf ends the log, and a `members` leaf changes the
+ * members.
+ */
 export const orderAnswer = record('order-answer', {
   version: [0, constant(formatVersion)],
   order: [1, uint(Number.MAX_SAFE_INTEGER, 1)],
-  /** False: the group does not do it. */
+  /** False if the group declines the order. */
   accepted: [2, boolean()],
 })
 export type OrderAnswer = TypeOf<typeof orderAnswer>
 
-/** The answer of a group, proven by the checkpoint beside which it stands. */
+/** The answer of a group, proven by the checkpoint that accompanies it. */
 export const recordedAnswer = record(
   'recorded-answer',
   {
@@ -58,7 +61,7 @@ export const recordedAnswer = record(
     path: [3, array(digest, 63)],
   },
   {
-    /** Of a `members` leaf, because the group goes on behind it. Absent: the last leaf but one. */
+    /** Set for a `members` leaf, because the log continues after it. Absent: the second to last leaf. */
     leafIndex: [4, uint()],
   },
 )
@@ -71,7 +74,7 @@ export const groupCheckpoint = record(
     group: [1, groupId],
     /** C2SP signed note with the signatures of a quorum of the group's members. */
     checkpoint: [2, text(65_536)],
-    /** Proves that this tree begins with the one that was recorded last. */
+    /** Proves that this tree extends the one that was recorded last. */
     consistency: [3, array(digest, 63)],
   },
   { answer: [4, recordedAnswer] },

@@ -36,8 +36,8 @@ export const groupStart = record(
   },
   {
     /**
-     * In a cluster with many logs: the groups that served data, in order of number, and the checkpoint up to which each was
-     * restored. Another group goes on from each.
+     * In a cluster with many logs: the groups that served data, in order of number, and the checkpoint up to which each
+     * was restored. Each gets a successor.
      */
     groups: [11, array(record('restored-group', { group: [1, groupId], end: [2, seen] }), restoredGroupsMax, 1)],
     erasures: [12, listedErasures],
@@ -46,8 +46,8 @@ export const groupStart = record(
 export type GroupStart = TypeOf<typeof groupStart>
 
 /**
- * Leaf 0 of a group that goes on from one or two groups of the same cluster. Each replica computes it from the end of
- * their logs, so nobody signs it. The members are those of the group's entry in the directory.
+ * Leaf 0 of a group that succeeds one or two groups of the same cluster. Each replica computes it from the end of their
+ * logs, so nobody signs it. The members are those of the group's entry in the directory.
  */
 export const successorStart = record(
   'successor-start',
@@ -57,17 +57,17 @@ export const successorStart = record(
     group: [2, groupId],
     generation: [3, uint()],
     height: [4, uint(Number.MAX_SAFE_INTEGER, 1)],
-    /** First place of the range. */
+    /** The first routing key of the range. */
     from: [5, place],
     /** Number of the order; 0 for the group that takes over the data of the root log. */
     order: [7, uint()],
-    /** The logs that it goes on from, as of their last batch record. */
+    /** The predecessors, as of their last batch record. */
     predecessors: [8, array(record('ended-log', { origin: [1, text(256)], end: [2, seen] }), 2, 1)],
-    /** The newest key event that was in force there. */
+    /** The newest key event that was active in the predecessors. */
     registryHead: [9, registryHead],
     startedAt: [10, timeMs],
   },
-  /** First place behind the range. Absent: the range has no end. */
+  /** The first routing key after the range. Absent: the range has no end. */
   { to: [6, place] },
 )
 export type SuccessorStart = TypeOf<typeof successorStart>

@@ -9,7 +9,7 @@ import { clusterId, formatVersion, id16, publicKey, signature } from './common.t
 import { keysetMember } from './key-event.ts'
 import { trustPolicy } from './trust-policy.ts'
 
-/** It holds no secret. The client chooses its own id. */
+/** A request to join. It holds no secret. The client chooses its own id. */
 export const joinRequest = record('join-request', {
   version: [0, constant(formatVersion)],
   cluster: [1, clusterId],
@@ -26,9 +26,9 @@ export type JoinRequest = TypeOf<typeof joinRequest>
  */
 export const joinSignatures = record('join-signatures', {
   version: [0, constant(formatVersion)],
-  /** By the request's `publicKey`. */
+  /** A signature by the request's `publicKey`. */
   client: [1, signature],
-  /** By the signing key of its `reader`. */
+  /** A signature by the signing key of the request's `reader`. */
   reader: [2, signature],
 })
 
@@ -41,7 +41,7 @@ export const invitation = record('invitation', {
 })
 export type Invitation = TypeOf<typeof invitation>
 
-/** What the client needs beside its own keys. */
+/** Everything that the client needs besides its own keys. */
 export const invitationContent = record('invitation-content', {
   client: [1, id16],
   /** Name of the cluster. */

@@ -1,8 +1,8 @@
 /**
  * Key envelopes: a content key encrypted for every reader of a keyset, once per key session.
  *
- * The fixed part stands in a command's `args` (`op: envelope`), so signature and context cover it. Its id is
- * SHA-256(label `envelope-id` ‖ 00 ‖ fixed part). The wraps are the command's third body; the state keeps them.
+ * The fixed part is in a command's `args` (`op: envelope`), so signature and context cover it. Its id is SHA-256(label
+ * `envelope-id` ‖ 00 ‖ fixed part). The wraps are the command's third body; the state keeps them.
  */
 import { array, bytes, record, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { clusterId, digest, id16 } from './common.ts'

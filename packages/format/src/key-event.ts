@@ -79,7 +79,7 @@ export const keyVersion = record(
         membersMax,
       ),
     ],
-    /** Rules 3: the members from this version on, in place of those of the version in use. */
+    /** Rules 3: the members from this version on, which replace those of the active version. */
     members: [5, array(keysetMember, membersMax, 1)],
     /**
      * Rules 3, BFV: the ElGamal key to which names of cells are sealed. Its secret is HMAC(secret of the version, label
@@ -112,9 +112,9 @@ export const applicationMachine = record('application-machine', {
 export type ApplicationMachine = TypeOf<typeof applicationMachine>
 
 /**
- * What a namespace keeps. Without a time it keeps everything written from now on. Else values that have been replaced or
- * deleted fall out after this time, and in a namespace of the machine `log` all records. Time 0: only the newest value of each
- * name is kept.
+ * The retention of a namespace. Without a time it keeps everything written from now on. Otherwise replaced and deleted
+ * values expire after this time, and in a namespace of the machine `log` all records do. With time 0, only the newest
+ * value of each name is kept.
  */
 const retention = record('retention', {}, { keepMs: [1, uint(3_153_600_000_000)] })
 export type Retention = TypeOf<typeof retention>
@@ -136,7 +136,7 @@ export const namespaceDefinition = record(
     application: [8, applicationMachine],
     /** Rules 3, machine `kv`: stored keys are the names themselves, so that servers can scan them in order. */
     ordered: [9, boolean()],
-    /** Rules 3, machines `kv` and `log`. Absent: nothing has ever fallen out. `setRetention` replaces it. */
+    /** Rules 3, machines `kv` and `log`. Absent: everything has always been kept. `setRetention` replaces it. */
     retention: [10, retention],
   },
 )
@@ -144,7 +144,7 @@ export type NamespaceDefinition = TypeOf<typeof namespaceDefinition>
 
 const reason = text(256)
 
-/** A node with a proof of possession of its answer key, and the zone in which it fails together with others. */
+/** A node with a proof of possession of its answer key, and its zone (failure domain). */
 export const listedNode = record('listed-node', {
   member: [1, cosignerMember],
   possession: [2, signature],
@@ -164,19 +164,19 @@ const placementLimits = record(
   {
     /** The driver gives no orders. */
     paused: [1, boolean()],
-    /** How much an ordinary node can do, in thousandths of a processor core. */
+    /** The capacity of an ordinary node, in thousandths of a processor core. */
     nodeMillicores: [2, uint(1_000_000, 1)],
     /** A node that is silent for this long is replaced. */
     lostMs: [3, durationMs],
     /** Load is measured over this time, and a group is left alone for as long after a change. */
     settleMs: [4, durationMs],
-    /** A group is moved for its load once in this time. */
+    /** A group is moved to spread load at most once in this time. */
     moveAgainMs: [5, durationMs],
     /** Neighbours are merged if they have had hardly any load for this long. */
     coldMs: [6, durationMs],
     /** A group with a larger state is split. */
     stateBytesMax: [7, uint(Number.MAX_SAFE_INTEGER, 1)],
-    /** Open orders at a time. */
+    /** The limit of open orders. */
     ordersMax: [8, uint(64, 1)],
   },
 )
@@ -257,7 +257,7 @@ export const keyOperation = choice('key-operation', {
    * only adds circuits.
    */
   setRules: [10, record('set-rules', { rulesVersion: [1, uint(0xffff, 1)] }, { circuits: [2, array(circuit, 64, 1)] })],
-  /** Rules 3: nodes that can be members of groups, besides the cosigners of the root log; and those that retire. */
+  /** Rules 3: nodes that can be members of groups, besides the cosigners of the root log; and nodes that retire. */
   nodes: [11, record('nodes', {}, { listed: [1, array(listedNode, 64, 1)], retired: [2, array(peerId, 64, 1)] })],
   /** Rules 3: the root log hands its data over to a group. A later event only changes the settings. */
   groups: [
@@ -265,41 +265,41 @@ export const keyOperation = choice('key-operation', {
     record(
       'groups',
       {
-        /** Least number of members of a group. */
+        /** The minimum number of members of a group. */
         membersMin: [1, uint(7, 1)],
-        /** Least number of zones in which they are. */
+        /** The minimum number of zones that they cover. */
         zonesMin: [2, uint(7, 1)],
-        /** A group applies no bundle whose log time is further than this past the newest word of the root log. */
+        /** A group applies no bundle whose log time is further than this past the newest root attestation. */
         registryAgeMsMax: [3, uint(86_400_000, 60_000)],
       },
       { placement: [4, placementLimits] },
     ),
   ],
   /**
-   * Rules 3: the moment at which all logs of a cluster are backed up. The event ends its batch in the root log, and in each
-   * group that follows it. A node can sign the event alone, with its answer key, and then names itself.
+   * Rules 3: the moment at which all logs of a cluster are backed up. The event ends its batch in the root log, and in
+   * each group that syncs it. A node can sign the event alone, with its answer key, and then names itself.
    */
   backup: [13, record('backup', {}, { node: [1, peerId] })],
   /**
-   * Rules 3: a group that has lost its majority for ever begins anew. What its members had written behind `start` is lost.
+   * Rules 3: restores a group that has permanently lost its majority. Anything that its members wrote after `start` is lost.
    */
   restoreGroup: [
     14,
     record(
       'restore-group',
       {
-        /** The encoded `successor-start`: leaf 0 of the group that goes on. It names the lost one as its predecessor. */
+        /** The encoded `successor-start`: leaf 0 of the successor. It names the lost group as its predecessor. */
         start: [1, bytes(1, 4096)],
         /** The nodes that have its data. */
         members: [2, array(peerId, 7, 1)],
       },
-      /** What was erased after the copy that the group goes on from. */
+      /** The erasures made after the copy from which the group is restored. */
       { erasures: [3, listedErasures] },
     ),
   ],
   /**
-   * Rules 3: a further reader of the key version in use. A reader of that version signs the `endorsement`, and gives the
-   * secret to the new one without the log.
+   * Rules 3: adds a reader to the active key version. A reader of that version signs the `endorsement`, and gives the
+   * secret to the new one outside the log.
    */
   addReader: [
     15,
@@ -307,21 +307,21 @@ export const keyOperation = choice('key-operation', {
   ],
   /** Rules 3: replaces the operators. The recovery set can do it too, after it has announced exactly this. */
   setOperators: [16, newOperators],
-  /** Rules 3: the recovery set says whom it will make operators, so that the present ones can refuse. */
+  /** Rules 3: the recovery set announces new operators, so that the current ones can refuse them. */
   announceOperators: [17, newOperators],
   /** Rules 3: the operators refuse what the recovery set has announced. */
   refuseOperators: [18, record('refuse-operators', { reason: [1, reason] })],
-  /** Rules 3: what a namespace keeps from now on. */
+  /** Rules 3: changes the retention of a namespace. */
   setRetention: [21, record('set-retention', { namespace: [1, namespaceName], retention: [2, retention] })],
   /** Rules 3: a client replaces its signing key. */
   changeClientKey: [22, changeClientKey],
-  /** Rules 3: when the versions of a keyset are due to be replaced. */
+  /** Rules 3: sets when the versions of a keyset are due for rotation. */
   setKeyRules: [23, setKeyRules],
-  /** Rules 3: nobody reads with an old version any more. */
+  /** Rules 3: retires or destroys an old key version, or makes a retired one usable again. */
   endKeyVersion: [24, endKeyVersion],
-  /** Rules 3: names are hidden under another key. */
+  /** Rules 3: rotates the key with which names are blinded. */
   replaceNameKey: [25, replaceNameKey],
-  /** Rules 3: more than `restoreGroup` has room for. A later event of that kind begins the group. */
+  /** Rules 3: erasures that do not fit into `restoreGroup`. A later `restoreGroup` event starts the group. */
   listErasures: [26, record('list-erasures', { group: [1, groupId], erasures: [2, listedErasures] })],
 })
 export type KeyOperation = TypeOf<typeof keyOperation>
@@ -350,5 +350,5 @@ const eventSignature = tuple(uint(4, 1), uint(15), signature)
 export const signedKeyEvent = tuple(bytes(1, keyEventBytesMax), array(eventSignature, 16, 1))
 export type SignedKeyEvent = TypeOf<typeof signedKeyEvent>
 
-/** What `ready` and `endorse` signatures cover: CBOR [cluster, keyset, epoch, SHA-256 of the version's public part]. */
+/** The message of `ready` and `endorse` signatures: CBOR [cluster, keyset, epoch, SHA-256 of the version's public part]. */
 export const keyVersionClaim = tuple(clusterId, id16, uint(0xffff_ffff, 1), digest)

@@ -1,4 +1,4 @@
-/** The life of key versions: when one is due to be replaced, and what becomes of it when nobody needs it any more. */
+/** The lifecycle of key versions: when one is due for rotation, and how it ends once it is no longer needed. */
 import { record, uint, type TypeOf } from '@cipherlog/core'
 import { id16 } from './common.ts'
 
@@ -11,13 +11,13 @@ export const setKeyRules = record(
   'set-key-rules',
   { keyset: [1, id16] },
   {
-    /** Age at which the active version is due to be replaced. */
+    /** Age at which the active version is due for rotation. */
     rotateAfterMs: [2, lifeMs],
-    /** Time after that from which on it takes no more commands if it was not replaced. Absent: it goes on. */
+    /** How long after that it stops accepting commands if it was not rotated. Absent: it never stops. */
     endAfterMs: [3, lifeMs],
-    /** Entries written under the active version with which it is due. */
+    /** The number of entries under the active version at which it is due for rotation. */
     rotateAfterEntries: [4, count],
-    /** Further entries after which it takes no more commands. */
+    /** The number of further entries after which it stops accepting commands. */
     endAfterEntries: [5, count],
     /** The same for the bytes of their ciphertext. */
     rotateAfterBytes: [6, count],
@@ -26,7 +26,7 @@ export const setKeyRules = record(
 )
 export type SetKeyRules = TypeOf<typeof setKeyRules>
 
-/** Where an old version goes: back to `decrypt-only`, or on. */
+/** The target state of an old version: back to `decrypt-only`, or on to retired or destroyed. */
 export const keyEnds = { decryptOnly: 0, retired: 1, destroyed: 2 } as const
 
 export const endKeyVersion = record('end-key-version', {

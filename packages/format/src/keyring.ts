@@ -5,18 +5,18 @@ import { clusterId, digest, formatVersion, id16 } from './common.ts'
 export const keyringEntry = choice('keyring-entry', {
   /** A writer's signing key (Ed25519 seed). */
   client: [1, record('client-key', { cluster: [1, clusterId], client: [2, id16], secretKey: [3, bytes(32)] })],
-  /** An operator's signing key and its place among the operators. */
+  /** An operator's signing key and its index among the operators. */
   operator: [2, record('operator-key', { cluster: [1, clusterId], index: [2, uint(15)], secretKey: [3, bytes(32)] })],
   /** A reader: member of keysets. */
   reader: [3, record('reader-key', { cluster: [1, clusterId], signingKey: [2, bytes(32)], kemKey: [3, bytes(32)] })],
-  /** Hides key names from servers. */
+  /** Blinds names, so that servers cannot read them. */
   nameKey: [
     4,
     record(
       'name-key',
       { cluster: [1, clusterId], version: [2, uint(255)], key: [3, bytes(32)] },
       {
-        /** A key event has named it. Absent: it is from the beginning of the cluster. */
+        /** A key event introduced this key. Absent: it dates from the creation of the cluster. */
         later: [4, boolean()],
       },
     ),
@@ -43,9 +43,12 @@ export const keyringEntry = choice('keyring-entry', {
       key: [5, bytes(32)],
     }),
   ],
-  /** The next signing key of a writer, from before the change is announced until it is seen to be in force. */
+  /** The next signing key of a writer, from before the change is announced until it is seen to be active. */
   nextClient: [7, record('next-client-key', { cluster: [1, clusterId], client: [2, id16], secretKey: [3, bytes(32)] })],
-  /** A signing key that a writer has replaced. It counts again after a restore from a backup that is older than the change. */
+  /**
+   * A signing key that a writer has replaced. It becomes valid again after a restore from a backup that is older than the
+   * change.
+   */
   formerClient: [
     8,
     record('former-client-key', { cluster: [1, clusterId], client: [2, id16], secretKey: [3, bytes(32)] }),

@@ -1,14 +1,14 @@
 /**
- * Rules 3: what was erased after a backup. The log that goes on from the backup erases it with its first leaf. Names and subjects
- * are hidden as in commands.
+ * Rules 3: the erasures that were made after a backup. The log that is restored from the backup repeats them in its first
+ * leaf. Names and subjects are blinded as in commands.
  */
 import { array, bytes, record, tuple, type TypeOf } from '@cipherlog/core'
 import { keyBytesMax } from './command-bundle.ts'
 import { namespaceName } from './common.ts'
 
 /**
- * Largest encoded list: some 10,000 names. A group start has it, and so every policy chain and receipt from then on. So the list is
- * shorter if the cluster was restored with long ones before.
+ * Largest encoded list: about 10,000 names. A group start contains it, and so does every policy chain and receipt from
+ * then on. The limit is therefore lower if earlier restores had long lists.
  */
 export const listedErasuresBytesMax = 524_288
 

@@ -1,5 +1,5 @@
 /**
- * Payloads of Raft log entries. Kind, term, index and log time stand in the WAL record's header and not in the payload,
+ * Payloads of Raft log entries. Kind, term, index and log time are in the WAL record's header and not in the payload,
  * because a retry must have the same bytes.
  */
 import { bytes, enumeration, record, tuple, type TypeOf } from '@cipherlog/core'

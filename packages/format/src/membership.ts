@@ -1,6 +1,6 @@
 /**
- * The members of a group's Raft: the payload of a log entry of kind 34, and the configuration in a snapshot. The words
- * are etcd's. Peer ids have 16 bytes here and 32 hex digits in the core.
+ * The members of a group's Raft: the payload of a log entry of kind 34, and the configuration in a snapshot. The terms are
+ * those of etcd. Peer ids have 16 bytes here and 32 hex digits in the core.
  *
  * Invariant: a change names each peer at most once, and gives it at most one address.
  */

@@ -7,7 +7,7 @@ export const newOperators = record(
   'new-operators',
   {
     operators: [1, keyQuorum],
-    /** By each key that is new. */
+    /** A proof of possession by each new key. */
     possessions: [2, array(possession, 32)],
   },
   {
@@ -18,8 +18,8 @@ export const newOperators = record(
 export type NewOperators = TypeOf<typeof newOperators>
 
 /**
- * What a person sends who shall be an operator, or hold a key of the recovery set: `cipherlog-operator:` and base64. It
- * holds no secret.
+ * The request of a person who is to become an operator or hold a key of the recovery set: `cipherlog-operator:` and
+ * base64. It holds no secret.
  */
 export const operatorRequest = record('operator-request', {
   version: [0, constant(formatVersion)],

@@ -27,9 +27,9 @@ export const leafKinds = {
   checkpoints: 8,
   /** The root log asks a group for a change. */
   order: 12,
-  /** A group exchanges members. */
+  /** A group changes its members. */
   members: 13,
-  /** A group follows the root log. */
+  /** A group syncs with the root log. */
   registry: 14,
 } as const
 export type LeafKind = (typeof leafKinds)[keyof typeof leafKinds]
@@ -79,7 +79,7 @@ export const verdicts = {
   repeated: 15,
   /** The newest value of the command's key is not the one that its condition names (rules 3). */
   changed: 16,
-  /** The command's name is hidden under a name key that was replaced (rules 3). */
+  /** The command's name is blinded with a name key that has been rotated (rules 3). */
   nameKey: 17,
   /** The namespace's state machine does not accept such a command: wrong operation, key, arguments or bodies. */
   command: 64,

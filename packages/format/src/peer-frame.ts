@@ -1,7 +1,7 @@
 /**
- * Frames between replicas (docs/reference/formats/peer-frame.md): u32 length ‖ u32 header length ‖ CBOR header ‖ raw bodies. Both
- * lengths are big-endian; `length` counts the bytes behind itself. Frames are not signed: the connection is mutual TLS
- * under pinned keys, and contents that need a signature or digest carry their own.
+ * Frames between replicas (docs/reference/formats/peer-frame.md): u32 length ‖ u32 header length ‖ CBOR header ‖ raw
+ * bodies. Both lengths are big-endian; `length` counts the bytes after itself. Frames are not signed: the connection is
+ * mutual TLS under pinned keys, and contents that need a signature or digest carry their own.
  *
  * Invariants: memory grows with the bytes received, never with an announced length. A header of an unknown kind is
  * reported as such, so that newer peers can add kinds.
@@ -91,7 +91,7 @@ const erasedLeaf = record('erased-leaf', {
   commands: [2, array(uint(commandsPerBundleMax - 1), commandsPerBundleMax, 1)],
 })
 
-/** Identifies one entry for ever: term and index determine its content, and the digest checks it. */
+/** Identifies one entry permanently: term and index determine its content, and the digest checks it. */
 export const entryName = record('entry-name', { index: [1, fromOne], term: [2, fromOne], digest: [3, digest] })
 export type PeerEntryName = TypeOf<typeof entryName>
 
@@ -109,7 +109,7 @@ export const logPart = record(
 )
 export type LogPart = TypeOf<typeof logPart>
 
-/** What one group costs a member. */
+/** The resources that one group uses on a member. */
 const groupReport = record(
   'group-report',
   {
@@ -124,7 +124,7 @@ const groupReport = record(
   {
     /** The term in which the sender leads the group. Absent: it does not lead. */
     leads: [5, fromOne],
-    /** The place at which the leader would split the group. */
+    /** The routing key at which the leader would split the group. */
     splitAt: [6, place],
   },
 )
@@ -312,9 +312,9 @@ export const peerHeader = choice('peer-header', {
     ),
   ],
   /**
-   * The sender's disk may have lost promises (docs/reference/formats/wal.md "Doubt"), so it asks for the others' state. `nonce`
-   * stays the same while the sender's process lives. `anyLog`: the sender wants the log even of a receiver that does
-   * not lead.
+   * The sender's disk may have lost promises (docs/reference/formats/wal.md "Doubt"), so it is recovering and asks for the
+   * others' state. `nonce` stays the same while the sender's process lives. `anyLog`: the sender wants the log even of a
+   * receiver that does not lead.
    */
   doubtQuestion: [
     41,
@@ -325,7 +325,7 @@ export const peerHeader = choice('peer-header', {
     ),
   ],
   /**
-   * `inDoubt`: the sender is in doubt itself, but no candidacy of its own is left. `leads`: a quorum has confirmed the
+   * `inDoubt`: the sender is recovering itself, but no candidacy of its own is left. `leads`: a quorum has confirmed the
    * sender as leader since the question came. The bodies are the payloads of `log`.
    */
   doubtAnswer: [
@@ -375,7 +375,7 @@ export const peerHeader = choice('peer-header', {
       bytes: [5, uint(pieceBytesMax)],
     }),
   ],
-  /** The receiver is no member of the group as of entry `index`. The sender says nothing after this. */
+  /** The receiver is not a member of the group as of entry `index`. The sender says nothing after this. */
   notMember: [46, record('not-member', { group: [1, groupId], index: [2, count] })],
   /**
    * The leader of the root log asks a member of a group for its newest checkpoint, which must be larger than `treeSize`.
@@ -386,20 +386,20 @@ export const peerHeader = choice('peer-header', {
     record('checkpoint-question', { group: [1, groupId], treeSize: [2, count] }, { order: [3, fromOne] }),
   ],
   checkpointAnswer: [49, record('checkpoint-answer', { checkpoint: [1, groupCheckpoint] })],
-  /** To the leader of the root log, every few seconds: how much the sender does. Its placement driver reads that. */
+  /** To the leader of the root log, every few seconds: the sender's load, for the placement driver. */
   nodeReport: [
     50,
     record('node-report', {
-      /** Bytes that its disk has left. */
+      /** Free bytes on its disk. */
       freeBytes: [1, count],
-      /** What the process does, in thousandths of a processor core. */
+      /** The load of the process, in thousandths of a processor core. */
       load: [2, count],
       groups: [3, array(groupReport, reportedGroupsMax)],
     }),
   ],
-  /** The leader of the root log wants member `to` to lead a group. The receiver leads it. */
+  /** The leader of the root log asks the receiver, which leads a group, to transfer leadership to member `to`. */
   leadershipWish: [51, record('leadership-wish', { group: [1, groupId], to: [2, peerId] })],
-  /** What does the receiver have of this group? */
+  /** Asks which leaves of this group the receiver has. */
   groupQuestion: [52, record('group-question', { group: [1, groupId] })],
   groupAnswer: [
     53,
@@ -416,11 +416,11 @@ export const peerHeader = choice('peer-header', {
       { removedAt: [4, count] },
     ),
   ],
-  /** The sender's disk has much of the log before a new snapshot. The receiver leads the group. */
+  /** Asks the receiver, which leads the group, for a new snapshot, because the log takes much of the sender's disk. */
   snapshotWish: [54, record('snapshot-wish', { group: [1, groupId] })],
   /**
-   * The sender is a member of group `by`, whose log has erased these bodies up to leaf `erasure`. They stand in the log of
-   * another generation, in one pack.
+   * The sender is a member of group `by`, whose log has erased these bodies up to leaf `erasure`. The bodies are in the
+   * log of another generation, in one pack.
    */
   erasedBodies: [
     55,
@@ -431,7 +431,7 @@ export const peerHeader = choice('peer-header', {
       bodies: [4, array(erasedLeaf, 256, 1)],
     }),
   ],
-  /** None of them is on the sender's disk. `leaf`: the first one. */
+  /** Confirms that none of these bodies is on the sender's disk. `leaf` is the first one. */
   bodiesGone: [
     56,
     record('bodies-gone', { by: [1, groupId], erasure: [2, count], generation: [3, count], leaf: [4, count] }),
@@ -474,7 +474,10 @@ export function splitPayloads(entries: readonly PeerEntryRef[], bodies: Uint8Arr
 
 function checkBodies(announced: number, bodies: Uint8Array): void {
   if (announced === bodies.length) return
-  throw new DecodeError('ERR_DECODE_BODY', `The header announces ${announced} bytes of bodies; ${bodies.length} came.`)
+  throw new DecodeError(
+    'ERR_DECODE_BODY',
+    `The header announces ${announced} bytes of bodies, but ${bodies.length} arrived.`,
+  )
 }
 
 /** Bytes of bodies that a header announces. */
@@ -487,8 +490,8 @@ function bodiesBytesOf(header: PeerHeader): number {
 const payloadBytesOf = (entries: readonly PeerEntryRef[]): number => entries.reduce((sum, { bytes }) => sum + bytes, 0)
 
 /**
- * Cuts the bytes of a connection into frames.
- * @throws {@link DecodeError} from `push` on bytes that are no frame. The reader cannot be used after that.
+ * Splits the bytes of a connection into frames.
+ * @throws {@link DecodeError} from `push` on bytes that are not a frame. The reader cannot be used after that.
  */
 export class PeerFrameReader {
   /** Largest `length` accepted from now on: small until the other side has said hello. */

@@ -1,6 +1,6 @@
 /**
- * Policy chain: the genesis, every group start, and every key event that changes operators or cosigner sets, each with
- * its place in the tree. A verifier learns from it whose signatures a checkpoint of a given size needs.
+ * Policy chain: the genesis, every group start, and every key event that changes operators or cosigner sets, each with its
+ * position in the tree. A verifier learns from it whose signatures a checkpoint of a given size needs.
  */
 import { array, bytes, record, text, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { digest } from './common.ts'
@@ -25,15 +25,15 @@ export const policyChainLink = record(
     leafIndex: [3, uint()],
   },
   {
-    /** Of a cosigner set: the checkpoint of its transition size, signed by the old and the new set. */
+    /** For a cosigner set: the checkpoint of its transition size, signed by the old and the new set. */
     transitionCheckpoint: [4, text(65_536)],
-    /** Rules 3, of new operators. */
+    /** Rules 3: set for a change of operators. */
     end: [5, transitionEnd],
   },
 )
 export type PolicyChainLink = TypeOf<typeof policyChainLink>
 
-/** Of an encoded policy chain, as in receipts. */
+/** Largest encoded policy chain, as in receipts. */
 export const policyChainBytesMax = 4_194_304
 
 /** [signed genesis, links]. */

@@ -1,7 +1,7 @@
 /**
- * Quarantine: k operators set aside a log entry at which nodes stop (docs/internals/architecture.md "Quarantine"). It stands on
- * the log behind the entry that it names. It is not a key event, because the entry that blocks the log may itself be a
- * key event.
+ * Quarantine: k operators make nodes skip a log entry at which they stop (docs/internals/architecture.md "Quarantine"). It
+ * is on the log after the entry that it names. It is not a key event, because the entry that blocks the log may itself be
+ * a key event.
  *
  * It travels as CBOR [quarantine bytes, [[role, index, signature] …]]; label `quarantine`, by k distinct operators.
  */

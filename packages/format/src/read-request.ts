@@ -1,14 +1,14 @@
 /**
- * Read requests: what a client signs to be given contents of a namespace that is not public. Label `read-request`, by the
+ * Read requests: a client signs one to fetch ciphertext from a namespace that is not public. Label `read-request`, by the
  * client's key.
  *
- * These bytes are never sent. The replica makes them anew from the request that it is about to answer, so a signature is
- * good for that request alone, at that replica, for a short time.
+ * These bytes are never sent. The replica rebuilds them from the request that it is about to answer, so a signature is
+ * valid for that request alone, at that replica, for a short time.
  */
 import { array, boolean, bytes, constant, enumeration, record, text, uint, type TypeOf } from '@cipherlog/core'
 import { clusterId, formatVersion, id16, publicKey, timeMs } from './common.ts'
 
-/** What is asked for; each has the optional fields that its request has. */
+/** The call that is requested. Each call has the same optional fields as its request. */
 export const readCalls = {
   value: 1,
   cell: 2,
@@ -37,21 +37,21 @@ export const readRequest = record(
     call: [4, enumeration(readCalls)],
   },
   {
-    /** TLS key of the replica that is asked; absent where certificates are those of a CA. */
+    /** TLS key of the replica that receives the request; absent if certificates come from a CA. */
     replica: [5, publicKey],
-    /** As it was asked for: it may be none. */
+    /** Exactly as in the request, so it may not be a valid name. */
     namespace: [6, text(512)],
-    /** Stored key of a value or cell; of a list, what all its keys start with. */
+    /** The stored key of a value or cell; for a list, the prefix of its keys. */
     key: [7, bytes(0, 512)],
     linearizable: [8, boolean()],
     generation: [9, uint()],
-    /** The leaf, or the first one; of a history, like `command`, the place before which it begins. */
+    /** The leaf, or the first leaf. For a history, `leaf` and `command` are the position before which it begins. */
     leaf: [10, uint()],
     /** Id of a key envelope. */
     envelope: [11, bytes(32)],
     /** Stored keys of several values. */
     keys: [12, array(bytes(1, 512), 256, 1)],
-    /** The stored key, or the id of an envelope, behind which a list begins. */
+    /** The stored key, or the id of an envelope, after which a list begins. */
     after: [13, bytes(0, 512)],
     /** Number of values that a list or history may have. */
     max: [14, uint(256, 1)],

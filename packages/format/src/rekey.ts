@@ -7,7 +7,7 @@ import { keyBytesMax } from './command-bundle.ts'
 import { sealedCellName } from './command-arguments.ts'
 import { clusterId, digest, formatVersion, id16, namespaceName, signature } from './common.ts'
 
-/** Sums in one command. A replica checks so many in about 0.1 s. */
+/** Sums in one command. A replica checks this many in about 0.1 s. */
 export const movedSumsMax = 128
 
 const movedSum = record(
@@ -15,7 +15,7 @@ const movedSum = record(
   {
     /** Stored key of the cell. */
     key: [1, bytes(1, keyBytesMax)],
-    /** c1 of the slice as its reader saw it. If the slice has another one now, it stays as it is. */
+    /** c1 of the slice as its reader saw it. If the slice has changed since, it is left as it is. */
     c1: [2, bytes(64)],
     /** (d/8 mod L)·c1, where d is the difference of the two secret keys: x ‖ y. */
     shift: [3, bytes(64)],
@@ -32,7 +32,7 @@ export const movedSums = record('moved-sums', {
 })
 export type MovedSums = TypeOf<typeof movedSums>
 
-/** Sums of vectors in one command. A replica moves so many in about a second, in a thread of its own. */
+/** Sums of vectors in one command. A replica moves this many in about a second, in a thread of its own. */
 export const movedVectorsMax = 256
 /** bfv-8192 has the longest key-switching keys. */
 const keySwitchBytesMax = 2_621_956
@@ -42,7 +42,7 @@ const movedVector = record(
   {
     /** Stored key of the cell. */
     key: [1, bytes(1, keyBytesMax)],
-    /** SHA-256 of the slice's sum as its reader saw it. If the slice has another one now, it stays as it is. */
+    /** SHA-256 of the slice's sum as its reader saw it. If the slice has changed since, it is left as it is. */
     sum: [2, digest],
   },
   /** The cell's name under the new key version. It replaces those under the old one. */
@@ -59,12 +59,12 @@ export const movedVectors = record('moved-vectors', {
 })
 export type MovedVectors = TypeOf<typeof movedVectors>
 
-/** A reader, by the place among the members of the new key version, and the signature; label `statement`. */
+/** [index of a reader among the members of the new key version, signature]; label `statement`. */
 const readerSignature = tuple(uint(63), signature)
 
 /**
- * Signatures of two readers: who has made the key-switching key, over `key-switch-claim`; and who has opened each sum under
- * both keys and found the same, over `moved-vectors-claim`.
+ * Signatures of two readers. The one who made the key-switching key signs `key-switch-claim`. The one who opened each sum
+ * under both keys and found them equal signs `moved-vectors-claim`.
  */
 export const attestations = array(readerSignature, 2, 2)
 

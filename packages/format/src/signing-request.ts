@@ -2,7 +2,7 @@
  * Key events that wait for the signatures of operators on other machines. Each operator adds its signatures to a copy of
  * the file, and somebody sends them. The file is one line of text: `cipherlog-signing-request:` and base64.
  *
- * Nothing in it is secret. It names the signers' keys so that each finds its own place; a wrong list makes signatures that
+ * Nothing in it is secret. It names the signers' keys so that each finds its own index; a wrong list makes signatures that
  * the cluster refuses.
  */
 import { array, bytes, constant, record, text, uint, type TypeOf } from '@cipherlog/core'
@@ -18,7 +18,7 @@ export const signingRequest = record('signing-request', {
   cluster: [1, clusterId],
   /** Name of the cluster, for people. */
   name: [2, text(128)],
-  /** Who is to sign: the operators (1), or the recovery set (2). */
+  /** The signers: the operators (1), or the recovery set (2). */
   role: [3, uint(2, 1)],
   signers: [4, keyQuorum],
   /** In the order in which they are sent. */

@@ -40,7 +40,7 @@ export class SnapshotPairReader {
     return this.#pairs
   }
 
-  /** The pairs that `chunk` completes, as views. @throws DecodeError if the bytes are no snapshot's stream. */
+  /** The pairs that `chunk` completes, as views. @throws DecodeError if the bytes are not a snapshot stream. */
   push(chunk: Uint8Array): SnapshotPair[] {
     this.#parts.push(chunk)
     this.#available += chunk.length

@@ -1,13 +1,13 @@
 /**
  * Snapshots: the state of a replica at one batch record, in bytes that are the same on every replica.
  *
- * A snapshot is a *stream* and a manifest. The stream is all pairs of the state store in order of key, each
- * `key bytes (u16) ‖ value bytes (u32) ‖ key ‖ value`, big-endian, with nothing between or after. It is cut into
- * *chunks* of 1,048,576 bytes, the last one shorter; a pair may lie across chunks. The manifest lists the SHA-256 of each
- * chunk, and the SHA-256 of the manifest is the snapshot's *digest*, by which replicas name it.
+ * A snapshot is a *stream* and a manifest. The stream is all pairs of the state store in order of key, each `key bytes
+ * (u16) ‖ value bytes (u32) ‖ key ‖ value`, big-endian, with nothing between or after. It is split into *chunks* of
+ * 1,048,576 bytes, the last one shorter; a pair may span chunks. The manifest lists the SHA-256 of each chunk, and the
+ * SHA-256 of the manifest is the snapshot's *digest*, by which replicas name it.
  *
- * Before the state, whose keys begin with a letter, stands the *trail edge* under keys that begin with a zero byte: with
- * it a replica goes on with the trail while the files of older leaves are still missing. Its leaves are those from
+ * The *trail edge* comes first, under keys that begin with a zero byte; the keys of the state begin with a letter. The
+ * edge lets a replica continue the trail while the files of older leaves are still missing. Its leaves are those from
  * `trailFrom` = 256·⌊(treeSize − 1) / 256⌋ on, under `00 01 ‖ leaf (u64)`. Its tiles, under `00 00 ‖ level (u8)` from
  * level 1 on, are those that cover leaf `trailFrom`, with the hashes that the tree has so far, 32 bytes each; a tile
  * without any is left out.

@@ -8,7 +8,7 @@ import { policyChainLink, transitionEnd } from './policy-chain.ts'
 import { sealedCellName } from './command-arguments.ts'
 import { commandsPerBundleMax } from './command-bundle.ts'
 
-/** Logs that can end within a week before a group, and more. */
+/** More than the number of predecessors of a group that can end within a week. */
 const keyUseLogsMax = 4096
 
 /** An open client session: its last bundle and the verdicts. */
@@ -39,13 +39,13 @@ export const storedValue = record(
   {
     /** Generation of that leaf; absent: 0. */
     generation: [3, uint(Number.MAX_SAFE_INTEGER, 1)],
-    /** Log time from which on the value counts as absent. */
+    /** Log time at which the value expires. */
     expiresAt: [4, timeMs],
     /** Envelope of the command, if it has a subject. Once that is erased, the value counts as absent. */
     envelope: [6, digest],
     /**
-     * Only where an earlier name key may hide an older value of the name. That one must not come back, so the record stays when
-     * its value is gone. True: the command deleted or erased the value.
+     * Set only where an older value of the name may exist under an earlier name key. That value must not reappear, so the
+     * record stays when its own value is gone. True: the command deleted or erased the value.
      */
     removed: [7, boolean()],
   },
@@ -74,15 +74,15 @@ export const storedEnvelope = record(
     erased: [4, storedErasure],
     /** Id of a rewrap that nobody has confirmed yet. */
     offered: [5, digest],
-    /** Id of the rewrap whose wraps have taken the place of these. */
+    /** Id of the rewrap whose wraps have replaced these. */
     rewrapped: [6, digest],
-    /** This is a rewrap. Signing key of the reader who made it. */
+    /** Set for a rewrap: the signing key of the reader who made it. */
     madeBy: [7, publicKey],
   },
 )
 export type StoredEnvelope = TypeOf<typeof storedEnvelope>
 
-/** A key event with its place in the log. */
+/** A key event with its position in the log. */
 export const storedKeyEvent = record(
   'stored-key-event',
   {
@@ -91,23 +91,23 @@ export const storedKeyEvent = record(
     logTime: [3, uint()],
   },
   {
-    /** Of a cosigner set: the tree size that the old and the new set signed. */
+    /** For a cosigner set: the tree size that the old and the new set signed. */
     transitionSize: [4, uint()],
     /** Generation of its leaf; absent: 0. */
     generation: [5, uint(Number.MAX_SAFE_INTEGER, 1)],
-    /** Of new operators. */
+    /** Set for a change of operators. */
     end: [6, transitionEnd],
   },
 )
 
-/** A log entry that was set aside, or that no quarantine can set aside, with its leaf. */
+/** A log entry that was quarantined, or that cannot be quarantined, with its leaf. */
 export const storedQuarantine = record(
   'stored-quarantine',
   { leaf: [1, uint()] },
   {
     /** The quarantine, once the log has reached it. */
     recorded: [2, record('recorded-quarantine', { leaf: [1, uint()], digest: [2, digest] })],
-    /** Log index of an entry that cannot be set aside. */
+    /** Log index of an entry that cannot be quarantined. */
     kept: [3, uint()],
   },
 )
@@ -130,10 +130,10 @@ export const storedQuota = record('stored-quota', {
   bytes: [4, uint()],
 })
 
-/** What was written under a key version: applied commands with a ciphertext, and the bytes of that. */
+/** The use of a key version: the number of applied commands with a ciphertext, and the bytes of those ciphertexts. */
 const writtenUnder = { entries: [1, uint()], bytes: [2, uint()] } as const
 export const storedVersionUse = record('stored-version-use', writtenUnder, {
-  /** What it was when the rules of the keyset came that were in force at the last command; `setBy` is their key event. */
+  /** The use at the time when the keyset's rules, as of the last command, were set. `setBy` is their key event. */
   before: [3, record('use-before-rules', { ...writtenUnder, setBy: [3, uint()] })],
 })
 export type StoredVersionUse = TypeOf<typeof storedVersionUse>
@@ -148,8 +148,8 @@ export const storedKeyUse = record(
 export type StoredKeyUse = TypeOf<typeof storedKeyUse>
 
 /**
- * Ended logs whose idempotency keys may still hold, in order of generation. `endedAt` is no earlier than their last log time.
- * The keys of each log lie under its generation.
+ * Ended logs whose idempotency keys may still hold, in order of generation. `endedAt` is no earlier than their last log
+ * time. The keys of each log are stored under its generation.
  */
 export const storedKeyUseLogs = array(
   record('stored-key-use-log', { generation: [1, uint()], endedAt: [2, timeMs] }),
@@ -159,8 +159,8 @@ export const storedKeyUseLogs = array(
 export type StoredKeyUseLog = TypeOf<typeof storedKeyUseLogs>[number]
 
 /**
- * The sealed names that clients have given a cell, one of each client. Replicas cannot tell which are right, and a wrong one
- * takes no other client's place.
+ * The sealed names that clients have given a cell, one per client. Replicas cannot tell which are right, and a wrong one
+ * does not displace another client's name.
  */
 export const storedCellNames = array(
   record('given-cell-name', { client: [1, id16], sealed: [2, sealedCellName] }),

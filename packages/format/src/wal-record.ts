@@ -49,13 +49,16 @@ export const walRecordKinds = {
   hardState: 2,
   /** Drops the entries from `index` on. `term` is the term of the entry before. */
   truncate: 3,
-  /** First record of a segment. All entries up to `index`, whose term is `term`, stand in earlier segments. */
+  /** First record of a segment. All entries up to `index`, whose term is `term`, are in earlier segments. */
   start: 4,
   /** Drops the whole log, because a snapshot covers it. The log continues after entry `index`, whose term is `term`. */
   snapshot: 5,
-  /** Begins a doubt: earlier records cannot be read. The log continues after entry `index`, whose term is `term`. */
+  /**
+   * Begins recovery (a doubt): earlier records cannot be read. The log continues after entry `index`, whose term is
+   * `term`.
+   */
   resume: 6,
-  /** Ends a doubt: the replica has learned the contents of the unreadable records again, or they never counted. */
+  /** Ends recovery: the replica has learned the contents of the unreadable records again, or they never counted. */
   settled: 7,
 } as const
 export type WalRecordKind = (typeof walRecordKinds)[keyof typeof walRecordKinds]
@@ -72,7 +75,7 @@ export interface WalSegmentHeader {
   readonly firstSequence: number
 }
 
-/** The fixed part of a record; the same bytes stand in the refs file. */
+/** The fixed part of a record; the same bytes are in the refs file. */
 export interface WalRecordHeader {
   /** Bytes of the payload. */
   readonly bytes: number
@@ -81,7 +84,7 @@ export interface WalRecordHeader {
   readonly entryKind: number
   /** Set on the last record of an append. An append without it is dropped as a whole. */
   readonly endOfBatch: boolean
-  /** Place of the record among all records of this WAL, from 0. */
+  /** Index of the record among all records of this WAL, from 0. */
   readonly sequence: number
   /** 16 bytes. */
   readonly group: Uint8Array
@@ -243,7 +246,8 @@ function checkLength(name: string, bytes: Uint8Array, length: number): void {
 }
 
 function checkCounter(name: string, value: number): void {
-  if (!Number.isSafeInteger(value) || value < 0) throw new RangeError(`${name} ${value} is no unsigned safe integer`)
+  if (!Number.isSafeInteger(value) || value < 0)
+    throw new RangeError(`${name} ${value} is not an unsigned safe integer`)
 }
 
 function truncated(what: string): DecodeError {

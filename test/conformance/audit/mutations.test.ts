@@ -448,7 +448,7 @@ describe('somebody with the keys of all replicas', () => {
           withBatch(leaf, { stateRoot: [1, new Uint8Array(32)] }),
         ),
       'ERR_AUDIT_REPLAY',
-      /another stateRoot/,
+      /a different stateRoot/,
     ],
     [
       'another registry head',
@@ -457,7 +457,7 @@ describe('somebody with the keys of all replicas', () => {
           withBatch(leaf, { registryHead: { number: 1, digest: new Uint8Array(32) } }),
         ),
       'ERR_AUDIT_REPLAY',
-      /another registryHead/,
+      /a different registryHead/,
     ],
     [
       'a log index used twice',
