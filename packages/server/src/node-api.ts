@@ -9,7 +9,7 @@
 import {
   type CellsQuery,
   type ClientSessions,
-  type CommandPlace,
+  type CommandPosition,
   type EnvelopesQuery,
   type FoundValues,
   type HistoryQuery,
@@ -37,7 +37,7 @@ import { type Configuration, type ReplicaAddress } from './replicator.ts'
 
 export {
   type ClientSessions,
-  type CommandPlace,
+  type CommandPosition,
   type FoundValues,
   type KeyHistory,
   type KeyQuery,
@@ -330,7 +330,7 @@ export interface NodeApi {
    */
   session(client: Uint8Array, number?: number, ended?: Uint8Array): Promise<ClientSessions>
   /** The position of the command with an idempotency key; undefined if this replica does not know the key. */
-  findCommand(query: KeyQuery): Promise<CommandPlace | undefined>
+  findCommand(query: KeyQuery): Promise<CommandPosition | undefined>
   /** Leaves from `fromLeaf` in order, then new ones, until `signal` aborts; or those up to `lastLeaf`. */
   watch(query: WatchQuery, signal: AbortSignal): AsyncIterable<WatchedLeaf>
   /**

@@ -3,7 +3,7 @@
  * it. Each version is proven, but that none is missing is only the replica's claim.
  */
 import { equalBytes, VerificationError } from '@cipherlog/core'
-import { valuesMax, type CommandPlace, type KeyHistory } from '@cipherlog/api'
+import { valuesMax, type CommandPosition, type KeyHistory } from '@cipherlog/api'
 import { routingKeyOf } from '@cipherlog/registry'
 import { type Value } from '../model/content.ts'
 import { type CallOptions } from '../model/deadline.ts'
@@ -106,7 +106,7 @@ interface FoundCommand {
   readonly reader: Reader
   /** The form of the name under which it is stored. */
   readonly name: string
-  readonly at: CommandPlace
+  readonly at: CommandPosition
   readonly put: ProvenPut
 }
 
@@ -201,7 +201,7 @@ async function* search(
   asked: HistoryQuery,
   until: string | undefined,
 ): AsyncGenerator<FoundCommand> {
-  let before: CommandPlace | undefined
+  let before: CommandPosition | undefined
   do {
     const query = { ...asked, before }
     const page = await whole.at(query.namespace, query.key, (reader) => readPage(reader, name, query, until))
@@ -213,7 +213,7 @@ async function* search(
 interface Page {
   readonly found: readonly FoundCommand[]
   /** The position before which the search continues. */
-  readonly next: CommandPlace | undefined
+  readonly next: CommandPosition | undefined
 }
 
 /** @param until - where a search begins that has no `before` yet. */
@@ -267,12 +267,12 @@ async function logTimeAt({ view: { logs } }: ReadContext, position: string): Pro
 /** Time to wait until a leaf is published. */
 const publishedMsMax = 5_000
 
-function isBefore(a: CommandPlace, b: CommandPlace): boolean {
+function isBefore(a: CommandPosition, b: CommandPosition): boolean {
   return (a.generation - b.generation || a.leaf - b.leaf || a.command - b.command) < 0
 }
 
 /** @throws VerificationError unless the positions are in descending order. Otherwise a search might never end. */
-function checkOrder(positions: readonly CommandPlace[]): void {
+function checkOrder(positions: readonly CommandPosition[]): void {
   if (positions.some((at, i) => i > 0 && !isBefore(at, positions[i - 1]!))) throw outOfOrder()
 }
 

@@ -8,7 +8,7 @@
 import {
   type CellsQuery,
   type ClientSessions,
-  type CommandPlace,
+  type CommandPosition,
   type EnvelopesQuery,
   type FoundValues,
   type HistoryQuery,
@@ -60,7 +60,7 @@ export {
   type ValuesQuery,
   type WatchedLeaf,
 } from '@cipherlog/api'
-export type FoundCommand = CommandPlace
+export type FoundCommand = CommandPosition
 export type WatchQuery = LeafRange
 export interface RangeQuery extends LeafRange {
   readonly lastLeaf: number

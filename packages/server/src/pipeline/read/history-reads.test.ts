@@ -1,7 +1,7 @@
 import { toHex } from '@cipherlog/core'
 import { leafHash, parseCheckpoint, parseNote, verifyInclusion } from '@cipherlog/merkle/verify'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type CommandPlace, type KeyHistory } from '../../node-api.ts'
+import { type CommandPosition, type KeyHistory } from '../../node-api.ts'
 import { appliedOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { createReplicaDisk, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
@@ -47,7 +47,7 @@ const history = (query: object = {}): Promise<KeyHistory> =>
 
 async function readAll(query: object = {}) {
   const found: (readonly [number, number, string])[] = []
-  let [before, requests]: [CommandPlace | undefined, number] = [undefined, 0]
+  let [before, requests]: [CommandPosition | undefined, number] = [undefined, 0]
   do {
     const { values, next } = await history({ before, ...query })
     for (const { leaf, command, ciphertext } of values) found.push([leaf.leaf, command, toHex(ciphertext)])

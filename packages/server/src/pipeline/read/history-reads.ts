@@ -9,7 +9,7 @@ import { CborWriter, decode, equalBytes, type Clock, type Semaphore } from '@cip
 import { commandBundle, leafRecord, readCalls, signedCommandBundle, storedValue, verdicts } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import {
-  type CommandPlace,
+  type CommandPosition,
   type HistoryRequest,
   type KeyHistory,
   type ProvenCommand,
@@ -74,10 +74,10 @@ export class HistoryReads {
   async *#search(
     { namespace, key, before }: Pick<HistoryRequest, 'namespace' | 'key' | 'before'>,
     known: ReadonlySet<number>,
-  ): AsyncGenerator<{ readonly command?: ProvenCommand; readonly next: CommandPlace }> {
+  ): AsyncGenerator<{ readonly command?: ProvenCommand; readonly next: CommandPosition }> {
     const { ledger, leaves, semaphore } = this.#options
     const wanted = encodedKey(key)
-    let next: CommandPlace | undefined = this.#start(namespace, key, before)
+    let next: CommandPosition | undefined = this.#start(namespace, key, before)
     while (next !== undefined) {
       const { generation } = next
       const tree = leaves.tree(generation)
@@ -107,7 +107,7 @@ export class HistoryReads {
   }
 
   /** The key has no command after its newest value, so the search begins there. */
-  #start(namespace: string, key: Uint8Array, before: CommandPlace | undefined): CommandPlace {
+  #start(namespace: string, key: Uint8Array, before: CommandPosition | undefined): CommandPosition {
     const { ledger } = this.#options
     const { generation, leaf, command } = before ?? { generation: ledger.generation, leaf: Infinity, command: 0 }
     const size = this.#sizeOf(generation)
@@ -126,7 +126,7 @@ export class HistoryReads {
   }
 
   /** The end of the log before a restore, if this replica has kept one. */
-  #endOfOlder(generation: number): CommandPlace | undefined {
+  #endOfOlder(generation: number): CommandPosition | undefined {
     const older = this.#options.ended.generations.findLast((kept) => kept < generation)
     return older === undefined ? undefined : { generation: older, leaf: this.#sizeOf(older), command: 0 }
   }

@@ -42,7 +42,7 @@ import {
   type EnvelopesRequest,
   type ListedEnvelopes,
   type CellQuery,
-  type CommandPlace,
+  type CommandPosition,
   type KeyQuery,
   type ProvenCell,
   type PublishedCheckpoint,
@@ -364,7 +364,7 @@ export class Reads {
   }
 
   /** The first command under an idempotency key. */
-  async findCommand({ client, namespace, idempotencyKey }: KeyQuery): Promise<CommandPlace | undefined> {
+  async findCommand({ client, namespace, idempotencyKey }: KeyQuery): Promise<CommandPosition | undefined> {
     const { ledger, caughtUp } = this.#options
     const { root } = this.#proofs
     // A writer relies on this answer when its command goes to another group, which cannot know the key.
