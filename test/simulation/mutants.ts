@@ -381,7 +381,7 @@ const coreMutants: readonly Mutant[] = [
     ],
     caughtBy: 'core',
     seeds: 60,
-    says: /not on the disk|committed is so no longer|Membership|not those/,
+    says: /not on the disk|is no longer committed|Membership|not those/,
   },
   {
     name: 'two-changes-under-way',

@@ -8,7 +8,7 @@
  */
 import { split } from './divide.ts'
 import { type Draft, type DraftGroup, type DraftNode } from './draft.ts'
-import { averageShare, hindrance, least, shareOf, zonesOf } from './room.ts'
+import { averageShare, obstacleOf, least, shareOf, zonesOf } from './room.ts'
 
 /** `from` hands its role in `group` to `to`. If both are members, only leadership moves. */
 interface Change {
@@ -119,7 +119,7 @@ function gainOf(from: DraftNode, to: DraftNode, load: number, margin: number): n
 function mayMove(draft: Draft, group: DraftGroup, from: DraftNode, to: DraftNode): boolean {
   const { movedMs = -Infinity } = group
   if (draft.view.nowMs - movedMs < draft.settings.moveAgainMs) return false
-  if (hindrance(draft, to, group) !== undefined) return false
+  if (obstacleOf(draft, to, group) !== undefined) return false
   const after = [...group.members.filter((member) => member !== from), to]
   return zonesOf(after) >= zonesOf(group.members) && draft.orderOf(group).includes(to)
 }
