@@ -1,5 +1,5 @@
 /**
- * Turns the leaves of a trail into rows for display. Nothing is verified here; that is the audit's job.
+ * Converts the leaves of a trail to rows for display. Nothing is verified here; that is the audit's job.
  */
 import { CipherlogError, decode, toHex } from '@cipherlog/core'
 import {
