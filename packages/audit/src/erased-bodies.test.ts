@@ -43,7 +43,7 @@ test('a value that was replaced may be missing from a namespace that does not ke
   expect(audited(false, put(2), applied, put(2))).toEqual(['ERR_AUDIT_BODY command 0', 'ERR_AUDIT_BODY command 1'])
 })
 
-test('a group may have erased what stands in a log before it, and no earlier log can have done that', () => {
+test('a group may have erased what is in a log before it, and no earlier log can have done that', () => {
   const erase = { ...put(1), op: 'erase' }
   const problemsWith = (generation: number): string[] => {
     const bodies = new ErasedBodies()

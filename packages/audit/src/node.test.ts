@@ -55,7 +55,7 @@ describe('trailDirectory()', () => {
     )
   })
 
-  test('a folder named like a tile is no file; what is in it is listed', async () => {
+  test('a folder named like a tile is not a file; what is in it is listed', async () => {
     await mkdir(join(directory, 'tile/0/001'))
     await writeFile(join(directory, 'tile/0/001/000'), 'x')
     expect((await listed()).map(({ path }) => path)).toEqual(['checkpoint', 'tile/0/000', 'tile/0/001/000'])
@@ -74,7 +74,7 @@ describe('trailDirectory()', () => {
     )
   })
 
-  test('a folder that is not there, or is none, is no trail', async () => {
+  test('a folder that is not there, or is none, is not a trail', async () => {
     await expect(trailDirectory(join(directory, 'none')).list()).rejects.toThrow(unreadable(/none .*ENOENT/))
     await expect(trailDirectory(join(directory, 'checkpoint')).list()).rejects.toThrow(unreadable(/ENOTDIR/))
   })

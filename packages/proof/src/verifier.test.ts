@@ -66,7 +66,7 @@ describe.each(kinds)('a verifier: %s', (_, create) => {
     expect(answers).toEqual(calls.map((_, i) => [true, i % 2 !== 0]))
   })
 
-  it('is closed for good', async () => {
+  it('is closed permanently', async () => {
     const other = await create()
     await other.close()
     await other.close()

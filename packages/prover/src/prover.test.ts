@@ -111,7 +111,7 @@ describe('proveSealedAmount()', () => {
     expect(await holds(released, await prover.proveSealedAmount(released)), 'in the same thread').toBe(true)
   })
 
-  longTest('can be aborted before, in the queue and while it runs, and goes on with the next', async () => {
+  longTest('can be aborted before, in the queue and while it runs, and continues with the next', async () => {
     const [running, queued] = [new AbortController(), new AbortController()]
     const results = Promise.allSettled([
       prover.proveSealedAmount(sealed(1n), {

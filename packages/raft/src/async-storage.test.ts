@@ -174,7 +174,7 @@ describe('a leader and its own disk', () => {
     expect(node.status.role).toBe('candidate')
   })
 
-  it('with diskStallTicks 0 it goes on leading', () => {
+  it('with diskStallTicks 0 it continues leading', () => {
     const node = new TestNode({ config: { diskStallTicks: 0 } })
     node.lead()
     node.propose(1)
@@ -184,7 +184,7 @@ describe('a leader and its own disk', () => {
 })
 
 describe('ABA: overwritten entries', () => {
-  it('an acknowledgement of what was overwritten says nothing about what stands there now', () => {
+  it('an acknowledgement of what was overwritten says nothing about what is there now', () => {
     const node = new TestNode({ term: 1 })
     node.receive({ type: 'append', from: b, prevLogIndex: 0, prevLogTerm: 0, entries: refsOf([1, 1]), leaderCommit: 0 })
     node.receive({

@@ -174,7 +174,7 @@ describe('what the shell hears', () => {
     ])
   })
 
-  it('a node that is no voter never campaigns', () => {
+  it('a node that is not a voter never campaigns', () => {
     const node = new TestNode({ config: { voters: [b, c] } })
     node.tick(100)
     node.step({ type: 'campaign' })

@@ -106,7 +106,7 @@ export class Following {
     const core = this.#core
     invariant(core.role === 'follower', 'Only a follower installs a snapshot')
     core.proposals.overwritten(core.log.firstIndex)
-    // Of the entries on disk and in writes under way, only committed ones are part of the new log.
+    // The new log keeps only the committed entries among those on disk and in pending writes.
     core.writes.truncateFrom(core.commit + 1)
     core.log.restore(meta)
     core.reconfiguration.restore(meta.confState, meta.index)

@@ -138,7 +138,7 @@ describe('Raft §3.4 leader election', () => {
     expect(node.status.role).toBe('candidate')
   })
 
-  it('a vote of someone who is no voter does not count', () => {
+  it('a vote of someone who is not a voter does not count', () => {
     const node = new TestNode()
     node.step({ type: 'campaign' })
     node.persist()

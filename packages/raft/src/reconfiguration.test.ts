@@ -286,7 +286,7 @@ describe('a removed leader', () => {
     expect(node.take()).toEqual([])
   })
 
-  it('goes on without counting itself where that is asked for, and takes no proposals', () => {
+  it('continues without counting itself where that is asked for, and takes no proposals', () => {
     const node = leader({ stepDownOnRemoval: false })
     node.proposeConf(1, one('remove', a))
     node.replicate(b)
@@ -406,7 +406,7 @@ describe('members that come and go', () => {
 })
 
 describe('who may decide, as far as a log tells', () => {
-  it('is the configuration in force, or what a later change makes of it', () => {
+  it('is the configuration in effect, or what a later change makes of it', () => {
     const node = new TestNode({ term: 1 })
     const changes = [changeRef(1, 2, one('addVoter', d)), refOf(1, 3), changeRef(1, 4, one('remove', b))]
     const entries = [refOf(1, 1), ...changes, refOf(1, 5)]

@@ -44,7 +44,7 @@ describe('compaction', () => {
     expect(() => node.step({ type: 'compact', index: 3 })).toThrow('not applied and durable')
   })
 
-  it('of the whole log lets it go on', () => {
+  it('of the whole log lets it continue', () => {
     const node = new TestNode({ config: { voters: [a] }, log: [1, 1], commit: 2, applied: 2 })
     node.step({ type: 'compact', index: 2 })
     node.lead()
@@ -85,7 +85,7 @@ describe('a leader whose log does not reach back', () => {
     expect([...node.sent('append'), ...node.sent('snapshot')].filter(({ to }) => to === c)).toEqual([])
   })
 
-  it('but none from which its log does not go on', () => {
+  it('but none from which its log does not continue', () => {
     const node = leader({}, null)
     node.receive(refusal(c, 6, 0, 0))
     node.step({ type: 'snapshotAvailable', meta: snapshotOf(4, 1, abc) })
@@ -110,7 +110,7 @@ describe('a leader whose log does not reach back', () => {
     expect(node.sent('snapshot')).toHaveLength(1)
   })
 
-  it('goes on with the log when the peer has it', () => {
+  it('continues with the log when the peer has it', () => {
     const node = needy()
     node.take()
     node.accept(c, 5)
@@ -120,7 +120,7 @@ describe('a leader whose log does not reach back', () => {
     expect(node.status.peers[c]).toMatchObject({ state: 'replicate', match: 5 })
   })
 
-  it('goes on from any snapshot that connects to the log (etcd-io/raft#110)', () => {
+  it('continues from any snapshot that connects to the log (etcd-io/raft#110)', () => {
     const node = needy()
     node.accept(c, 6)
     expect(node.status.peers[c]).toMatchObject({ state: 'replicate', match: 6 })
@@ -229,7 +229,7 @@ describe('a follower that is sent a snapshot', () => {
     expect(node.all('confChanged')).toEqual([{ type: 'confChanged', index: 9, confState: meta.confState }])
   })
 
-  it('goes on with what follows it, before and after it is durable', () => {
+  it('continues with what follows it, before and after it is durable', () => {
     const node = new TestNode({ log: [1, 1] })
     node.receive(offer)
     node.receive({

@@ -74,7 +74,7 @@ describe('labels', () => {
     expect(labelledMac(utf8('k'), labels.cell, utf8('xy'))).toEqual(hmacSha256(utf8('k'), input))
   })
 
-  test('a string that is no label is refused', () => {
+  test('a string that is not a label is refused', () => {
     expect(() => labelledHash('cipherlog/v1/else' as never)).toThrow(TypeError)
   })
 })

@@ -184,7 +184,7 @@ test('the maker of a key-switching key can add 500 to every slot of a sum, and n
   expect(opened!.noiseBudget).toBeGreaterThan(20)
 })
 
-describe('a key-switching key, which stands on the log', () => {
+describe('a key-switching key, which is on the log', () => {
   const next = client.generateKey()
   const [modulus] = dataModuli as [bigint, bigint]
 

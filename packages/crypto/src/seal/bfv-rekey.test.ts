@@ -11,7 +11,7 @@ import { loadBfvClient } from './index.ts'
 const valuesOf = (slots: BigInt64Array, count: number) => [...slots.subarray(0, count)].map(Number)
 
 describe.each<BfvSuiteNumber>([4, 5])('suite %i', (suite) => {
-  test('sums open under the new key to what they were, and go on there', async () => {
+  test('sums open under the new key to what they were, and continue there', async () => {
     const [client, evaluator] = [await loadBfvClient(suite), await loadBfvEvaluator(suite)]
     const [before, after] = [client.generateKey(), client.generateKey()]
     const keySwitch = client.makeKeySwitch({ from: before.secretKey, to: after.secretKey })

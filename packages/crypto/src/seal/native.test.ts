@@ -62,7 +62,7 @@ function sealedBy(seal: Seal, all: readonly Value[], entropy: Uint8Array) {
   return { body, digests, keys, places }
 }
 
-test('there is a binary for Linux on x64, built from the source as it stands', () => {
+test('there is a binary for Linux on x64, built from the source as it is', () => {
   const source = readFileSync(new URL('../../native/seal-values.c', import.meta.url))
   // On failure: npm run native.
   if (process.platform === 'linux' && process.arch === 'x64') expect(native).toBeDefined()

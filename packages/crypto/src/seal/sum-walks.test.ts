@@ -52,7 +52,7 @@ describe('SumWalks', patient, () => {
     expect(await find(sum, range), `SEED=${seed}`).toBe(await findByBabySteps(timesG(sum), range))
   })
 
-  test('gives up on a point that is no sum of the range', async () => {
+  test('gives up on a point that is not a sum of the range', async () => {
     // As if the table were better, so that it does not take half a minute.
     const impatient = await SumWalks.create({ entries: table.entries, covered: 100 * table.covered })
     const fractions: number[] = []

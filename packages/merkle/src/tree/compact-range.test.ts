@@ -46,7 +46,7 @@ describe('CompactRange', () => {
     }
   })
 
-  test('survives bytes at every size, and goes on from there', () => {
+  test('survives bytes at every size, and continues from there', () => {
     const range = new CompactRange()
     for (let size = 0; size < 70; size++) {
       const copy = CompactRange.fromBytes(range.toBytes())

@@ -8,7 +8,7 @@ const text = formatCheckpoint(buildLog(9).checkpointAt(9))
 const notCheckpoint = expect.objectContaining({ code: 'ERR_DECODE_CHECKPOINT' })
 
 describe('signing checkpoints', () => {
-  test('makes lines that stand in any order', () => {
+  test('makes lines that are valid in any order', () => {
     const log = signCheckpoint(text, logKey)
     const cosignature = cosignCheckpoint(text, { ...cosigners[1]!, timeSeconds })
     for (const lines of [
@@ -24,7 +24,7 @@ describe('signing checkpoints', () => {
     expect(signCheckpoint(text, logKey)).toBe(signCheckpoint(text, logKey))
   })
 
-  test('refuses a text that is no checkpoint', () => {
+  test('refuses a text that is not a checkpoint', () => {
     expect(() => signCheckpoint('anything\n', logKey)).toThrow(notCheckpoint)
     expect(() => cosignCheckpoint('anything\n', { ...cosigners[0]!, timeSeconds })).toThrow(notCheckpoint)
     expect(() => cosignCheckpoint(text.slice(0, -1), { ...cosigners[0]!, timeSeconds })).toThrow(notCheckpoint)

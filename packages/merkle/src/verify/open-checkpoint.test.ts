@@ -70,7 +70,7 @@ describe('openCheckpoint()', () => {
     expect(codeOf(note)).toBe('ERR_POLICY_ORIGIN')
   })
 
-  test('rejects a signed note that is no checkpoint', () => {
+  test('rejects a signed note that is not a checkpoint', () => {
     const key = keyPair('a', ed25519KeyType, 1)
     const peter = parseVkey('PeterNeumann+c74f20a3+ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izWy10TW')
     const note =

@@ -57,7 +57,7 @@ describe('openNote()', () => {
     expect(outcomeOf([logLine, nameOnly, idOnly])).toBe(logKey.name)
   })
 
-  test('rejects the whole note for one bad line of a known key, wherever it stands', () => {
+  test('rejects the whole note for one bad line of a known key, wherever it is', () => {
     expect(outcomeOf([logLine, damaged(cosignatureLine)])).toBe('ERR_VERIFY_NOTE_SIGNATURE')
     expect(outcomeOf([damaged(logLine), cosignatureLine])).toBe('ERR_VERIFY_NOTE_SIGNATURE')
     expect(outcomeOf([damaged(logLine), logLine])).toBe('ERR_VERIFY_NOTE_SIGNATURE')

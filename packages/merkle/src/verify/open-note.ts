@@ -1,7 +1,7 @@
 /**
  * Opens a signed note: finds out which of the known keys have signed its text.
  *
- * The rules are those of C2SP and of Go's x/mod. Lines of unknown (name, id) are set aside. One bad line of a known key
+ * The rules are those of C2SP and of Go's x/mod. Lines of unknown (name, id) are ignored. One bad line of a known key
  * rejects the note. Of several lines by one key only the first counts, so a key counts once to any quorum.
  */
 import { equalBytes, PolicyError, utf8, VerificationError } from '@cipherlog/core'

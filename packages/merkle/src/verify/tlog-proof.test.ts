@@ -62,7 +62,7 @@ describe('.tlog-proof', () => {
     expect(codeOf(() => parseTlogProof(text))).toBe('ERR_DECODE_TLOG_PROOF')
   })
 
-  test('rejects bytes that are not UTF-8, and a checkpoint that is no note', () => {
+  test('rejects bytes that are not UTF-8, and a checkpoint that is not a note', () => {
     expect(codeOf(() => parseTlogProof(new Uint8Array([0xff])))).toBe('ERR_DECODE_TLOG_PROOF')
     expect(codeOf(() => parseTlogProof(file.slice(0, -1)))).toBe('ERR_DECODE_NOTE')
     expect(codeOf(() => formatTlogProof({ ...proof, checkpoint: 'x' }))).toBe('ERR_DECODE_NOTE')

@@ -12,7 +12,7 @@ export interface SimulatorOptions {
   readonly groups: number
   readonly zones: number
   readonly settings?: Partial<PlacementSettings>
-  /** Of the nodes, each by chance. */
+  /** The weights from which each node gets one at random. */
   readonly weights?: readonly number[]
 }
 
@@ -33,7 +33,7 @@ interface SimulatedGroup {
   readonly places: readonly [string, string, string]
   members: string[]
   leader: string | undefined
-  /** What it costs its leader; `measured` follows it within a minute. */
+  /** The load on its leader; `measured` follows it within a minute. */
   load: number
   measured: number
   stateBytes: number
@@ -46,7 +46,7 @@ const minute = 60 * second
 const gibibyte = 2 ** 30
 const stepMs = 10 * second
 const fetchBytesPerMs = 40_000
-/** Of the leader's cost, what each other member pays. */
+/** The load on each follower, as a share of the leader's. */
 const followerShare = 0.4
 
 const hex = (place: number): string => Math.round(place).toString(16).padStart(12, '0')
@@ -180,7 +180,7 @@ export class Simulator {
     return { nowMs: this.nowMs, nodes, groups, ...memory }
   }
 
-  /** What has to be true once the driver has had time. */
+  /** Checks the properties that must hold once the driver has converged. */
   checkRest(): void {
     const groups = [...this.groups.values()]
     for (const { id, members } of groups) {
@@ -357,7 +357,8 @@ export function runPlacementSeed(
   }
   simulator.rest()
   for (let i = 0; i < steps(settling); i++) {
-    // Noise can lift a node over the limit at any time. What must not go on for ever is what the driver does by itself.
+    // Noise can lift a node over the limit at any time. Only the changes that the driver causes by itself must come to an
+    // end.
     if (i > steps(settling) * 0.7) simulator.noise = 0
     simulator.step()
   }

@@ -208,7 +208,7 @@ function isLarger(y: Fp2 | bigint): boolean {
   return y.c1 === 0n ? y.c0 > halfOrder : y.c1 > halfOrder
 }
 
-/** Of y and −y, the one that the flag names. `ERR_PROOF_POINT` if `ySquared` has no root. */
+/** Returns y or −y, whichever the flag names. `ERR_PROOF_POINT` if `ySquared` has no root. */
 function rootOf<T extends Fp2 | bigint>(
   field: { sqrt(value: T): T; neg(value: T): T },
   ySquared: T,

@@ -76,7 +76,7 @@ describe('a ceremony', () => {
     expect(ceremonyState(file, circuits).isComplete).toBe(true)
   })
 
-  it('goes on where it was aborted', async () => {
+  it('continues where it was aborted', async () => {
     expect(ceremonyState(prepared!, circuits).missing).toEqual(['Ana', 'Ben'])
     const [after, ...more] = await add(prepared!, 'Ben')
     expect(more).toEqual([])

@@ -201,7 +201,7 @@ describe('RawNode', () => {
     expect(applied(second)).toEqual(['3'])
   })
 
-  test('a restart goes on from what was written', () => {
+  test('a restart continues from what was written', () => {
     const all = led(3)
     all[0]!.raw.propose(data('kept'))
     settle(all)
@@ -222,7 +222,7 @@ describe('RawNode', () => {
   test.each([
     [true, 4],
     [false, 1],
-  ])('reportSnapshot(id, %s) ends the wait for a snapshot, and probing goes on from %i', (ok, next) => {
+  ])('reportSnapshot(id, %s) ends the wait for a snapshot, and probing continues from %i', (ok, next) => {
     const all = hosts(3)
     const [leader] = all
     leader!.raw.campaign()

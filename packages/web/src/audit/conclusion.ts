@@ -34,7 +34,7 @@ export interface Conclusion {
   readonly says: string
   readonly problems: readonly PlainProblem[]
   readonly notChecked: readonly string[]
-  /** What verifiers ignore, and what is normal in a live trail. */
+  /** Findings that verifiers ignore, or that are normal in a live trail. */
   readonly remarks: readonly string[]
 }
 

@@ -13,7 +13,7 @@ export function droppedFiles({ items }: DataTransfer): AsyncGenerator<PickedFile
   return inPortions(filesBelow(entries))
 }
 
-/** What an `<input type="file">` has. */
+/** The files of an `<input type="file">`. */
 export function pickedFiles(input: HTMLInputElement): AsyncGenerator<PickedFile[]> {
   const files = input.files ?? []
   async function* all(): AsyncGenerator<PickedFile> {

@@ -36,7 +36,7 @@ export interface RecordRow {
   /** Milliseconds; undefined if the leaf cannot be read. */
   readonly logTime: number | undefined
   readonly what: string
-  /** Who wrote it: a label or the first digits of an id. */
+  /** The client that wrote it: a label or the first digits of an id. */
   readonly client: string
   readonly applied: boolean
   /** Why it was rejected. */
@@ -85,7 +85,7 @@ export function openLeafBytes({ index, record: bytes, signed }: LeafBytes): Open
   return { index, kind, record }
 }
 
-/** What the index keeps of a leaf; undefined if it is malformed. */
+/** The index entry of a leaf; undefined if it is malformed. */
 export function indexedLeaf(bytes: LeafBytes): (IndexedLeaf & { readonly operation?: KeyOperation }) | undefined {
   try {
     const leaf = openLeafBytes(bytes)

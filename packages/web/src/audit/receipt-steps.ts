@@ -45,7 +45,7 @@ export interface CheckedReceipt {
   /** The root that the replicas have signed. */
   readonly signedRoot: string | undefined
   readonly position: string | undefined
-  /** Of each command. */
+  /** The verdict of each command. */
   readonly verdicts: readonly { readonly applied: boolean; readonly says: string }[]
 }
 

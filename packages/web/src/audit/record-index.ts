@@ -7,7 +7,7 @@
  */
 import { leafKinds, verdicts } from '@cipherlog/format'
 
-/** What rows have in common. */
+/** The properties by which rows are filtered. */
 export interface RowKind {
   readonly leafKind: number
   /** Set for a command. */
@@ -17,7 +17,7 @@ export interface RowKind {
   readonly verdict?: number
 }
 
-/** What is known of a leaf. */
+/** The indexed properties of a leaf. */
 export interface IndexedLeaf {
   readonly index: number
   /** Log time, milliseconds. */
@@ -103,7 +103,7 @@ export class RecordIndex {
   /** Leaves come in order. A leaf that could not be read may be left out. */
   add({ index, logTime, client, rows }: IndexedLeaf): void {
     this.#grow(index + 1)
-    // What could not be read has no rows, and the time of its neighbour.
+    // A leaf that could not be read has no rows, and the time of its neighbour.
     for (let missing = this.#size; missing < index; missing++) {
       this.#times[missing] = missing === 0 ? logTime : this.#times[missing - 1]!
       this.#mixes[missing] = this.#mixOf(missing, [])

@@ -131,7 +131,7 @@ ${raw(scriptStart)}${raw(JSON.stringify(saved).replaceAll('<', '\\u003c'))}</scr
 `.text
 }
 
-/** The checkpoint that a report holds; undefined if the file is no report. */
+/** The checkpoint that a report holds; undefined if the file is not a report. */
 export function checkpointInReport(file: Uint8Array): Uint8Array | undefined {
   const text = new TextDecoder().decode(file)
   const start = text.indexOf(scriptStart)

@@ -8,7 +8,7 @@ import { type RecordRow, type RowDetails } from './read-leaf.ts'
 /** A checkpoint that this auditor knows from before. */
 export type KnownCheckpoint = Seen & { readonly origin: string }
 
-/** What was dropped. */
+/** The dropped files, by kind. */
 export interface Found {
   /** Undefined if there is no trail. */
   readonly trail?: {

@@ -53,7 +53,7 @@ test('the page warns if any circuit has development keys, and other warnings sti
   })
 })
 
-test('one node that lags is named as such, and a moment of load is no lag', () => {
+test('one node that lags is named as such, and a moment of load is not lag', () => {
   const behind = summaryOf([nodeOf(1), nodeOf(2, {}, { appliedIndex: 100n }), nodeOf(3, {}, { appliedIndex: 4990n })])
   expect(behind.text).toContain('1 node of 3 is lagging')
 })

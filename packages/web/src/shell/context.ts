@@ -1,4 +1,4 @@
-/** What the tabs of the page share. */
+/** The state that the tabs of the page share. */
 import { type PinnedTrust } from './pinned-trust.ts'
 
 /** A checkpoint that this browser has verified. */

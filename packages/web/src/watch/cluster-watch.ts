@@ -71,7 +71,7 @@ export function checkedAfter(
   return { checked, uncheckedSince: uncheckedSince ?? now }
 }
 
-/** What one node says about another, which may not have answered this browser yet. */
+/** One node's report about another, which may not have answered this browser yet. */
 export function peerOf({ answer, status }: WatchedNode, other: WatchedNode): Peer | undefined {
   if (answer !== 'here') return undefined
   const { client, status: known } = other

@@ -1,7 +1,7 @@
 /** Derives the leader and the progress of a log from the claims of its nodes. No single node can decide the result. */
 import { type StatusResponse } from '@cipherlog/api'
 
-/** What one node says. */
+/** The claim of one node. */
 export type Said = Pick<StatusResponse, 'term' | 'leaderId'>
 
 /**

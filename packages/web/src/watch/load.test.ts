@@ -22,7 +22,7 @@ test('counts a command once, though every replica applies it, and knows when eac
   expect(load.rates(2)).toEqual([{ at: 5_000, perSecond: 20 }])
 })
 
-test('a node that has started anew does not count backwards', () => {
+test('a node that has restarted does not count backwards', () => {
   const load = new Load()
   load.record([nodeWith('a', 0, 100)], 0)
   load.record([nodeWith('a', 4_000, 3)], 4_000)

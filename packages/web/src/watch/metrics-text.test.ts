@@ -40,7 +40,7 @@ test('a quantile lies on a line within its bucket, and above the last bound nobo
   expect(quantile(new Map([[Infinity, 0]]), 0.5)).toBeUndefined()
 })
 
-test('a node that has started anew counts from 0', () => {
+test('a node that has restarted counts from 0', () => {
   const [old, young] = [new Map([[1, 50]]), new Map([[1, 3]])]
   expect(countOf(since(old, young))).toBe(3)
   expect(countOf(since(young, old))).toBe(47)

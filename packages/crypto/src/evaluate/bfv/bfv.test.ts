@@ -286,7 +286,7 @@ describe('BfvEvaluator', () => {
     expect(remake(3, only, () => {})).toEqual(only)
   })
 
-  test('c1 = −cell.c1 makes the sum transparent; adding goes on and the arguments stay as they were', async () => {
+  test('c1 = −cell.c1 makes the sum transparent; adding continues and the arguments stay as they were', async () => {
     const evaluator = await loadBfvEvaluator(4)
     const { encrypt } = of(4)
     const cell = encrypt([1])
