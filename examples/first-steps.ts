@@ -1,13 +1,13 @@
 import { Cipherlog } from 'cipherlog'
 
-const log = await Cipherlog.open('.cipherlog') // the cluster's folder; its passphrase is in CIPHERLOG_PASSPHRASE
+const log = await Cipherlog.open('.cipherlog') // the passphrase is in CIPHERLOG_PASSPHRASE
 
-const done = await log.kv('orders').put('order-42', { total: 1999 }) // sealed here, applied by the cluster
+const done = await log.kv('orders').put('order-42', { total: 1999 }) // encrypted here, then replicated
 console.log('applied at', done.position)
-const receipt = await done.receipt() // published, and verified against the trust policy
+const receipt = await done.receipt() // a proof that anyone can verify offline
 console.log('proven at', receipt.position)
 console.log(await log.kv('orders').get('order-42'))
 
-await log.counter('revenue').add(1999n) // encrypted, with a zero-knowledge proof that it is in range
-console.log('revenue', (await log.counter('revenue').read())?.value) // proven, then opened here
+await log.counter('revenue').add(1999n) // the servers add it without seeing it
+console.log('revenue', (await log.counter('revenue').read())?.value)
 await log.close()

@@ -5,14 +5,18 @@
 import { execFile } from 'node:child_process'
 import { symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { Readable, Writable } from 'node:stream'
+import { pathToFileURL } from 'node:url'
+import { format, promisify } from 'node:util'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { run } from '../../packages/cli/src/program.ts'
 import { root } from '../../scripts/pack/entries.ts'
 import { codeBlocksOf, linkPackage, outputPattern } from '../support/manual.ts'
 import { passphrase, startProcesses, type ProcessCluster } from './processes.ts'
 
 const pages = ['connect', 'values', 'lists', 'sums', 'watch', 'errors', 'erasure', 'readers', 'receipts', 'testing']
 
+const workingDirectory = process.cwd()
 let cluster: ProcessCluster
 let folder: string
 
@@ -22,8 +26,15 @@ beforeAll(async () => {
   await symlink(cluster.directory, join(folder, '.cipherlog'))
   await linkPackage(folder)
   for (const page of pages) await writeFile(join(folder, `${page}.ts`), await programOf(page))
+  // Commands and programs run in this process, because loading the SDK takes longer than most of them.
+  process.chdir(folder)
+  vi.stubEnv('CIPHERLOG_PASSPHRASE', passphrase)
 })
-afterAll(() => cluster.close())
+afterAll(async () => {
+  process.chdir(workingDirectory)
+  vi.unstubAllEnvs()
+  await cluster.close()
+})
 
 async function codeOf(page: string, language: string): Promise<string> {
   const blocks = await codeBlocksOf(`docs/coding/${page}.md`)
@@ -37,20 +48,32 @@ async function programOf(page: string): Promise<string> {
   return `import * as sdk from 'cipherlog'\nconst log = await sdk.Cipherlog.open()\n${code}\nawait log.close()\n`
 }
 
-async function node(...args: string[]): Promise<string> {
-  const env = { ...process.env, CIPHERLOG_PASSPHRASE: passphrase, FORCE_COLOR: '0' }
-  const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: folder, env })
-  return stdout
+async function runCommand(line: string): Promise<void> {
+  expect(line).toMatch(/^npx cipherlog /)
+  let printed = ''
+  const output = new Writable({
+    write(chunk: Buffer, _encoding, done) {
+      printed += chunk.toString()
+      done()
+    },
+  })
+  const streams = { stdin: Readable.from([]), stdout: output, stderr: output }
+  const stopSignal = () => new AbortController().signal
+  const exitCode = await run(line.split(' ').slice(2), { ...streams, env: process.env, stopSignal })
+  expect(exitCode, printed).toBe(0)
 }
 
 test.for(pages)('the examples of %s.md do what they say', async (page) => {
-  for (const line of (await codeOf(page, 'sh')).split('\n').filter((line) => line !== '')) {
-    expect(line).toMatch(/^npx cipherlog /)
-    await node(join(root, 'packages/cli/bin/cipherlog.js'), ...line.split(' ').slice(2))
-  }
+  for (const line of (await codeOf(page, 'sh')).match(/.+/g) ?? []) await runCommand(line)
+
+  const printed: string[] = []
+  const spy = vi.spyOn(console, 'log').mockImplementation((...values: unknown[]) => printed.push(format(...values)))
+  onTestFinished(() => spy.mockRestore())
+  await import(pathToFileURL(join(folder, `${page}.ts`)).href)
+
   const expected = [...(await programOf(page)).matchAll(/\/\/ → (.*)/g)].map(([, line]) => line!)
   expect(expected).not.toEqual([])
-  expect(await node(`${page}.ts`)).toMatch(outputPattern(expected))
+  expect(printed.join('\n')).toMatch(outputPattern(expected))
 })
 
 test('the examples compile under strict TypeScript', async () => {
@@ -60,7 +83,9 @@ test('the examples compile under strict TypeScript', async () => {
     include: ['*.ts'],
   }
   await writeFile(join(folder, 'tsconfig.json'), JSON.stringify(config))
-  const report = await node(join(root, 'node_modules/typescript-7/bin/tsc'), '-p', '.').catch(
+  const tsc = join(root, 'node_modules/typescript-7/bin/tsc')
+  const report = await promisify(execFile)(process.execPath, [tsc, '-p', folder]).then(
+    ({ stdout }) => stdout,
     (error: Error & { stdout: string }) => `${error.message}\n${error.stdout}`,
   )
   expect(report).toBe('')

@@ -1,6 +1,6 @@
 /**
  * What an application gets: the packages are built, packed and installed into an empty folder far from this repository,
- * and there the README's own commands and example run, word for word but for the ports.
+ * as docs/coding/install.md says. The README's commands and example then run there, word for word except for the ports.
  *
  * With `CIPHERLOG_TEST_NODE=/path/to/node` the application runs under another Node than the tests.
  */
@@ -17,6 +17,7 @@ const root = join(import.meta.dirname, '../..')
 const run = promisify(execFile)
 const { version } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) as { version: string }
 const readme = await readFile(join(root, 'README.md'), 'utf8')
+const installPage = await readFile(join(root, 'docs/coding/install.md'), 'utf8')
 
 let parent: string
 let app: string
@@ -77,13 +78,13 @@ async function unpack(archive: string): Promise<void> {
   }
 }
 
-/** A block of shell commands in the README. */
-function readmeBlock(name: string): string {
-  return new RegExp(`<!-- ${name} -->\n\`\`\`sh\n([^]*?)\`\`\`\n<!-- /${name} -->`).exec(readme)![1]!
+/** A block of shell commands that the page marks with this name. */
+function blockOf(page: string, name: string): string {
+  return new RegExp(`<!-- ${name} -->\n\`\`\`sh\n([^]*?)\`\`\`\n<!-- /${name} -->`).exec(page)![1]!
 }
 
 test('npm pack writes both packages, and leaves the checkout on its sources', async () => {
-  const install = readmeBlock('install')
+  const install = blockOf(installPage, 'install')
   const destination = join(parent, 'cipherlog')
   await run('mkdir', [destination])
   // The clone and its `npm ci` are there already: this checkout.
@@ -117,7 +118,7 @@ test('the installed package finds its binary for Linux on x64, and does without 
 longTest("the README's commands and example run in an application", async () => {
   await cp(join(root, 'examples/first-steps.ts'), join(app, 'first-steps.mjs'))
   const up = 'npx cipherlog up --detach'
-  const [start, finish] = [readmeBlock('start'), readmeBlock('finish')]
+  const [start, finish] = [blockOf(readme, 'start'), blockOf(readme, 'finish')]
   expect(start).toContain(`${up}\n`)
   const out = await shell(`${start.replace(up, `${up} --base-port 0`)}\n${finish}`)
   expect(out).toMatch(/^applied at \S+#\d+\.\d$/m)
