@@ -40,7 +40,7 @@ export class SealedGenerator {
   static async create(cluster: SealedCluster, scope: AsyncDisposableStack): Promise<SealedGenerator> {
     const file = fileURLToPath(new URL('./sealed-load.ts', import.meta.url))
     const env = { ...process.env, [passphraseVariable]: cluster.passphrase }
-    // As the client's README advises for many writes.
+    // As docs/coding/connect.md "Write at a high rate" advises.
     const execArgv = [
       '--max-semi-space-size=32',
       '--no-concurrent-array-buffer-sweeping',

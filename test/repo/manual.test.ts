@@ -24,9 +24,10 @@ function countWords(text: string): number {
   return text.split(/\s+/).filter((word) => /[\p{L}\p{N}]/u.test(word)).length
 }
 
+/** A label that ends with a colon, such as the "Why:" before a reason, is not a term. */
 function italicsOf(text: string): string[] {
   const prose = text.replaceAll(/^ *```[^]*?^ *```$/gm, '').replaceAll(/`[^`]*`/g, 'code')
-  const italics = prose.matchAll(/(?<![\w*\\])([*_])(\p{L}[^*_]*?)(?<=\S)\1(?![\w*])/gu)
+  const italics = prose.matchAll(/(?<![\w*\\])([*_])(\p{L}[^*_]*?)(?<![\s:])\1(?![\w*])/gu)
   return [...italics].map(([, , words]) => words!.replaceAll(/\s+/g, ' ').toLowerCase())
 }
 
@@ -61,7 +62,8 @@ describe('the manual', () => {
   })
 })
 
-test('italicsOf() finds terms across lines, and ignores bold text and code', () => {
-  const text = 'A *Key\nevent*, a _leaf_, **bold**, `*code*`, 2 * 3 * 4 and snake_case_name.\n```\n*block*\n```\n'
+test('italicsOf() finds terms across lines, and ignores labels, bold text and code', () => {
+  const text =
+    'A *Key\nevent*, a _leaf_, *Why:* **bold**, `*code*`, 2 * 3 * 4 and snake_case_name.\n```\n*block*\n```\n'
   expect(italicsOf(text)).toEqual(['key event', 'leaf'])
 })
