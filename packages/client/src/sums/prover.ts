@@ -75,6 +75,6 @@ async function load(importPackage: () => Promise<ProverPackage>): Promise<Amount
   throw new CipherlogError(
     'ERR_PROVER_MISSING',
     'Another package is installed as @cipherlog/prover: npm 10, and npm 11 without a full commit hash, install the ' +
-      'wrong folder of a git URL. Uninstall it, and install it with the command of the README.',
+      'wrong folder of a git URL. Uninstall it, and install it as docs/coding/install.md describes.',
   )
 }
