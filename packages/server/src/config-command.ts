@@ -10,7 +10,7 @@ export function addConfigCommand(program: Command): void {
     .description('the settings of a node')
     .command('check')
     .description('show every setting and where it comes from, and all errors that a start would give; changes nothing')
-    .option('--config <file>', 'configuration (TOML), as for run; so are all other options')
+    .option('--config <file>', 'configuration file (TOML); this and all other options are as for run')
     .option('--json', 'for programs')
   const flags = addConfigFlags(check)
   check.action(async ({ config: file, json = false }: { config?: string; json?: boolean }) => {
@@ -32,7 +32,7 @@ function asText({ settings, problems, warnings, isRunning }: ConfigCheck): strin
   const rows = settings.map(({ setting, value, from }) => [setting, shown(value), from])
   const widths = [0, 1].map((column) => Math.max(0, ...rows.map((row) => row[column]!.length)))
   const end = isRunning
-    ? 'A node runs with these keys, so its ports were not tried.'
+    ? 'A node runs with these keys, so its ports were not tested.'
     : problems.length === 0
       ? 'A node can start with these settings.'
       : 'A node does not start with these settings.'

@@ -88,7 +88,7 @@ addReloadCommand(program)
 
 program
   .command('keygen')
-  .description('make the keys of a replica; genesis or a cosigner set lists their public halves')
+  .description('generate the keys of a replica; the genesis or a cosigner set lists their public keys')
   .requiredOption('--out <file>', 'where to write them; must not exist')
   .option('--replaces <file>', 'keys of the same node before it lost its disk: the new ones are its next incarnation')
   .option('--token <uri>', 'hardware or a key service that keeps the keys (PKCS #11); default: CIPHERLOG_TOKEN')
@@ -112,7 +112,7 @@ program
 
 program
   .command('member')
-  .description('print what an operator needs to add a replica to a running cluster; nothing of it is secret')
+  .description('print what an operator needs to add a replica to a running cluster; none of it is secret')
   .requiredOption('--keys <file>', 'keys of the replica')
   .requiredOption('--genesis <file>', 'signed genesis of the cluster')
   .action(async ({ keys, genesis }: { keys: string; genesis: string }) => {

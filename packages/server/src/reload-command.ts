@@ -11,22 +11,24 @@ import { readNodeKeys } from './host/config/keys.ts'
 export function addReloadCommand(program: Command): void {
   const reload = program
     .command('reload')
-    .description('have a node that runs read its settings again; if they are wrong, say so, and leave it alone')
+    .description(
+      'make a running node reload its settings; if they are invalid, report that and leave the node unchanged',
+    )
     .argument('<pid>', 'its process')
-    .option('--config <file>', 'configuration (TOML), as for run; so are all other options')
+    .option('--config <file>', 'configuration file (TOML); this and all other options are as for run')
   const flags = addConfigFlags(reload)
   reload.action(async (pid: string, { config: file }: { config?: string }) => {
     const { config } = await loadConfig({ file, env: process.env, flags: flags() })
     if (config.tls !== undefined) await apiIdentities(config, await readNodeKeys(config.keysFile, config.token))
     try {
       // 0 and negative numbers would mean groups of processes.
-      if (!/^[1-9]\d{0,9}$/.test(pid)) throw new Error('this is no process id')
+      if (!/^[1-9]\d{0,9}$/.test(pid)) throw new Error('this is not a process id')
       process.kill(Number(pid), 'SIGHUP')
     } catch (cause) {
       const why = (cause as Error).message
       throw new CipherlogError(
         'ERR_UNAVAILABLE',
-        `Nothing was sent to process ${pid} (${why}); name that of the node.`,
+        `Nothing was sent to process ${pid} (${why}); give the process id of the node.`,
         {
           cause,
         },

@@ -132,7 +132,7 @@ export function fileGroupStores(
         })
       }
       await removeFile(leftMarkerOf(group))
-      context.logger.info({ group: name }, 'this replica takes the data of a group from the others')
+      context.logger.info({ group: name }, 'this replica joins a group and fetches its data from the members')
       const data = await dataOf(group)
       const raft = groupRaftSettings(context.config.tuning)
       return JoiningMember.open(memberOptions(context, source, { data, raft, member: neverAsked }), toJoin)
@@ -179,7 +179,7 @@ function comesFromOthers(group: Uint8Array): CipherlogError {
 
 /** A joining member has no state, so it answers no requests. */
 function neverAsked(): never {
-  throw new InvariantViolation('A replica that takes its state from others was asked for its members.')
+  throw new InvariantViolation('A joining replica without state was asked for its members.')
 }
 
 async function hasSnapshot(folder: string): Promise<boolean> {
@@ -194,6 +194,6 @@ async function hasSnapshot(folder: string): Promise<boolean> {
 /** The order number in the marker file of a group that this replica has left. */
 function orderIn(file: string, marker: Uint8Array): number {
   const [, digits] = /^(\d{1,16})\n$/.exec(utf8ToString(marker)) ?? []
-  if (digits === undefined) throw new StorageFailedError(file, new Error('it holds no number of an order'))
+  if (digits === undefined) throw new StorageFailedError(file, new Error('it does not contain an order number'))
   return Number(digits)
 }

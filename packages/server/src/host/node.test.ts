@@ -126,7 +126,7 @@ describe('startNode()', () => {
       (error: unknown) => errorCode(error) ?? String(error),
     )
 
-  it('publishes its genesis alone, stops, and goes on where it was', async () => {
+  it('publishes its genesis alone, stops, and continues where it was', async () => {
     await cluster(1)
     const node = await start()
     await until(() => node.replica.status().publishedSize === 2, 'the genesis is published')

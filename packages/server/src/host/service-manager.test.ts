@@ -29,7 +29,7 @@ test('the program of systemd gets the state and the socket', async () => {
   expect(await readFile(join(folder, 'told'), 'utf8')).toBe('/run/of-the-test READY=1\n/run/of-the-test STOPPING=1\n')
 })
 
-test('a message that cannot be sent is an error in the log, and the node goes on', async () => {
+test('a message that cannot be sent is an error in the log, and the node continues', async () => {
   await writeFile(join(folder, 'systemd-notify'), '#!/bin/sh\nexit 1\n', { mode: 0o755 })
   vi.stubEnv('NOTIFY_SOCKET', '/run/of-the-test')
   const error = vi.spyOn(logger, 'error')

@@ -6,7 +6,7 @@ import { until } from '../pipeline/replica.fixture.ts'
 import { NodeCluster } from './cluster.fixture.ts'
 import { writeNodeKeys } from './config/keys.ts'
 
-test('a leader whose token is away gives up leadership, and the cluster goes on publishing', async () => {
+test('a leader whose token is away gives up leadership, and the cluster keeps publishing', async () => {
   const cluster = await NodeCluster.create(3)
   onTestFinished(() => cluster.stop())
   let awayAt: string | undefined

@@ -101,7 +101,7 @@ export function witnessRequests(): { readonly send: SendToWitness; readonly clos
       } catch (cause) {
         if (cause instanceof CipherlogError) throw cause
         const why = signal.aborted ? 'does not answer in time' : `cannot be reached (${(cause as Error).message})`
-        const message = `The outside witness at ${url} ${why}; look whether it runs, and at its address in node.toml.`
+        const message = `The outside witness at ${url} ${why}; check that it is running, and check its address in node.toml.`
         throw new CipherlogError('ERR_WITNESS', message, { cause })
       }
     },

@@ -5,7 +5,7 @@
  * A run counts its operations; run `n` loses power at operation `n`, and the first run that comes to its end before
  * that has shown that there are no more. `npm test` takes one operation of three, `npm run test:faults` all. `npm run
  * test:long` has a larger workload, and takes one operation of many: only there tiles are filled, so only there a full
- * tile is noticed that is not cut after a crash.
+ * tile is noticed that is not truncated after a crash.
  */
 import { errorCode } from '@cipherlog/core'
 import { type Proposal } from '@cipherlog/machine'
@@ -143,7 +143,7 @@ async function loseThePower(operation: number, unsynced: Unsynced, again?: numbe
   return machine
 }
 
-describe('one of three replicas loses power; the others go on, and it ends like them', () => {
+describe('one of three replicas loses power; the others continue, and it ends like them', () => {
   const each = Math.max(stride, 16)
   it.each(['leader', 'follower'] as const)(
     'as a %s',

@@ -1,4 +1,4 @@
-/** A replica loses power at random points of its disk's work, again and again, while a client goes on retrying. */
+/** A replica loses power at random points of its disk's work, again and again, while a client keeps retrying. */
 import { type Proposal } from '@cipherlog/machine'
 import { Prng } from '@cipherlog/testkit'
 import { beforeAll, describe, expect, it } from 'vitest'

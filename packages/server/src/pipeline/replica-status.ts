@@ -129,13 +129,13 @@ export function problemsOf(
   })
   const reasons = [
     membership === 'joining' &&
-      of('joining', 'info', 'this replica is no part of the group yet', 'add it as a learner'),
+      of('joining', 'info', 'this replica is not a member of the group yet', 'add it as a learner'),
     membership === 'removed' && of('removed', 'warning', 'this replica was removed from the group', 'stop it'),
     inDoubt && of('in-doubt', 'warning', 'the log of this replica may have lost entries', 'start the other replicas'),
     stopping && of('stopped', 'critical', 'the replica has stopped', 'read the last error in its log'),
-    paused !== undefined && of('applying-paused', 'critical', pausedBefore(paused), mendEntry),
+    paused !== undefined && of('applying-paused', 'critical', pausedBefore(paused), pausedAdvice),
     leaderId === undefined &&
-      of('no-leader', 'critical', 'no leader is known', 'start the replicas that are down, or mend the network'),
+      of('no-leader', 'critical', 'no leader is known', 'start the replicas that are down, or repair the network'),
     publishedSize > trail.size && of('replaying', 'info', 'the log is being replayed up to the checkpoint'),
   ]
   // These do not make the replica unready.
@@ -143,7 +143,7 @@ export function problemsOf(
     trail.trailFrom > 0 &&
       of('trail-incomplete', 'info', `the trail begins at leaf ${trail.trailFrom}; older leaves are being fetched`),
     damagedEntries > 0 &&
-      of('log-damaged', 'warning', `${damagedEntries} entries of the log are damaged and being fetched`, changeDisk),
+      of('log-damaged', 'warning', `${damagedEntries} entries of the log are damaged and being fetched`, damageAdvice),
   ]
   return [
     ...reasons.filter((found) => found !== false).map((found) => ({ ...found, isUnready: true })),
@@ -151,5 +151,5 @@ export function problemsOf(
   ]
 }
 
-const mendEntry = 'install software that can apply it, or let operators set it aside'
-const changeDisk = 'exchange the disk if this comes again'
+const pausedAdvice = 'install software that can apply it, or have operators quarantine it'
+const damageAdvice = 'replace the disk if this happens again'

@@ -36,7 +36,7 @@ import { type ReplicaOptions } from './replica.ts'
 let cluster: TestCluster
 let trustPolicy: TrustPolicy
 beforeEach(async () => {
-  // Its chain of key events goes on with every test.
+  // Its chain of key events continues with every test.
   cluster = await TestCluster.build(['r1'])
 })
 
@@ -382,7 +382,7 @@ describe('Replica, reading', () => {
     const { fixed, wraps: stored } = await bench.replica.envelope(writer.envelopeId)
     expect(fixed.length).toBeGreaterThan(0)
     expect(decode(wraps, stored)).toHaveLength(1)
-    // The batch record may stand between them.
+    // The batch record may come between them.
     const withWraps = envelopeLeaf.wraps.length > 0 ? envelopeLeaf : await bench.replica.leaf(leaf - 2)
     expect(equalBytes(withWraps.wraps, stored)).toBe(true)
     expect((await bench.replica.keyEvents(0, 100))[0]).toEqual(cluster.signedGenesis)
@@ -543,7 +543,7 @@ describe('Replica, its disk', () => {
     ['tile/body/000', (): Promise<unknown> => valueOf('leaf 255')],
     ['tile/0/000', (): Promise<unknown> => bench.replica.receipt(254, 1000)],
   ])('stops when a read finds a bit flipped in %s', async (file, read) => {
-    // No batch is closed because time has passed: its record would take the place of a leaf that is counted on.
+    // No batch is closed because time has passed: its record would replace a leaf that is counted on.
     await start({ idleMarkMs: 600_000 })
     const writer = await setUp()
     while (bench.trail.size < 255) await propose(writer.bundle(writer.put('a')))
@@ -573,7 +573,7 @@ describe('Replica, its disk', () => {
     expect(disk.state).toEqual(state)
   })
 
-  it('ignores marks of a faulty leader that make no sense, and goes on', async () => {
+  it('ignores marks of a faulty leader that make no sense, and continues', async () => {
     await start()
     const writer = await setUp()
     bench.replicator.inject(entryKinds.mark, utf8('?'))

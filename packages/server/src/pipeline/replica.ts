@@ -284,8 +284,8 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     }
     this.#publisher.resume({ treeSize, checkpoint: this.#publication.resumedAt })
     // A replica that began with a snapshot after the backup point does not sign that point.
-    const cut = trail.trailFrom === 0 ? ledger.backupPoint?.size : undefined
-    for (const size of [...ledger.signers.sets.map(({ transitionSize }) => transitionSize), cut]) {
+    const backupSize = trail.trailFrom === 0 ? ledger.backupPoint?.size : undefined
+    for (const size of [...ledger.signers.sets.map(({ transitionSize }) => transitionSize), backupSize]) {
       if (size === undefined || size <= this.#publisher.publishedSize || size >= treeSize) continue
       // The note was published before this replica joined, and the replica has received it.
       if (this.#publication.transitionNote(size) !== undefined) continue
@@ -459,7 +459,10 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
           ? new InvariantViolation(`This replica holds a damaged record: ${thrown.message}`)
           : thrown
       if (errorCode(error) === 'ERR_STORAGE_CLOSED') {
-        throw new CipherlogError('ERR_UNAVAILABLE', 'The replica stops, or takes over a snapshot; ask another one.')
+        throw new CipherlogError(
+          'ERR_UNAVAILABLE',
+          'The replica is stopping or installing a snapshot; ask another one.',
+        )
       }
       if (fatalCodes.has(errorCode(error) ?? '')) this.#fail(error)
       throw error

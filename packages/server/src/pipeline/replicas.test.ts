@@ -137,7 +137,7 @@ describe('three replicas on Raft', () => {
     await expectSameTrails()
   })
 
-  it('publish with a quorum while one hears nothing, and it catches up when it hears again', async () => {
+  it('publish with a quorum while one is partitioned, and it catches up when it is connected again', async () => {
     const writer = await setUp()
     network.cut.add('r3')
     const { leaf } = appliedOf(await propose(writer.bundle(writer.put('a'))))
@@ -150,7 +150,7 @@ describe('three replicas on Raft', () => {
     await expectSameTrails()
   })
 
-  it('stop one that computes another root, with the evidence of the others; these go on', async () => {
+  it('stop one that computes another root, with the evidence of the others; these continue', async () => {
     const node = await stop('r3')
     const wrong = await startOn(await raft.startNode('r3', node.disk), {
       // The disk is fine, but the replica computes wrongly. Its tree passes its own cross-check.

@@ -55,7 +55,7 @@ const routingKeyBytesMax = 641
 export interface ClusterServerOptions {
   readonly cluster: ClusterApi
   /** Splits, merges and moves groups. */
-  readonly groups: Pick<NodeGroups, 'split' | 'middleOf' | 'merge' | 'move'>
+  readonly groups: Pick<NodeGroups, 'split' | 'splitPointOf' | 'merge' | 'move'>
   /** The view and the plan of the placement driver. Undefined if this node does not run it. */
   readonly placement: () => Placement | undefined
   /** Answers requests below `/backup`. */
@@ -188,7 +188,7 @@ function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions)
     }),
     findMiddle: unary('FindMiddle', async ({ group }: FindMiddleRequest) => {
       if (group.length !== 16) throw badRequest('group', 'must have 16 bytes')
-      return create(FindMiddleResponseSchema, { at: (await groups.middleOf(group)) ?? new Uint8Array(0) })
+      return create(FindMiddleResponseSchema, { at: (await groups.splitPointOf(group)) ?? new Uint8Array(0) })
     }),
     getPlacement: unary('GetPlacement', () => {
       const found = placement()

@@ -49,7 +49,7 @@ describe('ApplyGuard', () => {
     expect((await begin(5, 20, '2')).refuses(entry(9))).toBe(false)
   })
 
-  it('finds the entry that kills the process without a word, though nothing is noted in the first run', async () => {
+  it('finds the entry that kills the process silently, though nothing is recorded in the first run', async () => {
     await killedAt(9)
     expect(writes).toHaveLength(1)
     await killedAt(9)

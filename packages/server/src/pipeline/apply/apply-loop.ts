@@ -165,7 +165,7 @@ export class ApplyLoop {
       if (entry === undefined) return
       const proposal = proposalIn(entry)?.proposal
       const named = proposal && ledger.lookAhead(proposal.signed, at)
-      if (named !== undefined) logger.warn({ logIndex: named.index, by: at }, 'operators have set an entry aside')
+      if (named !== undefined) logger.warn({ logIndex: named.index, by: at }, 'operators have quarantined an entry')
       this.#lookedTo = at
     }
   }
@@ -181,7 +181,7 @@ export class ApplyLoop {
         this.#wakeAll()
         logger.error(
           { logIndex: entry.index, kind: entry.kind, digest: digest && toHex(digest) },
-          'applying has paused: this replica stopped three times at this entry; install a version that can apply it, or have operators set it aside',
+          'applying has paused: this replica stopped three times at this entry; install a version that can apply it, or have operators quarantine it',
         )
       }
       await sleep(clock, pausedPollMs)

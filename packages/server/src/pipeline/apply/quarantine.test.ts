@@ -78,12 +78,15 @@ describe('a replica that stops again and again at one entry', () => {
   })
   afterEach(() => bench.stop())
 
-  it('pauses before it while the log goes on, and says so; operators set it aside, and it goes on', async () => {
+  it('pauses before it while the log continues, and says so; operators quarantine it, and it continues', async () => {
     await untilPaused()
     const { paused, appliedIndex, commitIndex } = bench.replica.status()
     expect(paused).toEqual({ index: appliedIndex + 1, kind: 3, digest: toHex(sha256(poison.signed)) })
     expect(commitIndex).toBeGreaterThan(appliedIndex)
-    expect(bench.replica.ready()).toMatchObject({ ok: false, reasons: [expect.stringContaining('set it aside')] })
+    expect(bench.replica.ready()).toMatchObject({
+      ok: false,
+      reasons: [expect.stringContaining('have operators quarantine it')],
+    })
     expect(await codeOf(propose(writer.bundle(writer.put('b'))))).toBe('ERR_UNAVAILABLE')
     const query = { namespace: 'orders', key: new Uint8Array(33), linearizable: true }
     expect(await codeOf(bench.replica.value(query))).toBe('ERR_UNAVAILABLE')
@@ -91,7 +94,7 @@ describe('a replica that stops again and again at one entry', () => {
     const { index, digest } = paused!
     expect(await codeOf(propose(cluster.quarantine(index, sha256(fromHex(digest!)))))).toBe('ERR_QUARANTINE_ENTRY')
     expect(await codeOf(propose(cluster.quarantine(commitIndex + 5, fromHex(digest!))))).toBe('ERR_QUARANTINE_ENTRY')
-    // Entries about groups cannot be set aside.
+    // Entries about groups cannot be quarantined.
     const word = encode(unsignedLeaf, [new Uint8Array(1)])
     bench.replicator.inject(entryKinds.registry, encode(logEntry, [word, new Uint8Array(0)]))
     await until(() => bench.replica.status().commitIndex > commitIndex, 'the entry is committed')

@@ -69,7 +69,7 @@ export class CommittedEntries {
       else {
         throw new CipherlogError(
           'ERR_LOG_COMPACTED',
-          `Entry ${from} is not in the log any more; go on from a snapshot.`,
+          `Entry ${from} is not in the log any more; continue from a snapshot.`,
           { details: { index: from, compactedIndex: compactedIndex() } },
         )
       }

@@ -40,7 +40,7 @@ function codeOf(of: MembershipView, asked: MembershipChange, force = false): str
 }
 
 describe('checkMembershipChange()', () => {
-  it('lets a learner take the place of a voter, and a new one learn', () => {
+  it('lets a learner replace a voter, and a new one learn', () => {
     expect(codeOf(view(), change(remove('a'), add('d')))).toBeUndefined()
     expect(codeOf(view(), change(learn('e')))).toBeUndefined()
     expect([...afterChange(configuration, change(remove('a'), add('d'))).voters]).toEqual(['b', 'c', 'd'])

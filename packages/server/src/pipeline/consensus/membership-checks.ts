@@ -58,7 +58,7 @@ export function checkMembershipChange(view: MembershipView, change: MembershipCh
   if (isJoint) {
     throw new CipherlogError(
       'ERR_MEMBERSHIP_PENDING',
-      'A change is under way: the configuration is joint; wait until it is left, or leave it by a change without changes.',
+      'A change is under way: the configuration is joint; wait until it ends, or end it with an empty change.',
     )
   }
   checkNames(view, change)
@@ -73,7 +73,7 @@ export function checkMembershipChange(view: MembershipView, change: MembershipCh
   if (alive.length < majority) {
     throw new CipherlogError(
       'ERR_MEMBERSHIP_QUORUM',
-      `Of the ${next.voters.size} voters there would be, ${alive.length} can be reached and ${majority} are needed; bring the others back first.`,
+      `After the change ${alive.length} of ${next.voters.size} voters can be reached and ${majority} are needed; bring the others back first.`,
       { details: { voters: [...next.voters], reachable: alive } },
     )
   }
@@ -108,13 +108,14 @@ function checkNames(
     if (named.has(peer)) throw invalid(`names ${peer} twice`)
     named.add(peer)
     if (type === 'remove') {
-      if (!members.includes(peer)) throw invalid(`removes ${peer}, which has no part in the group`)
+      if (!members.includes(peer)) throw invalid(`removes ${peer}, which is not a member of the group`)
       continue
     }
-    if (type === 'addVoter' && configuration.voters.includes(peer)) throw invalid(`adds ${peer}, which votes already`)
+    if (type === 'addVoter' && configuration.voters.includes(peer))
+      throw invalid(`adds ${peer}, which is already a voter`)
     // A voter that is added as a learner loses its vote.
     if (type === 'addLearner' && configuration.learners.includes(peer))
-      throw invalid(`adds ${peer}, which learns already`)
+      throw invalid(`adds ${peer}, which is already a learner`)
     if (!cosigners.peerIds.includes(peer) && !(type === 'addLearner' && nodes.includes(peer))) {
       throw new CipherlogError(
         'ERR_MEMBERSHIP_UNLISTED',

@@ -21,7 +21,7 @@ export function dropped(reason: DropReason, leaderId: string | undefined): Chang
 
 const transferFailures = {
   'not-leader': 'this replica does not lead',
-  'not-a-voter': 'it is no other voter of the group',
+  'not-a-voter': 'the target is not another voter of the group',
   superseded: 'another transfer was asked for',
   timeout: 'it did not take over in time',
   'lost-leadership': 'leadership was lost meanwhile',
@@ -32,7 +32,7 @@ export type TransferFailure = keyof typeof transferFailures
 export function transferFailed(reason: TransferFailure): CipherlogError {
   return new CipherlogError(
     'ERR_TRANSFER_FAILED',
-    `Leadership was not handed over: ${transferFailures[reason]}; look who leads and try again.`,
+    `Leadership was not handed over: ${transferFailures[reason]}; check which replica leads, and try again.`,
     { details: { reason } },
   )
 }

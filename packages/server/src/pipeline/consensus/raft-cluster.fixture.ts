@@ -194,7 +194,7 @@ export class RaftCluster {
     }
   }
 
-  /** Runs some turns of the event loop, in which messages and writes are carried out. */
+  /** Runs some ticks of the event loop, in which messages and writes are carried out. */
   async settle(turns = 20): Promise<void> {
     for (let i = 0; i < turns; i++) await new Promise((resolve) => setImmediate(resolve))
   }

@@ -209,7 +209,7 @@ export class RaftReplicator implements Replicator {
       return
     }
     if (payloads.length !== message.entries.length) {
-      throw new CipherlogError('ERR_PEER_PAYLOAD', 'An append carries another number of payloads than entries.')
+      throw new CipherlogError('ERR_PEER_PAYLOAD', 'An append does not carry one payload for each entry.')
     }
     const entries = message.entries.map((ref, i) => {
       checkPayload(ref, payloads[i]!)
@@ -363,7 +363,7 @@ export class RaftReplicator implements Replicator {
   async compactTo(index: number): Promise<number> {
     const { wal, group } = this.#options
     const { applied, commit, durableIndex } = this.#raft.status
-    invariant(index <= applied && applied <= Math.min(commit, durableIndex), 'What is compacted must be applied.', {
+    invariant(index <= applied && applied <= Math.min(commit, durableIndex), 'Only applied entries may be compacted.', {
       index,
       applied,
       commit,
@@ -628,7 +628,7 @@ export class RaftReplicator implements Replicator {
    * state.
    */
   #install(meta: SnapshotMeta): Promise<void> {
-    invariant(this.#receiver !== undefined, 'A snapshot was taken that nobody can install.')
+    invariant(this.#receiver !== undefined, 'The core accepted a snapshot, but there is no installer.')
     this.#committed.restart(meta.index)
     this.#payloads.clear()
     this.#configurations.restart()

@@ -87,7 +87,7 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       expect(utf8ToString((await waiting)[0]!.payload)).toBe('awaited')
     })
 
-    it('tells where a proposal stands before it hands out the entry', async () => {
+    it('reports the index of a proposal before it hands out the entry', async () => {
       const order: string[] = []
       let next = leader.status().commitIndex + 1
       const reading = (async () => {
@@ -108,7 +108,7 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       expect(await leader.readBarrier()).toBeGreaterThanOrEqual(index)
     })
 
-    it('leads since a position of its own, behind which everything earlier stands', async () => {
+    it('leads since a position of its own, which comes after all earlier entries', async () => {
       const since = leader.leadingSince()!
       expect(since).toBeGreaterThan(0)
       const first = (await leader.committed(since, 1))[0]!

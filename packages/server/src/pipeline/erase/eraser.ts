@@ -122,8 +122,8 @@ export class Eraser {
     this.#working = this.#erase(this.#pass?.upTo ?? newest)
       .catch((error: unknown) => {
         // The trail was closed for a snapshot, or lacks a leaf that other replicas have.
-        const isPassing = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER']
-        if (!this.#stopped && !isPassing.includes(errorCode(error) ?? '')) this.#options.onFatal(error)
+        const transient = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER']
+        if (!this.#stopped && !transient.includes(errorCode(error) ?? '')) this.#options.onFatal(error)
       })
       .finally(() => (this.#working = undefined))
   }

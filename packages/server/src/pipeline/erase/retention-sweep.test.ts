@@ -22,7 +22,7 @@ async function bodiesIn({ groups }: MemoryNode): Promise<number[]> {
   return found
 }
 
-it('keeps the newest value of each name, drops the others, and goes on with that after a restart', async () => {
+it('keeps the newest value of each name, drops the others, and continues with that after a restart', async () => {
   const cluster = await TestCluster.build(['r1'], 'values', 3, 256)
   node = new MemoryNode(cluster, 'r1', new Map())
   await node.start()
@@ -105,7 +105,7 @@ it('drops old values of a namespace that begins to forget later than another one
   await forget('events', 86_400_000)
   const read = vi.spyOn(trail, 'readEntry')
   for (let i = 0; i < 1_100; i++) await send(alice.bundle(alice.put(`${i % 5}`, `${i}`)))
-  // The first two packs were looked at, and had nothing that could fall out.
+  // The first two packs were looked at, and had nothing that could expire.
   await expect.poll(() => read.mock.calls.some(([leaf]) => leaf === 511)).toBe(true)
   const erase = vi.spyOn(trail, 'erase')
   await forget('orders', 0)
@@ -114,7 +114,7 @@ it('drops old values of a namespace that begins to forget later than another one
   expect(node.faults).toEqual([])
 })
 
-longTest('keeps values and log within a stated size, over restarts, however long writes go on', async () => {
+longTest('keeps values and log within a stated size, over restarts, however long writes continue', async () => {
   const cluster = await TestCluster.build(['r1', 'r2', 'r3'], 'values', 3, 256)
   const network = new Map<string, MemoryNode>()
   const nodes = ['r1', 'r2', 'r3'].map((name) => new MemoryNode(cluster, name, network))

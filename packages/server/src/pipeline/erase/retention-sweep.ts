@@ -103,10 +103,10 @@ export class RetentionSweep {
       ?.catch((error: unknown) => {
         this.#found = undefined
         // The trail was closed for a snapshot, or its archive does not answer: a later tick continues.
-        const isPassing = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE'].includes(
+        const isTransient = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE'].includes(
           errorCode(error) ?? '',
         )
-        if (!this.#stopped && !isPassing) this.#options.onFatal(error)
+        if (!this.#stopped && !isTransient) this.#options.onFatal(error)
       })
       .finally(() => (this.#working = undefined))
   }
@@ -120,7 +120,7 @@ export class RetentionSweep {
     // Packs that come from a peer contain the bodies that the peer had not dropped yet.
     const hasGrown = this.#log.isEnded === true && trail.size !== this.#before.size
     const isFetched = trail.trailFrom > this.#before.trailFrom || hasGrown
-    if (isFetched || forgetting.some((name) => !this.#before.forgetting.includes(name))) this.#beginAnew()
+    if (isFetched || forgetting.some((name) => !this.#before.forgetting.includes(name))) this.#restart()
     this.#before = { forgetting, trailFrom: trail.trailFrom, size: trail.size }
     if (this.#found !== undefined) {
       return replica.status().publishedSize < this.#found.size ? undefined : this.#drop(this.#found)
@@ -141,7 +141,7 @@ export class RetentionSweep {
     return this.#isSnapshotDue(keepMs) ? this.#requestSnapshot() : undefined
   }
 
-  #beginAnew(): void {
+  #restart(): void {
     this.#next = 0
     this.#unseen = []
     this.#round = []
@@ -199,7 +199,7 @@ export class RetentionSweep {
     this.#round.splice(0, packs.length)
     if (this.#round.length > 0) return
     this.#keptAfterRound = this.#keptBytes
-    this.#options.logger.debug({ keptBytes: this.#keptBytes }, 'what falls out of its namespace was dropped')
+    this.#options.logger.debug({ keptBytes: this.#keptBytes }, 'bodies whose retention has expired were dropped')
   }
 
   async #lookAt(pack: number): Promise<Omit<LookedAt, 'pack'>> {
@@ -221,8 +221,8 @@ export class RetentionSweep {
     const commands = ledger.retention.outdated(leaf, bundle, ledger.logTime - decode(leafRecord, record).logTime)
     let keptBytes = 0
     for (const [command, head] of bundle.heads.entries()) {
-      const canFall = ledger.retention.keepMs(head) !== undefined && !commands.includes(command)
-      if (canFall) keptBytes += head.ciphertext!.bytes
+      const canExpire = ledger.retention.keepMs(head) !== undefined && !commands.includes(command)
+      if (canExpire) keptBytes += head.ciphertext!.bytes
     }
     const gone = commands.length === 0 ? [] : zeroedInLeaf(bundle, await trail.readBody(leaf))
     return { leaf, commands: commands.filter((command) => !gone.includes(command)), keptBytes }

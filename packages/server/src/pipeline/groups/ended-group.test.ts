@@ -8,7 +8,7 @@ import { until } from '../replica.fixture.ts'
 let many: ManyLogs
 afterEach(() => many.stop())
 
-/** Time passes, and the root log hears of it. */
+/** Time passes, and the root log records it. */
 async function wait(): Promise<void> {
   for (const node of many.nodes) node.laterMs += 2 * keepEndedMs
   const { cluster } = many

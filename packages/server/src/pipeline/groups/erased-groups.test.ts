@@ -14,7 +14,7 @@ afterEach(() => many.stop())
 
 const valueOf = (name: string): Uint8Array => opaque(`value ${name}`, 80)
 
-/** Where the value of a name stands, on all nodes. */
+/** The files that hold the value of a name, on all nodes. */
 async function placesOf(name: string): Promise<string[]> {
   const found = await Promise.all(many.nodes.map((node) => node.holding(valueOf(name))))
   return found.flatMap((places, i) => places.map((place) => `r${i + 1} ${place}`))
@@ -123,7 +123,7 @@ it('an erasure after a split ends on a quiet cluster, also behind a backup, and 
   expect(many.faults).toEqual([])
 })
 
-it('a replaced value falls out of the last pack of an ended log, which never fills', async () => {
+it('a replaced value is dropped from the last pack of an ended log, which never fills', async () => {
   many = await ManyLogs.start(['r1'])
   const [node] = many.nodes as [MemoryNode]
   const alice = await many.writer()
@@ -141,7 +141,7 @@ it('a replaced value falls out of the last pack of an ended log, which never fil
   expect(many.faults).toEqual([])
 })
 
-longTest('values from before a split fall out of a namespace that keeps the newest ones', async () => {
+longTest('values from before a split are dropped from a namespace that keeps the newest ones', async () => {
   many = await ManyLogs.start()
   const alice = await many.writer()
   const { ledger, replica } = await many.group()

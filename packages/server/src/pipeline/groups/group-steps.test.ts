@@ -14,7 +14,7 @@ function entry(number: number, names: readonly string[], more: Partial<GroupEntr
   return { number, group: idOfGroup(number), generation: number, height: number, from: emptyBytes, members, ...more }
 }
 
-/** A log with 10 leaves, which goes on in others or serves. */
+/** A log with 10 leaves, which has successors or serves. */
 function log(number: number, successors: readonly Successor[] = [], publishedSize = 10): [string, RunningLog] {
   return [
     nameOf(number),
@@ -22,7 +22,7 @@ function log(number: number, successors: readonly Successor[] = [], publishedSiz
   ]
 }
 
-/** Group `number`, which goes on from others. */
+/** Group `number`, which succeeds others. */
 function successor(number: number, names: readonly string[], ...before: readonly number[]): Successor {
   const digest = new Uint8Array(32)
   const start = encode(successorStart, {

@@ -23,7 +23,7 @@ import { Members } from '../membership/members.ts'
 import { type SnapshotInstaller } from '../snapshots/snapshot-installer.ts'
 
 /** The Raft messages that it handles. It ignores those that ask for its vote or make it leader. */
-const heard: ReadonlySet<string> = new Set(['append', 'heartbeat', 'snapshot'])
+const handledTypes: ReadonlySet<string> = new Set(['append', 'heartbeat', 'snapshot'])
 
 /** Ticks between two questions while the log is in doubt. */
 const askTicks = 10
@@ -124,7 +124,7 @@ export class JoiningMember implements GroupEndpoint {
   receive(from: string, header: GroupHeader, bodies: Uint8Array): void {
     const { selfId, isInDoubt, replicator, installer, onFatal } = this.#parts
     if ('term' in header) {
-      if (isInDoubt || !heard.has(header.type)) return
+      if (isInDoubt || !handledTypes.has(header.type)) return
       const message = toRaftMessage(header, from, selfId)
       const payloads = header.type === 'append' ? splitPayloads(header.entries, bodies) : []
       if (message !== undefined) replicator.receive(message, payloads)

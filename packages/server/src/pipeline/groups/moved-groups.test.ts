@@ -144,7 +144,7 @@ describe('a node that has left a group', () => {
       await first.stop()
       await first.start()
     }
-    // It counts: the group goes on with it alone beside one other.
+    // It counts: the group continues with it alone beside one other.
     const isJoint = (): boolean => first.group!.replicator.status().configuration.votersOutgoing.length > 0
     await until(() => !isJoint(), 'the move is finished')
     await many.nodes[1]!.stop()

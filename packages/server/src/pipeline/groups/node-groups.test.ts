@@ -16,7 +16,7 @@ describe('a node in a cluster with many logs', () => {
     many = undefined
   })
 
-  it('begins the successor of the root log, which goes on with its data', async () => {
+  it('begins the successor of the root log, which continues with its data', async () => {
     many = await ManyLogs.start()
     const { alice, nodes, cluster } = many
     await expect(many.toRoot(alice.bundle(alice.put('late')))).rejects.toMatchObject({ code: 'ERR_GROUP_ENDED' })
@@ -98,7 +98,7 @@ describe('a node in a cluster with many logs', () => {
     await expect(read(Number.MAX_SAFE_INTEGER, 0)).rejects.toMatchObject({ code: 'ERR_GROUP_ENDED' })
   })
 
-  it('lets its groups follow the key events of the root log', async () => {
+  it('lets its groups sync the key events of the root log', async () => {
     many = await ManyLogs.start(['r1'])
     const { cluster } = many
     const alice = await many.writer()
@@ -113,7 +113,7 @@ describe('a node in a cluster with many logs', () => {
     expect(many.faults).toEqual([])
   })
 
-  it('takes a command after a pause in which the group did not hear from the root log', async () => {
+  it('takes a command after a pause in which the group did not sync with the root log', async () => {
     many = await ManyLogs.start(['r1'])
     const alice = await many.writer()
     many.nodes[0]!.laterMs += 10 * 60_000
@@ -284,8 +284,8 @@ it('a node that leaves a group warns of nothing, and later names the group when 
     return fourth.groups.members.length === 1
   }, 'the fourth has left the group')
   expect(['removed', 'stopped'].filter((code) => codes.has(code))).toEqual([])
-  expect(await fourth.groups.middleOf(group)).toBeUndefined()
-  expect(await first.groups.middleOf(group)).toBeDefined()
+  expect(await fourth.groups.splitPointOf(group)).toBeUndefined()
+  expect(await first.groups.splitPointOf(group)).toBeDefined()
 
   const ofGroup = () => fourth.groups.problems().filter(({ subject }) => subject === `group ${toHex(group)}`)
   await first.stop()

@@ -104,7 +104,7 @@ export class NodeGroups {
       const down = members.members.map(({ peerId }) => toHex(peerId)).filter(isDown)
       if (members.members.length - down.length >= members.quorum) return []
       const subject = `group ${toHex(group)}`
-      const action = `start node ${down.join(', ')}, or mend the network`
+      const action = `start node ${down.join(', ')}, or repair the network`
       return [{ code: 'no-leader', severity: 'critical', subject, says: `${subject} has no majority`, action }]
     })
   }
@@ -145,7 +145,7 @@ export class NodeGroups {
    * A routing key near the middle of a group's keys. Undefined if the group has no replica here, or its keys cannot be
    * divided.
    */
-  async middleOf(group: Uint8Array): Promise<Uint8Array | undefined> {
+  async splitPointOf(group: Uint8Array): Promise<Uint8Array | undefined> {
     return (await this.find(toHex(group))?.ledger.splitPoint())?.at
   }
 
@@ -156,9 +156,9 @@ export class NodeGroups {
    * @throws NotLeaderError; RefusedError `ERR_GROUP_ORDER`, `ERR_OTHER_GROUP`.
    */
   async split(group: Uint8Array, at?: Uint8Array): Promise<number> {
-    const splitPoint = at ?? (await this.middleOf(group))
+    const splitPoint = at ?? (await this.splitPointOf(group))
     if (splitPoint === undefined) {
-      throw new RefusedError('ERR_GROUP_ORDER', 'This replica knows no place at which to split the group; name one.')
+      throw new RefusedError('ERR_GROUP_ORDER', 'This replica cannot find a split point for the group; name one.')
     }
     return this.#order(group, { type: 'split', at: splitPoint })
   }

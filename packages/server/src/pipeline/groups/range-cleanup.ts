@@ -118,7 +118,7 @@ export class RangeCleanup<Log extends CleanedLog> {
     const { group } = log.ledger
     if (isFirst && (await markers?.has(group)) === true) return
     const keys = await log.cleanUpState()
-    if (keys > 0) logger.info({ group: toHex(group), keys }, 'void data and those of other groups were deleted')
+    if (keys > 0) logger.info({ group: toHex(group), keys }, 'expired data and data of other groups were deleted')
     // Deletions are durable only with the next batch. So the next run scans once more.
     else if (isFirst && !stopped()) await markers?.add(group)
   }

@@ -3,8 +3,8 @@ import {
   CipherlogError,
   NotLeaderError,
   ProposalOutcomeUnknownError,
+  pollUntil,
   toHex,
-  sleep,
   type TimedClock,
 } from '@cipherlog/core'
 import { type Ledger } from '@cipherlog/machine'
@@ -68,7 +68,7 @@ export class ClusterControl implements ClusterApi {
         throw new ProposalOutcomeUnknownError()
       case 'dropped':
         if (outcome.reason === 'not-leader') throw new NotLeaderError(outcome.leaderId)
-        throw new CipherlogError('ERR_BUSY', 'The leader takes no change at this moment; try again soon.')
+        throw new CipherlogError('ERR_BUSY', 'The leader cannot accept a change at this moment; try again soon.')
       case 'refused':
         throw refused(outcome.reason)
     }
@@ -78,18 +78,15 @@ export class ClusterControl implements ClusterApi {
   async #settled(index: number, { transition, changes }: Omit<RequestedChange, 'force'>): Promise<Configuration> {
     const { replicator, clock } = this.#options
     const staysJoint = transition === 'jointExplicit' && changes.length > 0
-    const deadline = clock.monotonic() + changeMsMax
-    for (;;) {
+    const settled = await pollUntil(clock, { msMax: changeMsMax, pollMs }, () => {
       const { configuration, commitIndex } = replicator.status()
       const isJoint = configuration.votersOutgoing.length > 0
-      if (commitIndex >= index && isJoint === staysJoint && hasTakenEffect(configuration, changes)) return configuration
-      if (clock.monotonic() > deadline) {
-        throw new CipherlogError('ERR_TIMEOUT', 'The change is committed, and not over yet; look at the status.', {
-          details: { index },
-        })
-      }
-      await sleep(clock, pollMs)
-    }
+      return commitIndex >= index && isJoint === staysJoint && hasTakenEffect(configuration, changes) && configuration
+    })
+    if (settled !== undefined) return settled
+    throw new CipherlogError('ERR_TIMEOUT', 'The change is committed, but not complete yet; check the status.', {
+      details: { index },
+    })
   }
 
   async transferLeadership(to: string | undefined): Promise<string> {
@@ -133,11 +130,14 @@ function refused(reason: 'pending' | 'invalid' | 'quorum' | 'behind'): Cipherlog
     case 'pending':
       return new CipherlogError('ERR_MEMBERSHIP_PENDING', 'A change is under way; wait until it is over.')
     case 'invalid':
-      return new CipherlogError('ERR_MEMBERSHIP_INVALID', 'The change leads to no configuration; look at the status.')
+      return new CipherlogError(
+        'ERR_MEMBERSHIP_INVALID',
+        'The change would not give a valid configuration; check the status.',
+      )
     case 'quorum':
       return new CipherlogError(
         'ERR_MEMBERSHIP_QUORUM',
-        'Too few of the voters after the change have been heard from lately; bring them back first.',
+        'Too few of the voters after the change have answered recently; bring them back first.',
       )
     case 'behind':
       return new CipherlogError(

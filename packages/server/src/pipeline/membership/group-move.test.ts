@@ -57,7 +57,7 @@ async function answerOf(move: GroupMove, asked: MoveOrder): Promise<boolean> {
 
 const write = ({ replicator }: RaftNode) => step(replicator.propose(entryKinds.commandBundle, utf8('a')))
 
-test('a node takes the place of another, and both memberships decide until the move is finished', async () => {
+test('a node replaces another, and both memberships decide until the move is finished', async () => {
   raft = await RaftCluster.start(['r1', 'r2', 'r3'])
   const leader = await lead('r1')
   await write(leader)

@@ -16,7 +16,7 @@ const entryMs = 2
 const commandMs = 0.03
 const requestMs = 1.2
 /** Work may cost up to this multiple of the estimate, as on a slow machine. Time beyond that belongs to no group. */
-const dearerMax = 3
+const costFactorMax = 3
 
 export interface NodeLoadOptions {
   readonly clock: Pick<Clock, 'monotonic'>
@@ -76,7 +76,7 @@ export class NodeLoad {
     const workOf = (group: string): number => (now.work.get(group) ?? 0) - (first.work.get(group) ?? 0)
     const cpuMs = now.cpuMs - first.cpuMs
     const counted = [...now.work.keys()].reduce((sum, group) => sum + workOf(group), 0)
-    const scale = Math.min(dearerMax, cpuMs / Math.max(counted, 1e-9))
+    const scale = Math.min(costFactorMax, cpuMs / Math.max(counted, 1e-9))
     return { all: cpuMs / ms, ofGroup: (group) => (workOf(group) * scale) / ms }
   }
 

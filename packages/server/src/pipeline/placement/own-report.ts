@@ -37,7 +37,7 @@ export interface OwnReportOptions {
 }
 
 interface Looked {
-  readonly middle: SplitPoint | undefined
+  readonly splitPoint: SplitPoint | undefined
   /** The time after which the leader searches again. */
   readonly until: number
 }
@@ -67,20 +67,20 @@ export class OwnReport {
         const { splitLoadMin, nodeCores, stateBytesMax } = limits
         const part = Math.max(cores / (splitLoadMin * nodeCores), stateBytes / stateBytesMax)
         const leading = { ...report, leads: replicator.status().term }
-        const middle = part < nearSplit ? undefined : this.#middle(member)
-        if (middle === undefined) return leading
+        const splitPoint = part < nearSplit ? undefined : this.#splitPoint(member)
+        if (splitPoint === undefined) return leading
         // Data that both halves would get, such as sessions, are no reason to split.
-        return { ...leading, stateBytes: Math.min(stateBytes, middle.bytes), splitAt: middle.at }
+        return { ...leading, stateBytes: Math.min(stateBytes, splitPoint.bytes), splitAt: splitPoint.at }
       })
     return { type: 'nodeReport', freeBytes: disk.freeBytes, load: millicores(measured.all), groups }
   }
 
   /** The split point that the last search found. */
-  #middle(member: GroupMember): SplitPoint | undefined {
+  #splitPoint(member: GroupMember): SplitPoint | undefined {
     const { clock } = this.#options
     const known = this.#looked.get(member)
     if (!this.#looking && clock.monotonic() >= (known?.until ?? 0)) void this.#look(member)
-    return known?.middle
+    return known?.splitPoint
   }
 
   async #look(member: GroupMember): Promise<void> {
@@ -88,13 +88,13 @@ export class OwnReport {
     const start = clock.monotonic()
     this.#looking = true
     try {
-      const middle = await member.ledger.splitPoint()
+      const splitPoint = await member.ledger.splitPoint()
       const now = clock.monotonic()
-      this.#looked.set(member, { middle, until: now + (now - start) * restFactor })
+      this.#looked.set(member, { splitPoint, until: now + (now - start) * restFactor })
     } catch (error) {
       // The group may end, or its state may be replaced, while it is read.
       if (errorCode(error) === undefined) throw error
-      logger.debug({ err: error }, 'no place to split a group was found')
+      logger.debug({ err: error }, 'no split point was found for a group')
     } finally {
       this.#looking = false
     }

@@ -140,7 +140,7 @@ test('a node that never reports is lost ten minutes after the driver began, and 
   expect(leader.orders[0]).toMatchObject({ kind: 'move', comes: toHex(idOf('n4')), goes: toHex(idOf('n3')) })
 })
 
-test('a replica that leads no longer forgets all, and begins anew when it leads again', async () => {
+test('a replica that leads no longer forgets all, and starts over when it leads again', async () => {
   const leader = new Leader()
   const report = (): void => leader.report('n1', 10, [])
   await leader.pass(500_000, report)

@@ -90,7 +90,7 @@ export class PlacementDriver {
     for (const transfer of transfers) {
       const { leader } = view.groups.find(({ id }) => id === transfer.group)!
       if (leader === undefined) continue
-      logger.info({ transfer }, 'placement: a group is to get another leader')
+      logger.info({ transfer }, 'placement: the leadership of a group is being transferred')
       ask(leader, transfer)
       observer.ordered('transfer')
     }

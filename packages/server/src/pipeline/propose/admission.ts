@@ -58,7 +58,7 @@ export async function admit(
     const { command } = proofs[firstBad]!
     throw new RefusedError(
       'ERR_PROOF',
-      `The proof of command ${command} does not hold; prove it anew for exactly this ciphertext, key and command.`,
+      `The proof of command ${command} does not hold; create a new proof for exactly this ciphertext, key and command.`,
       { details: { command } },
     )
   }
@@ -78,7 +78,7 @@ function checkRules({ rulesVersion }: Admission, { votersSupport }: AdmissionCon
   if (rulesVersion === undefined || rulesVersion <= votersSupport()) return
   throw new RefusedError(
     'ERR_RULES_UNSUPPORTED',
-    `Not every voter has said that it knows rules ${rulesVersion}, all know ${votersSupport()}; upgrade every replica first.`,
+    `Not every voter supports rules ${rulesVersion}, and all support only rules ${votersSupport()}; upgrade every replica first.`,
     { details: { rulesVersion, votersSupport: votersSupport() } },
   )
 }
@@ -96,7 +96,7 @@ async function checkQuarantine(
   if (pausedAt() === undefined) {
     throw new RefusedError(
       'ERR_QUARANTINE_NOT_PAUSED',
-      'The leader applies its log and has not paused before any entry; let one that has paused lead, or mend the others.',
+      'The leader applies its log and has not paused before any entry; transfer leadership to a replica that has paused, or repair those replicas.',
       { details: { index } },
     )
   }

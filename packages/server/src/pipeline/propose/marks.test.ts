@@ -107,7 +107,7 @@ describe('Marks', () => {
       return counts
     }
 
-    it('takes turns: the node closes as many batches as if it had one group', async () => {
+    it('shares the idle interval: the node closes as many batches as if it had one group', async () => {
       expect(await marksOf([{ hasLeaves: true }])).toEqual([60])
       expect(await marksOf(Array.from({ length: 4 }, () => ({ hasLeaves: true })))).toEqual([15, 15, 15, 15])
     })

@@ -11,7 +11,7 @@ import { entryKinds, mark, markReasons } from '@cipherlog/format'
 import { type Replicator } from '../../replicator.ts'
 
 /** A group closes its new leaves after at most this many times `idleMarkMs`, however many other groups are due. */
-const turnsMax = 10
+const waitsMax = 10
 
 /** The marks of all groups of a node. */
 export type MarksOfNode = Set<Pick<Marks, 'isDue'>>
@@ -31,7 +31,7 @@ export class Marks {
   readonly #options: MarksOptions
   readonly #ofNode: MarksOfNode
   /** The idle intervals that this log has waited since its last mark. */
-  #turns = 0
+  #waited = 0
   #lastMark = -Infinity
   #wanted = false
   #inFlight = false
@@ -69,7 +69,7 @@ export class Marks {
     if (!this.isDue) return
     let due = 0
     for (const marks of this.#ofNode) if (marks.isDue) due++
-    if (++this.#turns >= Math.min(due, turnsMax)) this.#propose(markReasons.interval)
+    if (++this.#waited >= Math.min(due, waitsMax)) this.#propose(markReasons.interval)
   }
 
   #schedule(): void {
@@ -87,7 +87,7 @@ export class Marks {
     if (!this.isDue) return
     this.#inFlight = true
     this.#wanted = false
-    this.#turns = 0
+    this.#waited = 0
     this.#lastMark = clock.monotonic()
     void replicator.propose(entryKinds.mark, encode(mark, { reason })).then(() => {
       this.#inFlight = false

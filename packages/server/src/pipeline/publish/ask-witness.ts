@@ -71,7 +71,7 @@ export async function askWitness(
     if (signedSize > size) {
       throw failed(
         key,
-        `has signed ${signedSize} leaves of ${origin}, and ${size} are published here; look whether this log has lost leaves`,
+        `has signed ${signedSize} leaves of ${origin}, and ${size} are published here; check whether this log has lost leaves`,
       )
     }
     oldSize = signedSize

@@ -103,7 +103,7 @@ describe('Publisher, transition of cosigner sets', () => {
     const first = cosignerSetOf(['r1', 'r2', 'r3'])
     const second = cosignerSetOf(['r4', 'r2', 'r3'])
     const third = cosignerSetOf(['r4', 'r5', 'r3'])
-    /** r4 took the place of r1 with size 7, r5 that of r2 with size 14. */
+    /** r4 replaced r1 with size 7, and r5 replaced r2 with size 14. */
     const inTurn = (size: number): readonly CosignerSet[] => {
       if (size <= 5) return [first]
       if (size <= 7) return [first, second]

@@ -58,7 +58,7 @@ describe('Publisher, signing', () => {
     expect(after.sent).toEqual([])
   })
 
-  it('signs no smaller size again during a replay, and goes on where it was', async () => {
+  it('signs no smaller size again during a replay, and continues where it was', async () => {
     const before = new Bench('r1')
     await before.close(2, 5, 9)
     const after = new Bench('r1', { signedHead: before.signedHead })
@@ -257,7 +257,7 @@ describe('Publisher, publishing', () => {
     expect(bench.sizes).toEqual([2, 2])
   })
 
-  it('goes on after a restart with the time that was published', async () => {
+  it('continues after a restart with the time that was published', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     await bench.hear('r2', 2)
@@ -335,7 +335,7 @@ describe('Publisher, hostile peers', () => {
     expect(bench.sizes).toEqual([2])
   })
 
-  it('checks few bad signatures of a peer in a second, and goes on hearing it and the others', async () => {
+  it('checks few bad signatures of a peer in a second, and keeps accepting its messages and the others', async () => {
     const bench = new Bench('r1')
     await bench.close(2, 3)
     const bad = { ...bench.linesOf('r2', 3), rootHash: rootOf(5) }
@@ -403,7 +403,7 @@ describe('Publisher, hostile peers', () => {
     expect(bench.faults).toEqual([])
   })
 
-  it('keeps no more of a peer than its places, and those of the others', async () => {
+  it('keeps no more of a peer than its share, and those of the others', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     const self = nodeKeysOf('r2')

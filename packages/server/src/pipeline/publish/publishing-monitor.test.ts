@@ -28,7 +28,7 @@ it('PublishingMonitor says so once nothing was published for a minute although t
   treeSize = 20
   expect(after(55)).toBeUndefined()
   expect(after(10)).toMatch(/^nothing was published for 6\d s: the checkpoint covers 10 of 20 leaves$/)
-  // It goes on, still behind: the tree grows all the time.
+  // It continues, still behind: the tree grows all the time.
   publishedSize = 15
   expect(after(50)).toBeUndefined()
   publishedSize = 20

@@ -68,7 +68,7 @@ export class PublishingMonitor {
         severity: 'critical',
         subject: `replica ${toHex(this.#options.self)}`,
         says: `nothing was published for ${seconds} s: the checkpoint covers ${this.#publishedSize} of ${this.#treeSize} leaves`,
-        action: 'see whether a quorum of the cosigners runs, with right clocks',
+        action: 'check that a quorum of the cosigners is running, with correct clocks',
       },
     ]
   }

@@ -66,7 +66,7 @@ export async function learnTransitions({
       return true
     } catch (error) {
       if (!(error instanceof CipherlogError) || error instanceof InvariantViolation) throw error
-      logger.warn({ err: error, peer }, 'a policy chain cannot be had from this peer')
+      logger.warn({ err: error, peer }, 'could not fetch the policy chain from this peer')
     }
   }
   return false

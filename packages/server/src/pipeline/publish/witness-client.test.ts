@@ -290,7 +290,7 @@ test('an unchanged checkpoint keeps new signatures of replicas at once, and of w
   expect(ada.requests.length).toBeLessThan(7)
 })
 
-test('after a restart it goes on from what is on the disk', async () => {
+test('after a restart it continues from what is on the disk', async () => {
   const [ada] = some('ada') as [Outside]
   const before = new Bench([ada], 1)
   before.published = noteAt(100)

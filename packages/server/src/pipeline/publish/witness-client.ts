@@ -61,7 +61,7 @@ const pauseMsMax = 15_000
 const failuresMax = 3
 
 /** Transient errors: those of a witness or a peer, and those while the replica object is being replaced. */
-const passing = new Set(['ERR_WITNESS', 'ERR_UNAVAILABLE', 'ERR_TRAIL_NOT_HERE', 'ERR_STORAGE_CLOSED'])
+const transient = new Set(['ERR_WITNESS', 'ERR_UNAVAILABLE', 'ERR_TRAIL_NOT_HERE', 'ERR_STORAGE_CLOSED'])
 
 /** The state of this replica's contact with a witness. */
 interface Contact {
@@ -190,7 +190,7 @@ export class WitnessClient {
       round.lines.set(name, signed)
       await this.#put(() => this.#noteOf(round))
     } catch (error) {
-      if (!this.#isPassing(error)) return
+      if (!this.#isTransient(error)) return
       contact.retryAt = clock.monotonic() + Math.min(pauseMsMax, pauseMsMin * 2 ** contact.failures++)
       logger.debug({ err: error, witness: name }, 'an outside witness does not sign')
       // A connection can break, and a new leader may have published less than the one before.
@@ -224,7 +224,7 @@ export class WitnessClient {
     const { note } = witnessed
     if (note === undefined || !note.startsWith(parseNote(published).text)) return
     const renewed = withLines(published, this.#linesOut())
-    this.#put(() => (witnessed.note === note ? renewed : undefined)).catch((error: unknown) => this.#isPassing(error))
+    this.#put(() => (witnessed.note === note ? renewed : undefined)).catch((error: unknown) => this.#isTransient(error))
   }
 
   /** The lines of witnesses in the current witnessed note. */
@@ -250,7 +250,8 @@ export class WitnessClient {
       const note = await noteOf(leader)
       if (note !== undefined && !this.#isStopped) await this.#take(note)
     } catch (error) {
-      if (this.#isPassing(error)) logger.debug({ err: error, leader }, 'the leader has no witnessed checkpoint for us')
+      if (this.#isTransient(error))
+        logger.debug({ err: error, leader }, 'the leader has no witnessed checkpoint for us')
     } finally {
       this.#copying = false
     }
@@ -295,8 +296,8 @@ export class WitnessClient {
   }
 
   /** Whether an error is transient. Any other error stops the node. */
-  #isPassing(error: unknown): error is CipherlogError {
-    if (error instanceof CipherlogError && passing.has(errorCode(error)!)) return true
+  #isTransient(error: unknown): error is CipherlogError {
+    if (error instanceof CipherlogError && transient.has(errorCode(error)!)) return true
     if (!this.#isStopped) this.#options.onFatal(error)
     return false
   }

@@ -49,7 +49,7 @@ export class EndedLogs {
     const origins = this.generations.map((generation) => this.of(generation).checkpoint.origin)
     const origin = origins.findLast((each) => each.includes(name))
     if (origin !== undefined) return origin
-    throw new CipherlogError('ERR_TRAIL_NOT_HERE', 'This log does not go on from the one that the request names.')
+    throw new CipherlogError('ERR_TRAIL_NOT_HERE', 'This log is not a successor of the one that the request names.')
   }
 
   /** @throws CipherlogError `ERR_TRAIL_NOT_HERE` */

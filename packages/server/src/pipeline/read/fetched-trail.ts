@@ -55,7 +55,7 @@ export function fetchedTrail(trail: () => TrailStore, holders: TrailHolders): Tr
     publishWitnessed: (note) => trail().publishWitnessed(note),
     backfill: (source) => trail().backfill(source),
     erase: (bodies) => trail().erase(bodies),
-    moveOldest: (place, keepLeaves) => trail().moveOldest(place, keepLeaves),
+    moveOldest: (location, keepLeaves) => trail().moveOldest(location, keepLeaves),
     bring: (leaf, source) => trail().bring(leaf, source),
     close: () => trail().close(),
   }

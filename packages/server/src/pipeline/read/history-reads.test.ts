@@ -80,7 +80,7 @@ test.each([
   expect(requests).toBeGreaterThan(3)
 })
 
-test('begins before any place, whether something stands there or not', async () => {
+test('begins before any position, whether it has a command or not', async () => {
   for (const [at, [leaf, command]] of written.entries()) {
     const places = [
       [{ generation: 0, leaf, command }, at + 1],
@@ -100,7 +100,7 @@ test('begins before any place, whether something stands there or not', async () 
   })
 })
 
-test('leaves out what stands beside it in the leaves that the client has', async () => {
+test('leaves out the other commands in the leaves that the client has', async () => {
   const known = written[0]![0]
   const { values } = await history({ knownLeaves: [known] })
   expect(values.map(({ leaf }) => leaf.record.length + leaf.signed.length === 0)).toEqual(
@@ -108,7 +108,7 @@ test('leaves out what stands beside it in the leaves that the client has', async
   )
 })
 
-test('of a key that was never written is empty, and goes on after a short time', async () => {
+test('of a key that was never written is empty, and continues after a short time', async () => {
   expect((await readAll({ key: keyOf('never') })).found).toEqual([])
   expect((await history({ namespace: 'revenue' })).values).toEqual([])
 })

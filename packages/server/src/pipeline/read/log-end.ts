@@ -20,6 +20,6 @@ export function endOf({
 export function groupEnded(): RefusedError {
   return new RefusedError(
     'ERR_GROUP_ENDED',
-    'The log has handed its data over; read the directory of the root log, and go on in the group that has them.',
+    'The log has handed its data over; read the directory of the root log, and continue in the group that has them.',
   )
 }

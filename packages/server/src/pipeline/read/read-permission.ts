@@ -62,7 +62,7 @@ export class ReadPermission {
       const seconds = Math.round(Math.abs(late) / 1000)
       throw refused(
         'time',
-        `was signed ${seconds} s ${late > 0 ? 'before' : 'after'} the time of this replica; set the clocks right`,
+        `was signed ${seconds} s ${late > 0 ? 'before' : 'after'} the time of this replica; correct the clocks`,
       )
     }
     if (replica !== undefined && !this.#isSelf(replica)) throw refused('replica', 'was signed for another replica')
@@ -70,7 +70,7 @@ export class ReadPermission {
     await caughtUp()
     const { registry } = ledger
     const known = registry.client(client)
-    if (known === undefined) throw refused('client', 'is by a client that the log does not know')
+    if (known === undefined) throw refused('client', 'comes from a client that the log does not know')
     const signed = encode(readRequest, {
       version: 1,
       cluster: registry.cluster,
@@ -149,7 +149,7 @@ export class ReadPermission {
   require(asker: Asker, namespace: string): void {
     // A misspelt name must not look like an empty namespace.
     if (this.#options.ledger.registry.namespace(namespace) === undefined) {
-      throw new CipherlogError('ERR_NOT_FOUND', `There is no namespace ${namespace}; is the name written right?`, {
+      throw new CipherlogError('ERR_NOT_FOUND', `There is no namespace ${namespace}; check the spelling.`, {
         details: { namespace },
       })
     }
@@ -175,8 +175,8 @@ export class ReadPermission {
 export function notGranted(what: string, { client }: Asker): PolicyError {
   const why =
     client === undefined
-      ? 'is read only by requests that a client signs'
-      : 'is read only by clients with a grant for the operation read, which this one has not got'
+      ? 'can be read only with a request that a client has signed'
+      : 'can be read only with a grant for the operation read, which this client does not have'
   return new PolicyError('ERR_POLICY_READ', `${what} ${why}; ask an operator.`, {
     details: { reason: client === undefined ? 'unsigned' : 'grant' },
   })

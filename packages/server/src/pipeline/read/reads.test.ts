@@ -10,7 +10,7 @@ import { Reads } from './reads.ts'
 import { createReplicaDisk, startReplica, until, type ReplicaBench } from '../replica.fixture.ts'
 
 /**
- * While a batch closes, the ledger has its record and the replica does not know it yet, for a few turns of the
+ * While a batch closes, the ledger has its record and the replica does not know it yet, for a few ticks of the
  * microtask queue. Some of these readers wake in just that moment.
  */
 describe('Reads', () => {
@@ -161,7 +161,7 @@ describe('Reads', () => {
       return Array.from({ length: Math.abs(to - from) + 1 }, (_, i) => String(from + i * step))
     }
 
-    it('ends at its last leaf or with the log, and says where to go on', async () => {
+    it('ends at its last leaf or with the log, and says where to continue', async () => {
       await setUp()
       const { size } = bench.trail
       expect(await leavesOf(2, 4)).toEqual([...numbers(2, 4), 'then 5'])

@@ -453,7 +453,7 @@ export class Reads {
       : [fromLeaf, Math.min(lastLeaf + 1, size), 1]
     for (let leaf = first; leaf * step < end * step; leaf += step) {
       if (signal.aborted) return
-      if (stopped()) throw new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; go on with another one.')
+      if (stopped()) throw new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; continue with another one.')
       const watched = await this.#semaphore.take(() => this.#watched(trail, leaf, { namespace, singleBodies, asker }))
       if (watched !== undefined) yield watched
     }
@@ -475,7 +475,7 @@ export class Reads {
     if (size <= treeSize) return
     throw new CipherlogError(
       'ERR_NOT_FOUND',
-      `The log has ${treeSize} leaves and cannot be read from beyond them, as if it had ${size}. Was it restored from a backup? Go on from the position of the last entry you have, which names its generation.`,
+      `The log has ${treeSize} leaves and cannot be read from beyond them, as if it had ${size}. Was it restored from a backup? Continue from the position of the last entry you have, which names its generation.`,
       { details: { treeSize, size } },
     )
   }

@@ -18,7 +18,7 @@ export function trailBefore(
   end = (): number => endOf(log.ledger) ?? 0,
 ): TrailStore {
   const refuse = (): never => {
-    throw new TypeError('the trail of an earlier log is only read')
+    throw new TypeError('the trail of an earlier log is read-only')
   }
   return {
     get size() {

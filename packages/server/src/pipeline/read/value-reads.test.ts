@@ -75,7 +75,7 @@ describe('values()', () => {
     expect(await Promise.all([1, bytes, 2 * bytes + 20, 10 * bytes].map(answered))).toEqual([1, 1, 3, 4])
   })
 
-  test('leaves out what stands beside a value in the leaves that the client has', async () => {
+  test('leaves out the other commands in the leaves that the client has', async () => {
     const [known, other] = [await write(writer.put('a'), writer.put('b')), await write(writer.put('c'))]
     const keys = ['a', 'b', 'c'].map(keyOf)
     const { values } = await bench.replica.values({ ...wide, namespace: 'orders', keys, knownLeaves: [known, 12] })

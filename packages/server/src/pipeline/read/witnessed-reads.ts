@@ -49,7 +49,7 @@ function notWitnessed(error: unknown): never {
   if (errorCode(error) !== 'ERR_NOT_PUBLISHED') throw error
   throw new CipherlogError(
     'ERR_NOT_PUBLISHED',
-    'Too few outside witnesses have signed this so far; ask again. If it stays so, `cipherlog status` says which do not sign.',
+    'Too few outside witnesses have signed this so far; ask again. If this persists, `cipherlog status` shows which witnesses do not sign.',
     { cause: error, details: { because: 'no-witnesses' } },
   )
 }

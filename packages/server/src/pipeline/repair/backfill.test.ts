@@ -73,7 +73,7 @@ describe('the trail of a generation before a restore', () => {
     await again.get(3)!.close()
   })
 
-  it('is named, with its size and root, by the group start that goes on from it', () => {
+  it('is named, with its size and root, by the group start that succeeds it', () => {
     const startOf = (generation: number, treeSize: number): Uint8Array => {
       const digest = new Uint8Array(32)
       const start = encode(groupStart, {
@@ -105,7 +105,7 @@ describe('the trail of a generation before a restore', () => {
 })
 
 describe('the leaves before a snapshot', () => {
-  it('are fetched until another snapshot takes the place of the trail, and then for that one', async () => {
+  it('are fetched until another snapshot replaces the trail, and then for that one', async () => {
     const fetched: string[] = []
     const trailOf = (name: string): TrailStore => {
       const trail = {

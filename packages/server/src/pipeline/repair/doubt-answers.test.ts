@@ -39,7 +39,7 @@ describe('an answer to a replica in doubt', () => {
     const before = await answerOf(follower, leader.name)
     expect(before).toMatchObject({ voters: ids('r1', 'r2', 'r3'), votersOutgoing: [] })
 
-    // Followers have the change, and the leader does not hear that they do.
+    // Followers have the change, and the leader does not learn that they do.
     raft.deafen(leader.name)
     const changed = leader.replicator.proposeChange(add('r4'))
     await raft.settle()

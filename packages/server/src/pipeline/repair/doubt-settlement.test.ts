@@ -91,7 +91,7 @@ describe('DoubtSettlement', () => {
     expect(replica.appended).toMatchObject([{ truncateFrom: 3, entries: [] }])
   })
 
-  it('waits for the last of the others: it may hold a vote of a term that a majority has not heard of', async () => {
+  it('waits for the last of the others: it may hold a vote of a term that a majority has not seen', async () => {
     const replica = doubting(peers)
     await replica.hear(b, { leads: true }, [1, 3])
     for (const peer of [c, d]) await replica.hear(peer, {})

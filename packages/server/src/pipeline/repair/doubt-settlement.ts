@@ -258,7 +258,7 @@ export class DoubtSettlement {
     this.#stopped = true
     logger.warn(
       { reason: doubt.reason, term, lastIndex: through.index },
-      'the log is certain again: this replica takes part',
+      'the log is recovered: this replica takes part again',
     )
     this.#done.resolve(settled)
   }

@@ -57,8 +57,8 @@ export class PayloadRepair {
   #stopped = false
   /** The largest number of missing payloads since there were none, and the number at the last log line. */
   #most = 0
-  #said = 0
-  #sinceSaid = 0
+  #logged = 0
+  #sinceLogged = 0
 
   constructor(options: PayloadRepairOptions) {
     this.#options = options
@@ -79,7 +79,7 @@ export class PayloadRepair {
     for (const request of this.#requests) {
       if (!request.isAnswered && ++request.ticks >= retryTicks) this.#requests.delete(request)
     }
-    this.#sinceSaid++
+    this.#sinceLogged++
     this.#ask()
   }
 
@@ -139,7 +139,7 @@ export class PayloadRepair {
     const { group, wal, peers, request } = this.#options
     if (this.#stopped) return
     const holes = wal.holes(group)
-    this.#say(holes)
+    this.#logProgress(holes)
     const candidates = peers()
     if (holes.length === 0 || candidates.length === 0) return
     const asked = new Set([...this.#requests].flatMap(({ indexes }) => [...indexes]))
@@ -165,25 +165,25 @@ export class PayloadRepair {
   }
 
   /** Logs that payloads are missing, then the progress from time to time, and the end of the repair. */
-  #say(holes: readonly EntryRef[]): void {
+  #logProgress(holes: readonly EntryRef[]): void {
     const { logger } = this.#options
     const { length: missing } = holes
     if (missing === 0) {
       if (this.#most > 0) logger.info({ entries: this.#most }, 'the payloads that the log lacked are here again')
       this.#most = 0
-      this.#said = 0
+      this.#logged = 0
       return
     }
     if (missing > this.#most) {
       logger.warn({ entries: missing, first: holes[0]!.index }, 'payloads of the log are damaged on this disk')
-    } else if (this.#sinceSaid < progressTicks || missing === this.#said) {
+    } else if (this.#sinceLogged < progressTicks || missing === this.#logged) {
       return
     } else {
       logger.info({ missing, of: this.#most }, 'payloads of the log are being fetched from the others')
     }
     this.#most = Math.max(this.#most, missing)
-    this.#said = missing
-    this.#sinceSaid = 0
+    this.#logged = missing
+    this.#sinceLogged = 0
   }
 
   /** Entries with waiting readers first, then the others, each in order. */

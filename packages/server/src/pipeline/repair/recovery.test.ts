@@ -102,7 +102,7 @@ describe('a committed entry that is damaged', () => {
     }
   })
 
-  it('is left alone while a snapshot takes the place of the log', () => {
+  it('is left alone while a snapshot replaces the log', () => {
     const { recovery, calls } = replicaWith({ isInstalling: true })
     for (const peer of ['b', 'c']) recovery.receive(peer, compacted, emptyBytes)
     expect(calls).toEqual([])

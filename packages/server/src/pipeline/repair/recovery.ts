@@ -48,7 +48,7 @@ export interface RecoveryOptions {
 class PayloadGone extends Error {
   readonly index: number
   constructor(index: number) {
-    super(`entry ${index} cannot be had any more`)
+    super(`entry ${index} is no longer available`)
     this.index = index
   }
 }
@@ -139,7 +139,7 @@ export class Recovery {
       (voters) => voters.length === 0 || 2 * voters.filter((voter) => others.has(voter)).length > voters.length,
     )
     if (!isSpare || leaderId === undefined || leaderId === selfId) return
-    logger.error({ index: needed.index }, 'an entry is damaged and nobody has it any more: a snapshot takes its place')
+    logger.error({ index: needed.index }, 'an entry is damaged and nobody has it any more: a snapshot replaces it')
     replicator.suspend(emptyRaftState(ledger(), configuration))
     this.#run(stores.wal.distrust(group, needed.index).then((contents) => this.#rejoin(contents)))
   }

@@ -12,7 +12,7 @@ afterEach(async () => {
 /** The logs of each node: the root log and the group. */
 const logs = () => many!.up.flatMap(({ groups }) => groups.members)
 
-test('every replica publishes the checkpoints at which a backup cuts the logs, while clients write', async () => {
+test('every replica publishes the checkpoints of the backup points, while clients write', async () => {
   many = await ManyLogs.start()
   const writer = await many.writer()
   let isWriting = true

@@ -205,7 +205,7 @@ test('an answer without the signatures of the members is not recorded', async ()
   expect(leader.recorded).toEqual([])
 })
 
-test('a faulty peer cannot have any number of signatures checked, and others are still heard', async () => {
+test('a faulty peer cannot have any number of signatures checked, and those of others are still checked', async () => {
   const leader = new Leader()
   leader.hasReplica = false
   await leader.tick()

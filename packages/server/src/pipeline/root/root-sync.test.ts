@@ -6,7 +6,7 @@ import { RootSync, type RootSyncOptions } from './root-sync.ts'
 
 const minute = 60_000
 
-/** The leader of a group that heard from the root log `ageMs` ago, on a host whose clock is wrong. */
+/** The leader of a group that synced with the root log `ageMs` ago, on a host whose clock is wrong. */
 function leaderWith({
   ageMs,
   clockErrorMs = 0,
@@ -157,8 +157,8 @@ it('a group leaves the joint configuration of its last move before it hands over
   expect(asked).toEqual(['finish', 'hand over'])
 })
 
-describe('a bundle that names a newer key event than its group follows', () => {
-  /** A group that follows event 1. The root log has event 2. */
+describe('a bundle that names a newer key event than its group has synced', () => {
+  /** A group that has synced event 1. The root log has event 2. */
   function leader(clock = systemClock) {
     const ledger = {
       ...{ logTime: 1, hasEnded: false, group: new Uint8Array(16), registry: { head: { number: 1 } } },
@@ -196,7 +196,7 @@ describe('a bundle that names a newer key event than its group follows', () => {
     }
   }
 
-  it('waits until the group follows that event', async () => {
+  it('waits until the group has synced that event', async () => {
     expect(await leader()(2)).toBe('admitted')
   })
 

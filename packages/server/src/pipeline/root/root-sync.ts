@@ -48,7 +48,7 @@ export interface RootSyncOptions {
 
 export class RootSync {
   readonly #options: RootSyncOptions
-  #telling: Promise<void> | undefined
+  #syncing: Promise<void> | undefined
   /** Whether clients have written since the last attestation. */
   #isWritten = false
   #retryAt = 0
@@ -56,9 +56,9 @@ export class RootSync {
   #newest = { logTime: 0, since: 0 }
   #lookedAt: number
   /** The newest order that this leader has synced. */
-  #toldOrder = 0
+  #syncedOrder = 0
   /** The entry of the directory that this leader synced last. */
-  #toldEntry: Uint8Array = new Uint8Array(0)
+  #syncedEntry: Uint8Array = new Uint8Array(0)
   /** The newest merge that this leader has seen, and when it first saw it. */
   #merge = { order: 0, since: 0 }
 
@@ -78,14 +78,14 @@ export class RootSync {
         // After a pause, the first attestation may still have the signatures from before it. Then another one is due.
         this.#isWritten = true
         this.tick()
-        await (this.#telling ?? sleep(clock, pollMs))
+        await (this.#syncing ?? sleep(clock, pollMs))
       }
     }
     const decide = this.#options.admit ?? admit
     try {
       return await decide(ledger, verifier, proposal, reserve, context)
     } catch (error) {
-      if (!(error instanceof RefusedError) || !(await this.#follows(error))) throw error
+      if (!(error instanceof RefusedError) || !(await this.#awaitEvent(error))) throw error
       return decide(ledger, verifier, proposal, reserve, context)
     }
   }
@@ -96,17 +96,17 @@ export class RootSync {
    * bundle does not wait: the client retries soon, or has named a wrong event.
    * @returns whether that was the reason for the refusal, and the event is now synced.
    */
-  async #follows({ code, details }: RefusedError): Promise<boolean> {
+  async #awaitEvent({ code, details }: RefusedError): Promise<boolean> {
     const { registry: named } = details
     if (code !== 'ERR_REGISTRY_AHEAD' || typeof named !== 'number') return false
     const { clock, root, ledger } = this.#options
     const deadline = clock.monotonic() + staleWaitMsMax
-    const isFollowed = (): boolean => ledger().registry.head.number >= named
-    while (!isFollowed() && named <= root.registryNumber && clock.monotonic() < deadline) {
+    const isSynced = (): boolean => ledger().registry.head.number >= named
+    while (!isSynced() && named <= root.registryNumber && clock.monotonic() < deadline) {
       this.tick()
-      await (this.#telling ?? sleep(clock, pollMs))
+      await (this.#syncing ?? sleep(clock, pollMs))
     }
-    return isFollowed()
+    return isSynced()
   }
 
   /**
@@ -125,15 +125,15 @@ export class RootSync {
   tick(): void {
     const { isLeader, clock, logger } = this.#options
     const age = this.#age
-    if (this.#telling !== undefined || clock.monotonic() < this.#retryAt || !isLeader()) return
-    this.#telling = this.#next(age)
+    if (this.#syncing !== undefined || clock.monotonic() < this.#retryAt || !isLeader()) return
+    this.#syncing = this.#next(age)
       ?.catch((error: unknown) => {
         // The root log may not have published it yet, or this replica may no longer lead.
-        logger.debug({ err: error }, 'the group has not heard from the root log')
+        logger.debug({ err: error }, 'the group could not sync with the root log')
         this.#retryAt = clock.monotonic() + retryMs
       })
       .finally(() => {
-        this.#telling = undefined
+        this.#syncing = undefined
       })
   }
 
@@ -147,8 +147,8 @@ export class RootSync {
     const isDue = registry.head.number < root.registryNumber || (this.#isWritten && age >= renewMs)
     const members = signers.sets.at(-1)!.set.members.map(({ peerId }) => toHex(peerId))
     if (openOrder !== undefined) {
-      if (isDue || age > staleMs) return this.#tell()
-      if (waitsForNeighbour) return root.hasNeighbourAnswered(group) ? this.#tell() : undefined
+      if (isDue || age > staleMs) return this.#sync()
+      if (waitsForNeighbour) return root.hasNeighbourAnswered(group) ? this.#sync() : undefined
       if (this.#isTooEarly(openOrder)) return undefined
       // An ended group cannot leave a joint configuration, and the removed node would wait for that forever.
       const mustFinish = openOrder.change.type !== 'move' && !move.isFinished(members)
@@ -157,7 +157,7 @@ export class RootSync {
     const ordered = root.orderOf(group) ?? 0
     // The directory has the new members once the order is not open there any more.
     const hasMoved = isMoving && ordered !== answeredOrder?.order
-    if (isDue || hasMoved || ordered > this.#toldOrder) return this.#tell()
+    if (isDue || hasMoved || ordered > this.#syncedOrder) return this.#sync()
     return isMoving || move.isFinished(members) ? undefined : move.finish(members)
   }
 
@@ -184,13 +184,13 @@ export class RootSync {
     await propose(proposal({ version: 1, order, accepted }))
   }
 
-  async #tell(): Promise<void> {
+  async #sync(): Promise<void> {
     const { ledger, root, propose, clock } = this.#options
     const { group, registry } = ledger()
     const known = registry.head.number
     const attestation = (await root.backupAttestation(known)) ?? (await root.attestation(group))
     const { entry, neighbour } = attestation
-    const isNewEntry = entry !== undefined && !equalBytes(entry.entry, this.#toldEntry)
+    const isNewEntry = entry !== undefined && !equalBytes(entry.entry, this.#syncedEntry)
     const entries =
       entry === undefined || (!isNewEntry && neighbour === undefined) ? [] : [entry, neighbour ?? []].flat()
     const leaf = {
@@ -202,8 +202,8 @@ export class RootSync {
     }
     await propose(registryProposal(leaf, await root.keyEvents(known + 1, attestation.registryNumber - known)))
     if (entry !== undefined)
-      this.#toldOrder = Math.max(this.#toldOrder, decode(groupEntry, entry.entry).order?.number ?? 0)
-    if (isNewEntry) this.#toldEntry = entry.entry
+      this.#syncedOrder = Math.max(this.#syncedOrder, decode(groupEntry, entry.entry).order?.number ?? 0)
+    if (isNewEntry) this.#syncedEntry = entry.entry
     // The newest directory is not published yet.
     if (entry === undefined) this.#retryAt = clock.monotonic() + retryMs
     this.#isWritten = false

@@ -83,7 +83,7 @@ const firstIndexOf = ({ group }: Pick<Ledger, 'group'>): number => (equalBytes(g
 function snapshotLost({ baseIndex }: WalGroupContents): CipherlogError {
   return new CipherlogError(
     'ERR_SNAPSHOT_LOST',
-    'The log goes on from a state that is not on this disk any more; replace this replica by one with new keys.',
+    'The log continues from a state that is not on this disk any more; replace this replica by one with new keys.',
     { details: { baseIndex } },
   )
 }
@@ -175,7 +175,7 @@ async function openState(
   }
   const snapshot = await newestGood(snapshots, (index) => index >= contents.baseIndex)
   if (snapshot === undefined) throw snapshotLost(contents)
-  logger.warn({ from: snapshot.manifest.index }, 'the state is gone: it is made anew')
+  logger.warn({ from: snapshot.manifest.index }, 'the state is gone: it is being rebuilt')
   return { ...(await stateOf(snapshot, state, snapshots, ledgerOptions)), created: undefined }
 }
 
@@ -227,7 +227,7 @@ async function openTrail(
       const remedy = 'replace this replica by one with new keys (`cipherlog cluster replace`)'
       throw new TrailShortError('The trail', ledger.treeSize, reason, remedy)
     }
-    logger.warn({ err: error, from: snapshot?.manifest.index ?? 0 }, 'the trail is damaged: it is made anew')
+    logger.warn({ err: error, from: snapshot?.manifest.index ?? 0 }, 'the trail is damaged: it is being rebuilt')
     if (snapshot === undefined) {
       const replacement = await state.prepareReplacement(noPairs())
       const created = await Ledger.create(replacement.store, signedGenesis, ledgerOptions)

@@ -102,7 +102,7 @@ describe('the write-ahead log of a node with many groups', () => {
     }
     await many.stop()
     expect(most).toBeLessThan(logBytesMax * 1.25)
-    // Each log goes on from what is left of it.
+    // Each log continues from what is left of it.
     await node.start()
     await many.write(alice, 'after')
     expect(many.faults).toEqual([])

@@ -133,7 +133,7 @@ describe('SnapshotFetcher', () => {
     expect([problems, faults]).toEqual([[], []])
   })
 
-  it('takes nothing on the word of one voter of three', async () => {
+  it('takes nothing on the claim of one voter of three', async () => {
     const made = await peers({ a: 0 })
     expect(await outcome(fetcher.fetch(offerOf(made.get('a')!), 'a'))).toBe(false)
     expect(asked.every(([, request]) => request.type === 'snapshotQuery')).toBe(true)
@@ -155,7 +155,7 @@ describe('SnapshotFetcher', () => {
       return ticks
     }
 
-    it('does not wait for its own word: one of two gets it from the other, one of four from two others', async () => {
+    it('does not wait for its own answer: one of two gets it from the other, one of four from two others', async () => {
       const made = await peers({ a: 0, b: 0 })
       expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a'), 'a'))).toBeLessThan(50)
       await store.remove(made.get('a')!.digest)

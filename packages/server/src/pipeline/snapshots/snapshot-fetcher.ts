@@ -213,7 +213,7 @@ export class SnapshotFetcher {
     if ([...answers.values()].some((digest) => !equalBytes(digest, offer.digest))) return
     this.#options.logger.warn(
       { index: offer.index, confirmedBy: answers.size },
-      'too few voters can confirm a snapshot: it is fetched on the word of those who can',
+      'too few voters can confirm a snapshot: it is fetched because all voters that answered agree',
     )
     fetch.chosen = offer.digest
   }
@@ -353,7 +353,7 @@ export class SnapshotFetcher {
       return
     }
     if (ok) this.#end(fetch, true)
-    else this.#end(fetch, false, 'what else it needs cannot be had yet')
+    else this.#end(fetch, false, 'the checkpoints that it needs are not available yet')
   }
 
   #work(fetch: Fetch, work: () => Promise<void>): void {

@@ -46,7 +46,7 @@ test.each([
   expect(await pauseOf(pairsAtOnce - 1, soon(change))).toBe(0)
 })
 
-test('the pause begins anew when that log ends', async () => {
+test('the pause starts over when that log ends', async () => {
   const logAt = (ms: number, written: number) => (ms >= 1_000 ? ended : soon(order('merge'))(ms, written))
   expect(await pauseOf(large, logAt)).toBe(1_000 + pauseMs)
 })
@@ -55,7 +55,7 @@ test('a snapshot is finished although groups change without end', async () => {
   expect(await pauseOf(large, (ms, written) => order('split', ms + written))).toBe(pausedMsMax)
 })
 
-test('a snapshot goes on while a group moves, and beside a log that had ended before the node started', async () => {
+test('a snapshot continues while a group moves, and beside a log that had ended before the node started', async () => {
   expect(await pauseOf(large, soon(order('move')))).toBe(0)
   expect(await pauseOf(large, () => ended)).toBe(0)
 })

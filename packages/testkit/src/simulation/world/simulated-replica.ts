@@ -110,7 +110,7 @@ interface Running {
   readonly groups: NodeGroups
   readonly router: GroupRouter
   /** The newest rules that each peer has claimed to support. */
-  readonly rulesHeard: Map<string, number>
+  readonly claimedRules: Map<string, number>
 }
 
 /** The parts that the members of one process share. */
@@ -119,7 +119,7 @@ interface Shared {
   readonly clock: TimedClock
   readonly wal: Wal
   readonly contents: WalContents
-  readonly rulesHeard: Map<string, number>
+  readonly claimedRules: Map<string, number>
   readonly fatal: (error: unknown) => void
 }
 
@@ -251,7 +251,7 @@ export class SimulatedReplica {
       // The process finishes this tick of the event loop and then exits.
       scheduler.after(0, undefined, 'exit', () => this.#stopped(process, error))
     }
-    const shared: Shared = { process, clock, wal, contents, rulesHeard: new Map(), fatal }
+    const shared: Shared = { process, clock, wal, contents, claimedRules: new Map(), fatal }
     const optionsOf = (group: Uint8Array, folder: SimulatedDisk, olderTrails?: MemberSource['olderTrails']) =>
       this.#optionsOf(shared, { group, folder, olderTrails })
     const node = await software.NodePipeline.open({
@@ -282,7 +282,7 @@ export class SimulatedReplica {
     })
     const { root, groups, router } = node
     this.#watchApplied(root.replicator, group0)
-    this.#running = { process, node, member: root, groups, router, rulesHeard: shared.rulesHeard }
+    this.#running = { process, node, member: root, groups, router, claimedRules: shared.claimedRules }
     if (contents.group(group0).doubt !== undefined) this.#world.onDoubt(this)
     every(clock, tickMs, () => groups.tick())
     void node.start()
@@ -294,14 +294,14 @@ export class SimulatedReplica {
   }
 
   async #optionsOf(
-    { process, clock, wal, contents, rulesHeard, fatal }: Shared,
+    { process, clock, wal, contents, claimedRules, fatal }: Shared,
     { group, folder, olderTrails }: MemberSource,
   ): Promise<GroupMemberOptions> {
     const { blueprint, tickMs, leaseMs, quiesceTicks, counts } = this.#world
     const checkers = this.#world.checkers.of(group)
     const { keys, software } = this
     const rulesOf = (peerId: string): number | undefined =>
-      peerId === this.id ? software.rulesVersionMax : rulesHeard.get(peerId)
+      peerId === this.id ? software.rulesVersionMax : claimedRules.get(peerId)
     const snapshots = await openMemorySnapshots(folder.files(process, 'snapshots'))
     const trailDisk = folder.files(process, 'trail')
     return {
@@ -503,7 +503,7 @@ export class SimulatedReplica {
   receive(from: SimulatedReplica, frame: Uint8Array, rulesVersionMax: number): void {
     const running = this.running
     if (running === undefined) return
-    running.rulesHeard.set(from.id, rulesVersionMax)
+    running.claimedRules.set(from.id, rulesVersionMax)
     if (!this.#isMember(from.id)) {
       // A removed replica is told so. A member that this replica does not know yet is ahead of it, and its message is
       // accepted.
