@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { BoundedCache } from './bounded-cache.ts'
@@ -29,4 +30,17 @@ test('BoundedCache forgets what a list in order of use would, in any order of ca
       expect(cache.size).toBe(twin.length)
     }),
   )
+})
+
+test('BoundedCache does not grow with the number of hits', () => {
+  const script = `
+    import { BoundedCache } from ${JSON.stringify(new URL('./bounded-cache.ts', import.meta.url).href)}
+    const cache = new BoundedCache(4)
+    for (const key of [0, 1]) cache.set(key, key)
+    const heap = () => (gc(), process.memoryUsage().heapUsed)
+    const before = heap()
+    for (let i = 0; i < 1e6; i++) cache.get(i % 2)
+    console.log(heap() - before, cache.size)`
+  const printed = execFileSync(process.execPath, ['--expose-gc', '--input-type=module', '--eval', script])
+  expect(parseInt(String(printed))).toBeLessThan(1_000_000)
 })
