@@ -23,7 +23,7 @@ import { Transaction } from '../state/state.ts'
 const { applied, command: notTaken, envelope: notUsable, epoch: oldEpoch } = verdicts
 
 /** A log whose keyset `records` has a second version, and an envelope of the first. */
-async function rotated(rulesVersion = 3) {
+async function rotated(rulesVersion = 3, graceMs = 0) {
   const cluster = await PaperCluster.build({ rulesVersion })
   const driver = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
@@ -31,7 +31,7 @@ async function rotated(rulesVersion = 3) {
   const { id, ...envelope } = alice.envelope({ subject: 'zoe' })
   await driver.apply(alice.bundle([envelope, alice.put('before', id)]))
   const next = cluster.xwingVersion('records', 2)
-  for (const operation of [cluster.addKeyVersion('records', 2, next), cluster.activate('records', 2, next)]) {
+  for (const operation of [cluster.addKeyVersion('records', 2, next), cluster.activate('records', 2, next, graceMs)]) {
     await driver.apply(keyEvent(cluster.event(operation)))
   }
   return { cluster, driver, alice, id }
@@ -110,6 +110,19 @@ describe('a rewrap', () => {
   ])('%s is rejected', async (_, verdict, command) => {
     const { driver, alice, id } = await rotated()
     expect(await driver.apply(alice.bundle([command(id, alice)]))).toEqual([verdict])
+  })
+
+  test('that a command has named as its envelope gives the same verdict on every replica once it is replaced', async () => {
+    const { driver, alice, id } = await rotated(3, 3_600_000)
+    const [first, second] = ['first', 'second'].map((text) => made(alice, id, { wraps: newWraps(text) }))
+    await driver.apply(alice.bundle([first!]))
+    expect(await driver.apply(alice.bundle([alice.put('early', first!.id)]))).toEqual([applied])
+    await driver.apply(alice.bundle([second!]))
+    await driver.mark()
+    const late = await joinedLate(driver)
+    const bundle = alice.bundle([alice.put('late', first!.id)])
+    expect(await late.apply(bundle)).toEqual([notUsable])
+    expect(await driver.apply(bundle)).toEqual([notUsable])
   })
 
   test('is unknown to older rules', async () => {

@@ -137,8 +137,8 @@ export class EnvelopeOwners {
       return known
     }
     const committed = storedEnvelopeOf(this.#state, id)
-    // An envelope of the same bundle may still be undone.
-    if (committed === undefined) return storedEnvelopeOf(transaction, id)?.envelope
+    // An envelope of the same bundle may still be undone. A rewrap is deleted when it is replaced or erased.
+    if (committed === undefined || committed.madeBy !== undefined) return storedEnvelopeOf(transaction, id)?.envelope
     this.#known.set(name, committed.envelope)
     return committed.envelope
   }
