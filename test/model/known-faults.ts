@@ -129,4 +129,11 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     { op: 'erase', by: 'admin', namespace: 'people', name: 'ada' },
     { op: 'read', by: 'fresh', namespace: 'people' },
   ),
+  'a root log that began with a restore keeps the key of an erased subject': onOneNode(
+    put('admin', 'people', ofAda),
+    { op: 'backup' },
+    { op: 'restore' },
+    { op: 'groupsOn' },
+    eraseSubject,
+  ),
 }

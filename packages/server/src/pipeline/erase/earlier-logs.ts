@@ -98,7 +98,7 @@ export class EarlierLogs {
   /**
    * Whether the bodies up to a leaf, and their keys, are gone from every state, snapshot and write-ahead log here. The
    * root log keeps running, and clears its own files. The replica of an ended group has them until it leaves, and its
-   * entries outlast it in the shared write-ahead log. Each group that began later has inherited the keys, even if it
+   * entries outlast it in the shared write-ahead log. Each log that began later has inherited the keys, even if it
    * has no erased body of its own.
    * @param by - the group that has erased them.
    */
@@ -106,14 +106,16 @@ export class EarlierLogs {
     const { entries, replicaOf, purgeLeft } = this.#options
     const eraser = entries().find(({ group }) => equalBytes(group, by))?.generation ?? Infinity
     const ended = entries()
-      .filter(({ group, successors }) => successors !== undefined && !equalBytes(group, group0))
+      .filter(({ successors }) => successors !== undefined)
       .map((entry) => entry.generation)
       .filter((each) => each > generation && each < eraser)
     const holders = [generation, ...ended].filter((each) => replicaOf(each) !== undefined)
     const root = holders.map(replicaOf).find((replica) => equalBytes(replica!.ledger.group, group0))
     const leaving = holders.filter((each) => replicaOf(each) !== root)
     for (const each of leaving) this.#awaited.add(each)
-    return ((await root?.forget(leaf)) ?? true) && leaving.length === 0 && (await purgeLeft())
+    // A root log that began with a restore has only the keys. The bodies are in the trail of an earlier generation.
+    const lastInRoot = root === replicaOf(generation) ? leaf : 0
+    return ((await root?.forget(lastInRoot)) ?? true) && leaving.length === 0 && (await purgeLeft())
   }
 
   #areGoneElsewhere(erasures: EarlierErasures): boolean {
