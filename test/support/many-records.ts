@@ -3,7 +3,7 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { group0 } from '@cipherlog/format'
 import { encodeTrustPolicy } from '@cipherlog/registry'
-import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { LedgerDriver } from '../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { firstReplicas, noteOf, plainLeaf, storeTrail } from '../conformance/audit/rich-trail.ts'
 
@@ -15,7 +15,7 @@ export interface WrittenTrail {
 
 /** @param bundle - commands in a bundle. Each bundle is a leaf. */
 export async function writeTrail(folder: string, commands: number, bundle: number): Promise<WrittenTrail> {
-  const cluster = await PaperCluster.build()
+  const cluster = await FixtureCluster.build()
   const driver = await LedgerDriver.start(cluster)
   const [alice, bob] = [new Writer(cluster), new Writer(cluster, 'bob')]
   const envelope = alice.envelope()

@@ -5,7 +5,7 @@ import { batchRoot } from '@cipherlog/merkle/batch'
 import { leafHash, nodeHash, origin } from '@cipherlog/merkle/verify'
 import { batchLeavesMax, signGenesis } from '@cipherlog/registry'
 import { describe, expect, test } from 'vitest'
-import { createdAt, keyEvent, PaperCluster, vector, Writer } from '@cipherlog/testkit/paper-cluster'
+import { createdAt, keyEvent, FixtureCluster, vector, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque, seedOf } from '@cipherlog/testkit/paper-keys'
 import { LedgerDriver, ledgerOptions } from './fixtures/ledger-driver.fixture.ts'
 import { Ledger } from './ledger.ts'
@@ -13,7 +13,7 @@ import { builtInMachines } from './machines/built-in.ts'
 import { createMemoryState } from './state/state.ts'
 import { stateKeys } from './state/state-keys.ts'
 
-const cluster = await PaperCluster.build()
+const cluster = await FixtureCluster.build()
 
 /** RFC 6962 §2.1 as it is written. */
 function rootOf(records: readonly Uint8Array[]): Uint8Array {
@@ -204,7 +204,7 @@ describe('the ledger stops rather than', () => {
   })
 
   test('apply anything while a batch is being closed, or after its sums have failed', async () => {
-    const vectors = await PaperCluster.build({ vectors: true })
+    const vectors = await FixtureCluster.build({ vectors: true })
     const sum = Promise.withResolvers<Uint8Array>()
     const driver = await LedgerDriver.fromGenesis(vectors, {
       ...ledgerOptions,

@@ -1,7 +1,7 @@
 import { entryKinds, verdictName } from '@cipherlog/format'
 import { Prng } from '@cipherlog/testkit'
 import { describe, expect, test } from 'vitest'
-import { amount, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { amount, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import {
   contentsOf,
@@ -19,7 +19,7 @@ const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 
 describe('the state is a function of the log:', () => {
   test(`random logs give equal records and states on ledgers that crash and on one that does not (seed ${seed})`, async () => {
     const random = new Prng(seed)
-    const cluster = await PaperCluster.build({ rulesVersion: 3 })
+    const cluster = await FixtureCluster.build({ rulesVersion: 3 })
     const steady = await LedgerDriver.start(cluster)
     const crashing = await LedgerDriver.start(cluster)
     const log = new RandomLog(cluster, random)
@@ -66,7 +66,7 @@ describe('the state is a function of the log:', () => {
   })
 
   test('two ledgers fed the same entries agree byte for byte, and an auditor who has only the leaves with both', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const first = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     const envelope = alice.envelope({ count: 3 })
@@ -96,7 +96,7 @@ describe('the state is a function of the log:', () => {
   })
 
   test('what an entry’s bytes were part of does not matter: a ledger keeps no view into them', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     await driver.apply(alice.open())

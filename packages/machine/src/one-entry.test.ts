@@ -3,12 +3,12 @@ import { entryKinds } from '@cipherlog/format'
 import { createMemoryState } from '@cipherlog/machine'
 import { createInlineVerifier } from '@cipherlog/proof'
 import { expect, test } from 'vitest'
-import { createdAt, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { createdAt, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { ledgerOptions } from './fixtures/ledger-driver.fixture.ts'
 import { applyEntry, openLedger } from './one-entry.fixture.ts'
 
 test('the example of the README takes a log from its genesis to a closed batch, and is the one printed there', async () => {
-  const cluster = await PaperCluster.build()
+  const cluster = await FixtureCluster.build()
   const ledger = await openLedger(createMemoryState(), cluster.signedGenesis, ledgerOptions)
   const verifier = createInlineVerifier()
   const alice = new Writer(cluster)

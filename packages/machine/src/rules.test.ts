@@ -2,7 +2,7 @@ import { toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { readPolicies, suites, verdicts, type Circuit, type KeyOperation } from '@cipherlog/format'
 import { describe, expect, test } from 'vitest'
-import { amount, keyed, keyEvent, minuteMs, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { amount, keyed, keyEvent, minuteMs, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { ledgerOptions, LedgerDriver } from './fixtures/ledger-driver.fixture.ts'
 import { Ledger } from './ledger.ts'
@@ -37,7 +37,7 @@ describe('rules have a number', () => {
   async function started(rulesVersion = 1) {
     // Other grants would be other key events, and so other roots.
     const operations = ['envelope', 'append', 'put', 'delete', 'add']
-    const cluster = await PaperCluster.build({ rulesVersion, operations })
+    const cluster = await FixtureCluster.build({ rulesVersion, operations })
     const driver = await LedgerDriver.fromGenesis(cluster, withAuctions)
     for (const signed of cluster.setup) await driver.apply(keyEvent(signed))
     await driver.mark()

@@ -13,7 +13,7 @@ import {
 import { openMemorySnapshots, type SnapshotStore, type StoredSnapshot } from '@cipherlog/storage'
 import { Prng } from '@cipherlog/testkit'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { amount, keyed, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { amount, keyed, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf } from '@cipherlog/testkit/paper-keys'
 import { type ClosedBatch } from './state/entry.ts'
 import {
@@ -56,7 +56,7 @@ async function pairsOf(state: State): Promise<SnapshotPair[]> {
 
 describe('a snapshot', () => {
   test('is due at the first batch record after each multiple of the limit, and of no other', async () => {
-    const cluster = await PaperCluster.build({ limits: { snapshotEveryLeaves: 10 } })
+    const cluster = await FixtureCluster.build({ limits: { snapshotEveryLeaves: 10 } })
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     await driver.apply(alice.open())
@@ -80,7 +80,7 @@ describe('a snapshot', () => {
   })
 
   test('is due at each batch that ends at a multiple, but not for genesis', async () => {
-    const cluster = await PaperCluster.build({ limits: { snapshotEveryLeaves: 2 } })
+    const cluster = await FixtureCluster.build({ limits: { snapshotEveryLeaves: 2 } })
     const driver = await LedgerDriver.fromGenesis(cluster)
     // Genesis has two leaves; then each batch has one leaf and its record.
     for (const signed of cluster.setup.slice(0, 3)) {
@@ -96,7 +96,7 @@ describe('a snapshot', () => {
   })
 
   test('is of the newest batch record, and is refused while there are later leaves', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const closed = driver.closed.at(-1)!
     const expected = {
@@ -116,7 +116,7 @@ describe('a snapshot', () => {
 
   test(`is the same on ledgers that crash, and a ledger restored from it goes on bit by bit like one that never stopped (seed ${seed})`, async () => {
     const random = new Prng(seed)
-    const cluster = await PaperCluster.build({ limits: { snapshotEveryLeaves: 50 }, rulesVersion: 3 })
+    const cluster = await FixtureCluster.build({ limits: { snapshotEveryLeaves: 50 }, rulesVersion: 3 })
     const steady = await LedgerDriver.start(cluster)
     const crashing = await LedgerDriver.start(cluster)
     const log = new RandomLog(cluster, random)
@@ -168,7 +168,7 @@ describe('a snapshot', () => {
   })
 
   test('keeps an unfinished change of cosigners: whoever restores it signs the transition size for both sets', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     await driver.apply(keyEvent(cluster.event(cluster.cosignerSet(['r1', 'r2', 'r4']))))
     const closed = (await driver.mark())!
@@ -183,7 +183,7 @@ describe('a snapshot', () => {
   })
 
   test('answers a retry of what was applied before it, and refuses what came earlier', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     const opening = alice.open()
@@ -207,7 +207,7 @@ describe('a snapshot that somebody made wrong', () => {
   let other: OpenedSnapshotManifest
   beforeAll(async () => {
     const store = await openMemorySnapshots()
-    const cluster = await PaperCluster.build({ rulesVersion: 3 })
+    const cluster = await FixtureCluster.build({ rulesVersion: 3 })
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     const envelope = alice.envelope()

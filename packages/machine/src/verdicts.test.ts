@@ -8,16 +8,16 @@ import {
   hourMs,
   keyEvent,
   minuteMs,
-  PaperCluster,
+  FixtureCluster,
   vector,
   Writer,
 } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { contentsOf, LedgerDriver } from './fixtures/ledger-driver.fixture.ts'
 
-const shared = await PaperCluster.build()
+const shared = await FixtureCluster.build()
 /** For tests that continue the chain of key events. */
-const ownCluster = () => PaperCluster.build()
+const ownCluster = () => FixtureCluster.build()
 
 /** A log on which alice and bob have a session and an envelope each. */
 async function started(cluster = shared) {
@@ -350,7 +350,7 @@ describe('limit', () => {
 })
 
 longTest('where readers come and go, a sum of amounts takes contributions under 256 key epochs', async () => {
-  const { cluster, driver, alice } = await started(await PaperCluster.build({ rulesVersion: 3 }))
+  const { cluster, driver, alice } = await started(await FixtureCluster.build({ rulesVersion: 3 }))
   const verdictOf = async (keyEpoch: number) =>
     (await driver.apply(alice.bundle([alice.add('total', undefined, undefined, { keyEpoch })])))[0]
   for (let keyEpoch = 1; keyEpoch <= 257; keyEpoch++) {
@@ -367,7 +367,7 @@ longTest('where readers come and go, a sum of amounts takes contributions under 
 
 describe('vectors', () => {
   test('pass the gate or are rejected; at maxCount a slice is full and rotation due, in another cell it is not', async () => {
-    const { cluster, driver, alice } = await started(await PaperCluster.build({ vectors: true }))
+    const { cluster, driver, alice } = await started(await FixtureCluster.build({ vectors: true }))
     const good = await vector(cluster, [1, 2, 3, -4])
     const unreduced = good.slice().fill(0xff, 113, 121)
     const add = (name: string, bytes = good) => alice.addVector(name, bytes)

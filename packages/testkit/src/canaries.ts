@@ -65,7 +65,7 @@ export function createSearch(canaries: readonly Canary[]): (haystack: Uint8Array
   const needles = canaries.flatMap(needlesOf)
   const longest = Math.max(0, ...needles.map(({ bytes }) => bytes.length))
   return (haystack, where) => {
-    // A write-ahead log ends with megabytes of zeros, and each needle would take its time over them.
+    // A write-ahead log ends with megabytes of zeros, and searching them for each canary would be slow.
     const length = Math.min(haystack.length, usedLength(haystack) + longest)
     const buffer = Buffer.from(haystack.buffer, haystack.byteOffset, length)
     return needles.flatMap(({ canary, encoding, bytes }) => {
@@ -82,12 +82,12 @@ function usedLength(bytes: Uint8Array): number {
   return length
 }
 
-/** Looks through bytes. */
+/** Searches bytes. */
 export function searchBytes(haystack: Uint8Array, where: string, canaries: readonly Canary[]): Sighting[] {
   return createSearch(canaries)(haystack, where)
 }
 
-/** Looks through every file below the folders. */
+/** Searches every file below the folders. */
 export async function searchFolders(
   folders: readonly string[],
   canaries: readonly Canary[],

@@ -31,7 +31,7 @@ import {
   type RunningNode,
 } from '@cipherlog/server'
 
-/** Limits of a test cluster, as a new cluster has them. */
+/** The limits of a test cluster: the defaults of a new cluster. */
 export const testLimits: Limits = defaultLimits
 
 export interface TestClusterOptions {
@@ -180,8 +180,9 @@ class Replica implements TestReplica {
 
   async start(): Promise<void> {
     const logger = createLogger({ level: 'silent', pretty: false })
+    const { admit } = this.#options
     this.node = await startNode(this.#config, {
-      ...this.#options,
+      ...(admit && { admit }),
       logger,
       // The error must be visible in the test's output.
       onFatal: (error) => {

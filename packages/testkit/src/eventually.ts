@@ -1,7 +1,7 @@
-/** Waits for something that happens beside a test. */
+/** Waits for something that happens in the background of a test. */
 import { setTimeout } from 'node:timers/promises'
 
-/** Far above what a busy machine needs. The limit only ends a test that would hang; it says nothing about speed. */
+/** Far longer than a loaded machine needs. The limit only ends a test that would hang; it says nothing about speed. */
 export const patienceMs = 30_000
 
 /**

@@ -38,7 +38,7 @@ export type LinearizabilityVerdict<Input, Output> =
       readonly linearizable: false
       /** The longest order that was found. */
       readonly order: readonly Operation<Input, Output>[]
-      /** Operations that fit nowhere behind it. Look at the one that ended first. */
+      /** Operations that fit nowhere after it. Look at the one that ended first. */
       readonly stuck: readonly Operation<Input, Output>[]
     }
 
@@ -108,7 +108,7 @@ export function checkLinearizable<State, Input, Output>(
   return { linearizable: true }
 }
 
-/** A list of calls and returns in order of time, behind a head that is neither. At one moment, calls come first. */
+/** A list of calls and returns in order of time, after a sentinel. At one moment, calls come first. */
 function eventsOf(history: readonly Operation<unknown, unknown>[]): { next: Event | undefined } {
   const timed: { readonly at: number; readonly event: Event }[] = []
   history.forEach(({ calledAt, returnedAt, output }, of) => {
@@ -163,7 +163,7 @@ function failure<Input, Output>(
 // Registers
 
 export type RegisterInput = { readonly type: 'put'; readonly value: string } | { readonly type: 'get' }
-/** Of a put: `{}`. */
+/** For a put: `{}`. */
 export interface RegisterOutput {
   readonly value?: string | undefined
 }

@@ -19,7 +19,7 @@ import {
   type TrailStore,
 } from '@cipherlog/storage'
 import { expect, test } from 'vitest'
-import { PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { ledgerOptions, LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { firstReplicas, noteOf } from './rich-trail.ts'
 
@@ -65,7 +65,7 @@ async function filesOn(disk: MemoryDisk): Promise<Map<string, Uint8Array>> {
 }
 
 test('a replica that joins with a snapshot has, once filled, the trail of one that was there from the start', async () => {
-  const cluster = await PaperCluster.build({ limits: { snapshotEveryLeaves: 600 } })
+  const cluster = await FixtureCluster.build({ limits: { snapshotEveryLeaves: 600 } })
   const driver = await LedgerDriver.start(cluster)
   const originalDisk = createMemoryDisk()
   const original = await openMemoryTrail(0, originalDisk)

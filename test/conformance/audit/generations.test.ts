@@ -11,7 +11,7 @@ import { inclusionProof } from '@cipherlog/merkle/tree'
 import { leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
 import { encodeReceipt, openPolicyChain, verifyReceipt } from '@cipherlog/registry'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { amount, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { amount, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import {
   contentsOf,
   ledgerOptions,
@@ -43,7 +43,7 @@ async function published(driver: LedgerDriver, cosigners: readonly string[]): Pr
 const sourceOf = (files: ReadonlyMap<string, Uint8Array>): TrailSource =>
   trailFiles(new Map([...files].map(([path, bytes]) => [path, new Blob([new Uint8Array(bytes)])])))
 
-let cluster: PaperCluster
+let cluster: FixtureCluster
 let alice: Writer
 let envelope: Uint8Array
 let old: Generation
@@ -55,7 +55,7 @@ const noProofs = {
 }
 
 beforeAll(async () => {
-  cluster = await PaperCluster.build()
+  cluster = await FixtureCluster.build()
   trustPolicy = { version: 1, cluster: cluster.id, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 }
   const driver = await LedgerDriver.start(cluster)
   alice = new Writer(cluster)

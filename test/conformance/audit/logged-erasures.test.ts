@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path'
 import { encode, toHex, utf8 } from '@cipherlog/core'
 import { commandArguments, suites } from '@cipherlog/format'
 import { loggedErasures } from '@cipherlog/storage'
-import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
@@ -26,7 +26,7 @@ async function write(driver: LedgerDriver): Promise<void> {
 const keyOf = (name: string) => opaque(`key ${name}`, 33)
 
 test('a trail names what was erased from a leaf on, and nothing that was rejected', async () => {
-  const cluster = await PaperCluster.build({ rulesVersion: 3 })
+  const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const driver = await LedgerDriver.start(cluster)
   await driver.apply(keyEvent(cluster.event(cluster.addClient('dpo', [{ namespaces: '*', operations: ['erase'] }]))))
   const [alice, dpo] = [new Writer(cluster), new Writer(cluster, 'dpo')]
@@ -57,7 +57,7 @@ test('a trail names what was erased from a leaf on, and nothing that was rejecte
 })
 
 test('the trail of a restored log also names what the restore did not bring back', async () => {
-  const cluster = await PaperCluster.build({ rulesVersion: 3 })
+  const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const old = await LedgerDriver.start(cluster)
   const erasures = { names: [['orders', keyOf('a')] as [string, Uint8Array]], subjects: [utf8('ada')] }
   await write(await old.restored(cluster.groupStart(old.ledger, endOf(old), newReplicas, { erasures })))

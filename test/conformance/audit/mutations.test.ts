@@ -15,7 +15,7 @@ import {
   type BatchRecord,
   type LeafRecord,
 } from '@cipherlog/format'
-import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { rich, audit, edited, named, cut, codes, places, findings, type Files } from './edited-trail.ts'
@@ -207,7 +207,7 @@ describe('a host with the files', () => {
   })
 
   test("another cluster's checkpoint, or whole trail, is refused", async () => {
-    const other = await PaperCluster.build({ limits: { sessionsPerClientMax: 4 } })
+    const other = await FixtureCluster.build({ limits: { sessionsPerClientMax: 4 } })
     const driver = await LedgerDriver.start(other)
     const { size, rootHash } = driver.closed.at(-1)!
     const note = noteOf(driver.ledger.origin, { treeSize: size, rootHash }, { cosigners: firstReplicas })
@@ -521,7 +521,7 @@ describe('somebody with the keys of all replicas', () => {
   })
 
   test('another cluster’s genesis in leaf 0 is noticed', async () => {
-    const other = await PaperCluster.build({ limits: { sessionsPerClientMax: 4 } })
+    const other = await FixtureCluster.build({ limits: { sessionsPerClientMax: 4 } })
     const { leaves } = await LedgerDriver.fromGenesis(other)
     const report = await audit(await forgeTrail(rich, leaves.map(plainLeaf)))
     expect(report.problems[0]).toMatchObject({ code: 'ERR_AUDIT_POLICY_CHAIN', where: 'leaf 0' })
@@ -588,7 +588,7 @@ describe('changes of cosigners', () => {
   })
 
   test('one after the other, with bodies and without', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     await driver.apply(alice.open())

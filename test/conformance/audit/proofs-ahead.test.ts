@@ -4,7 +4,7 @@ import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { contextBytes, group0 } from '@cipherlog/format'
 import { circuits, createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { createTrapdoorKey } from '@cipherlog/proof/trapdoor'
-import { amount, keyEvent, PaperCluster, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
+import { amount, keyEvent, FixtureCluster, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { firstReplicas, noteOf, plainLeaf, storeTrail } from './rich-trail.ts'
@@ -24,7 +24,7 @@ function counting(verifier: ProofVerifier): ProofVerifier & { readonly calls: nu
 
 test('proofs of many bundles are verified in one call, and wrong guesses change no verdict', async () => {
   const trapdoor = createTrapdoorKey(opaque('trapdoor', 32))
-  const cluster = await PaperCluster.build({ verificationKey: trapdoor.verificationKey })
+  const cluster = await FixtureCluster.build({ verificationKey: trapdoor.verificationKey })
   const driver = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
   const ciphertext = amount(cluster, 3n)

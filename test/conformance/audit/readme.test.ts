@@ -6,7 +6,7 @@ import { promisify } from 'node:util'
 import { afterAll, expect, test } from 'vitest'
 import { group0 } from '@cipherlog/format'
 import { encodeTrustPolicy } from '@cipherlog/registry'
-import { PaperCluster } from '@cipherlog/testkit/paper-cluster'
+import { FixtureCluster } from '@cipherlog/testkit/paper-cluster'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { firstReplicas, noteOf, plainLeaf, storeTrail } from './rich-trail.ts'
 
@@ -15,7 +15,7 @@ const folder = await mkdtemp(join(tmpdir(), 'cipherlog-audit-readme-'))
 afterAll(() => rm(folder, { recursive: true, force: true }))
 
 test('the example of the README audits a copied trail, with no server running', async () => {
-  const cluster = await PaperCluster.build()
+  const cluster = await FixtureCluster.build()
   const { ledger, leaves, closed } = await LedgerDriver.start(cluster)
   const { size, rootHash } = closed.at(-1)!
   const checkpoint = noteOf(ledger.origin, { treeSize: size, rootHash }, { cosigners: firstReplicas })

@@ -7,7 +7,7 @@ import { encode, toHex } from '@cipherlog/core'
 import { group0, successorStart, type TrustPolicy } from '@cipherlog/format'
 import { restoredSuccessor, storedEnvelopes } from '@cipherlog/machine'
 import { addRestoredGroups } from '@cipherlog/server'
-import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { beforeAll, expect, test } from 'vitest'
 import { groupAnew } from '../../../packages/cli/src/restore/restore-group.ts'
@@ -124,7 +124,7 @@ test('a group that operators have begun anew is computed from where they say', a
 })
 
 test('a group that begins anew has nothing of what was erased since, also if that needs several key events', async () => {
-  const cluster = await PaperCluster.build({ rulesVersion: 3 })
+  const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const root = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
   const envelope = alice.envelope()

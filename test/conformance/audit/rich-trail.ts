@@ -22,7 +22,7 @@ import { cosignatureKeyType, cosignerName, formatCheckpoint, formatVkey, leafHas
 import { sealedAmountStatement } from '@cipherlog/proof'
 import { createTrapdoorKey } from '@cipherlog/proof/trapdoor'
 import { createMemoryDisk, openMemoryTrail } from '@cipherlog/storage'
-import { createdAt, keyEvent, PaperCluster, vector, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
+import { createdAt, keyEvent, FixtureCluster, vector, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
 import { idOf, keyOf, opaque, seedOf } from '@cipherlog/testkit/paper-keys'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 
@@ -38,7 +38,7 @@ export interface PlainLeaf {
 }
 
 export interface RichTrail {
-  readonly cluster: PaperCluster
+  readonly cluster: FixtureCluster
   readonly origin: string
   readonly trustPolicy: TrustPolicy
   readonly leaves: readonly PlainLeaf[]
@@ -123,7 +123,7 @@ export const plainLeaf = ({ record, signed, trailBody }: Leaf): PlainLeaf => ({ 
 const trapdoor = createTrapdoorKey(seedOf('rich trail'))
 
 /** A command of a counter with a proof that holds. */
-function proven(cluster: PaperCluster, writer: Writer, value: bigint, namespace: string): Command {
+function proven(cluster: FixtureCluster, writer: Writer, value: bigint, namespace: string): Command {
   const { publicKey } = cluster.elgamal
   const { ciphertext } = encryptElgamal({ publicKey, amount: value, random: systemRandom })
   const { head } = writer.add('total', ciphertext, undefined, { namespace })
@@ -133,7 +133,7 @@ function proven(cluster: PaperCluster, writer: Writer, value: bigint, namespace:
 }
 
 export async function buildRichTrail(): Promise<RichTrail> {
-  const cluster = await PaperCluster.build({ vectors: true, verificationKey: trapdoor.verificationKey })
+  const cluster = await FixtureCluster.build({ vectors: true, verificationKey: trapdoor.verificationKey })
   const driver = await LedgerDriver.start(cluster)
   const published: ClosedBatch[] = [driver.closed[0]!, driver.closed.at(-1)!]
   const given: number[] = []

@@ -4,7 +4,7 @@
  * Keys here are derived from their names and protect nothing.
  *
  * Events, trees and notes are built here by hand and not with `registry` and `merkle`, so that a fault of those cannot
- * hide in the vectors. So this file does not use the paper cluster of other tests.
+ * hide in the vectors. So this file does not use the fixture cluster of other tests.
  */
 import { concatBytes, encode, toBase64, toHex, utf8, writeU64 } from '@cipherlog/core'
 import { labelledHash, labelledMac, labels, sha256 } from '@cipherlog/crypto/hash'

@@ -20,7 +20,7 @@ import {
   type VerifierKey,
 } from '@cipherlog/merkle/verify'
 import { verifySplitView } from '@cipherlog/registry'
-import { paperTree } from '@cipherlog/testkit/paper-tree'
+import { fixtureTree } from '@cipherlog/testkit/paper-tree'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { runWitness, type RunningWitness } from './run-witness.ts'
 import { createWitness, signedNotes } from './witness-folder.ts'
@@ -36,7 +36,7 @@ const origin = 'cipherlog.example/log'
 const logKey = keyPair(origin, ed25519KeyType, 1)
 const replica = keyPair('cipherlog.example/replica/2', cosignatureKeyType, 2)
 
-const tree = paperTree(300)
+const tree = fixtureTree(300)
 function note(size: number, rootHash = tree.roots[size]!): string {
   const text = formatCheckpoint({ origin, size, rootHash })
   return assembleNote(text, [signCheckpoint(text, logKey), cosignCheckpoint(text, { ...replica, timeSeconds: 1 })])

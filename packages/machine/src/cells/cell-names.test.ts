@@ -1,7 +1,7 @@
 import { encode, toHex } from '@cipherlog/core'
 import { commandArguments, sealedCellName, verdicts } from '@cipherlog/format'
 import { describe, expect, test } from 'vitest'
-import { amount, keyEvent, PaperCluster, vector, Writer } from '@cipherlog/testkit/paper-cluster'
+import { amount, keyEvent, FixtureCluster, vector, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { contentsOf, firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
 
@@ -10,7 +10,7 @@ const named = (text: string) => ({ args: encode(commandArguments, { cellName: se
 const everything = [{ namespaces: '*', operations: ['add', 'put', 'envelope'] }]
 
 async function started(rulesVersion = 3, vectors = false) {
-  const cluster = await PaperCluster.build({ rulesVersion, vectors })
+  const cluster = await FixtureCluster.build({ rulesVersion, vectors })
   const driver = await LedgerDriver.start(cluster)
   const writers: Writer[] = []
   for (const label of ['carol', 'dan', 'eve']) {

@@ -25,7 +25,7 @@ import {
   freshElgamalKey,
   hourMs,
   keyEvent,
-  PaperCluster,
+  FixtureCluster,
   vector,
   Writer,
 } from '@cipherlog/testkit/paper-cluster'
@@ -34,7 +34,7 @@ import { LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
 import { type Leaf } from '../state/entry.ts'
 import { createMemoryState } from '../state/state.ts'
 
-const cluster = await PaperCluster.build()
+const cluster = await FixtureCluster.build()
 
 async function started(of = cluster) {
   const driver = await LedgerDriver.start(of)
@@ -140,7 +140,7 @@ describe('the state root', () => {
   })
 
   test('covers slices of several epochs, in order of epoch, also if the older one came later', async () => {
-    const own = await PaperCluster.build()
+    const own = await FixtureCluster.build()
     const { driver, alice } = await started(own)
     const version = own.elgamalVersion('amounts', 2, freshElgamalKey())
     await driver.apply(keyEvent(own.event(own.addKeyVersion('amounts', 2, version))))
@@ -159,7 +159,7 @@ describe('the state root', () => {
 
 describe('a cell', () => {
   test('opens to the sum of what was added: amounts and vectors', async () => {
-    const own = await PaperCluster.build({ vectors: true })
+    const own = await FixtureCluster.build({ vectors: true })
     const { driver, alice } = await started(own)
     const amounts = [1n, 2n, 30n].map((value) => alice.add('x', amount(own, value)))
     const vectors = [

@@ -1,6 +1,6 @@
 import { leafKinds, type KeyOperation } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
-import { keyEvent, PaperCluster } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster } from '@cipherlog/testkit/paper-cluster'
 import { expect, test } from 'vitest'
 import { groupsAtBackupPoint, readBackupPoint } from './backup-point.ts'
 import { firstGroup, joinedLate, opening, split, wordOf } from '../fixtures/groups.fixture.ts'
@@ -58,7 +58,7 @@ test('there is no backup while a group is about to end, and none in a cluster wi
   )
   const event = cluster.event(backup, { keep: false })
   expect(await root.commit(keyEvent(event))).toMatchObject(refused('ERR_GROUP_ORDER'))
-  const one = await PaperCluster.build({ rulesVersion: 3 })
+  const one = await FixtureCluster.build({ rulesVersion: 3 })
   const single = await LedgerDriver.start(one)
   expect(await single.commit(keyEvent(one.event(backup)))).toMatchObject(refused('ERR_REGISTRY_RULES'))
 })

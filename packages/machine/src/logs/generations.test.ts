@@ -2,15 +2,20 @@ import { decode } from '@cipherlog/core'
 import { batchRecord, leafKinds, leafRecord, storedValue, verdicts } from '@cipherlog/format'
 import { openGroupStart } from '@cipherlog/registry'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { amount, createdAt, keyEvent, minuteMs, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { amount, createdAt, keyEvent, minuteMs, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { contentsOf, copyOf, firstDifference, ledgerOptions, LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
 import { Ledger } from '../ledger.ts'
 
 const newReplicas = ['n1', 'n2', 'n3']
 
 /** A log with a value, a sum and a client's sessions, closed. */
-async function oldLog(): Promise<{ cluster: PaperCluster; driver: LedgerDriver; alice: Writer; envelope: Uint8Array }> {
-  const cluster = await PaperCluster.build()
+async function oldLog(): Promise<{
+  cluster: FixtureCluster
+  driver: LedgerDriver
+  alice: Writer
+  envelope: Uint8Array
+}> {
+  const cluster = await FixtureCluster.build()
   const driver = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
   for (let session = 0; session < 5; session++) await driver.apply(alice.open())
@@ -25,7 +30,7 @@ const endOf = (driver: LedgerDriver) => {
   return { treeSize: size, rootHash }
 }
 
-const oldLogOf = (cluster: PaperCluster) => ({
+const oldLogOf = (cluster: FixtureCluster) => ({
   cluster: cluster.id,
   group: new Uint8Array(16),
   generation: 0,
@@ -33,7 +38,7 @@ const oldLogOf = (cluster: PaperCluster) => ({
 })
 
 describe('Ledger.startGeneration()', () => {
-  let cluster: PaperCluster
+  let cluster: FixtureCluster
   let old: LedgerDriver
   let alice: Writer
   let envelope: Uint8Array
@@ -151,7 +156,7 @@ describe('Ledger.startGeneration()', () => {
     ).toBeUndefined()
   })
 
-  test.each<[string, (parts: { cluster: PaperCluster; driver: LedgerDriver }) => Uint8Array]>([
+  test.each<[string, (parts: { cluster: FixtureCluster; driver: LedgerDriver }) => Uint8Array]>([
     ['one operator only', (p) => p.cluster.groupStart(p.driver.ledger, endOf(p.driver), newReplicas, {}, [0])],
     ['another end', (p) => p.cluster.groupStart(p.driver.ledger, { ...endOf(p.driver), treeSize: 4 }, newReplicas)],
     [

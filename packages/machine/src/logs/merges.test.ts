@@ -3,7 +3,7 @@ import { entryKinds, storedCell, successorStart } from '@cipherlog/format'
 import { storedVersionUse } from '@cipherlog/format/state'
 import { routingKeyOf, rangeContains, successorId, type KeyRange } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
-import { keyed, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyed, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, test } from 'vitest'
 import {
@@ -230,7 +230,7 @@ async function stillCounting(contents: ReadonlyMap<string, string>, logTime: num
 
 test(`a merged group has what a slow twin finds, and goes on as a replica from a snapshot does (seed ${seed})`, async () => {
   const random = new Prng(seed)
-  const cluster = await PaperCluster.build({ rulesVersion: 3 })
+  const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const root = await LedgerDriver.start(cluster)
   const run = (drivers: readonly LedgerDriver[], entries: number) => driveRandomly(cluster, random, drivers, entries)
   await run([root], 80)

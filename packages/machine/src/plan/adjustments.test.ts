@@ -2,14 +2,14 @@ import { openElgamal } from '@cipherlog/crypto/seal'
 import { verdicts } from '@cipherlog/format'
 import { rulesVersionMax } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
-import { amount, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { amount, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
 
 const half = 2n ** 31n
 
 async function started(rulesVersion: number) {
-  const cluster = await PaperCluster.build({ rulesVersion })
+  const cluster = await FixtureCluster.build({ rulesVersion })
   const driver = await LedgerDriver.start(cluster)
   const operations = ['add', 'adjust']
   await driver.apply(keyEvent(cluster.event(cluster.addClient('carol', [{ namespaces: '*', operations }]))))

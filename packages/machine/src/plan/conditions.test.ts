@@ -3,7 +3,7 @@ import { commandArguments, verdicts, type CommandArguments, type Condition } fro
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
 import { describe, expect, test } from 'vitest'
-import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { firstGroup, opening, split } from '../fixtures/groups.fixture.ts'
 import { deleteExpired, firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
@@ -16,7 +16,7 @@ const at = (leaf: number, command = 0, generation = 0): Condition => ({ position
 const absent: Condition = {}
 
 async function started(rulesVersion = 3) {
-  const cluster = await PaperCluster.build({ rulesVersion })
+  const cluster = await FixtureCluster.build({ rulesVersion })
   const driver = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
   await driver.apply(alice.open())

@@ -3,14 +3,14 @@ import { batchRecord, policyChain, roles, storedKeyEvent } from '@cipherlog/form
 import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
 import { buildKeyEvent, possessionOf, signKeyEvent } from '@cipherlog/registry'
 import { describe, expect, test } from 'vitest'
-import { createdAt, hourMs, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { createdAt, hourMs, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { cosignerSetOf, idOf, keyOf, seedOf } from '@cipherlog/testkit/paper-keys'
 import { contentsOf, LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
 import { stateKeys } from '../state/state-keys.ts'
 
 describe('a key event', () => {
   test('takes effect at its leaf, not at the batch record, and the batch record names it', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const zoe = new Writer(cluster, 'zoe')
     const opening = zoe.open()
@@ -26,7 +26,7 @@ describe('a key event', () => {
   })
 
   test('is a duplicate if its bytes without signatures are on the log, whoever signed them, however long ago', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const operation = cluster.addClient('zoe', [])
     const parts = {
@@ -58,7 +58,7 @@ describe('a key event', () => {
   })
 
   test('that lost a race is refused, and the winner stands', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const rivals = ['zoe', 'zac'].map((name) => cluster.event(cluster.addClient(name, []), { keep: false }))
     await driver.apply(keyEvent(rivals[0]!))
@@ -68,7 +68,7 @@ describe('a key event', () => {
   })
 
   test('is kept: a ledger opened again has the same registry, with times and leaves', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const version = cluster.xwingVersion('records', 2)
     await driver.apply(keyEvent(cluster.event(cluster.addKeyVersion('records', 2, version))))
@@ -96,7 +96,7 @@ describe('a key event', () => {
 
 describe('new operators', () => {
   test('end the batch of their event, and its record shows that the log has them, after a restart too', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     await driver.apply(keyEvent(cluster.event({ type: 'setRules', rulesVersion: 3 })))
     const keys = ['olga', 'otto', 'nora'].map(keyOf)
@@ -119,7 +119,7 @@ describe('new operators', () => {
 
 describe('a cosigner set', () => {
   test('governs from its event on; the first batch record after it is the transition, of old and new set', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const [old, next] = [cosignerSetOf(['r1', 'r2', 'r3']), cosignerSetOf(['r1', 'r2', 'r4'])]
     const alice = new Writer(cluster)
@@ -137,7 +137,7 @@ describe('a cosigner set', () => {
   })
 
   test('is refused while the last one waits for its batch record, and that is log state: a restart knows it', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     await driver.apply(keyEvent(cluster.event(cluster.cosignerSet(['r1', 'r2', 'r4']))))
     const second = keyEvent(cluster.event(cluster.cosignerSet(['r1', 'r4', 'r5']), { keep: false }))

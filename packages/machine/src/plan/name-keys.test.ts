@@ -1,7 +1,7 @@
 import { concatBytes, decode, encode, utf8 } from '@cipherlog/core'
 import { commandArguments, type CommandArguments, type KeyOperation, storedValue, verdicts } from '@cipherlog/format'
 import { describe, expect, test } from 'vitest'
-import { keyEvent, namespace, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, namespace, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import {
   contentsOf,
@@ -26,7 +26,7 @@ const replacement = (version: number): KeyOperation => ({
 })
 
 async function started() {
-  const cluster = await PaperCluster.build({
+  const cluster = await FixtureCluster.build({
     rulesVersion: 3,
     operations: ['put', 'delete', 'append', 'add', 'envelope', 'erase'],
   })

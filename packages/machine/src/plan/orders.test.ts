@@ -2,7 +2,7 @@ import { decode, toHex } from '@cipherlog/core'
 import { entryKinds, storedCell } from '@cipherlog/format'
 import { routingKeyOf, rangeContains, successorId, type KeyRange } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
-import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, test } from 'vitest'
 import {
@@ -131,7 +131,7 @@ function filtered(pairs: ReadonlyMap<string, string>, range: KeyRange): Map<stri
 
 test(`both successors of a split have what a slow twin finds, and replicas from a snapshot go on alike (seed ${seed})`, async () => {
   const random = new Prng(seed)
-  const cluster = await PaperCluster.build({ rulesVersion: 3 })
+  const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const root = await LedgerDriver.start(cluster)
   const run = (drivers: readonly LedgerDriver[], entries: number) => driveRandomly(cluster, random, drivers, entries)
   await run([root], 100)

@@ -3,14 +3,14 @@ import { contextBytes, verdicts } from '@cipherlog/format'
 import { cachedVerifier, createInlineVerifier, decodeProof, encodeProof, sealedAmountStatement } from '@cipherlog/proof'
 import { createTrapdoorKey } from '@cipherlog/proof/trapdoor'
 import { expect, test } from 'vitest'
-import { amount, PaperCluster, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
+import { amount, FixtureCluster, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
 import { seedOf } from '@cipherlog/testkit/paper-keys'
 import { firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
 import { type NeededProof, type Proposal } from '../state/entry.ts'
 
 /** Proofs simulated with the trapdoor of a test key verify like those of the circuit, in milliseconds. */
 const key = createTrapdoorKey(seedOf('trapdoor'))
-const cluster = await PaperCluster.build({ verificationKey: key.verificationKey })
+const cluster = await FixtureCluster.build({ verificationKey: key.verificationKey })
 
 /** A command with a proof of the statement that a verifier will build for it. */
 function proven(writer: Writer, ciphertext: Uint8Array): Command {

@@ -5,12 +5,12 @@ import { entryKinds, signedCommandBundle, type CommandBundle } from '@cipherlog/
 import { ed25519 } from '@noble/curves/ed25519.js'
 import { sha512 } from '@noble/hashes/sha2.js'
 import { describe, expect, test } from 'vitest'
-import { createdAt, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { createdAt, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, keyOf, opaque, seedOf } from '@cipherlog/testkit/paper-keys'
 import { contentsOf, LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
 import { type Proposal } from '../state/entry.ts'
 
-const cluster = await PaperCluster.build()
+const cluster = await FixtureCluster.build()
 
 /** A cluster on which alice has session 1 open, with an envelope, at sequence 2. */
 async function started() {
@@ -194,7 +194,7 @@ describe('a refused proposal leaves no leaf and no state, also when it was commi
   })
 
   test('one above the limits of the genesis, at the limit and one past', async () => {
-    const small = await PaperCluster.build({ limits: { bodiesBytesMax: 1024, bundleBytesMax: 1024 } })
+    const small = await FixtureCluster.build({ limits: { bodiesBytesMax: 1024, bundleBytesMax: 1024 } })
     const driver = await LedgerDriver.start(small)
     const writer = new Writer(small)
     await driver.apply(writer.open())
@@ -218,7 +218,7 @@ describe('a refused proposal leaves no leaf and no state, also when it was commi
   })
 
   test('also one whose wraps put it above the limit, in a replay that has no wraps', async () => {
-    const small = await PaperCluster.build({ limits: { bodiesBytesMax: 2048 } })
+    const small = await FixtureCluster.build({ limits: { bodiesBytesMax: 2048 } })
     const driver = await LedgerDriver.start(small)
     const writer = new Writer(small)
     await driver.apply(writer.open())

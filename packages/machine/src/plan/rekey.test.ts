@@ -4,7 +4,7 @@ import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { encryptElgamal, openElgamal, rekeyElgamal } from '@cipherlog/crypto/seal'
 import { contextBytes, suites, verdicts, type CommandHead } from '@cipherlog/format'
 import { movedSums } from '@cipherlog/format/rekey'
-import { amount, freshElgamalKey, hourMs, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { amount, freshElgamalKey, hourMs, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque, seededRandom } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, test } from 'vitest'
 import { type NeededProof } from '../state/entry.ts'
@@ -29,7 +29,7 @@ const verified = (proofs: readonly NeededProof[]): boolean[] =>
 
 /** A counter whose key was replaced, with an hour of grace, and a reader who may rekey. */
 async function rotated({ rulesVersion = 3 } = {}) {
-  const cluster = await PaperCluster.build({ rulesVersion })
+  const cluster = await FixtureCluster.build({ rulesVersion })
   const driver = await LedgerDriver.start(cluster)
   const operations = ['add', 'rekey']
   await driver.apply(keyEvent(cluster.event(cluster.addClient('ria', [{ namespaces: 'revenue', operations }]))))

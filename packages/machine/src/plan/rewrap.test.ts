@@ -11,7 +11,7 @@ import {
   type Rewrap,
 } from '@cipherlog/format'
 import { type Registry } from '@cipherlog/registry'
-import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, keyOf, opaque, seedOf } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, test } from 'vitest'
 import { dropStrayRewraps, fillWraps, storedEnvelopes } from '../state/envelopes.ts'
@@ -24,7 +24,7 @@ const { applied, command: notTaken, envelope: notUsable, epoch: oldEpoch } = ver
 
 /** A log whose keyset `records` has a second version, and an envelope of the first. */
 async function rotated(rulesVersion = 3, graceMs = 0) {
-  const cluster = await PaperCluster.build({ rulesVersion })
+  const cluster = await FixtureCluster.build({ rulesVersion })
   const driver = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
   await driver.apply(alice.open())

@@ -12,7 +12,7 @@ import {
 } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { describe, expect, test } from 'vitest'
-import { keyEvent, PaperCluster, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import {
   contentsOf,
@@ -33,7 +33,7 @@ const bundleOf = ({ signed }: { readonly signed: Uint8Array }) =>
 const keyOf = (name: string) => opaque(`key ${name}`, 33)
 
 async function started(rulesVersion = 3) {
-  const cluster = await PaperCluster.build({ rulesVersion })
+  const cluster = await FixtureCluster.build({ rulesVersion })
   const driver = await LedgerDriver.start(cluster)
   // One who may erase everywhere, one who may in orders, which shares its keyset with events.
   const add = (name: string, namespaces: string) =>

@@ -2,7 +2,7 @@ import { encode } from '@cipherlog/core'
 import { commandArguments, verdicts, type CommandArguments, type Expiry } from '@cipherlog/format'
 import { Prng } from '@cipherlog/testkit'
 import { describe, expect, test } from 'vitest'
-import { PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import {
   contentsOf,
@@ -20,7 +20,7 @@ const after = (ms: number): Expiry => ({ type: 'after', ms })
 const at = (time: number): Expiry => ({ type: 'at', time })
 
 async function started(rulesVersion = 3) {
-  const cluster = await PaperCluster.build({ rulesVersion })
+  const cluster = await FixtureCluster.build({ rulesVersion })
   const driver = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
   await driver.apply(alice.open())

@@ -2,7 +2,7 @@ import { suites, verdicts } from '@cipherlog/format'
 import { idempotencyKeyMs } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
 import { describe, expect, test } from 'vitest'
-import { amount, keyed, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { amount, keyed, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import {
   contentsOf,
@@ -17,7 +17,7 @@ const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 
 const dayMs = 86_400_000
 
 async function started(rulesVersion = 3) {
-  const cluster = await PaperCluster.build({ rulesVersion })
+  const cluster = await FixtureCluster.build({ rulesVersion })
   const driver = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
   await driver.apply(alice.open())

@@ -1,7 +1,7 @@
 import { decode, encode, toHex, utf8 } from '@cipherlog/core'
 import { commandBundle, signedCommandBundle, successorStart, type ListedErasures } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
-import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, test } from 'vitest'
 import { firstGroup, opening, split, wordOf } from '../fixtures/groups.fixture.ts'
@@ -23,7 +23,7 @@ const erasedIn = ({ ledger }: LedgerDriver, of: LedgerDriver, leaf: number): num
 
 /** A log with values of two names, and one under a subject. */
 async function written(rulesVersion = 3) {
-  const cluster = await PaperCluster.build({ rulesVersion })
+  const cluster = await FixtureCluster.build({ rulesVersion })
   const old = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
   await old.apply(alice.open())

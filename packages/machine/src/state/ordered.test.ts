@@ -1,6 +1,6 @@
 import { utf8, utf8ToString } from '@cipherlog/core'
 import { readPolicies, suites, verdicts } from '@cipherlog/format'
-import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { expect, test } from 'vitest'
 import { firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
@@ -8,7 +8,7 @@ import { firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-
 const { applied, command: notTaken } = verdicts
 
 test('an ordered namespace takes names that are text, and gives them in order; an audit agrees', async () => {
-  const cluster = await PaperCluster.build({ rulesVersion: 3 })
+  const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const driver = await LedgerDriver.start(cluster)
   const definition = { name: 'cities', machine: 'kv', suite: suites.hpkeXwing, keyset: idOf('records') }
   const readPolicy = readPolicies.public

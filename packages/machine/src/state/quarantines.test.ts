@@ -2,7 +2,7 @@ import { decode } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds, leafRecord, verdicts } from '@cipherlog/format'
 import { beforeEach, describe, expect, test } from 'vitest'
-import { createdAt, hourMs, keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { createdAt, hourMs, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { contentsOf, firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
 import { type Proposal } from './entry.ts'
 import { firstGroup, wordOf } from '../fixtures/groups.fixture.ts'
@@ -11,12 +11,12 @@ import { orderProposal } from '../plan/order.ts'
 import { registryProposal } from '../plan/root-sync.ts'
 
 describe('an entry that operators have set aside', () => {
-  let cluster: PaperCluster
+  let cluster: FixtureCluster
   let driver: LedgerDriver
   let alice: Writer
   let envelope: Uint8Array
   beforeEach(async () => {
-    cluster = await PaperCluster.build()
+    cluster = await FixtureCluster.build()
     driver = await LedgerDriver.start(cluster)
     alice = new Writer(cluster)
     await driver.apply(alice.open())
@@ -146,7 +146,7 @@ describe('an entry that operators have set aside', () => {
 
 describe('a plan for admission', () => {
   test('lists the proofs of commands whose grant or key version may be under way, and refuses what nobody can check', async () => {
-    const cluster = await PaperCluster.build()
+    const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const grants = [{ namespaces: 'orders', operations: ['put'] }]
     await driver.apply(keyEvent(cluster.event(cluster.addClient('zoe', grants))))
@@ -184,7 +184,7 @@ describe('a plan for admission', () => {
 })
 
 describe.each(['order', 'registry', 'handOver'] as const)('a quarantine of an entry of kind %s', (kind) => {
-  let cluster: PaperCluster
+  let cluster: FixtureCluster
   let driver: LedgerDriver
   let proposal: Proposal
   beforeEach(async () => {

@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest'
-import { createdAt, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { createdAt, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { contentsOf, LedgerDriver, type Outcome } from '../fixtures/ledger-driver.fixture.ts'
 import { type Proposal } from './entry.ts'
 
-const cluster = await PaperCluster.build()
+const cluster = await FixtureCluster.build()
 
 async function started() {
   const driver = await LedgerDriver.start(cluster)

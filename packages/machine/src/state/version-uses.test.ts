@@ -1,7 +1,7 @@
 import { equalBytes } from '@cipherlog/core'
 import { suites, verdicts, type KeyOperation } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
-import { keyEvent, PaperCluster, Writer } from '@cipherlog/testkit/paper-cluster'
+import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { expect, test } from 'vitest'
 import { firstGroup, joinedLate, merge, opening, split, wordOf } from '../fixtures/groups.fixture.ts'
@@ -10,13 +10,13 @@ import { registryProposal } from '../plan/root-sync.ts'
 
 const { applied, epoch, grant } = verdicts
 const keyset = idOf('records')
-/** Bytes of the ciphertext that a paper writer puts. */
+/** Bytes of the ciphertext that a fixture writer puts. */
 const valueBytes = 80
 type Rules = Omit<Extract<KeyOperation, { type: 'setKeyRules' }>, 'type' | 'keyset'>
 const rulesOf = (rules: Rules): KeyOperation => ({ type: 'setKeyRules', keyset, ...rules })
 
 async function started(rulesVersion = 3) {
-  const cluster = await PaperCluster.build({ rulesVersion })
+  const cluster = await FixtureCluster.build({ rulesVersion })
   const driver = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
   await driver.apply(alice.open())

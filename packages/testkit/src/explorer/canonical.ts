@@ -30,7 +30,7 @@ export function canonical(value: unknown): string {
   return String(value)
 }
 
-/** `value` with every peer renamed at every place. */
+/** `value` with every peer renamed everywhere. */
 export function permuted<T>(value: T, renamed: ReadonlyMap<string, string>): T {
   return rename(value) as T
 

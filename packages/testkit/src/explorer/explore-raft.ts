@@ -311,7 +311,7 @@ class Search {
     if (sent.length === 0) return before
     const messages = before.slice()
     for (const one of sent) {
-      const { word, bit } = this.#placeOf(from, one)
+      const { word, bit } = this.#bitOf(from, one)
       messages[word]! |= bit
     }
     return messages
@@ -319,12 +319,12 @@ class Search {
 
   #areSent(messages: Int32Array, from: number, sent: readonly number[]): boolean {
     return sent.every((one) => {
-      const { word, bit } = this.#placeOf(from, one)
+      const { word, bit } = this.#bitOf(from, one)
       return (messages[word]! & bit) !== 0
     })
   }
 
-  #placeOf(from: number, sent: number): { readonly word: number; readonly bit: number } {
+  #bitOf(from: number, sent: number): { readonly word: number; readonly bit: number } {
     const { model } = this.#graph
     const message = model.messageOf(sent)
     if (message >= this.#width * 32) throw new RangeError('More messages than there is room for')

@@ -8,7 +8,7 @@
  * - Leader Completeness: a new leader holds every entry committed in an earlier term.
  * - State Machine Safety: all nodes commit the same entry at an index, and the machines agree, also through snapshots.
  *   A committed entry is never truncated.
- * - Durability: a committed entry is on the disks of a quorum of the configuration in force. A vote or an
+ * - Durability: a committed entry is on the disks of a quorum of the active configuration. A vote or an
  *   acknowledgement is on its sender's disk.
  * - Membership: a node's configuration is that of the entries that are committed and durable there.
  * - Log time never decreases. Terms rise by campaigns alone; with pre-vote, only after a quorum would vote.
@@ -182,7 +182,7 @@ export class RaftChecker {
       if (known !== undefined) continue
       invariant(index === this.#committed.length + 1, 'An entry was committed before the one before it', { index })
       this.#commit(raft.log.ref(index), by)
-      // Changes that were committed in the same step may already be in force.
+      // Changes that were committed in the same step may already be active.
       const confs = this.#confs.filter(
         (each, at) => (this.#confs[at + 1]?.index ?? Infinity) > confIndex && each.index < index,
       )
@@ -198,7 +198,7 @@ export class RaftChecker {
     }
     const conf = raft.status.confState
     const here = Math.min(commit, raft.status.durableIndex)
-    // While a snapshot is being installed, its configuration is already in force.
+    // While a snapshot is being installed, its configuration is already active.
     if (here >= commit || disk.base.index >= raft.log.base.index) {
       invariant(sameConf(conf, this.confAt(here)), 'Membership: not the configuration of what is committed here', {
         here,

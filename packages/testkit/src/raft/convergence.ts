@@ -1,6 +1,6 @@
 /**
  * Checks that a simulated Raft cluster recovers after every fault has ended. It must have one leader, commit a new
- * proposal everywhere, and have equal logs, disks and machines. Nodes that are no members are stopped, as an operator
+ * proposal everywhere, and have equal logs, disks and machines. Nodes that are not members are stopped, as an operator
  * would stop them.
  */
 import { invariant } from '@cipherlog/core'
@@ -44,7 +44,7 @@ export function converge(network: RaftNetwork, roundsMax: number, meanwhile: () 
   }
 }
 
-/** Stops nodes that are no members. The members ignore them, but they would go on campaigning. */
+/** Stops nodes that are not members. The members ignore them, but they would keep campaigning. */
 function stopStrangers(network: RaftNetwork): void {
   const { members, checker, nodes } = network
   // A change of membership that is not committed yet may make any node a member.

@@ -1,4 +1,7 @@
-/** Directed links between places in a simulated network. Cut links lose all messages, and clogged links delay them. */
+/**
+ * Directed links between the nodes of a simulated network. Partitioned links lose all messages, and clogged links delay
+ * them.
+ */
 import { type Prng } from '../prng.ts'
 
 export class Links {
@@ -33,20 +36,20 @@ export class Links {
   }
 
   /** A random partition, one-way or not. Half of them cut off a leader, which may notice it late. */
-  partitionAtRandom(prng: Prng, places: readonly number[], leaders: readonly number[]): void {
-    const order = prng.shuffle(places)
+  partitionAtRandom(prng: Prng, positions: readonly number[], leaders: readonly number[]): void {
+    const order = prng.shuffle(positions)
     const first = prng.chance(0.5) ? leaders[0] : undefined
     if (first !== undefined) order.sort((a, b) => Number(b === first) - Number(a === first))
     const size = prng.between(1, first === undefined ? order.length : Math.ceil(order.length / 2))
     this.partition(order.slice(0, size), order.slice(size), prng.chance(0.3))
   }
 
-  /** Clogs the link from one place to another, or all links from or to a place. */
-  clogAtRandom(prng: Prng, places: readonly number[], leaders: readonly number[], until: number): void {
-    const at = prng.pick(leaders.length > 0 && prng.chance(0.5) ? leaders : places)
+  /** Clogs the link from one node to another, or all links from or to a node. */
+  clogAtRandom(prng: Prng, positions: readonly number[], leaders: readonly number[], until: number): void {
+    const at = prng.pick(leaders.length > 0 && prng.chance(0.5) ? leaders : positions)
     const whole = prng.chance(0.5)
     const inwards = prng.chance(0.5)
-    for (const other of whole ? places : [prng.pick(places)]) {
+    for (const other of whole ? positions : [prng.pick(positions)]) {
       this.#clogged.set(inwards ? `${other}>${at}` : `${at}>${other}`, until)
     }
   }

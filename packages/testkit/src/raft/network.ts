@@ -1,10 +1,10 @@
 /**
- * A Raft cluster in one process on virtual time. Network, disks and clocks fail by seed, and raft-checker.ts checks the
+ * A Raft cluster in one process on virtual time. Network, disks and clocks fail by seed, and checker.ts checks the
  * cluster from outside. The same options and calls give the same run.
  *
  * Time passes in rounds. In each round every running node receives the messages that are due, finishes the writes that
  * are due, and may tick. A crash can tear a disk write, and a write may be acknowledged late or more than once. A node
- * is a place where a replica runs. If its disk is wiped, another peer of the next incarnation runs there.
+ * is a host on which a replica runs. If its disk is wiped, another peer of the next incarnation runs there.
  */
 import { invariant } from '@cipherlog/core'
 import {
@@ -35,12 +35,11 @@ import {
   stateIn,
   writePart,
 } from './disk.ts'
-import { noCounts, noRaftFaults, type RaftFaults, type RaftNetworkCounts } from './faults.ts'
+import { noCounts, noRaftFaults, strike, type RaftFaults, type RaftNetworkCounts } from './faults.ts'
 import { converge } from './convergence.ts'
 import { Links } from './links.ts'
-import { type Node, peerId, placeOf, show } from './node.ts'
+import { type Node, peerId, positionOf, show } from './node.ts'
 import { ClientRequests } from './requests.ts'
-import { strike } from './storm.ts'
 import { raftNetworkConfig, type RaftNetworkOptions, roundMs, skewMsMax, startMs } from './options.ts'
 
 export class RaftNetwork {
@@ -55,7 +54,7 @@ export class RaftNetwork {
   readonly #config: Omit<RaftConfig, 'id' | 'random'>
   readonly #initial: ConfState
   readonly #requests: ClientRequests
-  /** Last state of the disks of peers that are gone for good. */
+  /** Last state of the disks of peers that are permanently gone. */
   readonly #wiped = new Map<PeerId, RaftDisk>()
   #faults: RaftFaults
   #round = 0
@@ -66,9 +65,9 @@ export class RaftNetwork {
     this.#options = options
     this.#faults = { ...noRaftFaults, ...options.faults }
     this.#config = { ...raftNetworkConfig, ...options.config }
-    const places = Array.from({ length: options.nodes }, (_, at) => at)
-    this.#initial = confStateOf(places.slice(0, options.voters ?? options.nodes).map((at) => peerId(at, 0)))
-    this.nodes = places.map((at) => ({
+    const positions = Array.from({ length: options.nodes }, (_, at) => at)
+    this.#initial = confStateOf(positions.slice(0, options.voters ?? options.nodes).map((at) => peerId(at, 0)))
+    this.nodes = positions.map((at) => ({
       at,
       incarnation: 0,
       id: peerId(at, 0),
@@ -196,7 +195,7 @@ export class RaftNetwork {
       this.#messages = []
       for (const sent of arrived) {
         const { due, message } = sent
-        const node = this.nodes[placeOf(message.to)]!
+        const node = this.nodes[positionOf(message.to)]!
         if (due > this.#round || node.pausedUntil > this.#round) {
           this.#messages.push(sent)
           continue
@@ -328,7 +327,7 @@ export class RaftNetwork {
     this.#step(node, { type: 'compact', index: upTo })
   }
 
-  /** Ends every fault for good: all nodes up, all links whole. */
+  /** Ends all faults permanently: all nodes up, all links whole. */
   calm(): void {
     this.#faults = noRaftFaults
     this.intercept = (message) => message
@@ -343,7 +342,7 @@ export class RaftNetwork {
 
   /**
    * Checks after {@link calm} that there is one leader, that a proposal commits everywhere, and that logs are equal.
-   * Nodes that are no members are stopped, as an operator would do. `meanwhile` is called every round.
+   * Nodes that are not members are stopped, as an operator would do. `meanwhile` is called every round.
    */
   expectConvergence(roundsMax = 400, meanwhile: () => void = () => undefined): void {
     this.calm()
@@ -370,11 +369,11 @@ export class RaftNetwork {
   }
 
   #diskOf(id: PeerId): RaftDisk | undefined {
-    const node = this.nodes[placeOf(id)]
+    const node = this.nodes[positionOf(id)]
     return node?.id === id ? node.disk : this.#wiped.get(id)
   }
 
-  /** It is up and does not stand still. */
+  /** Whether the node is up and not paused. */
   runs(node: Node): boolean {
     return node.raft !== undefined && node.pausedUntil <= this.#round
   }
@@ -434,7 +433,7 @@ export class RaftNetwork {
     if (fetch === undefined || !this.runs(node) || fetch.due > this.#round) return false
     node.fetch = undefined
     const { message } = fetch
-    const from = this.nodes[placeOf(message.from)]!
+    const from = this.nodes[positionOf(message.from)]!
     const ok =
       from.id === message.from &&
       this.runs(from) &&
@@ -600,8 +599,8 @@ export class RaftNetwork {
   // Network
 
   #transmit(sent: Message): void {
-    const from = placeOf(sent.from)
-    const to = placeOf(sent.to)
+    const from = positionOf(sent.from)
+    const to = positionOf(sent.to)
     const message = this.intercept(sent)
     if (message === undefined || this.links.isCut(from, to)) return
     const copies = this.prng.chance(this.#faults.drop) ? 0 : this.prng.chance(this.#faults.duplicate) ? 2 : 1
@@ -614,7 +613,7 @@ export class RaftNetwork {
   }
 
   /**
-   * True if the cluster can do without the disk of `id`: of every configuration that anybody may have in force after a restart,
+   * True if the cluster can do without the disk of `id`: of every configuration that any node may use after a restart,
    * a minority is gone. A change takes effect where it is known to be committed, so an old one may live on for a while.
    */
   canLose(id: PeerId): boolean {

@@ -1,4 +1,4 @@
-/** A place where a simulated replica runs, the names of its peers, and events there as text for people. */
+/** The host of a simulated replica, the names of its peers, and its events as readable text. */
 import { toHex, writeU32 } from '@cipherlog/core'
 import { type ConfState, type Message, type PeerId, type Raft } from '@cipherlog/raft'
 import { type RaftDisk, type RaftWrite } from './disk.ts'
@@ -21,7 +21,7 @@ export interface Node {
   fetch: { readonly message: Message & { type: 'snapshot' }; readonly due: number } | undefined
   diskHangs: boolean
   downUntil: number
-  /** No member any more: it stays down. */
+  /** The node is no longer a member, and stays down. */
   dismissed: boolean
   pausedUntil: number
   readonly skewMs: number
@@ -37,25 +37,25 @@ export interface Node {
   term: number
 }
 
-/** 12 bytes that identify the place, and the incarnation. */
+/** 12 bytes that identify the node, and the incarnation. */
 export function peerId(at: number, incarnation: number): PeerId {
   const bytes = new Uint8Array(16).fill(at + 1)
   writeU32(bytes, 12, incarnation)
   return toHex(bytes)
 }
 
-/** The place of a peer of any incarnation. */
-export function placeOf(id: PeerId): number {
+/** The position of the node that runs a peer of any incarnation. */
+export function positionOf(id: PeerId): number {
   return parseInt(id.slice(0, 2), 16) - 1
 }
 
-/** One line for people: peers as places, digests left out. */
+/** One line for people: peers as positions, digests left out. */
 export function show(what: unknown): string {
   const text = JSON.stringify(what, (key, value: unknown) =>
     key === 'digest' || key === 'clockMs' || key === 'time' ? undefined : value,
   )
-  return text.replaceAll(/"([0-9a-f]{2})\1{11}([0-9a-f]{8})"/g, (_, place: string, incarnation: string) => {
+  return text.replaceAll(/"([0-9a-f]{2})\1{11}([0-9a-f]{8})"/g, (_, position: string, incarnation: string) => {
     const number = parseInt(incarnation, 16)
-    return `#${parseInt(place, 16) - 1}${number === 0 ? '' : `.${number}`}`
+    return `#${parseInt(position, 16) - 1}${number === 0 ? '' : `.${number}`}`
   })
 }

@@ -56,7 +56,7 @@ function random({ ids, confState }: RaftNetwork, prng: Prng): ConfChange | undef
     else voters.delete(peer)
     changes.push({ type, peer })
   }
-  // Former learners at wiped places stay in the configuration. They are removed from time to time.
+  // Former learners on wiped nodes stay in the configuration. They are removed from time to time.
   const stale = confState.learners.find((id) => !ids.includes(id))
   if (stale !== undefined) changes.push({ type: 'remove', peer: stale })
   if (changes.length === 0 || voters.size > votersMax) return undefined

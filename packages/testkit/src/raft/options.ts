@@ -18,9 +18,9 @@ export interface RaftNetworkOptions {
   /** Contents of the disks at the start, by node; absent: nothing. */
   readonly disks?: readonly Pick<RaftDisk, 'hardState' | 'refs'>[]
   /** Gets a line for each event. */
-  readonly trace?: (line: string) => void
-  /** Tells before each tick whether the twin of the core's dump takes the core's place. Default: never. */
-  readonly twins?: () => boolean
+  readonly trace?: ((line: string) => void) | undefined
+  /** Tells before each tick whether to replace the core with a twin restored from its dump. Default: never. */
+  readonly twins?: (() => boolean) | undefined
 }
 
 /** Virtual time that a round takes. */

@@ -30,7 +30,9 @@ export class ClientRequests {
     this.#proposalAt.set(proposalId, { index, term })
   }
 
-  /** @param baseIndex - of the node's log. A proposal up to it may be committed: a snapshot replaced its entry. */
+  /**
+   * @param baseIndex - the base of the node's log. A proposal up to it may be committed: a snapshot replaced its entry.
+   */
   lost(proposalId: number, baseIndex: number): void {
     const { index, term } = this.#proposalAt.get(proposalId)!
     const committed = this.#checker.committedTerm(index) === term

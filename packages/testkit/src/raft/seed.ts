@@ -8,11 +8,10 @@
  */
 import { type RaftConfig } from '@cipherlog/raft'
 import { Prng } from '../prng.ts'
-import { type RaftNetworkCounts } from './faults.ts'
+import { coup, disturb, type RaftNetworkCounts } from './faults.ts'
 import { RaftNetwork } from './network.ts'
 import { operate } from './operator.ts'
 import { type RaftNetworkOptions } from './options.ts'
-import { coup, disturb } from './storm.ts'
 
 /** Rounds with faults, and sizes of clusters. */
 const scales = {
@@ -24,13 +23,13 @@ const roundMs = 50
 
 /**
  * Runs `seed` to its end: faults, then calm, then convergence. `long` has larger clusters and several phases, which
- * differ in the number of proposals and disturbances. `options` are the network's; `config` takes precedence over
- * the seed.
+ * differ in the number of proposals and disturbances. `trace` and `twins` go to the network; `config` takes precedence
+ * over the seed.
  */
 export function runRaftSeed(
   seed: number,
   scale: keyof typeof scales = 'short',
-  { config: overrides, ...options }: Pick<RaftNetworkOptions, 'config' | 'trace' | 'twins'> = {},
+  { config: overrides, trace, twins }: Pick<RaftNetworkOptions, 'config' | 'trace' | 'twins'> = {},
 ): RaftNetworkCounts {
   const { phases, rounds, roundsToConverge } = scales[scale]
   const prng = new Prng(seed)
@@ -52,7 +51,8 @@ export function runRaftSeed(
     config,
     priorities: prng.chance(0.2) ? Array.from({ length: voters + spares }, () => prng.between(0, 2)) : [],
     brokenClock: prng.chance(0.3),
-    ...options,
+    trace,
+    twins,
     faults: {
       drop: sometimes(0.3),
       duplicate: sometimes(0.5),

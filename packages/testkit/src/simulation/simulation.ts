@@ -59,7 +59,9 @@ const serviceMsMax = 60_000
 const mendMsMax = 12 * 60_000
 
 export interface SimulationOptions {
-  /** The operator gives the cluster many logs. The other faults and work of the seed stay the same up to that moment. */
+  /**
+   * The operator gives the cluster many logs. The other faults and work of the seed stay the same up to that moment.
+   */
   readonly manyLogs?: boolean
   /** The faults last longer, so that more work meets them. */
   readonly long?: boolean
@@ -249,7 +251,7 @@ class SimulationWorld {
     await this.#finale()
   }
 
-  /** All hosts sleep, those of clients too, as laptops do. What was under way goes on as if no time had passed. */
+  /** All hosts sleep, those of clients too, as laptops do. Work in flight continues as if no time had passed. */
   async #sleepEverywhere(): Promise<void> {
     await this.#expectations.until(() => this.#fleet.living.every(({ isUp }) => isUp), this.#scheduler.now + 1000)
     const hosts = [...this.#fleet.living, ...this.#clients]
@@ -262,7 +264,7 @@ class SimulationWorld {
     this.counts.add('all hosts slept')
   }
 
-  /** @returns what is checked once the faults have ended. */
+  /** @returns the check to run once the faults have ended. */
   #giveManyLogs(): (hasSlept: boolean) => Promise<void> {
     const client = this.#client('many logs', undefined)
     const manyLogs = new ManyLogs(
@@ -298,7 +300,7 @@ class SimulationWorld {
     const fleet = this.#fleet
     const faulty = this.#faults.replaceable
     const suffices = this.#run.seed % 4 !== 0 && fleet.replicas.every((each) => each === faulty || !each.damaged)
-    // A node that took the place of a wiped one may not have its groups yet, and counts as away too.
+    // A node that replaced a wiped one may not have its groups yet, and counts as away too.
     const wasWiped = fleet.replicas.length > this.#blueprint.names.length
     const away = suffices && !wasWiped && faulty?.lost === false ? faulty : undefined
     if (away !== undefined) fleet.takeAway(away)

@@ -60,7 +60,7 @@ it('no byte of an erased body or wrap stays on the disk of a replica, and after 
   const first = await disks.start()
   for (const event of cluster.setup) await first.propose(event)
   await first.propose(cluster.event(cluster.addClient('dpo', [{ namespaces: '*', operations: ['erase'] }])))
-  const [alice, dpo] = [new Writer(cluster.paper), new Writer(cluster.paper, 'dpo')]
+  const [alice, dpo] = [new Writer(cluster.fixture), new Writer(cluster.fixture, 'dpo')]
   for (const writer of [alice, dpo]) await first.propose(writer.open())
   const [envelope, ofAda] = [alice.envelope(), alice.envelope({ subject: 'ada', count: 3 })]
   await first.propose(alice.bundle([envelope, ofAda]))

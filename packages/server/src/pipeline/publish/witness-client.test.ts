@@ -10,7 +10,7 @@ import {
   type VerifierKey,
 } from '@cipherlog/merkle/verify'
 import { noteKeysOf } from '@cipherlog/registry'
-import { paperTree } from '@cipherlog/testkit/paper-tree'
+import { fixtureTree } from '@cipherlog/testkit/paper-tree'
 import { afterEach, expect, test } from 'vitest'
 import { type Problem } from '../../problem.ts'
 import { nodeKeysOf, seedOf } from '../fixtures/cluster.fixture.ts'
@@ -21,7 +21,7 @@ import { names, three, turns } from './publisher.fixture.ts'
 import { WitnessedCheckpoint } from './witnessed-checkpoint.ts'
 import { WitnessClient, type WitnessSettings } from './witness-client.ts'
 
-const tree = paperTree(700)
+const tree = fixtureTree(700)
 const clock = new ManualClock()
 afterEach(() => {
   for (const bench of benches.splice(0)) {

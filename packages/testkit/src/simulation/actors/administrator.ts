@@ -1,7 +1,7 @@
 /**
  * The operator of the simulated cluster. It replaces replicas whose disks are gone by new ones with new keys, as
- * docs/reference/protocol.md "Members" says (cosigner set, learner, one joint change), and takes voters out and in again. It
- * repeats each step until it succeeds.
+ * docs/reference/protocol.md "Members" says (cosigner set, learner, one joint change), and removes voters and adds them
+ * again. It repeats each step until it succeeds.
  */
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { Operator } from '@cipherlog/client/operator'

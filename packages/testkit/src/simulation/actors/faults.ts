@@ -103,7 +103,10 @@ export class FaultInjector {
    * wrong by any amount. So a quorum keeps a good copy of all data and the right time, and every run can be survived.
    */
   readonly #unlucky: SimulatedReplica[]
-  /** Those of them whose clocks may be wrong by any amount. Log time needs a right median in any quorum. */
+  /**
+   * The replicas of the fault atlas whose clocks may be wrong by any amount. Log time needs a right median in any
+   * quorum.
+   */
   readonly #untimely: ReadonlySet<SimulatedReplica>
   /** No disk is damaged at present: a voter is out, and the others could not lose one more. */
   sparesDisks = false
@@ -137,7 +140,9 @@ export class FaultInjector {
     return this.#unlucky.includes(replica)
   }
 
-  /** Whether a log keeps its data and the right time on these replicas, whatever happens to the fault atlas. */
+  /**
+   * Whether a log keeps its data and the right time on these replicas, regardless of what happens to the fault atlas.
+   */
   suffice(members: readonly SimulatedReplica[]): boolean {
     const quorum = Math.floor(members.length / 2) + 1
     const [unlucky, untimely] = [members.filter((each) => this.#unlucky.includes(each)), this.#untimely]
@@ -153,7 +158,7 @@ export class FaultInjector {
     this.#tick()
   }
 
-  /** Ends every fault for good. Stopped replicas start again. */
+  /** Ends all faults permanently. Stopped replicas start again. */
   calm(): void {
     this.#active = false
     const { network, replicas, scheduler } = this.#world
@@ -171,7 +176,7 @@ export class FaultInjector {
     }
   }
 
-  /** After lost messages a connection is opened anew, and the peers repeat their first messages. */
+  /** After lost messages a connection is reopened, and the peers repeat their first messages. */
   #reconnect(): void {
     const { replicas, scheduler } = this.#world
     for (const { running } of replicas) {

@@ -1,7 +1,7 @@
 /**
- * A node that has left a group, and lies. It has kept its keys, and a directory from the time when it was a member. It shows
- * that directory to a client that reaches no other node, and signs answers for commands that no log has. The client must not
- * believe it.
+ * A node that has left a group, and lies. It has kept its keys, and a directory from the time when it was a member. It
+ * shows that directory to a client that reaches no other node, and signs answers for commands that no log has. The
+ * client must not believe it.
  */
 import { CipherlogError, decode, encode, equalBytes, InvariantViolation } from '@cipherlog/core'
 import { type Connection, type Dial } from '@cipherlog/client'
@@ -28,17 +28,17 @@ import { canaryText, type SimulatedClient, type WorkloadWorld } from './workload
 type Directory = Awaited<ReturnType<NonNullable<Connection['groups']>>>
 
 const pauseMs = 500
-/** Behind the end of every log of a run. */
+/** Beyond the end of every log of a run. */
 const madeUpLeaf = 1_000_000
 
 interface Lie {
   readonly liar: SimulatedReplica
   readonly directory: Directory
-  /** As that directory has it. */
+  /** The group's entry in that directory. */
   readonly entry: GroupEntry
-  /** In the range of the group. */
+  /** A name in the range of the group. */
   readonly name: string
-  /** Of a present member. The liar passes on what it needs of the group's trail. */
+  /** The address of a present member, from which the liar copies the parts of the group's trail that it needs. */
   readonly source: string
 }
 
@@ -52,7 +52,7 @@ export class FormerMember {
     this.#fleet = fleet
   }
 
-  /** Keeps what nodes say about the groups, until the workload ends. */
+  /** Collects the directories that nodes serve, until the workload ends. */
   async keepDirectories(client: SimulatedClient): Promise<void> {
     const dial = simulatedDial(this.#world, client.process)
     for (let turn = 0; this.#world.busy(); turn++) {
@@ -67,7 +67,9 @@ export class FormerMember {
     }
   }
 
-  /** To be called once the kept directories are older than a client accepts. Does nothing if no node has left a group. */
+  /**
+   * To be called once the kept directories are older than a client accepts. Does nothing if no node has left a group.
+   */
   async lieTo(client: SimulatedClient): Promise<void> {
     const lie = this.#kept.flatMap((directory) => this.#liesWith(directory)).at(-1)
     if (lie === undefined) return

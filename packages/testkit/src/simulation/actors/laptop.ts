@@ -1,7 +1,7 @@
 /**
- * A client whose lid is closed at the worst moment: a group has applied its command, and the answer never reaches it. It
- * sleeps while that group is split, merged and moved. When it wakes it must learn that the command was applied, because it
- * would write it again otherwise.
+ * A client whose lid is closed at the worst moment: a group has applied its command, and the answer never reaches it.
+ * It sleeps while that group is split, merged and moved. When it wakes it must learn that the command was applied,
+ * because it would write it again otherwise.
  */
 import { errorCode, ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'
 import { CommandOutcomeUnknownError, RejectedError, type Cipherlog, type Done, type Identity } from '@cipherlog/client'
@@ -99,7 +99,7 @@ export class Laptop {
     counts.add(hasEnded ? 'laptop woke after the end of its log' : 'laptop woke')
   }
 
-  /** Asks as an application should. Undefined: the command was not applied, and would be written anew. */
+  /** Asks as an application should. Undefined: the command was not applied, and would be written again. */
   async #untilKnown({ resend }: CommandOutcomeUnknownError): Promise<Done | undefined> {
     for (;;) {
       try {

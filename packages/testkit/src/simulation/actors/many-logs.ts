@@ -1,8 +1,9 @@
 /**
- * A cluster gets many logs during faults: the operator lets the root log hand its data over. Then groups are split, merged
- * and moved between nodes, by orders that any leader of the root log is given. Clients do not change.
+ * A cluster gets many logs during faults: the operator lets the root log hand its data over. Then groups are split,
+ * merged and moved between nodes, by orders that any leader of the root log is given. Clients do not change.
  *
- * Invariant: each group has a majority of members whose disks stay whole, as the cluster has. So all runs can be survived.
+ * Invariant: each group has a majority of members whose disks stay whole, as the cluster has. So all runs can be
+ * survived.
  */
 import { equalBytes, errorCode, RefusedError, toHex } from '@cipherlog/core'
 import { Operator } from '@cipherlog/client/operator'
@@ -24,7 +25,7 @@ const membersMin = 3
 const groupsMax = 4
 /** Orders that are open at once, for different groups. */
 const ordersMax = 2
-/** Hidden names begin with this byte, the version of their key, and go on with a hash. */
+/** Blinded names begin with this byte, the version of their key. A hash follows. */
 const nameKeyVersion = 1
 
 export interface ManyLogsWorld {
@@ -42,9 +43,9 @@ export interface ManyLogsWorld {
 
 interface Order {
   readonly what: string
-  /** Of the groups, before the order: two if they are to be merged. */
+  /** The groups' entries before the order: two if they are to be merged. */
   readonly entries: readonly [GroupEntry, GroupEntry?]
-  /** Peer id of the node that is to come to the group. */
+  /** Peer id of the node that is to join the group. */
   readonly comes?: Uint8Array | undefined
   readonly give: (groups: NodeGroups) => Promise<number>
 }
@@ -61,7 +62,7 @@ export class ManyLogs {
     this.#client = client
   }
 
-  /** Works until the workload ends. What was begun is finished, if needed after the faults have ended. */
+  /** Works until the workload ends. A step that has begun is finished, if needed after the faults have ended. */
   async work(): Promise<void> {
     await this.#pause()
     const orders = Array.from({ length: ordersMax }, () => this.#giveOrders())
@@ -106,7 +107,10 @@ export class ManyLogs {
     this.#world.counts.add('groups switched on')
   }
 
-  /** Marks moments at which all logs are backed up. Meanwhile nobody gives orders, because that is refused while one is open. */
+  /**
+   * Creates backup points for all logs. No orders are given meanwhile, because a backup is refused while an order is
+   * open.
+   */
   async #markBackups(): Promise<void> {
     const { busy, prng, stepMs, counts, fleet } = this.#world
     for (;;) {
@@ -119,7 +123,7 @@ export class ManyLogs {
         await this.#submit({ type: 'backup' })
         counts.add('backup marked')
       } catch (error) {
-        // Other operators may be faster, and this client may not have heard of the groups yet.
+        // Other operators may be faster, and this client may not know the groups yet.
         if (!/^ERR_(GROUP_ORDER|REGISTRY_)/.test(errorCode(error) ?? '')) this.#client.expected(error)
       }
       this.#isMarking = false
@@ -165,7 +169,7 @@ export class ManyLogs {
     const inside = [
       ...Object.values(namespaces).map((name) => routingKeyOf(name)),
       ...[0x40, 0x80, 0xc0].map((first) => routingKeyOf(namespaces.kv, Uint8Array.of(nameKeyVersion, first))),
-    ].filter((place) => rangeContains(entry, place) && toHex(place) !== toHex(entry.from))
+    ].filter((key) => rangeContains(entry, key) && toHex(key) !== toHex(entry.from))
     if (inside.length === 0) return undefined
     const at = prng.pick(inside)
     return { what: 'group split', entries: [entry], give: (groups) => groups.split(entry.group, at) }

@@ -1,5 +1,5 @@
 /**
- * An entry at which the software stops on every replica, and the operators who set it aside. Each replica stops there
+ * An entry at which the software stops on every replica, and the operators who quarantine it. Each replica stops there
  * three times and pauses, while the log continues.
  */
 import { decode, errorCode, fromHex, toHex } from '@cipherlog/core'
@@ -22,7 +22,7 @@ export interface PoisonWorld {
   readonly blueprint: Blueprint
   readonly busy: () => boolean
   readonly replicas: readonly SimulatedReplica[]
-  /** The entry is one of a group. */
+  /** The entry is in the log of a group. */
   readonly manyLogs: boolean
 }
 
@@ -54,7 +54,7 @@ export class Poison {
     if (!ledger.isQuarantined(entry)) throw new PoisonError()
   }
 
-  /** Runs until the entry is set aside, if needed after the faults have ended. */
+  /** Runs until the entry is quarantined, if needed after the faults have ended. */
   async setAside({ counts, blueprint, busy, replicas, manyLogs }: PoisonWorld, client: SimulatedClient): Promise<void> {
     this.#wanted = manyLogs ? 'in a group' : 'in the root log'
     while (busy() || this.#entry !== undefined) {

@@ -59,7 +59,7 @@ export class Upgrade {
     if (this.#world.busy()) await this.#client.sleep(this.#world.prng.float() * 2 * this.#world.stepMs)
   }
 
-  /** @returns whether the rules are in force. */
+  /** @returns whether the rules are in effect. */
   async #raise(): Promise<boolean> {
     const { blueprint, counts } = this.#world
     const { rulesVersionMax: rulesVersion } = presentSoftware

@@ -1,6 +1,6 @@
 /**
- * What clients do to a simulated cluster, through the real SDK: writers put, delete, append and add, readers read
- * linearizably and check receipts, an operator rotates keys and revokes. All of it is written down in a
+ * The clients' workload on a simulated cluster, through the real SDK: writers put, delete, append and add, readers read
+ * linearizably and check receipts, an operator rotates keys and revokes. All of it is recorded in a
  * {@link ClientHistory}.
  *
  * Clients meet errors as applications do. Which errors an honest cluster under faults may give is listed here;
@@ -28,14 +28,16 @@ import { simulatedDial, type LinkWorld } from '../world/client-link.ts'
 import { type Counts } from '../world/counts.ts'
 import { type SimulatedProcess } from '../world/scheduler.ts'
 
-/** No answer, no quorum, no fresh checkpoint: what faults do to an honest cluster's clients. */
+/** No answer, no quorum, no fresh checkpoint: the errors that faults cause in an honest cluster. */
 const unavailable: ReadonlySet<string> = new Set([
   ...['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_BUSY', 'ERR_NOT_LEADER', 'ERR_NOT_PUBLISHED', 'ERR_OUTCOME_UNKNOWN'],
   ...['ERR_REPLICA_BEHIND', 'ERR_KEY_UNPROVEN', 'ERR_SESSION_EXPIRED', 'ERR_NOT_FOUND'],
-  // Every replica that can be reached is behind what this client has seen.
+  // Every replica that can be reached lags behind this client's trusted state.
   'ERR_POLICY_ROLLED_BACK',
 ])
-/** While the command was under way, a key was rotated twice, the command was set aside, or the client slept for long. */
+/**
+ * While the command was under way, a key was rotated twice, the command was quarantined, or the client slept for long.
+ */
 const overtaken: ReadonlySet<string> = new Set([
   'ERR_REJECTED_NOT_AFTER',
   'ERR_REJECTED_EPOCH',
@@ -50,20 +52,20 @@ export interface WorkloadWorld extends LinkWorld {
   readonly counts: Counts
   /** The keys of everyone who reads. */
   readonly keyring: Keyring
-  /** The cluster gets many logs. Bundles by hand go to one log only. */
+  /** The cluster gets many logs. Hand-built bundles go to one log only. */
   readonly manyLogs: boolean
   /** False once clients should finish. */
   readonly busy: () => boolean
   /** Mean time between two operations of a client, in ms. */
   readonly thinkMsMean: number
-  /** Additions of the run: their proofs cost real time. */
+  /** The most additions in the run. Their proofs cost real time. */
   readonly addsMax: number
-  /** Some disk was damaged: its replica may hand out what does not verify. */
+  /** Some disk was damaged: its replica may serve data that does not verify. */
   readonly damaged: () => boolean
   readonly onFailure: (error: unknown) => void
 }
 
-/** In every planted name and value, so that one search finds them all. */
+/** A text in every planted name and value, so that one search finds them all. */
 export const canaryText = 'PLAINTEXT-CANARY'
 const kvNames = ['alpha', 'beta', 'gamma'].map((name) => `${canaryText} ${name}`)
 const cellName = `${canaryText} total`
@@ -81,11 +83,11 @@ export class SimulatedClient {
   readonly #memory: ClientMemory = inMemory()
   #log: Cipherlog | undefined
   #written = 0
-  /** What this client has read last, by name. */
+  /** The last value that this client has read, by name. */
   readonly #read = new Map<string, Read | undefined>()
-  /** This client is to be revoked in the run: rejections for that are no surprise. */
+  /** This client is to be revoked in the run: such rejections are expected. */
   mayBeRevoked = false
-  /** It has nothing under way any more. */
+  /** It has no more requests in flight. */
   finished = false
 
   constructor(world: WorkloadWorld, process: SimulatedProcess, prng: Prng, identity?: Identity) {
@@ -138,7 +140,7 @@ export class SimulatedClient {
     })
   }
 
-  /** As after a restart of the application: connections and sessions are new, what was seen is remembered. */
+  /** As after a restart of the application: connections and sessions are new, the trusted state is kept. */
   async reconnect(): Promise<void> {
     const log = this.#log
     this.#log = undefined
@@ -206,7 +208,7 @@ export class SimulatedClient {
     return `${canaryText} ${this.process.name} ${++this.#written}`
   }
 
-  /** Some writes replace only what this client has read last, perhaps long ago. */
+  /** Some writes replace only the value that this client has read last, perhaps long ago. */
   async #put(log: Cipherlog): Promise<void> {
     const { history, counts } = this.#world
     const [name, value] = [this.#prng.pick(kvNames), this.#unique()]
@@ -233,7 +235,7 @@ export class SimulatedClient {
     }
   }
 
-  /** Under a name of its own: what is deleted stays so. */
+  /** Uses a name of its own, so that a deleted value stays deleted. */
   async #delete(log: Cipherlog): Promise<void> {
     const { history, counts } = this.#world
     const value = this.#unique()
@@ -278,8 +280,8 @@ export class SimulatedClient {
   }
 
   /**
-   * A write that nobody answered is finished as the SDK offers it, perhaps by another process: written again if it has an
-   * idempotency key, else sent again as the same bytes.
+   * A write that nobody answered is finished as the SDK offers it, perhaps by another process: written again if it has
+   * an idempotency key, else sent again as the same bytes.
    * @returns undefined if `value` was not applied and never will be.
    */
   async #finish(
@@ -306,7 +308,7 @@ export class SimulatedClient {
     }
   }
 
-  /** A good addition, then the same bytes again, then another proof for the same statement: what caches are tried with. */
+  /** A good addition, then the same bytes again, then another proof for the same statement. This tests the caches. */
   async #forge(log: Cipherlog): Promise<void> {
     const { history, counts } = this.#world
     const { lowLevel } = log
@@ -332,7 +334,7 @@ export class SimulatedClient {
     }
   }
 
-  /** A session by hand goes on only after an answer: without one, the next is another process's. */
+  /** A hand-built session continues only after an answer. Without one, the client starts over as a new process. */
   async #once<T>(ask: () => Promise<T>): Promise<T> {
     try {
       return await ask()

@@ -1,6 +1,6 @@
 /**
- * Makes a backup from the replicas' disks, as operators do: each trail is cut at the newest key event `backup`. A new generation
- * must begin with it, and the cause of everything in it must be in it too.
+ * Makes a backup from the replicas' disks, as operators do: each trail ends at the newest key event `backup`. A new
+ * generation must begin with it, and the cause of everything in it must be in it too.
  */
 import { rebuildState, trailFiles, type TrailSource } from '@cipherlog/audit'
 import { decode, encode, fromHex, invariant, toHex, utf8ToString } from '@cipherlog/core'
@@ -28,7 +28,7 @@ interface CutTrail {
   readonly size: number
 }
 
-/** @param replicas - that run, with whole disks. */
+/** @param replicas - the running replicas with undamaged disks. */
 export async function checkBackup(
   replicas: readonly SimulatedReplica[],
   { blueprint, counts, history }: BackupWorld,
@@ -69,7 +69,7 @@ export async function checkBackup(
   counts.add('backup restored')
 }
 
-/** The trail of a log up to its cut; undefined if no replica has all of it. */
+/** The trail of a log up to its backup point; undefined if no replica has all of it. */
 async function cutTrail(
   replicas: readonly SimulatedReplica[],
   group: Uint8Array,
@@ -104,7 +104,7 @@ async function copyTrail(from: MemoryDisk, note: string): Promise<CutTrail> {
   return { files: trailFiles(await filesOf(copy)), size }
 }
 
-/** The whole trail of a group that had ended by the cut. */
+/** The whole trail of a group that had ended by the backup point. */
 async function endedTrail(
   replicas: readonly SimulatedReplica[],
   group: Uint8Array,
@@ -130,7 +130,7 @@ async function wrapsOn(replicas: readonly SimulatedReplica[]): Promise<ReadonlyM
   return found
 }
 
-/** Begins the next generation of the root log, and the groups that go on from those of the backup. */
+/** Begins the next generation of the root log, and the successors of the groups in the backup. */
 async function restore(
   { state, groups, report, policyChain: chain }: Awaited<ReturnType<typeof rebuildState>>,
   { operator }: Blueprint,

@@ -3,7 +3,7 @@ import { decode, InvariantViolation, toHex } from '@cipherlog/core'
 import { group0, successorStart } from '@cipherlog/format'
 import { type Successor } from '@cipherlog/machine'
 import { type WalContents } from '@cipherlog/storage'
-import { outspoken } from '../world/instead.ts'
+import { reportingErrors } from '../world/override.ts'
 import { LedgerChecker } from './ledger-checker.ts'
 import { RaftChecker, type RaftCheckerOptions } from './raft-checker.ts'
 
@@ -15,7 +15,7 @@ interface LogCheckers {
 
 export class Checkers {
   readonly #logs = new Map<string, LogCheckers>()
-  readonly #options: RaftCheckerOptions
+  readonly #logTimeMax: RaftCheckerOptions['logTimeMax']
   readonly #onViolation: (error: unknown) => void
   readonly #damaged = new Set<string>()
   /** Origins of logs whose successors have begun. */
@@ -23,9 +23,9 @@ export class Checkers {
   /** Replicas with the groups that they have ever left. */
   readonly #left = new Set<string>()
 
-  /** @param options - of the root log. */
+  /** @param options - the options of the root log's checker. */
   constructor(options: RaftCheckerOptions, onViolation: (error: unknown) => void) {
-    this.#options = options
+    this.#logTimeMax = options.logTimeMax
     this.#onViolation = onViolation
     this.#add(group0, options.voters)
   }
@@ -38,7 +38,7 @@ export class Checkers {
     return [...this.#logs.values()]
   }
 
-  /** Those of a log that some replica has begun. */
+  /** The checkers of a log that some replica has begun. */
   of(group: Uint8Array): LogCheckers {
     return this.#logs.get(toHex(group))!
   }
@@ -48,7 +48,10 @@ export class Checkers {
     this.#left.add(`${replica} ${toHex(group)}`)
   }
 
-  /** A replica is about to begin a group by itself. Enough of those that had left it would be a second group. */
+  /**
+   * A replica is about to begin a group by itself. If enough replicas that had left it did so, they would form a second
+   * group.
+   */
   beginning(replica: string, group: Uint8Array): void {
     if (!this.#left.has(`${replica} ${toHex(group)}`)) return
     this.#onViolation(new InvariantViolation('A node begins a group again that it has left.', { replica, group }))
@@ -78,8 +81,8 @@ export class Checkers {
   }
 
   #add(group: Uint8Array, voters: readonly string[]): LogCheckers {
-    const raft = outspoken(new RaftChecker({ ...this.#options, voters }), this.#onViolation)
-    const checkers = { group, raft, ledger: outspoken(new LedgerChecker(), this.#onViolation) }
+    const raft = reportingErrors(new RaftChecker({ voters, logTimeMax: this.#logTimeMax }), this.#onViolation)
+    const checkers = { group, raft, ledger: reportingErrors(new LedgerChecker(), this.#onViolation) }
     for (const id of this.#damaged) raft.damaged(id)
     this.#logs.set(toHex(group), checkers)
     return checkers

@@ -1,6 +1,6 @@
 /**
  * Records the requests and answers of clients in a run, and checks them against the final log. Every acknowledged
- * command stands there exactly once and at its position. The log holds no command that no client sent. Reads are
+ * command is there exactly once and at its position. The log holds no command that no client sent. Reads are
  * linearizable, and sums are those of the log.
  */
 import { invariant } from '@cipherlog/core'
@@ -31,8 +31,8 @@ interface SumReading {
 const leavesMax = 2 ** 32
 
 /**
- * Where a leaf stands among all that a reader of its keys reads: the generation of a log is one above that of the log
- * before it. In the first log this is the leaf's index.
+ * The rank of a leaf across all logs that have served its keys. A log's generation is one above its predecessor's. In
+ * the first log this is the leaf's index.
  */
 function orderOf(position: string): number {
   const [, generation, leaf] = /\/(\d+)#(\d+)(?:\.\d+)?$/.exec(position)!
@@ -49,9 +49,9 @@ export class ClientHistory {
   readonly #neverApplied = new Set<string>()
   /** Values that each client has written or read, in order. */
   readonly #known = new Map<string, string[]>()
-  /** Who wrote a value, and how many values that client knew before. */
+  /** The client that wrote a value, and how many values that client knew before. */
   readonly #causes = new Map<string, { readonly client: string; readonly count: number }>()
-  /** Values by those that were written only if they were still the newest ones. */
+  /** For each conditional write, the value that it expected to be the newest. */
   readonly #replaced = new Map<string, string | undefined>()
   readonly #additions: Addition[] = []
   readonly #sums: SumReading[] = []
@@ -90,7 +90,9 @@ export class ClientHistory {
     this.#neverApplied.add(value)
   }
 
-  /** The value was written on the condition that `before` was the newest one of its key; undefined: that there was none. */
+  /**
+   * The value was written on the condition that `before` was the newest one of its key; undefined: that there was none.
+   */
   replaced(value: string, before: string | undefined): void {
     this.#replaced.set(value, before)
   }

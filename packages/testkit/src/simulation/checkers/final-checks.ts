@@ -55,7 +55,9 @@ export async function checkDisk(
   counts.add('trail audited')
 }
 
-/** The trails of all groups: those of the replica itself, and of others where it is no member or has deleted the trail. */
+/**
+ * The trails of all groups: those of the replica itself, and of others where it is no member or has deleted the trail.
+ */
 function groupsBeside(
   replica: SimulatedReplica,
   fleet: Pick<Fleet, 'directory' | 'living' | 'membersOf'>,
@@ -64,7 +66,7 @@ function groupsBeside(
     const trailOf = ({ disk }: SimulatedReplica) => disk.groups.get(toHex(entry.group))?.stores.trail
     const has = (each: SimulatedReplica): boolean => trailOf(each)?.paths().includes('checkpoint') === true
     const own = fleet.membersOf(entry).filter(has)
-    // The trail of a group that has ended may be only with the members of those that go on from it.
+    // The trail of a group that has ended may be only with the members of its successors.
     const members = own.length > 0 || entry.successors === undefined ? own : fleet.living.filter(has)
     const holder = members.includes(replica) ? replica : (members.find(({ damaged }) => !damaged) ?? members[0]!)
     return { damaged: holder.damaged, trail: trailOf(holder)! }
@@ -98,8 +100,8 @@ export async function checkTrails(
 }
 
 /**
- * What a replica has on disk for a log; undefined if it has left it. Replicas delete void data, and those of other logs, at
- * different times.
+ * A replica's data on disk for a log; undefined if it has left it. Replicas delete expired data, and data of other
+ * logs, at different times.
  */
 export async function stateOf(
   { name, disk, running }: SimulatedReplica,

@@ -30,8 +30,8 @@ export interface Operation {
 
 /** @param order - unique values of the applied writes of `key`, in log order. @throws InvariantViolation */
 export function checkRegister(key: string, operations: readonly Operation[], order: readonly string[]): void {
-  const placeOf = new Map(order.map((value, at) => [value, at + 1]))
-  invariant(placeOf.size === order.length, 'A write was applied twice.', { key })
+  const positionOf = new Map(order.map((value, at) => [value, at + 1]))
+  invariant(positionOf.size === order.length, 'A write was applied twice.', { key })
   const clusters: Operation[][] = Array.from({ length: order.length + 1 }, () => [])
   const writes = new Map<string, Operation>()
   for (const operation of operations) if (operation.kind === 'write') writes.set(operation.value!, operation)
@@ -39,15 +39,15 @@ export function checkRegister(key: string, operations: readonly Operation[], ord
   for (const operation of operations) {
     const { kind, value, returnedAt } = operation
     if (kind === 'read' && returnedAt === Infinity) continue
-    const place = value === undefined ? 0 : placeOf.get(value)
-    if (place === undefined) {
+    const position = value === undefined ? 0 : positionOf.get(value)
+    if (position === undefined) {
       // A write that was never applied must not have been acknowledged or read.
       invariant(kind === 'write' && returnedAt === Infinity, 'An operation speaks of a value that the log lacks.', {
         ...describe(operation),
       })
       continue
     }
-    clusters[place]!.push(operation)
+    clusters[position]!.push(operation)
     const write = value === undefined ? undefined : writes.get(value)
     invariant(
       write === undefined || operation.returnedAt >= write.invokedAt,

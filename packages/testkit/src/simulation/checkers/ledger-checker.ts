@@ -16,7 +16,7 @@ export class LedgerChecker {
 
   /**
    * A replica begins a log from the state of another one. Nobody signs leaf 0, so all replicas must compute the same.
-   * @param records - of leaf 0 and the batch record behind it.
+   * @param records - the records of leaf 0 and of the batch record after it.
    */
   begun(replica: string, records: readonly Uint8Array[]): void {
     const tree = new CompactRange()
@@ -30,9 +30,9 @@ export class LedgerChecker {
   }
 
   /**
-   * Checks what the disks have of the log in the end against all that replicas have ever made of it, also those that have left
-   * it or lost their disk.
-   * @param records - of all leaves.
+   * Checks the final log on the disks against every tree that any replica has computed, including replicas that have
+   * left it or lost their disk.
+   * @param records - the records of all leaves.
    */
   kept(records: readonly Uint8Array[]): void {
     const details = { leaves: records.length, largest: this.largest }

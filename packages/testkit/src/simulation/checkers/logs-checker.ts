@@ -1,13 +1,13 @@
 /**
- * Checks the trails of all logs on all disks together, also on disks that are out of service, and of groups that a replica
- * has left. Each successor says in its first leaf which range it serves and where the logs before it ended. So one log at
- * most accepts bundles for a key at any moment if
+ * Checks the trails of all logs on all disks together, also on disks that are out of service, and of groups that a
+ * replica has left. Each successor says in its first leaf which range it serves and where its predecessors ended. So
+ * one log at most accepts bundles for a key at any moment if
  * - all disks have the same leaves of a log, the first one included,
- * - no log has a bundle behind its end, and
+ * - no log has a bundle after its end, and
  * - no log has a command outside its range.
  *
- * And each key is served, because the logs that have not ended divide all places among them. No command is applied twice,
- * in whichever logs.
+ * And each key is served, because the logs that have not ended divide all routing keys among them. No command is
+ * applied twice, in whichever logs.
  */
 import { compareBytes, decode, emptyBytes, equalBytes, invariant, toHex } from '@cipherlog/core'
 import {
@@ -96,15 +96,15 @@ export class LogsChecker {
 
 const noBundle = { kind: undefined, verdicts: undefined }
 
-/** Checks that each place lies in exactly one range. */
+/** Checks that each routing key lies in exactly one range. */
 export function checkRanges(serving: readonly KeyRange[]): void {
   let next: Uint8Array | undefined = emptyBytes
   for (const { from, to } of serving.toSorted((a, b) => compareBytes(a.from, b.from))) {
-    invariant(next !== undefined && equalBytes(next, from), 'A place is served by two groups, or by none.', {
+    invariant(next !== undefined && equalBytes(next, from), 'A key is served by two groups, or by none.', {
       from: toHex(from),
       before: next && toHex(next),
     })
     next = to
   }
-  invariant(next === undefined || serving.length === 0, 'The last places are served by no group.')
+  invariant(next === undefined || serving.length === 0, 'The last keys are served by no group.')
 }

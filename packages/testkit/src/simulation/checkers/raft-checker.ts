@@ -97,7 +97,7 @@ export class RaftChecker {
     return peer
   }
 
-  // What a replica writes
+  // The writes of a replica
 
   /** The replica's log was opened with these contents. */
   opened(id: string, contents: WalGroupContents): void {
@@ -111,7 +111,8 @@ export class RaftChecker {
     const isExpected = (image: LogImage): boolean =>
       equalEntries(image, found) && (peer.damaged ? keepsPromises(id, image, found) : equalPromises(image, found))
     const image = copyOf(peer.durable)
-    // A damaged log may be in doubt, and then promises nothing. It must not look whole and lack an entry.
+    // A replica with a damaged log may be recovering, and then promises nothing. It must not look whole and lack an
+    // entry.
     let same = (peer.damaged && contents.doubt !== undefined) || isExpected(image)
     for (const append of peer.unacknowledged) {
       if (same) break
@@ -153,7 +154,7 @@ export class RaftChecker {
   }
 
   /**
-   * A replica in doubt takes part again. If it had voted in later terms than it now knows, those votes elected no
+   * A recovering replica takes part again. If it had voted in later terms than it now knows, those votes elected no
    * leader, and it may vote there again.
    */
   settled(id: string, hardState: HardState): void {
@@ -198,7 +199,7 @@ export class RaftChecker {
     )
   }
 
-  // What a replica says
+  // The messages of a replica
 
   sent(message: Message): void {
     const { from, to, term } = message
@@ -233,8 +234,8 @@ export class RaftChecker {
   }
 
   /**
-   * A question for votes promises nothing about the term. A crash may remove the candidate's own vote, which nobody
-   * counted. But the question promises the candidate's log: a grant may arrive after the candidate has lost unsynced
+   * A vote request promises nothing about the term. A crash may remove the candidate's own vote, which nobody
+   * counted. But the request promises the candidate's log: a grant may arrive after the candidate has lost unsynced
    * entries, and would then elect another log than the voters saw.
    */
   #asksForVotes({ from, term, lastLogIndex, lastLogTerm }: Extract<Message, { type: 'vote' }>): void {
@@ -287,7 +288,7 @@ export class RaftChecker {
     this.#configurations.sort((a, b) => a.index - b.index)
   }
 
-  // What a replica applies
+  // The entries that a replica applies
 
   applying(id: string, entries: readonly CommittedEntry[]): void {
     for (const { index, time, payload } of entries) {

@@ -1,6 +1,6 @@
 /**
- * Asks every group of a cluster for its service: a name in its range is written and read, and the receipt comes. So each
- * key is served and each leaf is proven.
+ * Asks every group of a cluster for its service: a name in its range is written and read, and the receipt comes. So
+ * each key is served and each leaf is proven.
  */
 import { blindName } from '@cipherlog/crypto/seal'
 import { type GroupEntry } from '@cipherlog/format'
@@ -17,7 +17,7 @@ export interface ServiceWorld {
 }
 
 const pauseMs = 100
-/** A group has at least a quarter of the hidden names, or none. */
+/** A group has at least a quarter of the blinded names, or none. */
 const namesTried = 200
 
 /** @param groups - entries of the directory. Those that have ended are left out. */
@@ -48,7 +48,7 @@ export async function useEachGroup(
   }
 }
 
-/** A name whose hidden form lies in the range of a group. */
+/** A name whose blinded form lies in the range of a group. */
 export function nameIn(entry: GroupEntry, { cluster, keyring }: Blueprint): string | undefined {
   const { key: nameKey, version: nameKeyVersion } = keyring().nameKey(cluster)!
   const namespace = namespaces.kv

@@ -123,7 +123,9 @@ export function blueprintOf(size: number, rulesVersion: number, keepMsMin = 0): 
   return blueprint
 }
 
-/** The first sum that a process opens takes turns of the event loop to build a table. Later ones use that table. */
+/**
+ * The first sum that a process opens takes several ticks of the event loop to build a table. Later ones use that table.
+ */
 async function openFirstSum(random: Random): Promise<void> {
   const { publicKey, secretKey } = generateElgamalKey(random)
   const { ciphertext } = encryptElgamal({ publicKey, amount: 0n, random })

@@ -28,7 +28,7 @@ export interface LinkWorld {
 
 type Answer<T> = { readonly value: T } | { readonly error: ReturnType<typeof toErrorDetail> }
 type Member = NonNullable<SimulatedReplica['running']>['member']
-/** @param member - of the log that the request names. Undefined if its replica has left the node. */
+/** @param member - the member of the log that the request names. Undefined if its replica has left the node. */
 type Ask<T> = (api: NodeApi, member: Member | undefined) => T | Promise<T>
 
 /** Dials as the client `process`. */
@@ -141,7 +141,10 @@ export function simulatedDial({ scheduler, network, wire, at }: LinkWorld, proce
   return (address, _checkPeerKey, onFollowed) => dial(address, onFollowed)
 }
 
-/** Connections of `dial` with some calls replaced, also those to groups. @param calls - gets no `group` for the root log. */
+/**
+ * Connections of `dial` with some calls replaced, also those to groups.
+ * @param calls - gets no `group` for the root log.
+ */
 export function withCalls(
   dial: Dial,
   calls: (connection: Connection, to: { readonly address: string; readonly group?: Uint8Array }) => Partial<Connection>,
@@ -160,7 +163,7 @@ function memberOf(running: SimulatedReplica['running'], group: string | undefine
   return group === undefined ? running?.member : running?.groups.find(group)
 }
 
-/** As the API of a node: of an ended log it has the trail, if a group here goes on from it. */
+/** Like the API of a node: it serves the trail of an ended log if one of its successors runs here. */
 function apiOf(running: SimulatedReplica['running'], group: string | undefined): NodeApi | undefined {
   return group === undefined ? running?.node.api : running?.node.groupApi(group)
 }

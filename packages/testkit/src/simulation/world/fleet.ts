@@ -1,6 +1,7 @@
 /**
- * The replicas of a run, and the software that each one runs. A replica may stop by itself only for a fault of its disk,
- * because its software is too old, or at the entry at which every replica stops. It is then repaired and restarted.
+ * The replicas of a run, and the software that each one runs. A replica may stop by itself only for a fault of its
+ * disk, because its software is too old, or at the entry at which every replica stops. It is then repaired and
+ * restarted.
  */
 import { errorCode, InvariantViolation, toHex } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
@@ -12,7 +13,7 @@ import { PoisonError } from '../actors/poison.ts'
 import { SimulatedReplica, type ReplicaWorld } from './simulated-replica.ts'
 import { presentSoftware, type Software } from './software.ts'
 
-/** What the root log says of the groups. */
+/** The root log's directory of groups. */
 export interface KnownDirectory {
   readonly appliedIndex: number
   /** Number of the last order. */
@@ -30,7 +31,7 @@ export class Fleet {
   readonly #fail: (error: unknown) => void
   /** Replicas that were upgraded and got the older software again. */
   readonly #wentBack = new Set<SimulatedReplica>()
-  /** Ids of replicas in whose place another one has started. */
+  /** Ids of replicas that another replica has replaced. */
   readonly #replaced = new Set<string>()
   #directory: KnownDirectory = { appliedIndex: 0, lastOrder: 0, entries: [] }
 
@@ -63,7 +64,7 @@ export class Fleet {
   }
 
   /**
-   * Replicas that must agree in the end. A replica whose log is in doubt may wait for all others, so it waits for ever if
+   * Replicas that must agree in the end. A replica that is recovering may wait for all others, so it waits for ever if
    * one of them is lost.
    */
   get living(): readonly SimulatedReplica[] {
@@ -94,7 +95,7 @@ export class Fleet {
     return this.living.filter(({ id }) => ids.includes(id))
   }
 
-  /** Whether another replica has started in the place of this one. */
+  /** Whether another replica has replaced this one. */
   isReplaced(peerId: Uint8Array | undefined): boolean {
     return peerId !== undefined && this.#replaced.has(toHex(peerId))
   }
@@ -112,7 +113,7 @@ export class Fleet {
     return members.find(({ peerId }) => this.isReplaced(peerId))?.peerId
   }
 
-  /** What the running members of a group say of its tree. */
+  /** A group's tree, as its running members report it. */
   sizesOf(entry: GroupEntry, what: 'treeSize' | 'publishedSize'): readonly number[] {
     const members = this.membersOf(entry).map(({ running }) => running?.groups.find(toHex(entry.group)))
     return members.flatMap((member) => member?.replica.status()[what] ?? [])
@@ -140,8 +141,8 @@ export class Fleet {
   }
 
   /**
-   * True if in each log all members know the same leader and have applied the same entries, with none left to apply, and
-   * no other replica runs it.
+   * True if in each log all members know the same leader and have applied the same entries, with none left to apply,
+   * and no other replica runs it.
    */
   get agrees(): boolean {
     if (!this.#agreesOn(toHex(group0), this.living)) return false

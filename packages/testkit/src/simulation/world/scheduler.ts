@@ -4,7 +4,7 @@
  *
  * Every event belongs to a {@link SimulatedProcess}. Promises carry it along (AsyncLocalStorage), so the timers, disk
  * operations and messages that a replica's or client's code starts are its own. A killed process runs nothing any more,
- * at whatever `await` it stood. A paused one later runs the events that it missed.
+ * at whichever `await` it was waiting. A paused one later runs the events that it missed.
  *
  * Invariant: nothing here reads a real clock, so the order of events depends only on the scheduled events.
  */

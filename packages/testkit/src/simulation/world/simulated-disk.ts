@@ -18,7 +18,7 @@ import {
   type StateStore,
 } from '@cipherlog/storage'
 import { type Prng } from '../../prng.ts'
-import { instead } from './instead.ts'
+import { override } from './override.ts'
 import { type Scheduler, type SimulatedProcess } from './scheduler.ts'
 
 export interface SignedHead {
@@ -32,9 +32,9 @@ export type FileStore = (typeof fileStores)[number]
 
 interface Records {
   head: SignedHead | undefined
-  /** Notes that the replica was given when it joined. */
+  /** The signed notes that the replica was given when it joined. */
   joinNotes: readonly string[]
-  /** At which entry the replica stopped. */
+  /** The entry at which the replica stopped. */
   applyNote: ApplyNote | undefined
   /** The replica has left the group of this folder: the newest order that it knew then. */
   left: number | undefined
@@ -101,7 +101,10 @@ export class SimulatedDisk {
     })
   }
 
-  /** Deletes what a replica has no more use for that has left the group of this folder. Signed head and trail stay. */
+  /**
+   * Deletes the data that a replica no longer needs after it has left the group of this folder. Signed head and trail
+   * stay.
+   */
   clear(process: SimulatedProcess): Promise<void> {
     return this.#change(process, 'the state of a group', async () => {
       this.removeState()
@@ -285,11 +288,11 @@ export class SimulatedDisk {
   }
 
   #slowStore(process: SimulatedProcess, inner: StateStore): StateStore {
-    return instead<StateStore>(inner, {
+    return override<StateStore>(inner, {
       persist: (batch) => this.#change(process, 'the state store', () => inner.persist(batch)),
       prepareReplacement: async (pairs) => {
         const replacement = await inner.prepareReplacement(pairs)
-        return instead(replacement, {
+        return override(replacement, {
           store: this.#slowStore(process, replacement.store),
           commit: () =>
             this.#change(process, 'the state store', () => {

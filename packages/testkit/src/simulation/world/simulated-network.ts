@@ -1,6 +1,6 @@
 /**
  * The network between replicas and to clients. It loses, repeats, delays and reorders messages, and its paths can be
- * clogged or cut, one way or both. Rates are those of TigerBeetle's VOPR, drawn once for a run.
+ * clogged or partitioned, one way or both. Rates are those of TigerBeetle's VOPR, drawn once for a run.
  */
 import { type Prng } from '../../prng.ts'
 import { type Counts } from './counts.ts'
@@ -49,7 +49,7 @@ export class SimulatedNetwork {
     this.#cut.clear()
   }
 
-  /** Ends every fault for good. Messages under way still arrive late. */
+  /** Ends all faults permanently. Messages under way still arrive late. */
   calm(): void {
     this.heal()
     this.#cloggedUntil.clear()

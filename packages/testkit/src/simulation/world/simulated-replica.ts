@@ -35,7 +35,7 @@ import { ledgerOptions, type Blueprint } from './blueprint.ts'
 import { withWrongRoot } from '../actors/claimed-root.ts'
 import { type Checkers } from '../checkers/checkers.ts'
 import { type Counts } from './counts.ts'
-import { instead } from './instead.ts'
+import { override } from './override.ts'
 import { type Poison } from '../actors/poison.ts'
 import { type Scheduler, SimulatedProcess } from './scheduler.ts'
 import { SimulatedDisk } from './simulated-disk.ts'
@@ -395,7 +395,7 @@ export class SimulatedReplica {
   /** Reports every append to the checker, before and after. */
   #watched(wal: Wal): Wal {
     const { checkers } = this.#world
-    return instead(wal, {
+    return override(wal, {
       append: async (append: WalAppend) => {
         const { raft } = checkers.of(append.group)
         raft.appending(this.id, append)
@@ -437,7 +437,7 @@ export class SimulatedReplica {
       close: () => Promise.resolve(),
     }
     const verifier = this.cached ? cachedVerifier(slow, 1024) : slow
-    return instead(verifier, {
+    return override(verifier, {
       verify: async (checks, options) => {
         // Admission stops at the first failure, and applying does not.
         const member = options === undefined ? this.#running!.groups.find(toHex(group)) : undefined

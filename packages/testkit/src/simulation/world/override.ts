@@ -1,7 +1,7 @@
 /** Wraps objects that are given to the code under test, to watch or slow their calls. */
 
 /** `target` with some of its methods replaced. */
-export function instead<T extends object>(target: T, methods: Partial<T>): T {
+export function override<T extends object>(target: T, methods: Partial<T>): T {
   return new Proxy(target, {
     get(_target, name) {
       const own: unknown = Reflect.get(methods, name)
@@ -13,7 +13,7 @@ export function instead<T extends object>(target: T, methods: Partial<T>): T {
 }
 
 /** A checker that also reports its errors to `onViolation`, because the code under test may catch them. */
-export function outspoken<T extends object>(checker: T, onViolation: (error: unknown) => void): T {
+export function reportingErrors<T extends object>(checker: T, onViolation: (error: unknown) => void): T {
   return new Proxy(checker, {
     get(_target, name) {
       const inner: unknown = Reflect.get(checker, name, checker)
