@@ -92,10 +92,10 @@ describe('a batch', () => {
     const bundle = alice.bundle([alice.add('x'), alice.add('x', undefined, undefined, { keyEpoch: 9 })])
     await driver.apply(opening)
     await driver.apply(bundle)
-    const place = { group: group0, logTime: driver.now }
+    const stamp = { group: group0, logTime: driver.now }
     expect(driver.leaves.slice(-2).map(({ record }) => decode(leafRecord, record))).toEqual([
       {
-        ...place,
+        ...stamp,
         kind: leafKinds.sessionOpening,
         logIndex: driver.entries.length - 1,
         digest: sha256(opening.signed),
@@ -106,7 +106,7 @@ describe('a batch', () => {
         verdicts: [0],
       },
       {
-        ...place,
+        ...stamp,
         kind: leafKinds.commandBundle,
         logIndex: driver.entries.length,
         digest: sha256(bundle.signed),
@@ -119,14 +119,14 @@ describe('a batch', () => {
       },
     ])
     expect(decode(leafRecord, driver.leaves[2]!.record)).toEqual({
-      ...place,
+      ...stamp,
       kind: leafKinds.keyEvent,
       logIndex: 1,
       digest: sha256(cluster.setup[0]!),
     })
   })
 
-  test('is not closed by a mark without new leaves, but the mark’s place is noted', async () => {
+  test('is not closed by a mark without new leaves, but the mark’s stamp is recorded', async () => {
     const driver = await LedgerDriver.start(cluster)
     const { treeSize } = driver.ledger
     driver.now += 1000
@@ -182,25 +182,25 @@ describe('the ledger stops rather than', () => {
   test('apply an entry twice, out of order, or past a full batch', async () => {
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
-    const place = { logIndex: driver.entries.length, logTime: driver.now }
-    const plan = driver.ledger.plan(alice.open(), place)
+    const stamp = { logIndex: driver.entries.length, logTime: driver.now }
+    const plan = driver.ledger.plan(alice.open(), stamp)
     if (plan.outcome !== 'accepted') throw new Error(plan.outcome)
-    expect(() => driver.ledger.apply(2, plan, [], place)).toThrow(/applied twice/)
-    expect(() => driver.ledger.skip(place)).toThrow(/applied twice/)
-    await expect(driver.ledger.close({ ...place, logIndex: place.logIndex - 1 })).rejects.toThrow(/out of order/)
+    expect(() => driver.ledger.apply(2, plan, [], stamp)).toThrow(/applied twice/)
+    expect(() => driver.ledger.skip(stamp)).toThrow(/applied twice/)
+    await expect(driver.ledger.close({ ...stamp, logIndex: stamp.logIndex - 1 })).rejects.toThrow(/out of order/)
   })
 
   test('apply a plan that was made for another state, time or kind', async () => {
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     const bob = new Writer(cluster, 'bob')
-    const place = { logIndex: driver.entries.length + 1, logTime: driver.now }
-    const plan = driver.ledger.plan(alice.open(), place)
+    const stamp = { logIndex: driver.entries.length + 1, logTime: driver.now }
+    const plan = driver.ledger.plan(alice.open(), stamp)
     if (plan.outcome !== 'accepted') throw new Error(plan.outcome)
-    expect(() => driver.ledger.apply(3, plan, [], place)).toThrow(/another kind/)
-    expect(() => driver.ledger.apply(2, plan, [], { ...place, logTime: place.logTime + 1 })).toThrow(/another log time/)
+    expect(() => driver.ledger.apply(3, plan, [], stamp)).toThrow(/another kind/)
+    expect(() => driver.ledger.apply(2, plan, [], { ...stamp, logTime: stamp.logTime + 1 })).toThrow(/another log time/)
     await driver.apply(bob.open())
-    expect(() => driver.ledger.apply(2, plan, [], { ...place, logIndex: place.logIndex + 1 })).toThrow(/another state/)
+    expect(() => driver.ledger.apply(2, plan, [], { ...stamp, logIndex: stamp.logIndex + 1 })).toThrow(/another state/)
   })
 
   test('apply anything while a batch is being closed, or after its sums have failed', async () => {
@@ -214,9 +214,9 @@ describe('the ledger stops rather than', () => {
     const alice = new Writer(vectors)
     await driver.apply(alice.open())
     await driver.apply(alice.bundle([alice.addVector('p99', await vector(vectors, [1]))]))
-    const place = { logIndex: driver.entries.length + 1, logTime: driver.now }
-    const closing = driver.ledger.close(place)
-    const next = { ...place, logIndex: place.logIndex + 1 }
+    const stamp = { logIndex: driver.entries.length + 1, logTime: driver.now }
+    const closing = driver.ledger.close(stamp)
+    const next = { ...stamp, logIndex: stamp.logIndex + 1 }
     expect(() => driver.ledger.skip(next)).toThrow(/being closed/)
     sum.reject(new Error('out of memory'))
     await expect(closing).rejects.toThrow('out of memory')

@@ -14,18 +14,18 @@ export async function applyEntry(
   verifier: ProofVerifier,
   entry: { index: number; logTime: number; kind: number; proposal?: Proposal },
 ): Promise<Leaf[]> {
-  const place = { logIndex: entry.index, logTime: entry.logTime }
+  const stamp = { logIndex: entry.index, logTime: entry.logTime }
   const leaves: Leaf[] = []
   if (entry.proposal !== undefined) {
-    const plan = ledger.plan(entry.proposal, place)
+    const plan = ledger.plan(entry.proposal, stamp)
     if (plan.outcome === 'accepted') {
-      leaves.push(ledger.apply(entry.kind, plan, await verifier.verify(plan.proofs), place))
+      leaves.push(ledger.apply(entry.kind, plan, await verifier.verify(plan.proofs), stamp))
     } else {
-      ledger.skip(place) // refused or a duplicate: no leaf, no state
+      ledger.skip(stamp) // refused or a duplicate: no leaf, no state
     }
   }
   if (entry.kind === entryKinds.mark || ledger.batchDue) {
-    const closed = await ledger.close(place)
+    const closed = await ledger.close(stamp)
     if (closed !== undefined) leaves.push(closed.leaf)
   }
   return leaves

@@ -88,7 +88,7 @@ describe('rules have a number', () => {
     },
   )
 
-  test('are raised by operators, never lowered, and stand in every batch record and after a restart', async () => {
+  test('are raised by operators, never lowered, and appear in every batch record and after a restart', async () => {
     const { cluster, driver, codeOf } = await started()
     expect(await codeOf(raise(1))).toBe('ERR_REGISTRY_RULES')
     await driver.apply(keyEvent(cluster.event(raise(2))))

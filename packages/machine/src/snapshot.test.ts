@@ -114,7 +114,7 @@ describe('a snapshot', () => {
     expect(() => driver.ledger.snapshot(closed)).toThrow(/newest batch record/)
   })
 
-  test(`is the same on ledgers that crash, and a ledger restored from it goes on bit by bit like one that never stopped (seed ${seed})`, async () => {
+  test(`is the same on ledgers that crash, and a ledger restored from it continues bit by bit like one that never stopped (seed ${seed})`, async () => {
     const random = new Prng(seed)
     const cluster = await FixtureCluster.build({ limits: { snapshotEveryLeaves: 50 }, rulesVersion: 3 })
     const steady = await LedgerDriver.start(cluster)
@@ -167,7 +167,7 @@ describe('a snapshot', () => {
     }
   })
 
-  test('keeps an unfinished change of cosigners: whoever restores it signs the transition size for both sets', async () => {
+  test('keeps an unfinished change of cosigners: a replica that restores it signs the transition size for both sets', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     await driver.apply(keyEvent(cluster.event(cluster.cosignerSet(['r1', 'r2', 'r4']))))

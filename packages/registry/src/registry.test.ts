@@ -99,7 +99,7 @@ describe('check() and apply()', () => {
     expect(registry.clients()).toHaveLength(2)
   })
 
-  test('the same bytes are a duplicate, whoever signed and however late', () => {
+  test('the same bytes are a duplicate, with any signatures and however late', () => {
     const { registry, signedEvents } = clusterWith(operation, addClient('walter'))
     const { eventBytes } = decodeKeyEvent(signedEvents[1]!)
     const otherSigners = signKeyEvent(
@@ -123,7 +123,7 @@ describe('check() and apply()', () => {
     expect(registry.clients()).toHaveLength(1)
   })
 
-  test('places must go forward', () => {
+  test('stamps must increase', () => {
     const { registry } = clusterWith(operation)
     const checked = registry.check(signedEvent(registry, addClient('walter')), at)
     if (checked.kind === 'duplicate') throw new Error('it is new')
@@ -236,7 +236,7 @@ describe('check() refuses', () => {
   })
 })
 
-describe('a client that folds without places', () => {
+describe('a client that folds without stamps', () => {
   const version = memberKeysVersion('orders 1', [0, 1])
   const second = memberKeysVersion('orders 2', [0, 1])
   const events = clusterWith(

@@ -48,7 +48,7 @@ describe('the name of a cell', () => {
     expect(names(next.ledger)).toEqual(expected)
   })
 
-  test('is kept once for each client, so a wrong one takes no other its place', async () => {
+  test('is kept once for each client, so a wrong name displaces no other', async () => {
     const { driver, carol, dan, eve, add, names } = await started()
     await driver.apply(eve.bundle([add('a', named('wrong'), eve), add('a', named('wrong, too'), eve)]))
     await driver.apply(carol.bundle([add('a', named('a')), add('a', named('a'))]))
@@ -70,7 +70,7 @@ describe('the name of a cell', () => {
     expect(await contentsOf(driver.state)).not.toContain(toHex(nameOf('c')))
   })
 
-  test('may stand on vectors, and neither on values nor under older rules', async () => {
+  test('is allowed on vectors, and neither on values nor under older rules', async () => {
     const { driver, cluster, carol, names } = await started(3, true)
     const add = carol.addVector('v', await vector(cluster, [1, 2]), named('v'))
     expect(await driver.apply(carol.bundle([add]))).toEqual([verdicts.applied])

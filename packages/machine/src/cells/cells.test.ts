@@ -184,7 +184,7 @@ describe('a cell', () => {
     expect(driver.batchRecord.stateRoot).toEqual([1, (await cellsOfTrail(driver.leaves)).root])
   })
 
-  test('may sum up to the identity, and goes on from there', async () => {
+  test('may sum up to the identity, and continues from there', async () => {
     const { driver, alice } = await started()
     const ciphertext = amount(cluster, 5n)
     // The negative of a point (x, y) of Baby Jubjub is (−x, y).
@@ -260,7 +260,7 @@ describe('Cells', () => {
     add: (_suite, sum, contributions) =>
       Promise.resolve(Uint8Array.from([sum ?? new Uint8Array(0), ...contributions].flatMap((bytes) => [...bytes]))),
   }
-  const place = { namespace: { name: 'latency' }, leaf: 7, command: 0, slicesPerCellMax: 2 }
+  const context = { namespace: { name: 'latency' }, leaf: 7, command: 0, slicesPerCellMax: 2 }
   const head = (key: number, keyEpoch = 1) => ({
     ...new Writer(cluster).addVector('x', new Uint8Array(1)).head,
     key: Uint8Array.of(key),
@@ -270,7 +270,7 @@ describe('Cells', () => {
   test('forget a rolled back bundle whole: cells it created between others, slices, counts and sums', async () => {
     const cells = new Cells(joining)
     const add = (key: number, value: number, keyEpoch = 1) =>
-      cells.contribute(place, head(key, keyEpoch), Uint8Array.of(value), { bound: 1 })
+      cells.contribute(context, head(key, keyEpoch), Uint8Array.of(value), { bound: 1 })
     add(1, 1)
     cells.commit()
     for (const [key, value, epoch] of [
@@ -300,7 +300,7 @@ describe('Cells', () => {
       [3, 33],
       [1, 4],
     ] as const) {
-      twin.contribute(place, head(key), Uint8Array.of(value), { bound: 1 })
+      twin.contribute(context, head(key), Uint8Array.of(value), { bound: 1 })
     }
     twin.commit()
     await twin.settle()
@@ -317,9 +317,14 @@ describe('Cells', () => {
   test('keep two keys apart whose names would read alike', () => {
     const cells = new Cells(joining)
     const contribute = (name: string, key: readonly number[]) =>
-      cells.contribute({ ...place, namespace: { name } }, { ...head(0), key: Uint8Array.from(key) }, Uint8Array.of(1), {
-        bound: 1,
-      })
+      cells.contribute(
+        { ...context, namespace: { name } },
+        { ...head(0), key: Uint8Array.from(key) },
+        Uint8Array.of(1),
+        {
+          bound: 1,
+        },
+      )
     contribute('a', [0, 0x62])
     contribute('a', [0x62])
     contribute('ab', [0])
@@ -329,7 +334,7 @@ describe('Cells', () => {
   test('are read as they were while sums are being computed', async () => {
     let finish: (sum: Uint8Array) => void = () => {}
     const cells = new Cells({ add: () => new Promise((resolve) => (finish = resolve)) })
-    cells.contribute(place, head(1), Uint8Array.of(1), { bound: 1 })
+    cells.contribute(context, head(1), Uint8Array.of(1), { bound: 1 })
     cells.commit()
     const settling = cells.settle()
     expect(cells.prove('latency', Uint8Array.of(1))).toBeUndefined()
@@ -342,7 +347,7 @@ describe('Cells', () => {
 
   test('are never recorded before their sums are settled, nor settled in the middle of a bundle', async () => {
     const cells = new Cells(joining)
-    cells.contribute(place, head(1), Uint8Array.of(1), { bound: 1 })
+    cells.contribute(context, head(1), Uint8Array.of(1), { bound: 1 })
     await expect(cells.settle()).rejects.toThrow(/middle of a bundle/)
     cells.commit()
     expect(() => cells.record(createMemoryState())).toThrow(/before their sums/)

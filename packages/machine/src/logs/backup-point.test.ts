@@ -12,7 +12,7 @@ import { backedUp } from '../fixtures/restored.fixture.ts'
 const backup: KeyOperation = { type: 'backup' }
 const refused = (code: string) => ({ outcome: 'refused', error: { code } })
 
-test('a backup ends the batch of the root log, and that of each group by which it follows the event', async () => {
+test('a backup ends the batch of the root log, and that of each group at the leaf that syncs the event', async () => {
   const { cluster, root, group, writer, envelope } = await firstGroup()
   await group.apply(opening(writer, group))
   await group.apply(writer.bundle([writer.put('before', envelope)]))
@@ -41,7 +41,7 @@ test('a backup ends the batch of the root log, and that of each group by which i
   }
 })
 
-test('a group follows a backup with a leaf of its own, without later events', async () => {
+test('a group syncs a backup with a leaf of its own, without later events', async () => {
   const { cluster, root, group } = await firstGroup()
   const events = [cluster.event(backup), cluster.event(cluster.addClient('zoe', []))]
   for (const event of events) await root.apply(keyEvent(event))
@@ -63,7 +63,7 @@ test('there is no backup while a group is about to end, and none in a cluster wi
   expect(await single.commit(keyEvent(one.event(backup)))).toMatchObject(refused('ERR_REGISTRY_RULES'))
 })
 
-test('a backup needs the groups that the root log named at its cut, and those that had ended as they ended', async () => {
+test('a backup needs the groups that the root log named at its backup point, and those that had ended as they ended', async () => {
   const { root, group, halves } = await backedUp()
   const needed = [
     { group: group.ledger.group, endedSize: group.ledger.treeSize },

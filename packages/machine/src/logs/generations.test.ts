@@ -53,10 +53,10 @@ describe('Ledger.startGeneration()', () => {
     expect(ledger).toMatchObject({ generation: 1, treeSize: 2, appliedIndex: 0, openLeaves: 0 })
     expect(ledger.origin).toBe(old.ledger.origin.replace(/0$/, '1'))
     expect(leaves[0]).toMatchObject({ kind: leafKinds.groupStart, signed, leafIndex: 0 })
-    const place = { logIndex: 0, logTime: old.ledger.logTime + minuteMs }
-    expect(decode(leafRecord, leaves[0]!.record)).toMatchObject({ kind: 6, ...place })
+    const stamp = { logIndex: 0, logTime: old.ledger.logTime + minuteMs }
+    expect(decode(leafRecord, leaves[0]!.record)).toMatchObject({ kind: 6, ...stamp })
     const first = decode(batchRecord, leaves[1]!.record)
-    expect(first).toMatchObject({ ...place, firstLeaf: 0, leafCount: 1, registryHead: old.ledger.registry.head })
+    expect(first).toMatchObject({ ...stamp, firstLeaf: 0, leafCount: 1, registryHead: old.ledger.registry.head })
     expect(first.stateRoot).toEqual(old.batchRecord.stateRoot)
     expect(closed[0]!.transition).toBe(false)
     expect(ledger.registry.setsFor(2)).toEqual(ledger.registry.setsFor(1_000_000))
@@ -99,7 +99,7 @@ describe('Ledger.startGeneration()', () => {
     expect(decode(storedValue, ledger.reads.value('orders', put.head.key!)!)).toMatchObject({ leaf: 4, generation: 1 })
   })
 
-  test('goes on with the chain of key events, whose numbers never repeat', async () => {
+  test('continues with the chain of key events, whose numbers never repeat', async () => {
     const driver = await old.restored(signed)
     const before = driver.ledger.registry.head.number
     await driver.apply(

@@ -68,7 +68,7 @@ describe('a group', () => {
     expect(await group.commit(keyEvent(cluster.event(groups)))).toMatchObject(refused('ERR_OTHER_GROUP'))
   })
 
-  test('follows key events from its registry leaf on', async () => {
+  test('syncs key events from its registry leaf on', async () => {
     const { cluster, root, group, writer } = await firstGroup()
     await group.apply(opening(writer, group))
     const zoe = new Writer(cluster, 'zoe', group.ledger)
@@ -95,7 +95,7 @@ describe('a group', () => {
     expect(group.ledger.registry.client(idOf('alice'))?.revoked?.reason).toBe('left')
   })
 
-  test('refuses bundles when it has not heard from the root log for too long', async () => {
+  test('refuses bundles when its attestation of the root log is too old', async () => {
     const { root, group, writer } = await firstGroup()
     await group.apply(opening(writer, group))
     group.now += 60_000

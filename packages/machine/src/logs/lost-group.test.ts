@@ -36,7 +36,7 @@ describe('a group that has lost its majority for ever', () => {
     }
   })
 
-  test('goes on with its data, on a node that was left, and serves no more where it was', async () => {
+  test('continues with its data, on a node that was left, and serves no more where it was', async () => {
     const { cluster, root, group, envelope } = parts
     const signed = event()
     await root.apply(keyEvent(signed))

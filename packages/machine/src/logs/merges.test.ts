@@ -154,7 +154,7 @@ describe('a merge', () => {
     await expect(left.successor(0, left)).rejects.toThrow('another log')
   })
 
-  test('does not happen if the right group says no: both go on, and can get other orders', async () => {
+  test('does not happen if the right group says no: both continue, and can get other orders', async () => {
     const { cluster, root, left, right, ordered } = await halves()
     await root.apply(ordered())
     await root.mark()
@@ -228,7 +228,7 @@ async function stillCounting(contents: ReadonlyMap<string, string>, logTime: num
   return kept
 }
 
-test(`a merged group has what a slow twin finds, and goes on as a replica from a snapshot does (seed ${seed})`, async () => {
+test(`a merged group has what a slow twin finds, and continues as a replica from a snapshot does (seed ${seed})`, async () => {
   const random = new Prng(seed)
   const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const root = await LedgerDriver.start(cluster)

@@ -19,7 +19,7 @@ describe('a restored cluster with groups', () => {
   let revenue: LedgerDriver
   beforeAll(async () => void ({ before: parts, root, lower: orders, upper: revenue } = await restored()))
 
-  test('has a directory in which each group goes on in another one, on the new replicas', () => {
+  test('has a directory in which each group continues in another one, on the new replicas', () => {
     const { entries } = root.ledger.directory!
     const [first, second] = root.ledger.successors
     const { directory, successors } = parts.root.ledger
@@ -53,7 +53,7 @@ describe('a restored cluster with groups', () => {
     )
   })
 
-  test('refuses the bundles of the groups before, and follows the restored root log', async () => {
+  test('refuses the bundles of the groups before, and syncs with the restored root log', async () => {
     const { cluster, halves, envelope } = parts
     const before = new Writer(cluster, 'alice', halves[0].ledger)
     expect(

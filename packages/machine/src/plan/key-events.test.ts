@@ -25,7 +25,7 @@ describe('a key event', () => {
     expect(driver.batchRecord.registryHead.number).toBe(cluster.setup.length + 1)
   })
 
-  test('is a duplicate if its bytes without signatures are on the log, whoever signed them, however long ago', async () => {
+  test('is a duplicate if its bytes without signatures are on the log, regardless of who signed them, however long ago', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const operation = cluster.addClient('zoe', [])
@@ -57,7 +57,7 @@ describe('a key event', () => {
     expect(driver.ledger.registry.head.number).toBe(cluster.setup.length + 1)
   })
 
-  test('that lost a race is refused, and the winner stands', async () => {
+  test('that lost a race is refused, and the winner stays', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const rivals = ['zoe', 'zac'].map((name) => cluster.event(cluster.addClient(name, []), { keep: false }))

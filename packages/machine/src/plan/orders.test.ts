@@ -67,7 +67,7 @@ describe('an order', () => {
     expect(group.ledger.successors.map((each) => each.group)).toEqual(ids)
   })
 
-  test('is answered once, and the group goes on after it has said no', async () => {
+  test('is answered once, and the group continues after it has said no', async () => {
     const { root, group, writer } = await firstGroup()
     const { group: id } = group.ledger
     const order = (number: number, at = middle) =>
@@ -117,9 +117,12 @@ const ofOneLog = new Set([...'LMEatuqI'].map((letter) => toHex(Uint8Array.of(let
 function filtered(pairs: ReadonlyMap<string, string>, range: KeyRange): Map<string, string> {
   return new Map(
     [...pairs].filter(([key, value]) => {
-      const [letter, place] = [String.fromCharCode(parseInt(key.slice(0, 2), 16)), Buffer.from(key.slice(2), 'hex')]
+      const [letter, routingKey] = [
+        String.fromCharCode(parseInt(key.slice(0, 2), 16)),
+        Buffer.from(key.slice(2), 'hex'),
+      ]
       if (ofOneLog.has(key.slice(0, 2))) return false
-      if (letter === 'k' || letter === 'n') return rangeContains(range, place)
+      if (letter === 'k' || letter === 'n') return rangeContains(range, routingKey)
       // The left half goes on counting what was written under a key version.
       if (letter === 'v') return range.from.length === 0
       if (letter !== 'c') return true
@@ -129,7 +132,7 @@ function filtered(pairs: ReadonlyMap<string, string>, range: KeyRange): Map<stri
   )
 }
 
-test(`both successors of a split have what a slow twin finds, and replicas from a snapshot go on alike (seed ${seed})`, async () => {
+test(`both successors of a split have what a slow twin finds, and replicas from a snapshot continue alike (seed ${seed})`, async () => {
   const random = new Prng(seed)
   const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const root = await LedgerDriver.start(cluster)

@@ -62,7 +62,7 @@ function made(alice: Writer, envelope: Uint8Array, { reader = 'ada', keyEpoch = 
 }
 
 describe('a rewrap', () => {
-  test('takes the place of the old wraps once it is confirmed, and commands go on naming the envelope', async () => {
+  test('replaces the old wraps once it is confirmed, and commands keep naming the envelope', async () => {
     const { driver, alice, id } = await rotated()
     const old = driver.ledger.reads.envelope(id)!.wraps
     const [first, second] = ['first', 'second'].map((text) => made(alice, id, { wraps: newWraps(text) }))

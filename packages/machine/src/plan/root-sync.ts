@@ -60,7 +60,7 @@ function isNeighbour(own: GroupEntry | undefined, { group }: GroupEntry): boolea
   return change?.type === 'merge' && equalBytes(change.with, group)
 }
 
-/** Turns an invalid attestation into a refusal. Other errors, such as unknown rules, pass through and stop the node. */
+/** Reports an invalid attestation as a refusal. Other errors, such as unknown rules, pass through and stop the node. */
 function checked(sync: () => SyncedRegistry): SyncedRegistry {
   try {
     return sync()

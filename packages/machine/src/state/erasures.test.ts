@@ -45,7 +45,7 @@ async function started(rulesVersion = 3) {
   const [envelope, ofAda] = [alice.envelope(), alice.envelope({ subject: 'ada' })]
   await driver.apply(alice.bundle([envelope, ofAda]))
   await driver.mark()
-  /** Applies commands, and returns their place. */
+  /** Applies commands, and returns their position. */
   const write = async (commands: readonly Command[]) => {
     const leaf = driver.ledger.treeSize
     expect(await driver.apply(alice.bundle(commands))).toEqual(commands.map(() => applied))
@@ -77,7 +77,7 @@ describe('an erased key', () => {
     expect(driver.ledger.reads.value('orders', keyOf('a'))).toBeDefined()
   })
 
-  test('counts from its place within a bundle too', async () => {
+  test('counts from its position within a bundle too', async () => {
     const { driver, cluster, envelope } = await started()
     await driver.apply(
       keyEvent(
@@ -223,9 +223,9 @@ test('a replay needs no body of what was erased, and the body of everything else
       await ledger.close(decode(batchRecord, record))
       continue
     }
-    const place = decode(leafRecord, record)
+    const stamp = decode(leafRecord, record)
     const plan = (body: Uint8Array, erased: readonly number[] = []) =>
-      ledger.plan({ kind, signed, body, erased, wrapsIncluded: false }, place)
+      ledger.plan({ kind, signed, body, erased, wrapsIncluded: false }, stamp)
     const body = trailBody.slice()
     if (leafIndex === leaf) {
       body.fill(0, 0, 80)
@@ -236,7 +236,7 @@ test('a replay needs no body of what was erased, and the body of everything else
     }
     const planned = plan(body, leafIndex === leaf ? [0] : [])
     if (planned.outcome !== 'accepted') throw new Error(`leaf ${leafIndex} is ${planned.outcome}`)
-    expect(ledger.apply(kind, planned, [], place).record).toEqual(record)
+    expect(ledger.apply(kind, planned, [], stamp).record).toEqual(record)
   }
   expect(ledger.treeSize).toBe(driver.ledger.treeSize)
 })

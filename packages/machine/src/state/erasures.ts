@@ -118,7 +118,7 @@ export function isAfter(a: StoredErasure, b: StoredErasure): boolean {
 }
 
 /** Removes the wraps of an envelope. */
-export function eraseEnvelope(state: State, id: Uint8Array, at: StoredErasure): void {
+function eraseEnvelope(state: State, id: Uint8Array, at: StoredErasure): void {
   const stored = storedEnvelopeOf(state, id)
   if (stored === undefined || stored.erased !== undefined) return
   const { offered, rewrapped, ...rest } = stored

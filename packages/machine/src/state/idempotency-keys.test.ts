@@ -91,7 +91,7 @@ describe('an idempotency key', () => {
     expect(await driver.apply(alice.bundle([append('y')]))).toEqual([applied])
   })
 
-  test('is found with the place of its first command, after a restart and after a restore too', async () => {
+  test('is found with the position of its first command, after a restart and after a restore too', async () => {
     const { cluster, driver, alice, put, append } = await started()
     const leaf = driver.ledger.treeSize
     await driver.apply(alice.bundle([append(), put('a', 'k')]))

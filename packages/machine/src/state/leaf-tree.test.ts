@@ -36,7 +36,7 @@ test('before rules 3 leaves alone count, and bytes from when rules 3 came on', (
   expect(grow(tree, 200, 100_000)).toEqual([514])
 })
 
-test('a tree that was stored goes on as one that was not, and knows whether a snapshot was due', () => {
+test('a tree that was stored continues as one that was not, and knows whether a snapshot was due', () => {
   for (const rules of [2, 3]) {
     for (const stop of [1, 128, 129, 130, 256]) {
       const steady = new LeafTree()

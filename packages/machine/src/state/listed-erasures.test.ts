@@ -37,7 +37,7 @@ async function written(rulesVersion = 3) {
   return { cluster, old, alice, envelope: envelope.id, ofAda: ofAda.id, leaf }
 }
 
-describe('a log that goes on from a backup', () => {
+describe('a log that is restored from a backup', () => {
   test('has nothing of what its group start lists, and all the rest', async () => {
     const { cluster, old, envelope, ofAda, leaf } = await written()
     const erasures = listed(['a', 'never written'], ['ada', 'nobody'])
@@ -113,7 +113,7 @@ test('each group of a restored cluster has nothing of what the group start lists
   }
 })
 
-test('a group that operators begin anew has nothing of what their event lists', async () => {
+test('a group that operators restore has nothing of what their event lists', async () => {
   const { cluster, root, group, writer, envelope } = await firstGroup()
   await group.apply(opening(writer, group))
   await group.apply(writer.bundle([writer.put('a', envelope), writer.put('b', envelope)]))

@@ -10,7 +10,7 @@ import { handOverProposal } from '../plan/order-answer.ts'
 import { orderProposal } from '../plan/order.ts'
 import { registryProposal } from '../plan/root-sync.ts'
 
-describe('an entry that operators have set aside', () => {
+describe('an entry that operators have quarantined', () => {
   let cluster: FixtureCluster
   let driver: LedgerDriver
   let alice: Writer
@@ -53,7 +53,7 @@ describe('an entry that operators have set aside', () => {
     expect(await driver.apply(alice.bundle([alice.put('b', envelope)]))).toEqual([verdicts.applied])
   })
 
-  test('can be a session opening, which opens nothing, or a key event, in whose place another is signed', async () => {
+  test('can be a session opening, which opens nothing, or a key event, for which another is signed', async () => {
     const opening = alice.open()
     setAside(opening)
     expect(await driver.apply(opening)).toEqual([verdicts.quarantined])
@@ -175,8 +175,8 @@ describe('a plan for admission', () => {
     })
     const other = zoe.bundle([zoe.add('total', undefined, undefined, { namespace: 'elsewhere' })], { firstSequence: 1 })
     expect(driver.ledger.plan(other)).toMatchObject({ admission: { proofsOfRejected: [], inadmissible: undefined } })
-    const place = { logIndex: driver.nextIndex, logTime: createdAt + hourMs }
-    expect(driver.ledger.plan(nextEpoch, place)).toMatchObject({
+    const stamp = { logIndex: driver.nextIndex, logTime: createdAt + hourMs }
+    expect(driver.ledger.plan(nextEpoch, stamp)).toMatchObject({
       outcome: 'accepted',
       admission: { proofsOfRejected: [] },
     })

@@ -25,7 +25,7 @@ async function duplicateOf(driver: LedgerDriver, proposal: Proposal) {
 }
 
 describe('a session', () => {
-  test('begins with its opening as sequence 0 and goes on at 1, bundle by bundle', async () => {
+  test('begins with its opening as sequence 0 and continues at 1, bundle by bundle', async () => {
     const { driver, alice } = await started()
     await driver.apply(alice.open())
     const envelope = alice.envelope()
@@ -93,7 +93,7 @@ describe('a session', () => {
     expect(codeOf(await driver.commit(first))).toBe('ERR_SEQUENCE_PAST')
   })
 
-  test('is one of a client: another client’s bundle cannot go on with it', async () => {
+  test('is one of a client: another client’s bundle cannot continue it', async () => {
     const { driver, alice } = await started()
     await driver.apply(alice.open())
     const bob = new Writer(cluster, 'bob')

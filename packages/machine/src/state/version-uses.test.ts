@@ -82,7 +82,7 @@ test('a version ends by its use, for replicas that restart or begin late and for
   ).toBeUndefined()
 })
 
-test('auditors count what they take on trust, and a restored log goes on counting', async () => {
+test('auditors count what they take on trust, and a restored log keeps counting', async () => {
   const { cluster, driver, alice, put, write } = await started()
   await write(1)
   // The contents were erased since, so that the verdicts cannot be checked again.

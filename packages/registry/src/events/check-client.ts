@@ -82,7 +82,7 @@ export function checkReaders(
 }
 
 /** @throws {@link RefusedError} `ERR_REGISTRY_UNKNOWN`, `ERR_REGISTRY_REVOKED`. */
-export function checkLiveClient(state: RegistryState, id: Uint8Array): ClientEntry {
+function checkLiveClient(state: RegistryState, id: Uint8Array): ClientEntry {
   const entry = state.clients.get(toHex(id))
   if (entry === undefined) refuse('ERR_REGISTRY_UNKNOWN', `There is no client ${toHex(id)}; add it first.`)
   if (entry.revoked !== undefined) {

@@ -104,7 +104,7 @@ describe('createNamespace', () => {
     }
   })
 
-  test('values and records of logs can fall out, under rules 3, and a later event changes when', () => {
+  test('values and records of logs can be dropped, under rules 3, and a later event changes when', () => {
     const rules3 = new ExampleCluster()
     rules3.apply({ type: 'setRules', rulesVersion: 3 })
     rules3.apply(createKeyset('orders', suites.hpkeXwing, memberKeysVersion('orders 1', [0]), ['ada']))

@@ -173,7 +173,7 @@ export function checkVector(suite: number, vector: NamespaceDefinition['vector']
 }
 
 /** Whether contributions under this suite can attack the reader's key. */
-export function isBfv(suite: number): boolean {
+function isBfv(suite: number): boolean {
   return suite === suites.bfv2048 || suite === suites.bfv4096 || suite === suites.bfv8192
 }
 
@@ -202,7 +202,7 @@ export function checkGrantsKeepWritersTogether(state: RegistryState, grants: rea
  * @throws {@link RefusedError} `ERR_REGISTRY_WRITERS` if the new namespace would have other writers than the others of
  *   its keyset.
  */
-export function checkSameWriters(state: RegistryState, { name, suite, keyset }: NamespaceDefinition): void {
+function checkSameWriters(state: RegistryState, { name, suite, keyset }: NamespaceDefinition): void {
   if (!isBfv(suite)) return
   const other = [...state.namespaces.values()].find((namespace) => equalBytes(namespace.keyset, keyset))
   if (other === undefined) return

@@ -32,7 +32,7 @@ import { ownCopy } from '../model/own-copy.ts'
 import { type RegistryState } from '../registry-state.ts'
 
 /** Bytes of a signed group start. */
-export const signedGroupStartBytesMax = groupStartBytesMax + 4096
+const signedGroupStartBytesMax = groupStartBytesMax + 4096
 
 export interface OpenedGroupStart {
   readonly start: GroupStart

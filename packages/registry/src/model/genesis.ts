@@ -35,7 +35,7 @@ export const defaultLimits: Limits = {
 }
 
 /** Bytes of a signed genesis, as in policy chains. */
-export const signedGenesisBytesMax = 270_000
+const signedGenesisBytesMax = 270_000
 
 export type Possession = SignedGenesis[1][number]
 

@@ -81,7 +81,7 @@ test('rules for an old version do not end it at once', () => {
   expect([states(10 * day - 1), states(10 * day)]).toEqual([['active'], ['decrypt-only']])
 })
 
-test('a version that is only due goes on', () => {
+test('a version that is only due continues', () => {
   const { example, states, refusal } = exampleOf()
   example.apply(rules({ rotate: 1 }))
   expect(states(1000 * day)).toEqual(['active'])

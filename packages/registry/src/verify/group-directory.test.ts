@@ -89,7 +89,7 @@ const refusal = (receipt: Uint8Array, trustPolicy: TrustPolicy = trustPolicyOf()
   codeOf(() => verifyReceipt({ receipt, trustPolicy }))
 
 describe('the receipt of a group', () => {
-  test('is believed by the word of the root log alone', () => {
+  test('is trusted on the attestation of the root log alone', () => {
     const { position, verdict, checkpoint } = verifyReceipt({
       ...{ receipt: receiptOf(), trustPolicy: trustPolicyOf(), command: 1 },
     })
@@ -125,7 +125,7 @@ describe('the receipt of a group', () => {
   })
 })
 
-test('a range ends before its last place, and commands without a key have the empty one', () => {
+test('a range ends before its upper bound, and commands without a key have the empty one', () => {
   const at = routingKeyOf('orders', Uint8Array.of(7))
   expect(rangeContains({ from: new Uint8Array(0) }, at)).toBe(true)
   expect(rangeContains({ from: at }, at)).toBe(true)

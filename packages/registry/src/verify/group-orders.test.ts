@@ -101,7 +101,7 @@ describe('a split', () => {
     problemOfOrder({ ...idle, ...changes }, { version: 1, number: 1, group, change: split(at) }, root.registry)
   const open = { number: 1, change: split(routingKeyOf('p')), generation: 4 }
 
-  test('is for a group that serves the place inside its range, cuts no partition, and has no other order', () => {
+  test('is for a group that has the split key inside its range, cuts no partition, and has no other order', () => {
     expect(problem(routingKeyOf('p'))).toBeUndefined()
     expect(problem(routingKeyOf('p', new Uint8Array(16)))).toBeUndefined()
     expect(problem(routingKeyOf('p', new Uint8Array(17)))).toMatch(/cut a partition/)

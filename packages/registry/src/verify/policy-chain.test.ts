@@ -142,7 +142,7 @@ describe('openPolicyChain()', () => {
     expect(chainRefusal(chain.slice(0, -1))).toMatch(/^ERR_DECODE_/)
   })
 
-  test('refuses a link whose number is below that of the link before, wherever it claims to stand', () => {
+  test('refuses a link whose number is below that of the link before, wherever it claims to be', () => {
     const linkAt = (number: number, replicas: string[], size: number, signers: string[], logs: string[]) => ({
       event: signedEvent(
         { cluster, operatorSetVersion: 0, head: { number: number - 1, digest: new Uint8Array(32) } },
@@ -233,7 +233,7 @@ describe('PolicyView.verifyCheckpoint()', () => {
     expect(noteRefusal(note)).toBe(code)
   })
 
-  test('one cosigner whose line stands twice counts once', () => {
+  test('one cosigner whose line appears twice counts once', () => {
     const lines = example
       .note(sizeBefore, { replicas: ['r1'] })
       .trimEnd()
@@ -248,7 +248,7 @@ describe('PolicyView.verifyCheckpoint()', () => {
     expect(noteRefusal([...forged, ''].join('\n'))).toBe('ERR_VERIFY_NOTE_SIGNATURE')
   })
 
-  test('lines of unknown keys are set aside and shown', () => {
+  test('lines of unknown keys are ignored and reported', () => {
     const note = example.note(sizeBefore, { replicas: ['r1', 'r2', 'r9'], witnesses: ['wendy'] })
     expect(
       open()

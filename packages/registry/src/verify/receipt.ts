@@ -163,7 +163,7 @@ export interface VerifiedReceipt {
  * @param parts.endedAt - set if a restore continued from this tree size of the log.
  * @returns a function that reads one command, or the leaf if none is named.
  */
-export function openLeaf(parts: {
+function openLeaf(parts: {
   readonly leafRecord: Uint8Array
   readonly leafIndex: number
   readonly proof: readonly Uint8Array[]

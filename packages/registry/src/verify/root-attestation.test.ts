@@ -25,7 +25,7 @@ function after(...operations: readonly KeyOperation[]) {
   return { root, events, group: Registry.fromGenesis(root.registry.signedGenesis), logTime: root.logTime + 500 }
 }
 
-describe('a group follows the root log', () => {
+describe('a group syncs with the root log', () => {
   test('by its events and their head, and changes nothing before it takes them over', () => {
     const { root, events, group, logTime } = after(addClient('alice'), addClient('bob'))
     const followed = syncRegistry(group, leafOf(root), events, logTime)
@@ -38,7 +38,7 @@ describe('a group follows the root log', () => {
     expect(group.client(idOf('bob'))).toEqual(root.registry.client(idOf('bob')))
   })
 
-  test('in steps, if it was away for long; then it has heard what held at the time of each step', () => {
+  test('in steps, if it was away for long; each step then counts as attested at its own time', () => {
     const { root, events, group, logTime } = after(addClient('alice'))
     const [size, time] = [root.leaves.length, root.logTime]
     root.logTime += 90_000
