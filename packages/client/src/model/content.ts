@@ -145,7 +145,7 @@ export function checkedPartition(partition: string): string {
   return checkedName(partition, 'a partition')
 }
 
-/** As {@link checkedName}. The empty name stands for the namespace's own cell. */
+/** As {@link checkedName}, but also accepts the empty name, which means the namespace's default cell. */
 export function checkedCellName(name: string): string {
   return name === '' ? '' : checkedName(name)
 }

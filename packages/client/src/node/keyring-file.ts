@@ -111,7 +111,7 @@ class KeyringFile {
     throw new CipherlogError('ERR_TOKEN', message)
   }
 
-  /** Undefined: nothing has changed. */
+  /** Resolves to undefined if the file has not changed. */
   readonly readChanged: LoadKeyring = async () => {
     await this.#last
     const isSame = await this.#stamp().then(

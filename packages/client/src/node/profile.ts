@@ -39,8 +39,8 @@ export interface Profile {
   /** The PKCS #11 URI of a hardware token or key service that keeps the signing keys. */
   readonly token?: string | undefined
   /**
-   * For endpoints behind a proxy that ends TLS: a file with the PEM certificates of a CA, or `system` for the CAs that Node
-   * trusts. Undefined: replicas are authenticated by their own TLS keys.
+   * For endpoints behind a proxy that ends TLS: a file with the PEM certificates of a CA, or `system` for the CAs that
+   * Node trusts. Without it, replicas are authenticated by their own TLS keys.
    */
   readonly ca?: string | undefined
 }

@@ -35,7 +35,7 @@ const draftMs = 7 * 86_400_000
 /** The maximum number of attempts if other operators take the event's number first. */
 const attemptsMax = 3
 
-/** What an operator signed, and the kind of its log entry. */
+/** The signed bytes of an operator's log entry, and its kind. */
 interface SignedEntry {
   readonly kind: typeof entryKinds.keyEvent | typeof entryKinds.quarantine
   readonly signed: Uint8Array

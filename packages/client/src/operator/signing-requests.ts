@@ -42,7 +42,7 @@ export class EventDraft {
   }
 
   /**
-   * What is to be signed.
+   * Returns the request to sign.
    * @throws CipherlogError `ERR_REQUEST_INVALID` if that is nothing, or if the cluster has no recovery set.
    */
   request(role: SigningRole): string {

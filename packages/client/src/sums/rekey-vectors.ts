@@ -146,7 +146,7 @@ export async function sealMovedVectors(
  *
  * A sum without noise budget is moved unchecked, and not left behind. Everybody sees which sums move, so a writer could
  * otherwise learn one bit of the secret key from each crafted sum.
- * @param keys.publicKey - of the older version.
+ * @param keys.publicKey - the public key of the older version.
  */
 async function compare(
   suite: BfvSuiteNumber,

@@ -40,7 +40,7 @@ export interface LogPart {
   /** The origins of its predecessors. */
   readonly before: readonly string[]
   readonly start: PartStart
-  /** Undefined: the range has no end. */
+  /** Undefined if the range has no end. */
   readonly end: PartEnd | undefined
 }
 

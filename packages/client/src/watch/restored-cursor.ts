@@ -36,9 +36,9 @@ export function requireKept(logs: Logs, lineages: readonly Lineage[], positions:
 }
 
 /**
- * The reader was in a group that began after the backup, so nothing says which logs that group succeeded. They are among those
- * of the backup in which the reader has no position, and it has read them to their ends. Of several restores the first one
- * counts: entries may then be repeated, but none is left out.
+ * The reader was in a group that began after the backup, so nothing records that group's predecessors. They are among
+ * the logs of the backup in which the reader has no position, and the reader has read them to their ends. If there were
+ * several restores, the first one is used: entries may then be repeated, but none is skipped.
  */
 function backupPointsOfLostGroups(
   logs: Logs,

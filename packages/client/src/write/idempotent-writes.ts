@@ -13,7 +13,7 @@ import { type Writer } from './writer.ts'
  */
 const newKeysAskedMax = 768
 
-/** Writes the command. `place` has the content hashes that an earlier, equal command may carry. */
+/** Writes the command. `target` has the content hashes that an earlier, equal command may carry. */
 type WriteKeyed = (args: Uint8Array, target: WriteTarget) => Promise<Done>
 
 type WriterParts = Pick<Writer, 'view' | 'names' | 'cluster' | 'client' | 'contentSecrets' | 'contexts' | 'done'>
