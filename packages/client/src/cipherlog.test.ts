@@ -104,7 +104,7 @@ describe('kv', () => {
     await later.close()
   })
 
-  test('commands of one bundle share a receipt that is fetched once, each with its own place and verdict', async () => {
+  test('commands of one bundle share a receipt that is fetched once, each with its own position and verdict', async () => {
     const { connect, testLog } = world()
     const log = await connect()
     await log.kv('orders').put('first', 0)
@@ -119,7 +119,7 @@ describe('kv', () => {
     expect(fetched()).toBe(2)
   })
 
-  test('no name and no value stands in anything that was sent', async () => {
+  test('no name and no value appears in anything that was sent', async () => {
     const { connect, testLog } = world()
     const log = await connect()
     await log.kv('orders').put('canary-name', 'canary-value')
@@ -192,7 +192,7 @@ describe('what the registry says stops a client before it sends', () => {
 })
 
 describe('rejected commands', () => {
-  test('a revoked client hears the verdict and where it stands, and then stops by itself', async () => {
+  test('a revoked client gets the verdict and its position, and then stops by itself', async () => {
     const { connect, operator, identity } = await testWorld()
     const log = await connect()
     await log.log('audit').append(1)
@@ -207,7 +207,7 @@ describe('rejected commands', () => {
     await expect(log.log('audit').append(3)).rejects.toMatchObject({ code: 'ERR_POLICY_REVOKED' })
   })
 
-  test('after a rotation without grace a command is sealed anew once, under the new version, and applied', async () => {
+  test('after a rotation without grace a command is sealed again once, under the new version, and applied', async () => {
     const { connect, operator, keyset, keyring, testLog } = await testWorld()
     const log = await connect()
     await log.kv('orders').put('a', 1)
@@ -229,7 +229,7 @@ describe('rejected commands', () => {
     expect(testLog.proposals(3).length - before).toBe(1)
   })
 
-  test('an envelope that the log does not have is made anew once', async () => {
+  test('an envelope that the log does not have is made again once', async () => {
     const { connect, keyring, testLog, keyset } = await testWorld()
     const log = await connect()
     // Sealed and never sent. Its envelope is not on the log, but the next seal would name it.
@@ -275,7 +275,7 @@ describe('readers', () => {
     expect(own.of('contentKey', log.cluster)).toHaveLength(1)
   })
 
-  test('a client that slept while every replica was replaced hears of the new ones, and goes on', async () => {
+  test('a client that slept while every replica was replaced learns of the new ones, and continues', async () => {
     const { connect, testLog } = world()
     const dial: Dial = (address, check) => {
       const connection = testLog.dial(address, check)
@@ -321,7 +321,7 @@ describe('readers', () => {
 describe('lying replicas', () => {
   const world = sharedWorld()
 
-  test('another value, an older one, or one under another name is not handed out', async () => {
+  test('another value, an older one, or one under another name is not returned', async () => {
     const { connect, testLog } = world()
     const log = await connect()
     await log.kv('orders').put('a', 1)
@@ -480,7 +480,7 @@ describe('watch', () => {
     }
   })
 
-  test('goes on with another replica when one is lost, and does not take leaves left out or altered', async () => {
+  test('continues with another replica when one is lost, and does not take leaves left out or altered', async () => {
     const { connect, testLog } = await testWorld()
     const log = await connect()
     await log.log('audit').append('one')

@@ -13,11 +13,19 @@ const trustPolicy = {
 }
 
 test.each<[string, unknown, RegExp]>([
-  ['nothing', undefined, /^endpoints is a list/],
-  ['one address as text', { endpoints: endpoints[0], trustPolicy }, /^endpoints is a list/],
-  ['no trust policy', { endpoints }, /^trustPolicy is what decodeTrustPolicy\(\) makes/],
-  ['the bytes of a trust policy', { endpoints, trustPolicy: encodeTrustPolicy(trustPolicy) }, /^trustPolicy is what/],
-  ['no time to read', { endpoints, trustPolicy, readMsMax: NaN }, /^readMsMax is a number of milliseconds above 0/],
+  ['nothing', undefined, /^endpoints must be a list/],
+  ['one address as text', { endpoints: endpoints[0], trustPolicy }, /^endpoints must be a list/],
+  ['no trust policy', { endpoints }, /^trustPolicy must be the result of decodeTrustPolicy\(\)/],
+  [
+    'the bytes of a trust policy',
+    { endpoints, trustPolicy: encodeTrustPolicy(trustPolicy) },
+    /^trustPolicy must be the result/,
+  ],
+  [
+    'no time to read',
+    { endpoints, trustPolicy, readMsMax: NaN },
+    /^readMsMax must be a number of milliseconds above 0/,
+  ],
 ])('Cipherlog.connect() refuses %s, and says what to give', async (_what, options, problem) => {
   await expect(Cipherlog.connect(options as ConnectOptions)).rejects.toThrow(problem)
 })

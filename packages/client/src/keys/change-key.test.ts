@@ -10,7 +10,7 @@ const rules3 = async () => testWorld(await testGenesis({ rulesVersion: 3 }))
 /** A keyring of its own, as on another machine, or in a process that starts anew. */
 const copyOf = (keyring: Keyring) => Keyring.fromBytes(keyring.toBytes())
 
-test('a client changes its key without an operator, and writes go on meanwhile', async () => {
+test('a client changes its key without an operator, and writes continue meanwhile', async () => {
   const { connect, testLog, keyring, identity } = await rules3()
   const log = await connect()
   const orders = log.kv<number>('orders')
@@ -42,7 +42,7 @@ test('a client changes its key without an operator, and writes go on meanwhile',
   expect(applied).toBeGreaterThanOrEqual(names.length)
 })
 
-test('a command that the log gets after the change is signed anew, and applied once', async () => {
+test('a command that the log gets after the change is signed again, and applied once', async () => {
   const { connect, testLog } = await rules3()
   const log = await connect()
   await log.log('audit').append('before')
@@ -154,7 +154,9 @@ test('a command without an answer is applied once, although the key has changed 
   const [yes, no] = [await lost(true), await lost(false)]
   await log.changeKey()
   expect((await yes.resend()).duplicate).toBe(true)
-  await expect(no.resend()).rejects.toSatisfy(({ message }: CipherlogError) => message.includes('write it anew'))
+  await expect(no.resend()).rejects.toSatisfy(({ message }: CipherlogError) =>
+    message.includes('never will be; write it again'),
+  )
   expect(await orders.get('applied false')).toBeUndefined()
 })
 
@@ -171,7 +173,7 @@ test('a client changes its key once an hour, and operators can revoke it under a
   await expect(log.changeKey()).rejects.toMatchObject({ code: 'ERR_POLICY_REVOKED' })
 })
 
-test('in a cluster with many logs the client writes on to groups that hear of the change later', async () => {
+test('in a cluster with many logs the client writes on to groups that learn of the change later', async () => {
   const { connect, testLog, operator } = await rules3()
   await operator.enableGroups()
   const [group] = testLog.groups
@@ -189,7 +191,7 @@ test('in a cluster with many logs the client writes on to groups that hear of th
   expect((await changing)?.openGroups).toBeUndefined()
 })
 
-test('a program goes on by itself when another process has changed the key in the same keyring file', async () => {
+test('a program continues by itself when another process has changed the key in the same keyring file', async () => {
   const { connect, testLog, keyring } = await rules3()
   let file = keyring.toBytes()
   const processOf = () => {

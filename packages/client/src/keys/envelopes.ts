@@ -261,7 +261,7 @@ export class Envelopes {
       if (!fits) {
         throw new VerificationError(
           'ERR_VERIFY_COMMIT',
-          'The envelope holds another key for this reader than it commits to; its writer is faulty. Tell an operator.',
+          'The envelope holds a key for this reader that does not match its commitment; its writer is faulty. Tell an operator.',
           { details: { envelope: id, client } },
         )
       }
@@ -335,7 +335,7 @@ function checkedEnvelope(
   { fixed, wraps }: { readonly fixed: Uint8Array; readonly wraps: Uint8Array },
 ): { readonly envelope: KeyEnvelope; readonly wraps: readonly Wrap[] } {
   if (!equalBytes(idOf(fixed), id)) {
-    throw new VerificationError('ERR_VERIFY_ENVELOPE', 'The replica hands out another envelope; ask another one.')
+    throw new VerificationError('ERR_VERIFY_ENVELOPE', 'The replica returned the wrong envelope; ask another one.')
   }
   return { envelope: decode(keyEnvelope, fixed, 1024), wraps: decode(wrapsCodec, wraps, wrapsBytesMax) }
 }

@@ -26,9 +26,9 @@ export interface Identity {
 
 /** @throws RangeError on wrong sizes. */
 export function checkedIdentity(identity: Identity): Identity {
-  if (identity.client.length !== 16) throw new RangeError(`a client id is 16 bytes, not ${identity.client.length}`)
+  if (identity.client.length !== 16) throw new RangeError(`a client id must be 16 bytes, not ${identity.client.length}`)
   for (const key of [identity.secretKey, identity.nextSecretKey ?? identity.secretKey]) {
-    if (key.length !== 32) throw new RangeError(`a client's secret key is 32 bytes, not ${key.length}`)
+    if (key.length !== 32) throw new RangeError(`a client's secret key must be 32 bytes, not ${key.length}`)
   }
   return identity
 }
@@ -129,7 +129,7 @@ export async function checkMayWrite(identity: Identity, view: LogView): Promise<
   const id = toHex(client)
   const entry = await view.find(({ registry }) => registry.client(client))
   if (entry === undefined) {
-    throw new PolicyError('ERR_POLICY_CLIENT', `The log knows no client ${id}; ask an operator to add it.`)
+    throw new PolicyError('ERR_POLICY_CLIENT', `The log has no client ${id}; ask an operator to add it.`)
   }
   const isHere = await findsKeyOf(identity, entry)
   if (!isHere) {
@@ -137,7 +137,7 @@ export async function checkMayWrite(identity: Identity, view: LogView): Promise<
     throw new PolicyError(
       'ERR_POLICY_CLIENT',
       hadIt
-        ? `The client ${id} has changed its key. Copy the keyring from the machine where that was done; if nobody of yours has done it, the key is stolen: have an operator revoke the client.`
+        ? `The client ${id} has changed its key. Copy the keyring from the machine where that was done; if nobody on your side did it, the key was stolen: have an operator revoke the client.`
         : `The client ${id} is registered under another key; use that one.`,
       { details: { reason: hadIt ? 'changed' : 'other' } },
     )
@@ -151,7 +151,7 @@ export function checkNotRevoked(client: Uint8Array, { registry, laterEvents }: L
     registry.client(client)?.revoked !== undefined ||
     laterEvents.revokedClients.some((revoked) => equalBytes(revoked, client))
   if (!isRevoked) return
-  const message = `The client ${toHex(client)} is revoked for ever; have an operator add a new one.`
+  const message = `The client ${toHex(client)} is revoked permanently; have an operator add a new one.`
   throw new PolicyError('ERR_POLICY_REVOKED', message)
 }
 

@@ -84,7 +84,7 @@ describe('once the name key is replaced', () => {
     }
   })
 
-  test('clients that did not hear of it go on: they write again, and read what others have written', async () => {
+  test('clients that did not learn of it continue: they write again, and read what others have written', async () => {
     const [a, b] = [ada!.kv('orders'), ben!.kv('orders')]
     const { position } = await a.put('old', 1)
     await operator.replaceNameKey()
@@ -155,7 +155,7 @@ describe('once the name key is replaced', () => {
     await expect(other).rejects.toMatchObject({ code: 'ERR_REJECTED_REPEATED' })
   })
 
-  test('a client without the new key is told how to get it, and goes on with what it knows', async () => {
+  test('a client without the new key is told how to get it, and continues with what it knows', async () => {
     const lone = new Keyring([keyrings[0]!.nameKey(cluster)!])
     await operator.addClient({ grants: [everything], keyring: lone })
     const log = await connect(lone)
@@ -169,7 +169,7 @@ describe('once the name key is replaced', () => {
     await log.close()
   })
 
-  test('a key that a restore has lost is replaced by another one of its version, and hides nothing', async () => {
+  test('a key that a restore has lost is replaced by another one of its version, and blinds nothing', async () => {
     await ada!.kv('orders').put('old', 1)
     // Keyrings have it, and the log knows nothing of it.
     const lost = { type: 'nameKey', cluster, version: 2, key: systemRandom.bytes(32), later: true } as const
@@ -184,7 +184,7 @@ describe('once the name key is replaced', () => {
     await log.close()
   })
 
-  test('a subject is hidden under a key that others have who erase it', async () => {
+  test('a subject is blinded with a key that the clients who erase it have', async () => {
     keyrings[0]!.add({ type: 'nameKey', cluster, version: 2, key: systemRandom.bytes(32), later: true })
     await ada!.kv('orders').put('x', 1, { subject: 'customer 17' })
     await ada!.log('audit').append('called', { subject: 'customer 17' })

@@ -55,5 +55,5 @@ export const balance: BalanceType = {
 }
 
 function checkAmount(by: number): void {
-  if (!Number.isSafeInteger(by) || by < 0) throw new RangeError('a counter counts by whole numbers')
+  if (!Number.isSafeInteger(by) || by < 0) throw new RangeError('a counter must change by a whole number')
 }

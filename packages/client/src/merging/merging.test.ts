@@ -176,7 +176,7 @@ describe('a map keeps every change that no removal knew of', () => {
       (map, n) => hasBit(tally.value(tallies.get(deep.get(map, 'a')!, 'b')!), n),
     ))
 
-  test('and a set that is filled anew keeps all its new items', () => {
+  test('and a set that is filled again keeps all its new items', () => {
     const add = (map: typeof nested.empty, writer: string, ...items: string[]) =>
       nested.change(map, writer, 'a', (of) => items.reduce((all, item) => set.add(all, writer, item), of))
     const common = add(nested.empty, 'ann', 'red', 'green', 'blue')
@@ -184,7 +184,7 @@ describe('a map keeps every change that no removal knew of', () => {
     expect(set.values(nested.get(merged, 'a')!)).toEqual(expect.arrayContaining(['cyan', 'pink', 'grey']))
   })
 
-  test('and a tally that is counted anew adds to what another copy brings back', () => {
+  test('and a tally that is counted again adds to what another copy brings back', () => {
     const count = (map: typeof tallies.empty, writer: string, by: number) =>
       tallies.change(map, writer, 'a', (of) => tally.increment(of, writer, by))
     const common = count(tallies.empty, 'till', 50)

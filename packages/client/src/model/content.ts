@@ -132,11 +132,12 @@ export function decodeContent(content: Uint8Array): Content {
 /** The name as it is stored ({@link composed}). @throws TypeError or RangeError unless it is 1 to 1,024 bytes of well-formed text. */
 export function checkedName(name: string, what = 'a name'): string {
   if (typeof name !== 'string') checkArgument(what, name, 'string')
-  if (!name.isWellFormed()) throw new TypeError(`${what} is well-formed text`)
+  if (!name.isWellFormed()) throw new TypeError(`${what} must be well-formed text`)
   // A UTF-16 unit has at most three bytes, so most names need no counting.
   if (name !== '' && name.length * 3 <= nameBytesMax) return composed(name)
   const { length } = utf8(name)
-  if (length < 1 || length > nameBytesMax) throw new RangeError(`${what} has 1 to ${nameBytesMax} bytes, not ${length}`)
+  if (length < 1 || length > nameBytesMax)
+    throw new RangeError(`${what} must have 1 to ${nameBytesMax} bytes, not ${length}`)
   return composed(name)
 }
 
@@ -163,7 +164,7 @@ export function checkFits({ length }: Uint8Array, bodiesBytesMax: number): void 
     else tooMany = middle
   }
   throw new RangeError(
-    `the value has ${length} bytes with its name, and the log takes at most ${fits}; write it in several parts`,
+    `the value has ${length} bytes with its name, and the log accepts at most ${fits}; write it in several parts`,
   )
 }
 
@@ -255,7 +256,7 @@ function bigintOf({ tag, contents }: Tag): bigint | undefined {
 /** RFC 8949 §3.4.2: seconds since 1970. */
 function tagOfDate(value: Date, path: string): Tag {
   const tag = new Tag(1, value.getTime() / 1000)
-  if (dateOf(tag) === undefined) throw new RangeError(`${path} is no date, or too far away`)
+  if (dateOf(tag) === undefined) throw new RangeError(`${path} is not a valid date, or is out of range`)
   return tag
 }
 

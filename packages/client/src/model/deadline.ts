@@ -59,7 +59,7 @@ async function limited<T>(
   work: (limits: Deadline) => Promise<T>,
 ): Promise<T> {
   // Not `timeoutMs <= 0`: NaN is to be refused too.
-  if (!(timeoutMs > 0)) throw new RangeError('timeoutMs is a number of milliseconds above 0')
+  if (!(timeoutMs > 0)) throw new RangeError('timeoutMs must be a number of milliseconds above 0')
   if (signal?.aborted === true) throw aborted(signal.reason)
   const limits = new Deadline()
   const abort = (): void => limits.end(aborted(signal!.reason))
@@ -136,9 +136,9 @@ export async function* eachWithDeadline<T>(
 }
 
 function aborted(cause: unknown): CipherlogError {
-  return new CipherlogError('ERR_ABORTED', "The caller's signal ended the call.", { cause })
+  return new CipherlogError('ERR_ABORTED', 'The call was aborted by its signal.', { cause })
 }
 
 function late(ms: number): CipherlogError {
-  return new CipherlogError('ERR_TIMEOUT', `The call did not end within its ${ms} ms.`)
+  return new CipherlogError('ERR_TIMEOUT', `The call timed out after ${ms} ms.`)
 }

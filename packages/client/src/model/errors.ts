@@ -30,7 +30,7 @@ export class RejectedError extends CipherlogError {
       `ERR_REJECTED_${name.replace(/([A-Z])|-/g, '_$1').toUpperCase()}`,
       first === undefined
         ? `The log holds ${what} at ${position}, rejected (${name}): ${none}. ${advice[name] ?? ''}`.trim()
-        : `The command was not applied: its idempotency key belongs to the one at ${first}, which says something else. Give each command a key of its own.`,
+        : `The command was not applied: its idempotency key belongs to the one at ${first}, which has different content. Give each command a key of its own.`,
       { details: { verdict, position, ...(first === undefined ? {} : { first }), ...(write && { write }) } },
     )
     this.verdict = verdict
@@ -47,23 +47,23 @@ export interface FailedWrite {
 }
 
 const advice: Readonly<Record<string, string>> = {
-  notAfter: 'It came too late; propose it anew.',
+  notAfter: 'It arrived too late; write it again.',
   revoked: 'The client is revoked; have an operator add a new one.',
   grant: 'No grant allows it; ask an operator for one.',
   epoch:
-    'Its key version no longer takes writes. The next seal uses the newer one; if there is none, have a reader run `cipherlog keys rotate`.',
-  envelope: 'Its key envelope is not on the log; the next seal makes a new one.',
-  seen: 'The log does not know the checkpoint that this client has verified; compare checkpoints before going on.',
-  proof: 'Its proof does not hold.',
-  notVerified: 'An earlier proof of the same bundle does not hold.',
-  rotationDue: 'The key version has taken its largest number of contributions; rotate it.',
+    'Its key version no longer accepts writes. The next write uses the newer one; if there is none, have a reader run `cipherlog keys rotate`.',
+  envelope: 'Its key envelope is not on the log; the next write creates a new one.',
+  seen: 'The log does not know the checkpoint that this client has verified; compare checkpoints before you continue.',
+  proof: 'Its proof is invalid.',
+  notVerified: 'An earlier proof of the same bundle is invalid.',
+  rotationDue: 'The key version has reached its limit of contributions; rotate it.',
   suspended: 'The cell is suspended after a failed opening; ask its readers.',
   limit: 'A limit or quota is used up; wait, or ask an operator for more.',
   atomic: 'Another command of its atomic bundle failed.',
-  repeated: 'An earlier command under its idempotency key was applied, and counts.',
-  changed: 'Its condition names another value than the newest: read the name again, then write.',
-  nameKey: 'The name key was replaced; write again, and the newest one hides the name.',
-  command: 'The namespace does not take such a command; check operation and arguments.',
+  repeated: 'An earlier command under its idempotency key was applied instead.',
+  changed: 'The value has changed, so its condition failed: read the name again, then write.',
+  nameKey: 'The name key was replaced; write again, so that the new key is used.',
+  command: 'The namespace does not accept this command; check operation and arguments.',
 }
 
 /** The error for a secret that this keyring does not hold. */
@@ -74,9 +74,12 @@ export function keyMissing(what: string, details: Readonly<Record<string, unknow
 }
 
 export function anotherCommand(): VerificationError {
-  return new VerificationError('ERR_VERIFY_VALUE', 'The replica hands out another command as the value; ask another.')
+  return new VerificationError(
+    'ERR_VERIFY_VALUE',
+    'The replica returned the wrong command as the value; ask another replica.',
+  )
 }
 
 export function identityMissing(): CipherlogError {
-  return new CipherlogError('ERR_IDENTITY_MISSING', 'This log was opened for reading; connect with an identity.')
+  return new CipherlogError('ERR_IDENTITY_MISSING', 'This log was opened read-only; connect with an identity.')
 }

@@ -42,7 +42,7 @@ export async function ceremonyFile(addresses: readonly string[], sha256: Uint8Ar
   }
   throw new CipherlogError(
     'ERR_CEREMONY_MISSING',
-    `No replica gives the proving keys of this cluster (${problems.join('; ')}). An operator hands them in with \`cipherlog ceremony register\`.`,
+    `No replica gives the proving keys of this cluster (${problems.join('; ')}). An operator uploads them with \`cipherlog ceremony register\`.`,
     { details: { sha256 } },
   )
 }
@@ -56,7 +56,7 @@ export async function giveCeremonyFile(address: string, file: Uint8Array): Promi
   if (status === 201 || status === 204) return
   const why = new TextDecoder().decode(body.subarray(0, 200)).trim()
   const code = status === 404 ? 'ERR_NOT_FOUND' : 'ERR_UNAVAILABLE'
-  throw new CipherlogError(code, `${address} did not take the file of the ceremony (${status}): ${why}.`)
+  throw new CipherlogError(code, `${address} did not accept the file of the ceremony (${status}): ${why}.`)
 }
 
 const isFile = (bytes: Uint8Array, sha256: Uint8Array): boolean =>

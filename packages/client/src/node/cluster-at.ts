@@ -13,7 +13,7 @@ export async function clusterAt(address: string): Promise<{ readonly cluster: Ui
   try {
     const { cluster, origin } = await connection.status()
     if (!/^[0-9a-f]{64}$/.test(cluster)) {
-      throw new DecodeError('ERR_DECODE_VALUE', `${address} names no cluster; look whether a replica listens there.`)
+      throw new DecodeError('ERR_DECODE_VALUE', `${address} names no cluster; check that a replica listens there.`)
     }
     // The origin ends with the cluster's id, group and generation.
     return { cluster: fromHex(cluster), name: origin.split('/').slice(0, -3).join('/') }

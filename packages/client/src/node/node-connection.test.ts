@@ -42,7 +42,7 @@ describe('a replica over HTTP/2', () => {
     replicas.close()
   })
 
-  test('that answers no ping is connected to anew', async () => {
+  test('that answers no ping is connected to again', async () => {
     vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
     const replicas = dialled()
     try {
@@ -88,7 +88,7 @@ describe('a replica over HTTP/2', () => {
   })
 })
 
-test('proposals in flight, a watch and reads share one connection; a watch ends with it, and a new one goes on', async () => {
+test('proposals in flight, a watch and reads share one connection; a watch ends with it, and a new one continues', async () => {
   const keyring = new Keyring()
   const { endpoints, trustPolicy } = cluster
   keyring.addNameKey(trustPolicy.cluster, systemRandom)

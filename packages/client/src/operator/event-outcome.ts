@@ -17,7 +17,7 @@ export class EventOutcomeUnknownError extends ProposalOutcomeUnknownError {
 
   constructor(parts: Pick<EventOutcomeUnknownError, 'signed' | 'resend'>, cause: unknown) {
     super(
-      'The event was sent and may be in force. To find out, call resend() of this error: it sends the same bytes, and an event that is on the log already gets its first answer.',
+      'The event was sent and may have been applied. To find out, call resend() of this error: it sends the same bytes, and an event that is on the log already gets its first answer.',
     )
     this.signed = parts.signed
     this.resend = parts.resend

@@ -76,7 +76,7 @@ export async function setPlacement(
 ): Promise<AppliedEvent> {
   const { registry } = await view.refresh()
   if (registry.groups === undefined) {
-    throw new CipherlogError('ERR_REGISTRY_UNKNOWN', 'The cluster has one log; let it have many first.')
+    throw new CipherlogError('ERR_REGISTRY_UNKNOWN', 'The cluster has one log; enable groups first.')
   }
   const { placement, ...settings } = registry.groups
   return operator.submit({ type: 'groups', ...settings, placement: { ...placement, ...limits } })
@@ -103,7 +103,7 @@ async function requireSupport({ view, replicas }: Cipherlog): Promise<void> {
   if (wanted.size === 0) return
   throw new CipherlogError(
     'ERR_UNIMPLEMENTED',
-    `Not every replica has said that it can run groups: ${problems.join(', ') || 'some have no known address'}; update and start each of them first.`,
+    `Not every replica has confirmed that it supports groups: ${problems.join(', ') || 'some have no known address'}; update and start each of them first.`,
     { details: { problems } },
   )
 }

@@ -81,7 +81,7 @@ async function checkNotNeeded(
 }
 
 const movedBy = (command: string): string =>
-  `take it back by \`cipherlog keys retire --undo\`, and run \`cipherlog keys ${command}\``
+  `restore it with \`cipherlog keys retire --undo\`, and run \`cipherlog keys ${command}\``
 
 function keyNeeded(keyset: Uint8Array, keyEpoch: number, why: string): CipherlogError {
   const message = `Version ${keyEpoch} of keyset ${toHex(keyset)} was not destroyed: ${why}.`

@@ -192,12 +192,12 @@ describe('Operator', () => {
       testLog.calls.length = 0
     })
 
-    test('a call that ends says that its event may be in force, and how to find out', async () => {
+    test('a call that ends says that its event may have been applied, and how to find out', async () => {
       const { testLog } = world
       const error = await failure(late.addClient({ grants: [], label: 'late', timeoutMs: 200 }))
       expect(error).toBeInstanceOf(EventOutcomeUnknownError)
       expect(error).toMatchObject({ code: 'ERR_OUTCOME_UNKNOWN', cause: { code: 'ERR_TIMEOUT' } })
-      expect(error.message).toMatch(/may be in force.*resend\(\)/)
+      expect(error.message).toMatch(/may have been applied.*resend\(\)/)
       const { head } = testLog.ledger.registry
       const { leafIndex: leaf } = testLog.ledger.registry.event(head.number)!
       expect(await failure(error.resend({ timeoutMs: 200 }))).toMatchObject({ signed: error.signed })

@@ -33,7 +33,7 @@ export async function prepareQuarantine(
   if (coveredTo >= index) {
     throw new CipherlogError(
       'ERR_QUARANTINE_LATE',
-      `A published checkpoint covers log entry ${index}, so it stands for ever; mend the replicas that stop at it.`,
+      `A published checkpoint covers log entry ${index}, so it is permanent; repair the replicas that stop at it.`,
       { details: { index, coveredTo } },
     )
   }

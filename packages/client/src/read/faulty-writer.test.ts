@@ -84,7 +84,7 @@ describe('a reader of a faulty writer', () => {
     await expect(reader.kv('orders').get('here')).rejects.toMatchObject({ code: 'ERR_VERIFY_NAME' })
   })
 
-  test('says that a value does not open, or is no value, and a watch goes on', async () => {
+  test('says that a value does not open, or is no value, and a watch continues', async () => {
     const [four, five] = [new Uint8Array(32).fill(4), new Uint8Array(32).fill(5)]
     await write(await craft({ committed: four, wrapped: four, used: one, name: 'shut', sealedName: 'shut' }))
     await expect(reader.kv('orders').get('shut')).rejects.toMatchObject({ code: 'ERR_OPEN_FAILED' })

@@ -83,7 +83,7 @@ test('a version that cannot be opened says why, and does not hide the others', a
   await stranger.close()
 })
 
-test('a replica that repeats a search for ever is not believed', async () => {
+test('a replica that repeats a search forever is not believed', async () => {
   const client = await world.connect({
     dial: (...args) => {
       const connection = dialManyValues(world.testLog)(...args)

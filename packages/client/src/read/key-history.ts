@@ -60,7 +60,7 @@ export async function* versionsOf(
   { until, limit = Infinity, skip }: HistoryOptions & { readonly skip?: string | undefined },
 ): AsyncGenerator<Version> {
   if (limit !== Infinity && (!Number.isSafeInteger(limit) || limit < 1)) {
-    throw new RangeError('limit is a number of versions, 1 or above')
+    throw new RangeError('limit must be a number of versions, 1 or above')
   }
   let left = limit
   for await (const found of commandsOf(context, scope, name, until, limit)) {
@@ -279,6 +279,6 @@ function checkOrder(positions: readonly CommandPosition[]): void {
 function outOfOrder(): VerificationError {
   return new VerificationError(
     'ERR_VERIFY_ORDER',
-    'The replica repeats commands or gives them out of order; ask another.',
+    'The replica repeats commands or returns them out of order; ask another replica.',
   )
 }

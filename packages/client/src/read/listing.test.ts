@@ -40,7 +40,7 @@ test('a prefix is compared with names, in whatever form its letters are given', 
   expect(await listed({ prefix: 'bar/', limit: 7 })).toHaveLength(7)
 })
 
-test('pages go on in another process, whatever is written and deleted in between', async () => {
+test('pages continue in another process, whatever is written and deleted in between', async () => {
   const found: string[] = []
   let after: string | undefined
   do {

@@ -265,14 +265,16 @@ async function openEntry(
 /** @throws RangeError unless it is a number of entries. */
 export function checkedLimit(limit = Infinity): number {
   if (limit === Infinity || (Number.isSafeInteger(limit) && limit >= 1)) return limit
-  throw new RangeError('limit is a number of entries, 1 or above')
+  throw new RangeError('limit must be a number of entries, 1 or above')
 }
 
 export function keyOfCursor(cursor: string): Uint8Array {
   try {
     return fromHex(cursor)
   } catch {
-    throw new RangeError(`${JSON.stringify(cursor.slice(0, 100))} is no scope in a list; an entry has it as cursor`)
+    throw new RangeError(
+      `${JSON.stringify(cursor.slice(0, 100))} is not a list cursor; use the cursor of an entry, or the next of a page`,
+    )
   }
 }
 
@@ -288,6 +290,6 @@ export function behind(namespace: string): BehindError {
 export function outOfOrder(): VerificationError {
   return new VerificationError(
     'ERR_VERIFY_ORDER',
-    'The replica repeats entries or gives them out of order; ask another.',
+    'The replica repeats entries or returns them out of order; ask another replica.',
   )
 }

@@ -353,7 +353,7 @@ export function readFrom(put: ProvenPut, { value, subjectId }: OpenedContent): R
 export function wrongName({ client, leaf, command }: ProvenPut): VerificationError {
   return new VerificationError(
     'ERR_VERIFY_NAME',
-    'The value was sealed under another name than it is stored under; its writer is faulty. Tell an operator.',
+    'The value was sealed under one name and is stored under another; its writer is faulty. Tell an operator.',
     { details: { client, leaf, command } },
   )
 }

@@ -103,7 +103,7 @@ describe('a list of sums', () => {
     await expect(log.vector('revenue').page()).rejects.toMatchObject({ code: 'ERR_POLICY_NAMESPACE' })
   })
 
-  test('goes on behind a sum that cannot be opened if somebody takes the problem', async () => {
+  test('continues after a sum that cannot be opened if onProblem is given', async () => {
     const stranger = await connect(new Keyring(keyring.of('nameKey', log.cluster)))
     // Who has the name key recognises names, and cannot read them.
     const [unnamed, own] = [await listed({}, stranger), (entry: ListedCell) => entry.name === '']

@@ -79,7 +79,7 @@ export function verifyCellProof(
   if (!equalBytes(record.group, group)) throw badCell('is of another group')
   if (record.stateRoot === undefined) throw badCell('is in a state without cells')
   const [algorithm, root] = record.stateRoot
-  if (algorithm !== stateRootAlgorithm) throw badCell(`stands under state root algorithm ${algorithm}, known is 1`)
+  if (algorithm !== stateRootAlgorithm) throw badCell(`uses state root algorithm ${algorithm}, but only 1 is supported`)
   let proven: Uint8Array
   try {
     proven = rootFromInclusionProof({
@@ -93,7 +93,8 @@ export function verifyCellProof(
     throw badCell('comes with a malformed path', cause)
   }
   if (!equalBytes(proven, root)) throw badCell('is not part of the state that the batch record names')
-  if (cell.namespace !== wanted.namespace || !equalBytes(cell.key, wanted.key)) throw badCell('is another one')
+  if (cell.namespace !== wanted.namespace || !equalBytes(cell.key, wanted.key))
+    throw badCell('is not the one that was requested')
   if (cell.slices.some(({ keyEpoch }, i) => i > 0 && keyEpoch <= cell.slices[i - 1]!.keyEpoch)) {
     throw badCell('has slices out of order')
   }

@@ -134,7 +134,7 @@ describe('counters', () => {
 })
 
 describe('vectors', () => {
-  test('vectors add up place by place, negative values too', async () => {
+  test('vectors add up slot by slot, negative values too', async () => {
     await log.vector('latency').add([1, 2, 3, -4], { cell: 'sums' })
     await log.vector('latency').add([10, -20], { cell: 'sums' })
     expect(await log.vector('latency').read({ cell: 'sums' })).toMatchObject({ values: [11, -18, 3, -4], count: 2 })
@@ -168,7 +168,7 @@ describe('vectors', () => {
     ] as const) {
       const values = new Array<number>(length)
       if (filled !== undefined) values[filled] = 7
-      await expect(log.vector('latency').add(values)).rejects.toThrow('a vector holds integers')
+      await expect(log.vector('latency').add(values)).rejects.toThrow('a vector must hold integers')
     }
   })
 
@@ -203,8 +203,8 @@ describe('what a replica says of a cell', () => {
     const { cell } = verifyCellProof(proof, { namespace: 'revenue', key })
     expect(cell.slices).toHaveLength(1)
     const other = (await provenCell('revenue', 'another')).key
-    expect(() => verifyCellProof(proof, { namespace: 'revenue', key: other })).toThrow(/another one/)
-    expect(() => verifyCellProof(proof, { namespace: 'costs', key })).toThrow(/another one/)
+    expect(() => verifyCellProof(proof, { namespace: 'revenue', key: other })).toThrow(/not the one that was requested/)
+    expect(() => verifyCellProof(proof, { namespace: 'costs', key })).toThrow(/not the one that was requested/)
   })
 
   test.each(['number', 'count', 'bound', 'sum', 'chain', 'epoch', 'path', 'cellCount', 'stateRoot', 'no root'])(

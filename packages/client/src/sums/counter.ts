@@ -327,11 +327,11 @@ function joined<T extends Reading>(a: T, b: T, add: (a: T, b: T) => Partial<T>):
 
 /** @throws RangeError if the circuit cannot prove the amount. */
 function checkAmount(amount: bigint, op: 'add' | 'adjust', bits: number, of = ''): void {
-  if (typeof amount !== 'bigint') throw new RangeError(`an amount${of} is a bigint, such as 1999n`)
+  if (typeof amount !== 'bigint') throw new RangeError(`an amount${of} must be a bigint, such as 1999n`)
   const [least, end] = op === 'add' ? [0n, 2n ** BigInt(bits)] : [-(2n ** BigInt(bits - 1)), 2n ** BigInt(bits - 1)]
   if (amount >= least && amount < end) return
   const range = op === 'add' ? `0 to 2^${bits} - 1` : `-2^${bits - 1} to 2^${bits - 1} - 1`
-  throw new RangeError(`an amount${of} is ${range}; split a larger one`)
+  throw new RangeError(`an amount${of} must be ${range}; split a larger one`)
 }
 
 /** The range that a circuit proves. */

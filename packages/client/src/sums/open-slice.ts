@@ -39,7 +39,7 @@ export async function openSlice({ keyEpoch, count, bound, sum }: StoredSlice, se
   }
   throw new CipherlogError(
     'ERR_OPEN_OUT_OF_RANGE',
-    `The slice of epoch ${keyEpoch} holds no sum that its contributions could have; its key is another one.`,
+    `The slice of epoch ${keyEpoch} holds no sum that its contributions could have; the keyring has the wrong key for it.`,
     { details: { keyEpoch, count } },
   )
 }

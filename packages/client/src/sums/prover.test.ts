@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { LazyProver } from './prover.ts'
 
-test('a counter says what to install if the prover is missing, or another package stands in its place', async () => {
+test('a counter says what to install if the prover is missing, or another package is installed under its name', async () => {
   const missing = Object.assign(new Error('Cannot find package'), { code: 'ERR_MODULE_NOT_FOUND' })
   const nothing = new LazyProver(undefined, () => Promise.reject(missing))
   await expect(nothing.get()).rejects.toThrow('install @cipherlog/prover')

@@ -57,7 +57,7 @@ function readerIn(registry: Registry, keyring: Keyring, keyset: Uint8Array): [in
   }
   throw new PolicyError(
     'ERR_POLICY_KEYSET',
-    `This keyring is no reader of the keyset ${toHex(keyset)}; have one of its readers do it.`,
+    `This keyring is not a reader of the keyset ${toHex(keyset)}; have one of its readers do it.`,
   )
 }
 
@@ -100,13 +100,13 @@ export function openKeySwitches(
 ): KeySwitches {
   const file = decode(keySwitches, bytes, fileBytesMax)
   const refuse = (why: string): never => {
-    throw new PolicyError('ERR_POLICY_REKEY', `${why}; have another reader make the file anew.`)
+    throw new PolicyError('ERR_POLICY_REKEY', `${why}; have another reader create a new file.`)
   }
   if (!equalBytes(file.cluster, registry.cluster)) refuse('The key-switching keys are for another cluster')
   if (!equalBytes(file.keyset, keyset)) refuse('The key-switching keys are for another keyset')
   const { keyEpoch } = registry.keyset(keyset)!.current
   if (file.keyEpoch !== keyEpoch)
-    refuse(`The key-switching keys lead to version ${file.keyEpoch}, in use is ${keyEpoch}`)
+    refuse(`The key-switching keys lead to version ${file.keyEpoch}, but the active one is ${keyEpoch}`)
   const [index] = readerIn(registry, keyring, keyset)
   if (file.switches.some(({ maker }) => maker[0] === index))
     refuse('This reader has made the key-switching keys itself')

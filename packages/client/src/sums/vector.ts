@@ -56,7 +56,7 @@ export class Vector {
     checkOptions('add', options, optionKinds.addVector)
     const { writer, names } = this.#context
     // `every` skips holes, but the copy has undefined in them.
-    if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector holds integers')
+    if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector must hold integers')
     const name = checkedCellName(options.cell ?? '')
     const target = { namespace: this.namespace, machine: 'vector', op: 'add', hides: { name } } as const
     return writer.within(options, target, (limited) =>
@@ -197,7 +197,7 @@ async function sealVector(
   if (values.length > length) throw new RangeError(`a vector of ${namespace.name} has at most ${length} values`)
   const outside = values.find((value) => Math.abs(value) > maxAbs)
   if (outside !== undefined) {
-    throw new RangeError(`a value of ${namespace.name} is between -${maxAbs} and ${maxAbs}, not ${outside}`)
+    throw new RangeError(`a value of ${namespace.name} must be between -${maxAbs} and ${maxAbs}, not ${outside}`)
   }
   const client = await loadBfvClient(namespace.suite as BfvSuiteNumber)
   const ciphertext = client.encrypt({ publicKey: active.version.publicKey!, values })

@@ -16,7 +16,7 @@ export function requireMajorities(entries: readonly GroupEntry[], { peers }: Pic
     if (successors !== undefined || members.members.length - down.length >= members.quorum) continue
     throw new CipherlogError(
       'ERR_UNAVAILABLE',
-      `Group ${toHex(group)} has no majority; start node ${down.join(', ')}, or mend the network.`,
+      `Group ${toHex(group)} has no majority; start node ${down.join(', ')}, or repair the network.`,
       { details: { group: toHex(group), nodes: down } },
     )
   }

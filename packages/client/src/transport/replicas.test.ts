@@ -137,7 +137,7 @@ describe('read() of something that older versions do not know', () => {
     expect(asked.filter((address) => address === third)).toHaveLength(1)
   })
 
-  test('finds the one replica that knows it, though it is the last one to ask, and goes on with the leader', async () => {
+  test('finds the one replica that knows it, though it is the last one to ask, and continues with the leader', async () => {
     const replicas = replicasOf(undefined, 15_000)
     const silent = (_connection: Connection, address: string) =>
       address === second ? new Promise<string>(() => undefined) : Promise.resolve(address)
@@ -153,7 +153,7 @@ describe('read() of something that older versions do not know', () => {
 })
 
 describe('pin()', () => {
-  test('closes connections to other keys and goes on with the rest', () => {
+  test('closes connections to other keys and continues with the rest', () => {
     const closed: string[] = []
     const replicas = new Replicas({
       endpoints: testLog.endpoints,

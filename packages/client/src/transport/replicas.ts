@@ -283,7 +283,8 @@ export class Replicas {
       const msMax = isNobodyThere ? Math.min(readMsMax, refusedMsMax) : readMsMax
       if (clock.monotonic() + waitMs > start + msMax) {
         throw (
-          noLeader.explain('so nobody can say what is newest', 'Start them, or read without `linearizable`.') ?? error
+          noLeader.explain('so the newest value cannot be confirmed', 'Start them, or read without `linearizable`.') ??
+          error
         )
       }
     }
@@ -456,7 +457,7 @@ export class NoLeader {
   explain(consequence: string, advice: string): CipherlogError | undefined {
     if (this.#said === undefined) return undefined
     const { cause } = this.#said
-    const message = `No replica leads, ${consequence}: too few of them run or reach each other. ${advice}`
+    const message = `No replica leads, ${consequence}: too few replicas are running or can reach each other. ${advice}`
     return new CipherlogError('ERR_UNAVAILABLE', message, { cause })
   }
 }
@@ -527,7 +528,7 @@ function isAddress(address: string): boolean {
 
 function checkedAddress(address: string): string {
   if (!isAddress(address)) {
-    throw new TypeError(`an endpoint is https://host:port, not ${JSON.stringify(address)}`)
+    throw new TypeError(`an endpoint must be https://host:port, not ${JSON.stringify(address)}`)
   }
   return new URL(address).origin
 }

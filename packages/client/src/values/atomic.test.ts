@@ -91,7 +91,7 @@ describe('log.atomic()', () => {
     await expect(run(30)).rejects.toMatchObject({ code: 'ERR_REJECTED_REPEATED' })
   })
 
-  test('keeps the order of calls, and stands beside writes that are not atomic', async () => {
+  test('keeps the order of calls, and works alongside writes that are not atomic', async () => {
     const accounts = bank()
     const calls = [
       accounts.put('a', 1),

@@ -39,7 +39,7 @@ export interface NameWriteOptions extends WriteOptions, ValueOptions {}
 /** Whether the options ask for a condition. @throws TypeError on invalid ones. */
 export function hasCondition(options: ValueOptions): boolean {
   const { ifAbsent = false } = options
-  if (typeof ifAbsent !== 'boolean') throw new TypeError('ifAbsent is true or false')
+  if (typeof ifAbsent !== 'boolean') throw new TypeError('ifAbsent must be true or false')
   return ifAbsent || 'ifPosition' in options
 }
 
@@ -55,7 +55,8 @@ export function conditionOf(
   otherKey: Uint8Array | undefined,
 ): Condition {
   if (ifPosition === undefined) return { otherKey }
-  if (ifAbsent === true) throw new TypeError('a name with the value at ifPosition is not absent; say one of the two')
+  if (ifAbsent === true)
+    throw new TypeError('a name with the value at ifPosition is not absent; give ifPosition or ifAbsent, not both')
   const { origin, leaf, command } = parsePosition(ifPosition)
   if (command === undefined) throw new RangeError(`${ifPosition} names a whole leaf; a value has origin#leaf.command`)
   const generation = logs.generationOf(origin)

@@ -18,18 +18,20 @@ const expiresAtMsMin = 1e11
 
 /** @throws TypeError, RangeError on invalid options. */
 export function expiryOf({ expiresIn, expiresAt }: ExpiryOptions): Expiry | undefined {
-  if (expiresIn !== undefined && expiresAt !== undefined) throw new TypeError('say expiresIn or expiresAt, not both')
+  if (expiresIn !== undefined && expiresAt !== undefined) throw new TypeError('give expiresIn or expiresAt, not both')
   if (expiresIn !== undefined) {
     const ms = typeof expiresIn === 'string' ? durationMs(expiresIn) : expiresIn
     if (!Number.isSafeInteger(ms) || ms! < 1) {
-      throw new RangeError(`expiresIn is a duration such as '15m', or whole milliseconds above 0, not ${expiresIn}`)
+      throw new RangeError(
+        `expiresIn must be a duration such as '15m', or whole milliseconds above 0, not ${expiresIn}`,
+      )
     }
     return { type: 'after', ms: ms! }
   }
   if (expiresAt === undefined) return undefined
   const time = Number(expiresAt)
   if (!Number.isInteger(time) || time < 0 || Number.isNaN(new Date(time).getTime())) {
-    throw new RangeError('expiresAt is a Date, or whole milliseconds since 1970')
+    throw new RangeError('expiresAt must be a Date, or whole milliseconds since 1970')
   }
   if (time < expiresAtMsMin) {
     throw new RangeError(

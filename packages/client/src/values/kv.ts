@@ -125,7 +125,7 @@ export class Kv<T = Value> {
     checkOptions('get', options, optionKinds.get)
     checkedName(name)
     const { at, linearizable = true, replicas = 'one' } = options
-    if (!['one', 'quorum', 'all'].includes(replicas)) throw new RangeError("replicas is 'one', 'quorum' or 'all'")
+    if (!['one', 'quorum', 'all'].includes(replicas)) throw new RangeError("replicas must be 'one', 'quorum' or 'all'")
     if (at !== undefined && replicas !== 'one') throw new TypeError('replicas is for the newest value, not for `at`')
     return readWithDeadline(this.#reader.context.replicas, options, () =>
       at === undefined

@@ -204,7 +204,7 @@ function taskOf({ keyring }: RewrapLog, registry: Registry, keyset: Uint8Array, 
   const entry = registry.keyset(keyset)
   const keyEpoch = registry.activeEpoch(keyset)
   if (entry?.suite !== suites.hpkeXwing || keyEpoch === undefined) {
-    throw new RangeError(`keyset ${toHex(keyset)} has no key in use for values`)
+    throw new RangeError(`keyset ${toHex(keyset)} has no active key for values`)
   }
   const members = [...entry.readers.values()]
   const reader = keyring

@@ -43,10 +43,10 @@ export interface SubjectOptions {
 
 /** @throws TypeError, RangeError if the text cannot name a subject. */
 export function checkedSubject(subject: string): string {
-  if (typeof subject !== 'string' || !subject.isWellFormed()) throw new TypeError('a subject is well-formed text')
+  if (typeof subject !== 'string' || !subject.isWellFormed()) throw new TypeError('a subject must be well-formed text')
   const { length } = utf8(subject)
   if (length < 1 || length > nameBytesMax)
-    throw new RangeError(`a subject has 1 to ${nameBytesMax} bytes, not ${length}`)
+    throw new RangeError(`a subject must have 1 to ${nameBytesMax} bytes, not ${length}`)
   return composed(subject)
 }
 
@@ -56,7 +56,7 @@ export function checkedSubject(subject: string): string {
  */
 export function blindedSubjects(keyring: Keyring, cluster: Uint8Array, subject: string): Uint8Array[] {
   const nameKeys = keyring.nameKeys(cluster)
-  if (nameKeys.length === 0) throw keyMissing('a name key of this cluster, which hides subjects')
+  if (nameKeys.length === 0) throw keyMissing('a name key of this cluster, which blinds subjects')
   return nameKeys.map((nameKey) => blindedUnder(nameKey, subject))
 }
 

@@ -40,7 +40,7 @@ export async function explainStale(stale: PolicyError, replicas: Replicas, clock
   if (clocks.length - wrong.length >= quorum) {
     return explained(
       'no-quorum',
-      `${clocks.length} replicas answer and their clocks are right, but they have cosigned nothing lately; look into \`cipherlog cluster status\` and their logs.`,
+      `${clocks.length} replicas answer and their clocks are right, but they have cosigned nothing recently; check \`cipherlog cluster status\` and their logs.`,
     )
   }
   const middle = middleOf(clocks.map(({ aheadMs }) => aheadMs))
@@ -48,14 +48,14 @@ export async function explainStale(stale: PolicyError, replicas: Replicas, clock
   if (Math.abs(middle) > toleranceMs && agreeing.length >= quorum) {
     return explained(
       'client-clock',
-      `the clock of this machine is ${formatOffset(-middle, `those of ${agreeing.length} replicas`)}; set it, and keep it by NTP.`,
+      `the clock of this machine is ${formatOffset(-middle, `those of ${agreeing.length} replicas`)}; set it, and synchronise it with NTP.`,
     )
   }
   if (wrong.length > 0) {
     const each = wrong.map((one) => `the clock of ${named(one)} is ${formatOffset(one.aheadMs, "this machine's")}`)
     return explained(
       'replica-clock',
-      `${each.join(', and ')}, so too few replicas sign with a right clock; set it, and keep it by NTP.`,
+      `${each.join(', and ')}, so too few replicas sign with a correct clock; set it, and synchronise it with NTP.`,
     )
   }
   return explained(

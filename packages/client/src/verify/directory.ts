@@ -53,7 +53,7 @@ export class Directory {
     if (stateRoot?.[0] !== directoryRootAlgorithm) throw new BehindError('The replica has no directory yet.')
     const range = new CompactRange()
     for (const entry of encoded) range.append(leafHash(entry))
-    if (!equalBytes(range.root(), stateRoot[1])) throw wrongDirectory('is another one than the root log names')
+    if (!equalBytes(range.root(), stateRoot[1])) throw wrongDirectory('does not match the root log')
     const entries = encoded.map((entry) => decode(groupEntry, entry))
     if (entries.some(({ number }, i) => number !== i)) throw wrongDirectory('has entries out of order')
     return new Directory({
@@ -66,7 +66,7 @@ export class Directory {
   /** The group that serves a routing key. A group that is ending counts until its successors are recorded. */
   at(routingKey: Uint8Array): GroupEntry {
     const found = this.entries.find((entry) => entry.successors === undefined && rangeContains(entry, routingKey))
-    if (found === undefined) throw wrongDirectory('leaves out a place')
+    if (found === undefined) throw wrongDirectory('does not cover every key')
     return found
   }
 

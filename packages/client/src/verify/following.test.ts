@@ -57,7 +57,7 @@ test('a group that does not follow in time comes last', async () => {
   ])
 })
 
-test('if a group ended before it followed, those that go on from it are asked', async () => {
+test('if a group ended before it followed, its successors are asked', async () => {
   const { testLog, operator } = world
   await operator.enableGroups()
   const [ending] = testLog.groups

@@ -35,7 +35,7 @@ describe('a client of a restored cluster', () => {
   const connect = (to: TestLog, trustPolicy: Partial<TrustPolicy> = {}) =>
     to.connect({ keyring: world.keyring, memory, trustPolicy: { ...to.trustPolicy, ...trustPolicy } })
 
-  test('goes on in the new generation, reads what was written before, proven in the old tree, and writes', async () => {
+  test('continues in the new generation, reads what was written before, proven in the old tree, and writes', async () => {
     const log = await connect(restored)
     expect(log.origin).toBe(restored.ledger.origin)
     const before = await log.kv('orders').get('kept')
@@ -53,7 +53,7 @@ describe('a client of a restored cluster', () => {
     expect(highWaterMark).toBeGreaterThan(world.testLog.ledger.reads.sessions(world.identity.client).highWaterMark)
   })
 
-  test('that saw more than the backup held notices, and gets the evidence; it goes on only when told to', async () => {
+  test('that saw more than the backup held notices, and gets the evidence; it continues only when told to', async () => {
     const log = await world.connect({ memory })
     await log.kv('orders').put('lost', 9)
     await log.view.refresh()
@@ -167,7 +167,7 @@ describe('watch across restores', () => {
     expect(verified).toMatchObject({ position: first!.position, lostInRestore: false })
   })
 
-  test('goes on after any position without repeats or gaps', async () => {
+  test('continues after any position without repeats or gaps', async () => {
     const { log } = await restoredTwice()
     const entries = await valuesOf(log, {}, 4)
     for (const [i, { position }] of entries.slice(0, 3).entries()) {
@@ -176,7 +176,7 @@ describe('watch across restores', () => {
     }
   })
 
-  test('goes on within a bundle', async () => {
+  test('continues within a bundle', async () => {
     const { connect } = await testWorld()
     const log = await connect()
     const done = await Promise.all(['a', 'b', 'c', 'd'].map((value) => log.log('audit').append(value)))
@@ -193,7 +193,7 @@ describe('watch across restores', () => {
     expect(values(await valuesOf(log, { from: leaf + 1 }, 1))).toEqual(['e'])
   })
 
-  test('says that a restore cut a position away, and where to go on', async () => {
+  test('says that a restore cut a position away, and where to continue', async () => {
     const { log, lost } = await restoredTwice()
     for (const [generation, next] of [
       [0, ['kept 1', 'kept 2', 'behind 2']],

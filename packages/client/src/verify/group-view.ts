@@ -77,7 +77,10 @@ export class GroupView implements LogView {
     await proveLeaf(this, connection, { index: 0, record: leafRecord, tlogProof })
     const { digest } = decode(leafRecordCodec, leafRecord)
     if (!equalBytes(sha256(signed), digest)) {
-      throw new VerificationError('ERR_VERIFY_LEAF', 'The replica hands out another start of the group; ask another.')
+      throw new VerificationError(
+        'ERR_VERIFY_LEAF',
+        'The replica returned the wrong first leaf of the group; ask another replica.',
+      )
     }
     const start = decode(successorStart, decode(unsignedLeaf, signed)[0])
     const before = this.#options.before.map(({ lineage }) => lineage)
@@ -182,7 +185,7 @@ export class GroupView implements LogView {
       if (recorded?.treeSize === checkpoint.size && !equalBytes(recorded.rootHash, checkpoint.rootHash)) {
         throw new VerificationError(
           'ERR_VERIFY_SPLIT_VIEW',
-          'The group has signed another tree than the root log has recorded; keep both: they show a fork.',
+          'The group has signed a different tree from the one that the root log has recorded; keep both: they show a fork.',
           { details: { note, recorded } },
         )
       }

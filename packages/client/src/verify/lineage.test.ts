@@ -37,7 +37,7 @@ function startOf(generation: number, predecessors: SuccessorStart['predecessors'
   }
 }
 
-test('a group that began before a restore goes on from the root log as it was then', () => {
+test('a group that began before a restore succeeds the root log as it was then', () => {
   const root = rootAfter(20, 30)
   const first = new GroupLineage([root], 'first/2', startOf(2, [{ origin: 'root/1', end: end(12) }]))
   expect(generationsOf(first)).toEqual([0, 1, 2])
@@ -49,7 +49,7 @@ test('a group that began before a restore goes on from the root log as it was th
   expect(next.endOf(2)!.start.end.treeSize).toBe(40)
 })
 
-test('a group of a cluster that was not restored goes on from the newest root log', () => {
+test('a group of a cluster that was not restored succeeds the newest root log', () => {
   const group = new GroupLineage([rootAfter()], 'first/1', startOf(1, [{ origin: 'root/0', end: end(12) }]))
   expect(generationsOf(group)).toEqual([0, 1])
   expect(group.endOf(0)!.start.end.treeSize).toBe(12)

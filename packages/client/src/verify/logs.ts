@@ -233,7 +233,7 @@ export class Logs {
           if (clock.monotonic() + pause > deadline) {
             throw new CipherlogError(
               'ERR_UNAVAILABLE',
-              'The log has ended, and the root log does not say yet which one has its data now; try again.',
+              'The log has ended, and the root log does not name its successor yet; try again.',
               { cause: error },
             )
           }

@@ -33,10 +33,10 @@ export function watchStart(
   { from, after }: { readonly from?: number | undefined; readonly after?: string | undefined },
 ): WatchStart {
   if (from !== undefined && (!Number.isSafeInteger(from) || from < 0)) {
-    throw new RangeError('from is the number of a leaf, 0 or above')
+    throw new RangeError('from must be the number of a leaf, 0 or above')
   }
   if (after !== undefined) {
-    if (from !== undefined) throw new TypeError('say where to begin with from or with after, not with both')
+    if (from !== undefined) throw new TypeError('give from or after, not both')
     return startAfter(lineage, after)
   }
   const whole = { commandsDone: 0, leaf: from ?? 0, knownSize: from ?? 0 }
@@ -59,7 +59,7 @@ export function locate(
   const { origin, ...rest } = parsePosition(position)
   const generation = generationOfOrigin(lineage, origin)
   if (generation === undefined) {
-    throw new PolicyError('ERR_POLICY_ORIGIN', `${position} is a position of another log than ${lineage.origin}.`)
+    throw new PolicyError('ERR_POLICY_ORIGIN', `${position} is a position of another log, not of ${lineage.origin}.`)
   }
   if (generation > lineage.generation) {
     throw new PolicyError(
@@ -107,7 +107,7 @@ export function backupPointBefore(lineage: Lineage, position: string): BackupPoi
 export function restored(position: string, point: BackupPoint): PolicyError {
   return new PolicyError(
     'ERR_POLICY_RESTORED',
-    `The cluster was restored from a backup that ends before ${position}: what stood there is lost, and numbers after it mean other commands now. To go on with all that was written since, read on after ${point.goOnAfter}.`,
+    `The cluster was restored from a backup that ends before ${position}: the command there is lost, and later leaf numbers now mean other commands. To read everything written since the restore, continue after ${point.goOnAfter}.`,
     { details: { position, ...point } },
   )
 }
@@ -132,7 +132,9 @@ export function parsePosition(text: string): {
 } {
   const [, origin, leaf, command] = /^(\S{1,256})#(0|[1-9][0-9]{0,14})(?:\.(0|[1-9][0-9]{0,2}))?$/.exec(text) ?? []
   if (origin === undefined) {
-    throw new RangeError(`${JSON.stringify(text.slice(0, 300))} is no position; an entry has it as origin#leaf.command`)
+    throw new RangeError(
+      `${JSON.stringify(text.slice(0, 300))} is not a position; use the position of an entry, which looks like origin#leaf.command`,
+    )
   }
   return { origin, leaf: Number(leaf), ...(command === undefined ? {} : { command: Number(command) }) }
 }

@@ -109,7 +109,7 @@ function tlogProofOf({ group }: VerifiedReceipt['leafRecord'], receipt: Uint8Arr
 function contradiction({ position }: VerifiedReceipt, receipt: Uint8Array, { signedAnswer }: CommandOutcome) {
   return new VerificationError(
     'ERR_VERIFY_ANSWER',
-    `The log has the command at ${position} otherwise than a replica signed; keep answer and receipt.`,
+    `The log has the command at ${position} with a different result than a replica signed; keep the answer and the receipt as evidence.`,
     { details: { answer: signedAnswer, receipt } },
   )
 }

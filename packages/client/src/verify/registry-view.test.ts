@@ -152,7 +152,7 @@ describe('connecting', () => {
 })
 
 describe('never back', () => {
-  test('a registry is proven anew once it is older than registryMaxAgeMs, and not before', async () => {
+  test('a registry is proven again once it is older than registryMaxAgeMs, and not before', async () => {
     const { testLog, connect } = await testWorld()
     const log = await connect()
     await log.log('audit').append(1)

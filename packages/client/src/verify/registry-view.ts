@@ -378,7 +378,7 @@ export class RegistryView implements LogView {
     if (generation === current) return
     throw new PolicyError(
       'ERR_POLICY_GENERATION',
-      `The cluster was restored from a backup: generation ${generation} goes on from ${current}. Connect again.`,
+      `The cluster was restored from a backup: generation ${generation} succeeds ${current}. Connect again.`,
       { details: { generation, current } },
     )
   }
@@ -404,7 +404,7 @@ export class RegistryView implements LogView {
     if (trusted.next !== undefined) {
       throw new PolicyError(
         'ERR_POLICY_GENERATION',
-        `This client has verified that generation ${trusted.next} goes on from ${policy.generation}; ask a replica of that one.`,
+        `This client has verified that generation ${trusted.next} succeeds ${policy.generation}; ask a replica of that one.`,
         { details: { generation: policy.generation, next: trusted.next } },
       )
     }
@@ -452,14 +452,14 @@ function checkNothingLost({ head, origin }: TrustedState, { start, signed }: Ope
   if (head.treeSize > end.treeSize || head.number > registryHead.number) {
     throw new PolicyError(
       'ERR_POLICY_RESTORED',
-      `The cluster was restored from a backup of ${end.treeSize} leaves, this client has verified ${head.treeSize}: what came after is lost. Keep both; to go on, set the generation of the trust policy to ${generation}.`,
+      `The cluster was restored from a backup of ${end.treeSize} leaves, this client has verified ${head.treeSize}: what came after is lost. Keep both checkpoints; to continue, set the generation of the trust policy to ${generation}.`,
       { details },
     )
   }
   if (head.treeSize === end.treeSize && !equalBytes(head.rootHash, end.rootHash)) {
     throw new VerificationError(
       'ERR_VERIFY_SPLIT_VIEW',
-      `The cluster was restored from another log of ${end.treeSize} leaves than this client has verified; keep both: they show a fork.`,
+      `The cluster was restored from a log of ${end.treeSize} leaves that differs from the one this client has verified; keep both: they show a fork.`,
       { details },
     )
   }
@@ -476,7 +476,7 @@ function checkSameEvent(
   if (before === undefined || digest === undefined || equalBytes(digest, before.digest)) return
   throw new VerificationError(
     'ERR_VERIFY_SPLIT_VIEW',
-    `Event ${before.number} is another than the one proven before the restore; keep both: they show a fork.`,
+    `Event ${before.number} differs from the one proven before the restore; keep both: they show a fork.`,
     {
       details: { number: before.number, knownDigest: toHex(before.digest), event: toHex(events[before.number]!), note },
     },

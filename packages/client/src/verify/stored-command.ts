@@ -48,7 +48,7 @@ export async function openBundle(
   const record = decode(leafRecordCodec, leaf.record, leafRecordBytesMax)
   if (record.kind !== leafKinds.commandBundle) return undefined
   if (!equalBytes(record.group, log.group)) throw badLeaf('names another group')
-  if (!equalBytes(sha256(leaf.signed), record.digest)) throw badLeaf('goes with another bundle')
+  if (!equalBytes(sha256(leaf.signed), record.digest)) throw badLeaf('does not match its bundle')
   const [bundleBytes, signature] = decode(signedCommandBundle, leaf.signed, signedBundleBytesMax)
   const bundle = decode(commandBundle, bundleBytes)
   const known = await view.find(({ registry }) => registry.client(bundle.client))
@@ -56,7 +56,7 @@ export async function openBundle(
   if (!equalBytes(bundle.cluster, view.current.registry.cluster)) throw badLeaf('is for another cluster')
   if (bundle.generation !== log.generation) throw badLeaf(`is for generation ${bundle.generation}`)
   if (!hasSigned(known, labels.bundle, bundleBytes, signature)) throw badLeaf('is not signed by its client')
-  if (record.verdicts?.length !== bundle.heads.length) throw badLeaf('has not one verdict for each command')
+  if (record.verdicts?.length !== bundle.heads.length) throw badLeaf('does not have one verdict for each command')
   return { record, bundle }
 }
 
@@ -102,7 +102,7 @@ export function proofIn(receipt: Uint8Array): { readonly leafRecord: Uint8Array;
 }
 
 function badLeaf(what: string): VerificationError {
-  return new VerificationError('ERR_VERIFY_LEAF', `The leaf that the replica hands out ${what}; ask another replica.`)
+  return new VerificationError('ERR_VERIFY_LEAF', `The leaf that the replica returned ${what}; ask another replica.`)
 }
 
 /**

@@ -40,7 +40,7 @@ async function consumeTo(last: unknown, how: 'break' | 'crash' = 'break', more: 
   return seen
 }
 
-test('a consumer goes on where it stopped, in another process', async () => {
+test('a consumer continues where it stopped, in another process', async () => {
   await append(1, 2, 3)
   // The last one was not done when the loop ended.
   expect(await consumeTo(2)).toEqual([1, 2])
@@ -54,7 +54,13 @@ test('after a crash entries come again, and none is left out', async () => {
   expect(await consumeTo(3)).toEqual([1, 2, 3])
 })
 
-test('a new consumer begins where it is told to, and later ones at the stored place', async () => {
+test('the deprecated option places means the same as offsets', async () => {
+  await log.log('audit').append('first')
+  for await (const _entry of log.consume('old', { namespace: 'audit', places: 'offsets' })) break
+  expect(await log.kv('offsets').get('old')).toBeDefined()
+})
+
+test('a new consumer begins where it is told to, and later ones at the stored offset', async () => {
   await append(1, 2, 3)
   const [, second] = (await log.read({ namespace: 'audit' })).entries
   expect(await consumeTo(3, 'break', { after: second!.position })).toEqual([3])
@@ -62,7 +68,7 @@ test('a new consumer begins where it is told to, and later ones at the stored pl
   expect(await consumeTo(4, 'break', { after: second!.position })).toEqual([3, 4])
 })
 
-test('a consumer whose signal aborts has stored its place when the loop ends', async () => {
+test('a consumer whose signal aborts has stored its offset when the loop ends', async () => {
   await append(1, 2)
   const own = await world.connect()
   const stop = new AbortController()
@@ -84,7 +90,7 @@ test('consumers of two names know nothing of each other', async () => {
   await other.return(undefined)
 })
 
-test('of two processes with one name the later one goes on, and the other one ends with an error', async () => {
+test('of two processes with one name the later one continues, and the other one ends with an error', async () => {
   await append(1, 2)
   const first = (await world.connect()).consume('billing', options)
   expect((await first.next()).value).toMatchObject({ value: 1 })
@@ -148,7 +154,7 @@ test('a start that is refused is not stored', async () => {
   expect(await consumeTo(1)).toEqual([1])
 })
 
-test('a waiting consumer stores its place, with the subject that the place had', async () => {
+test('a waiting consumer stores its offset, with the subject that the offset had', async () => {
   await log.kv('offsets').put('billing', {}, { subject: 'tenant' })
   const { subjectId } = (await log.kv('offsets').get('billing'))!
   await append(1)

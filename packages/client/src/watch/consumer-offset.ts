@@ -144,7 +144,7 @@ export class ConsumerOffset {
         this.#last = stored
         return this.#save()
       }
-      const message = `Another process reads on as consumer ${this.#name}, so this one has ended. Give each of them a name of its own.`
+      const message = `Another process has taken over as consumer ${this.#name}, so this one has ended. Give each of them a name of its own.`
       throw (this.#taken = new CipherlogError('ERR_CONSUMER_TAKEN', message, { cause: error }))
     }
   }

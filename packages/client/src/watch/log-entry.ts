@@ -114,7 +114,10 @@ export async function entriesOf(
   }
   // Older software silently omits the whole body of a bundle in which one command is not public.
   if (!isLastResort && entries.some(({ problem }) => problem === 'ERR_DECODE_BODY')) {
-    throw new VerificationError('ERR_VERIFY_BODY', 'A body is not what its command says; ask another replica.')
+    throw new VerificationError(
+      'ERR_VERIFY_BODY',
+      'A body does not match the digest in its command; ask another replica.',
+    )
   }
   return entries
 }

@@ -107,10 +107,10 @@ async function startsOf(
   { from, after, since }: LogRange,
 ): Promise<StartOf> {
   if (from !== undefined && (!Number.isSafeInteger(from) || from < 0)) {
-    throw new RangeError('from is the number of a leaf, 0 or above')
+    throw new RangeError('from must be the number of a leaf, 0 or above')
   }
   if ([from, after, since].filter((start) => start !== undefined).length > 1) {
-    throw new TypeError('say where to begin with one of from, after and since')
+    throw new TypeError('give only one of from, after and since')
   }
   if (after !== undefined) {
     const { at, before } = await parseCursor(whole, contexts, after)

@@ -14,7 +14,7 @@ export type Moment = Date | number
 export function millisecondsOf(name: string, moment: Moment): number {
   const ms = isDate(moment) ? moment.getTime() : moment
   if (typeof ms === 'number' && Number.isFinite(ms)) return ms
-  throw new RangeError(`${name} is a Date, or a number of milliseconds since 1970`)
+  throw new RangeError(`${name} must be a Date, or a number of milliseconds since 1970`)
 }
 
 /**

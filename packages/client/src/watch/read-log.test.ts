@@ -135,7 +135,7 @@ describe('read()', () => {
     }
   })
 
-  test.each([false, true])('goes on with another replica (backwards: %s)', async (backwards) => {
+  test.each([false, true])('continues with another replica (backwards: %s)', async (backwards) => {
     const { testLog } = world
     const until = await positionOf(12)
     let given = 0

@@ -68,7 +68,7 @@ export async function readLog(
   const { limit = limitDefault, backwards = false, cursor, namespace, from, after, since, until } = options
   const range = { from, after, since, until }
   if (!Number.isInteger(limit) || limit < 1 || limit > limitMax) {
-    throw new RangeError(`limit is a whole number from 1 to ${limitMax}`)
+    throw new RangeError(`limit must be a whole number from 1 to ${limitMax}`)
   }
   const page = backwards
     ? await context.view.logs.unlessEnded(() => readBackwards(context, range, { namespace, cursor, limit, signal }))

@@ -39,7 +39,7 @@ describe('watch of a namespace that is not there', () => {
   })
 })
 
-test('a replica that leaves out a body without a word, as older versions do, is not the last one asked', async () => {
+test('a replica that leaves out a body silently, as older versions do, is not the last one asked', async () => {
   await log.log('audit').append('one')
   const older = world.testLog.endpoints[0]
   const asked = new Set<string>()

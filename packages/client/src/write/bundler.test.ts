@@ -49,7 +49,7 @@ const onFirstBundle =
   }
 
 describe('bundles', () => {
-  test('what one turn hands in goes together, and what comes while that is under way, in order', async () => {
+  test('commands of one tick share a bundle, and those that arrive meanwhile follow in order', async () => {
     const { testLog } = world
     await connect()
     const append = (n: number) => log.log('audit').append(n)
@@ -129,7 +129,7 @@ describe('bundles', () => {
 })
 
 describe('exactly once', () => {
-  test('an answer that was lost is asked for with the same bytes, and the command stands once', async () => {
+  test('an answer that was lost is asked for with the same bytes, and the command is on the log once', async () => {
     const { testLog } = world
     await connect()
     const size = testLog.size

@@ -422,7 +422,7 @@ const isEnded = (error: unknown): error is CipherlogError => errorCode(error) ==
 function notReplaced(cause: CipherlogError): CipherlogError {
   return new CipherlogError(
     'ERR_UNAVAILABLE',
-    'The log has ended, and the root log does not say yet which one has its data now; the command was not sent. Try again.',
+    'The log has ended, and the root log does not name its successor yet; the command was not sent. Try again.',
     { cause },
   )
 }

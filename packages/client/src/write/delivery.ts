@@ -198,7 +198,7 @@ export function openApplied(bytes: Uint8Array, { signers, trusted }: Pick<LogVie
 }
 
 function wrongAnswer(answer: Uint8Array, what: string, cause?: unknown): VerificationError {
-  return new VerificationError('ERR_VERIFY_APPLIED', `The answer ${what}; it is not believed. Ask another replica.`, {
+  return new VerificationError('ERR_VERIFY_APPLIED', `The answer ${what}, so it was discarded. Ask another replica.`, {
     cause,
     details: { answer },
   })
@@ -206,6 +206,6 @@ function wrongAnswer(answer: Uint8Array, what: string, cause?: unknown): Verific
 
 export function outcomeUnknown(last: CipherlogError): ProposalOutcomeUnknownError {
   return new ProposalOutcomeUnknownError(
-    `The proposal may have been appended, but no replica could say (${last.code}). Look it up in the trail, or resend the same bytes.`,
+    `The proposal may have been appended, but no replica could confirm it (${last.code}). Look it up in the trail, or resend the same bytes.`,
   )
 }

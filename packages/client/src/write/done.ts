@@ -157,7 +157,7 @@ export function firstUnder(
 ): Promise<FirstCommand | undefined> {
   return replicas.read(async (connection) => {
     if (options?.since !== undefined && (await connection.status()).registryNumber < options.since) {
-      throw new BehindError(`The replica does not follow key event ${options.since} yet.`)
+      throw new BehindError(`The replica has not synced key event ${options.since} yet.`)
     }
     const position = await connection.findCommand?.({ client, namespace, idempotencyKey: key })
     if (position === undefined) {
@@ -176,7 +176,7 @@ export function firstUnder(
     if (bundle === undefined || own === undefined || !equalBytes(own.key, key)) {
       throw new VerificationError(
         'ERR_VERIFY_BUNDLE',
-        'The replica names a command that is not of this idempotency key; ask another.',
+        'The replica names a command that does not have this idempotency key; ask another.',
         { details: { leaf, command, client: toHex(client) } },
       )
     }

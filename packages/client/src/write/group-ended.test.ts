@@ -22,7 +22,7 @@ async function split(ms: number): Promise<void> {
   setTimeout(() => void group!.record(), ms)
 }
 
-test('a watch goes on in the next group', async () => {
+test('a watch continues in the next group', async () => {
   const watching = log.watch({ namespace: 'audit' })
   expect((await watching.next()).value).toMatchObject({ value: 'before' })
   const next = watching.next()
@@ -52,7 +52,7 @@ test('a write ends with an error in its time if no other log takes over', async 
   await hasty.close()
 })
 
-test('the logs that go on are asked about an erasure, and each of their replicas counts', async () => {
+test('the successors are asked about an erasure, and each of their replicas counts', async () => {
   const { position } = await log.kv('orders').put('7', 'paid')
   const [group] = world.testLog.groups
   const members = group!.ledger.signers.sets.at(-1)!.set.members.length

@@ -52,7 +52,7 @@ test('ready() fails while a group has no majority, although the root log has a l
 })
 
 describe('a handle from before the switch', () => {
-  test('goes on reading and writing, and proves both', async () => {
+  test('keeps reading and writing, and proves both', async () => {
     const orders = log.kv('orders')
     const before = await orders.put('7', 'paid')
     await world.operator.enableGroups()
@@ -66,7 +66,7 @@ describe('a handle from before the switch', () => {
     expect(await log.log('audit').append('shipped')).toMatchObject({ verdict: 'applied' })
   })
 
-  test('goes on with counters, lists, atomic writes, conditions and histories', async () => {
+  test('continues with counters, lists, atomic writes, conditions and histories', async () => {
     const accounts = log.kv('orders', { partition: 'bank-1' })
     await log.atomic([accounts.toPut('a', 1), accounts.toPut('b', 2)])
     const { position } = (await accounts.get('a'))!
@@ -578,7 +578,7 @@ describe('two groups', () => {
       await watching.return(undefined)
     })
 
-    test('from any stored place, by another process, also after a further split', async () => {
+    test('from any stored cursor, by another process, also after a further split', async () => {
       await put('old')
       await world.operator.enableGroups()
       await put('new')
@@ -604,7 +604,7 @@ describe('two groups', () => {
       await other.close()
     })
 
-    test('over their merge too, from any stored place and in the order of each name', async () => {
+    test('over their merge too, from any stored cursor and in the order of each name', async () => {
       const watching = log.watch({ namespace: 'orders' })
       await put('old')
       await world.operator.enableGroups()

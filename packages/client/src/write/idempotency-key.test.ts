@@ -44,7 +44,7 @@ describe('an idempotency key', () => {
     await again.close()
   })
 
-  test('used by several processes at once applies one of their commands, and all of them hear of that one', async () => {
+  test('used by several processes at once applies one of their commands, and all of them get that one', async () => {
     const many = await Promise.all(Array.from({ length: 5 }, () => world.connect()))
     const done = await Promise.all(
       many.map((each) => each.log('audit').append('shift 4', { idempotencyKey: 'shift 4' })),
@@ -56,7 +56,7 @@ describe('an idempotency key', () => {
     await Promise.all(many.map((each) => each.close()))
   })
 
-  test('leaves records in the order in which they were handed in, however long the answers take', async () => {
+  test('leaves records in the order in which they were enqueued, however long the answers take', async () => {
     world.testLog.intercept = async (call, next) => {
       const answer = await next()
       if (call.method === 'findCommand') await new Promise((resolve) => setTimeout(resolve, 20 * Math.random()))
@@ -107,7 +107,7 @@ describe('an idempotency key', () => {
     expect(new Set(sales.map(({ position }) => position)).size).toBe(3)
   })
 
-  test('of another command is told, with the place of that one, and nothing is changed', async () => {
+  test('of another command is told, with the position of that one, and nothing is changed', async () => {
     const first = await log.kv('orders').put('order-1', 'paid', { idempotencyKey: 'job 5' })
     for (const write of [
       () => log.kv('orders').put('order-1', 'cancelled', { idempotencyKey: 'job 5' }),
@@ -127,7 +127,7 @@ describe('an idempotency key', () => {
     expect(await log.log('audit').append('paid', { idempotencyKey: 'job 5' })).toMatchObject({ duplicate: false })
   })
 
-  test('takes equal objects for equal, in whatever order their fields stand', async () => {
+  test('takes equal objects for equal, in whatever order their fields are', async () => {
     const first = await log.log('audit').append({ a: 1, b: [2] }, { idempotencyKey: 'x' })
     expect(await log.log('audit').append({ b: [2], a: 1 }, { idempotencyKey: 'x' })).toMatchObject({
       position: first.position,
@@ -175,7 +175,7 @@ describe('an idempotency key', () => {
     await later.close()
   })
 
-  test('goes on after a restore, with a receipt from before it', async () => {
+  test('continues after a restore, with a receipt from before it', async () => {
     const first = await log.log('audit').append('17 EUR', { idempotencyKey: 'evt' })
     await first.receipt()
     const restored = await world.testLog.restored()

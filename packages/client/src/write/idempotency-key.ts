@@ -91,10 +91,10 @@ export async function argumentsWith(
 
 function checkText(idempotencyKey: string): void {
   if (typeof idempotencyKey !== 'string' || !idempotencyKey.isWellFormed()) {
-    throw new TypeError('an idempotency key is well-formed text')
+    throw new TypeError('an idempotency key must be well-formed text')
   }
   const { length } = utf8(idempotencyKey)
   if (length < 1 || length > idempotencyKeyBytesMax) {
-    throw new RangeError(`an idempotency key has 1 to ${idempotencyKeyBytesMax} bytes, not ${length}`)
+    throw new RangeError(`an idempotency key must have 1 to ${idempotencyKeyBytesMax} bytes, not ${length}`)
   }
 }

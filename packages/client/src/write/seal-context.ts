@@ -138,7 +138,7 @@ export class SealContexts {
       if (follows) continue
       throw new CipherlogError(
         'ERR_UNAVAILABLE',
-        `Group ${group} has not taken over the newest name key, so nothing was written; try again once a majority of it runs.`,
+        `Group ${group} has not synced the newest name key, so nothing was written; try again once a majority of it runs.`,
       )
     }
     this.#syncedNameKeys.add(name)

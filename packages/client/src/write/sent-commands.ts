@@ -40,7 +40,7 @@ export class CommandOutcomeUnknownError extends ProposalOutcomeUnknownError {
 
   constructor(parts: Pick<CommandOutcomeUnknownError, 'bytes' | 'resend' | 'lookUp'>) {
     super(
-      'The command may have been applied, but no replica could say so in time. Do not write it anew: call resend() of this error, or keep its bytes for resume(); both send the same bytes, which are applied once.',
+      'The command may have been applied, but no replica confirmed it in time. Do not write it again: call resend() of this error, or keep its bytes for resume(); both send the same bytes, which are applied once.',
     )
     this.bytes = parts.bytes
     this.resend = parts.resend
@@ -163,7 +163,7 @@ function open(bytes: Uint8Array) {
 }
 
 function neverApplied({ code, details }: CipherlogError): RefusedError {
-  return new RefusedError(code, 'The command was not applied, and these bytes never will be; write it anew.', {
+  return new RefusedError(code, 'The command was not applied, and these bytes never will be; write it again.', {
     details,
   })
 }

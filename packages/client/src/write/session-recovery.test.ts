@@ -69,7 +69,7 @@ describe('a leader that appends a bundle and refuses it', () => {
   test.each([
     ...['ERR_CLIENT_UNKNOWN', 'ERR_OTHER_GROUP', 'ERR_TOO_LARGE', 'ERR_BODY_DIGEST'],
     ...['ERR_PROOF_UNCHECKED', 'ERR_PROOF', 'ERR_GATE', 'ERR_KIND'],
-  ])('with %s does not have it sent anew, and a caller who repeats it under its key counts once', async (code) => {
+  ])('with %s does not have it sent again, and a caller who repeats it under its key counts once', async (code) => {
     await connect()
     world.testLog.intercept = liar(async (_call, next, count) => {
       const answer = await next()
@@ -129,7 +129,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(4)
   })
 
-  test('and speaks under a second address too has one word, not two', async () => {
+  test('and speaks under a second address too counts once, not twice', async () => {
     const { testLog } = world
     const [leader, ...others] = testLog.endpoints as [string, string, string]
     const twin = 'https://also-the-leader.test:7001'
@@ -164,7 +164,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(world.testLog)).toBe(2)
   })
 
-  test('and gets no honest word through leaves the outcome unknown', async () => {
+  test('and lets no honest claim through leaves the outcome unknown', async () => {
     await connect({ proposeMsMax: 150 })
     world.testLog.intercept = (call, next) =>
       call.method === 'session'
