@@ -1,6 +1,6 @@
 /**
  * Short positions for people. A position is `name/cluster/group/generation#leaf.command`. Its short form omits the cluster, the
- * group of the root log and generation 0, and abbreviates other groups: `17.0`, `1#17.0`, `3fa85f64/17.0`.
+ * group of the root log and its generation 0, and abbreviates other groups: `17.0`, `1#17.0`, `3fa85f64/1#17.0`.
  *
  * An omitted generation always means 0, never the current one. A saved short position therefore names the same command after a
  * restore, and the SDK can still report that the restore removed it.
@@ -11,19 +11,20 @@ import { UsageError } from '../exit-codes.ts'
 
 const rootGroup = '0'.repeat(32)
 const groupDigits = 8
-const longOrigin = /[^\s,]+\/([0-9a-f]{32})\/(\d+)#/g
-const shortForm = /^(?:([0-9a-f]{8,32})\/)?(?:(\d+)#)?(\d+(?:\.\d+)?)$/
+const longOrigin = /[^\s,]+\/([0-9a-f]{32})\/(\d+)#(?=\d+(\.)?)/g
+/** A bare number is no position: `--from` takes it as a leaf of the current generation. */
+const shortForm = /^(?:(?:([0-9a-f]{8,32})\/)?(\d+)#|(?=\d+\.))(\d+(?:\.\d+)?)$/
 
 /** @param positions - one position, or a cursor, which has several separated by commas. */
 export function shortPosition(positions: string): string {
-  return positions.replaceAll(longOrigin, (_origin, group: string, generation: string) => {
+  return positions.replaceAll(longOrigin, (_origin, group: string, generation: string, dot?: string) => {
     const prefix = group === rootGroup ? '' : `${group.slice(0, groupDigits)}/`
-    return generation === '0' ? prefix : `${prefix}${generation}#`
+    return prefix === '' && generation === '0' && dot !== undefined ? '' : `${prefix}${generation}#`
   })
 }
 
 /** For options that take a position or a time. A bare number is neither, because it could be a year. */
-export const isPosition = (text: string): boolean => /[#/]|^\d+\.\d+(?:,|$)/.test(text)
+export const isPosition = (text: string): boolean => /#|^\d+\.\d+(?:,|$)/.test(text)
 
 type Cluster = Pick<Cipherlog, 'origin' | 'view'>
 
