@@ -150,10 +150,10 @@ interface Sender {
 function send(scene: Scene, step: Sender, all: readonly Write[], call: (log: Cipherlog) => Promise<Done[]>) {
   const content = JSON.stringify(all.map(({ op, partition, name, value }) => [op, partition, name, value]))
   return decide(scene, step, { namespace: all[0]!.namespace, content, all }, call, (done) => {
-    const { ciphertexts, wraps } = scene.cluster.wire.take()
+    const { ciphertexts, wraps, envelopes } = scene.cluster.wire.take()
     const applied = [...all.entries()]
-    // Writes in flight keep the order of their calls, unless the SDK has to seal them again under another key.
-    if (ciphertexts.length > all.length) {
+    // Writes in flight keep the order of their calls, unless the SDK has to seal them again under another content key.
+    if (ciphertexts.length > all.length && envelopes > 1) {
       applied.sort(([a], [b]) => done[a]!.position.localeCompare(done[b]!.position, 'en', { numeric: true }))
     }
     for (const [i, write] of applied) {

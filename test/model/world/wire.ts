@@ -25,6 +25,8 @@ export class Wire {
   #ciphertexts: Buffer[] = []
   /** Pieces of the wrapped keys of subjects, likewise. */
   #wraps: Buffer[] = []
+  /** The envelopes that commands have named, likewise. */
+  readonly #envelopes = new Set<string>()
   readonly #armed = new Map<string, Failure>()
   readonly #seen = new Set<string>()
 
@@ -32,8 +34,10 @@ export class Wire {
     this.#armed.set(call, failure)
   }
 
-  take(): { readonly ciphertexts: Buffer[]; readonly wraps: Buffer[] } {
-    return { ciphertexts: this.#ciphertexts.splice(0), wraps: this.#wraps.splice(0) }
+  take(): { readonly ciphertexts: Buffer[]; readonly wraps: Buffer[]; readonly envelopes: number } {
+    const envelopes = this.#envelopes.size
+    this.#envelopes.clear()
+    return { ciphertexts: this.#ciphertexts.splice(0), wraps: this.#wraps.splice(0), envelopes }
   }
 
   readonly dial: Dial = (...args) => this.#watched(nodeDial({ kind: 'pinned' })(...args))
@@ -72,6 +76,7 @@ export class Wire {
   #record({ kind, signed, body }: Parameters<Connection['propose']>[0]): void {
     if (kind !== entryKinds.commandBundle) return
     const { heads } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+    for (const { envelope } of heads) if (envelope !== undefined) this.#envelopes.add(toHex(envelope))
     for (const [i, { ciphertext, wraps }] of splitBodies(heads, body).entries()) {
       const part = heads[i]!.op === 'envelope' ? wraps : ciphertext
       if (part === undefined) continue

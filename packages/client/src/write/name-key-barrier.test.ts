@@ -1,3 +1,4 @@
+import { setTimeout } from 'node:timers/promises'
 import { verdicts } from '@cipherlog/format'
 import { expect, test } from 'vitest'
 import { RejectedError } from '../model/errors.ts'
@@ -39,6 +40,22 @@ test('a write is repeated if the name key is replaced while it waits for earlier
   nameKeys.push('third')
   earlier.resolve()
   await expect(waiting).resolves.toBe('applied')
+})
+
+test('writes that are rejected together are repeated in their order, whichever wait would end first', async () => {
+  const view = viewOf(['first'], ['second'])
+  const { past } = view
+  const delaysMs = [20, 0]
+  view.past = (leaf) => setTimeout(delaysMs.shift()).then(() => past(leaf))
+  const barrier = new NameKeyBarrier(view)
+  const applied: number[] = []
+  await Promise.all(
+    [1, 2].map((value) => {
+      const write = rejectedOnce()
+      return barrier.take(() => write().then(() => applied.push(value)))
+    }),
+  )
+  expect(applied).toEqual([1, 2])
 })
 
 test('without a newer name key the caller gets the rejection', async () => {

@@ -1,4 +1,4 @@
-/** Writes of names while the name key is replaced (docs/reference/protocol.md "Name keys"). */
+/** Retries and orders writes of names while the name key is being replaced (docs/reference/protocol.md "Name keys"). */
 import { verdicts } from '@cipherlog/format'
 import { RejectedError } from '../model/errors.ts'
 import { type LogView } from '../verify/log-view.ts'
@@ -8,7 +8,7 @@ import { parsePosition } from '../verify/positions.ts'
 const attemptsMax = 20
 
 /**
- * Writes again under the newest name key if that was replaced on the way.
+ * Repeats a write under the newest name key if the key was replaced while the write was in flight.
  * @param nameKeys - number of name keys that the client knew when it blinded the name of the first attempt.
  */
 export function underNameKey<T>(
@@ -19,12 +19,27 @@ export function underNameKey<T>(
 ): Promise<T> {
   return write().catch(async (error: unknown) => {
     if (!(error instanceof RejectedError) || error.verdict !== verdicts.nameKey || attempt === attemptsMax) throw error
-    // A cluster with one log rejects the old key before it has published the new one. Groups sync only published keys.
-    const { origin, leaf } = parsePosition(error.position)
-    if (origin === view.trusted.origin) await view.past(leaf)
-    if ((await view.find(({ registry }) => registry.nameKeys[nameKeys])) === undefined) throw error
+    if (!(await hasNewerNameKey(view, nameKeys, error.position))) throw error
     return underNameKey({ view }, write, undefined, attempt + 1)
   })
+}
+
+/** The running search of each client. Rejected writes share it, so that they are repeated in their order. */
+const searches = new WeakMap<LogView, { readonly nameKeys: number; readonly found: Promise<boolean> }>()
+
+/** @param position - of a command that was rejected for its name key. */
+function hasNewerNameKey(view: LogView, nameKeys: number, position: string): Promise<boolean> {
+  const running = searches.get(view)
+  if (running?.nameKeys === nameKeys) return running.found
+  const search = async (): Promise<boolean> => {
+    // A cluster with one log rejects the old key before it has published the new one. Groups sync only published keys.
+    const { origin, leaf } = parsePosition(position)
+    if (origin === view.trusted.origin) await view.past(leaf)
+    return (await view.find(({ registry }) => registry.nameKeys[nameKeys])) !== undefined
+  }
+  const found = search().finally(() => searches.delete(view))
+  searches.set(view, { nameKeys, found })
+  return found
 }
 
 /** Writes that began under the same name key. */
