@@ -68,6 +68,15 @@ test('a command that the log gets after the change is signed again, and applied 
   expect(applied.map(({ value }) => value)).toEqual(['before', 'on its way'])
 })
 
+test('a reader that connected before the change verifies what the new key has signed', async () => {
+  const { connect, keyring } = await rules3()
+  const reader = await connect({ keyring: copyOf(keyring) })
+  const log = await connect()
+  await log.changeKey()
+  await log.kv('orders').put('after', 1)
+  expect(await reader.kv('orders').get('after')).toMatchObject({ value: 1 })
+})
+
 test('a copy of the keyring from before is told what to do, and a thief with it is locked out', async () => {
   const { connect, keyring } = await rules3()
   const copy = copyOf(keyring)

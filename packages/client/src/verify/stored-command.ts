@@ -55,9 +55,25 @@ export async function openBundle(
   if (known === undefined) throw badLeaf(`is by client ${toHex(bundle.client)}, which the registry does not know`)
   if (!equalBytes(bundle.cluster, view.current.registry.cluster)) throw badLeaf('is for another cluster')
   if (bundle.generation !== log.generation) throw badLeaf(`is for generation ${bundle.generation}`)
-  if (!hasSigned(known, labels.bundle, bundleBytes, signature)) throw badLeaf('is not signed by its client')
+  const isSigned = hasSigned(known, labels.bundle, bundleBytes, signature)
+  if (!isSigned && !(await isSignedBy(view, bundle.client, bundleBytes, signature)))
+    throw badLeaf('is not signed by its client')
   if (record.verdicts?.length !== bundle.heads.length) throw badLeaf('does not have one verdict for each command')
   return { record, bundle }
+}
+
+/** Whether a client has signed a bundle, also with a key that it has changed to since the registry was proven. */
+export async function isSignedBy(
+  view: LogView,
+  client: Uint8Array,
+  bundle: Uint8Array,
+  signature: Uint8Array,
+): Promise<boolean> {
+  const signer = await view.find(({ registry }) => {
+    const entry = registry.client(client)
+    return entry !== undefined && hasSigned(entry, labels.bundle, bundle, signature) ? entry : undefined
+  })
+  return signer !== undefined
 }
 
 /**

@@ -4,8 +4,6 @@
  */
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { commandArguments, signedCommandBundle, verdicts, type CommandHead } from '@cipherlog/format'
-import { labels } from '@cipherlog/crypto/hash'
-import { hasSigned } from '@cipherlog/registry'
 import { type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { type Connection } from '../transport/connection.ts'
@@ -13,6 +11,7 @@ import { retryTransient } from '../transport/read-retries.ts'
 import { BehindError, type Replicas } from '../transport/replicas.ts'
 import { originOf, type LogView } from '../verify/log-view.ts'
 import { receiptWithin, type Receipt } from '../verify/receipt.ts'
+import { isSignedBy } from '../verify/stored-command.ts'
 import { type CommandOutcome } from './bundler.ts'
 import { openSent } from './session-recovery.ts'
 
@@ -260,11 +259,10 @@ async function fetchBundle(
   const { registry } = view.current
   const { signed } = await connection.leaf(leaf, ...(generation === view.generation ? [] : [generation]))
   const bundle = openSent(signed)
-  const known = registry.client(client)
-  if (known === undefined || !equalBytes(bundle.client, client)) return undefined
+  if (!equalBytes(bundle.client, client)) return undefined
   if (!equalBytes(bundle.cluster, registry.cluster)) return undefined
   const [bytes, signature] = decode(signedCommandBundle, signed)
-  return hasSigned(known, labels.bundle, bytes, signature)
+  return (await isSignedBy(view, client, bytes, signature))
     ? { signed, group: bundle.group, heads: bundle.heads }
     : undefined
 }
