@@ -134,7 +134,7 @@ describe('cipherlog', () => {
     expect(outcomes.map(({ code, err }) => [code, err])).toEqual([
       [0, 'Sealed as JSON (a number).\n'],
       [0, 'Sealed as JSON (a number).\n'],
-      [0, 'Sealed as 3 bytes: this is no text in UTF-8.\n'],
+      [0, 'Sealed as 3 bytes: the content is not UTF-8 text.\n'],
     ])
     expect(await cipherlog('get', 'orders', 'c')).toMatchObject({ out: 'ff00fe\n' })
   })
@@ -181,7 +181,7 @@ describe('cipherlog', () => {
       child.stdin!.end(`${lines.slice(0, 300).join('')}{"id":"evt-3`)
       const { error } = JSON.parse((await outcome).err) as { error: { message: string; details: { line: number } } }
       expect(error).toMatchObject({
-        message: expect.stringContaining('go on with --from-line 301') as string,
+        message: expect.stringContaining('continue with --from-line 301') as string,
         details: { line: 300 },
       })
 
@@ -193,7 +193,7 @@ describe('cipherlog', () => {
       expect(refused.err).toContain('The records up to line 449 are on the log')
       await writeFile(file, lines.join(''))
       const rest = await cipherlog('append', 'usage', '--lines', file)
-      expect(rest.err).toContain('Going on after line 449')
+      expect(rest.err).toContain('Resuming after line 449')
       const found = (await onLog()) as typeof records
       const number = ({ id }: { id: string }) => Number(id.slice(4))
       expect(found.toSorted((a, b) => number(a) - number(b))).toEqual(records)

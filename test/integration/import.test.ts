@@ -1,5 +1,5 @@
 /**
- * Records of other programs go in by the commands that the README of the `cipherlog` command shows, and an import that was
+ * Records of other programs go in by the commands that docs/coding/import-export.md shows, and an import that was
  * interrupted goes on.
  */
 import { spawn, type ChildProcess } from 'node:child_process'
@@ -79,7 +79,7 @@ const trailEvent = (id: string) => ({ eventVersion: '1.08', eventID: id, resourc
 const auditEvent = (stage: string) => ({ kind: 'Event', auditID: 'a-1', stage, sourceIPs: ['10.0.0.7'] })
 const cloudEvent = (id: string, source: string) => ({ specversion: '1.0', id, source, data: { tokens: 7 } })
 
-longTest('each command of the README takes the files of the program that it names', async () => {
+longTest('each command of the manual takes the files of the program that it names', async () => {
   await file('cloudtrail.json', JSON.stringify({ Records: [trailEvent('e-1'), trailEvent('e-2')] }))
   const stages = ['RequestReceived', 'ResponseComplete'].map((stage) => JSON.stringify(auditEvent(stage)))
   await file('kubernetes-audit.log', stages.join('\n'))
@@ -137,7 +137,7 @@ test('an import that does not fit its namespace says what is missing, and writes
   expect(await refusal('meters', path)).toContain('meters is a counter. It needs the field that holds the amounts')
   expect(await refusal('audit', path, '--name-field', 'id')).toContain('audit is a log. It takes each record as it is')
   expect(await refusal('nowhere', path)).toContain('The log has no namespace nowhere')
-  expect(await refusal('audit', path, '--decimals', '2')).toContain('go with --amount-field')
+  expect(await refusal('audit', path, '--decimals', '2')).toContain('require --amount-field')
 })
 
 const texts = [
@@ -244,7 +244,7 @@ longTest('after a kill the same command writes the rest, and no record twice', a
   const path = await file('orders.csv', `order,note\n${rows.map(({ order, note }) => `${order},${note}\n`).join('')}`)
   expect(await interrupted('SIGKILL', 'import', 'orders', path)).toBeNull()
   const { code, err } = await cipherlog(['import', 'orders', path])
-  expect([code, err]).toEqual([0, expect.stringMatching(/^Going on after record \d+, where an import of /)])
+  expect([code, err]).toEqual([0, expect.stringMatching(/^Resuming after record \d+, where an import of /)])
   expect(await recordsOf('orders', rows.length)).toEqual(rows)
 })
 

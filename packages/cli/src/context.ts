@@ -1,4 +1,4 @@
-/** The context of every command: output, cluster directory, and the question for the passphrase. */
+/** The context of every command: output, cluster directory and passphrase prompt. */
 import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
@@ -16,7 +16,7 @@ export interface Context extends Io {
   readonly output: Output
   /** The cluster directory, absolute. */
   readonly directory: string
-  /** File for what operators elsewhere are to sign. */
+  /** The file for a request that operators sign elsewhere. */
   readonly requestFile: string | undefined
   /** @param confirm - ask twice, for a new keyring. @throws CipherlogError `ERR_PASSPHRASE` */
   passphrase(confirm?: boolean): Promise<string>
@@ -41,13 +41,16 @@ interface GlobalOptions {
 
 export function addGlobalOptions(program: Command): void {
   program
-    .option('--dir <folder>', 'folder of the cluster; else CIPHERLOG_DIR, else .cipherlog')
-    .option('--json', 'print JSON, one object per line, for programs')
+    .option('--dir <folder>', 'the cluster directory; default: $CIPHERLOG_DIR, or .cipherlog')
+    .option('--json', 'print JSON, one object per line')
     .option(
       '--passphrase-file <file>',
-      'whose first line opens the keyring; else CIPHERLOG_PASSPHRASE, else you are asked',
+      'read the passphrase of the keyring from the first line of this file; default: $CIPHERLOG_PASSPHRASE, or a prompt',
     )
-    .option('--request <file>', 'for key events: send nothing, and write what operators have to sign to this file')
+    .option(
+      '--request <file>',
+      'write an administrative change to this file for operators to sign, instead of sending it',
+    )
 }
 
 export function contextOf(command: Command, io: Io): Context {

@@ -10,11 +10,11 @@ export const exitCodes = {
   refused: 1,
   /** The command line is wrong. */
   usage: 2,
-  /** The command stands on the log and was rejected. */
+  /** The command is on the log, but was rejected. */
   rejected: 3,
   /** There is no answer yet. The same command may succeed later. */
   unavailable: 69,
-  /** A fault of this software. */
+  /** An internal error. */
   internal: 70,
   /** A file, passphrase, port or setting of this machine is wrong. */
   config: 78,

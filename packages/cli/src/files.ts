@@ -43,7 +43,7 @@ export async function readText(path: string): Promise<string> {
 /**
  * Writes a new file.
  * @param mode - 0o600 for secrets.
- * @throws CipherlogError `ERR_FILE` if it is there already or cannot be written
+ * @throws CipherlogError `ERR_FILE` if it exists or cannot be written
  */
 export async function writeNew(path: string, content: Uint8Array | string, mode = 0o644): Promise<void> {
   try {
@@ -107,7 +107,7 @@ export async function readTrustPolicy(file: string): Promise<TrustPolicy> {
 }
 
 /**
- * A full disk, or a folder that is missing or inaccessible, is no fault of this software.
+ * A full disk, or a folder that is missing or inaccessible, is not an internal error.
  * @returns `ERR_FILE` if the system refused an operation on a file; any other error unchanged.
  */
 export function withFileErrors(error: unknown): unknown {
@@ -124,7 +124,7 @@ const reasons: Readonly<Record<string, string>> = {
   EEXIST: ': it exists, and is not overwritten',
   EACCES: ': permission denied',
   EISDIR: ': it is a folder',
-  ENOTDIR: ': a file stands where a folder should',
+  ENOTDIR: ': a part of the path is a file, not a folder',
   EROFS: ': the disk is read-only',
   ENOSPC: ': the disk is full',
 }

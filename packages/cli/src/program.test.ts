@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process'
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -126,5 +126,24 @@ describe('cipherlog', () => {
     const missing = join(directory, 'none')
     expect(await cipherlog('audit', 'verify', missing, '--policy', missing)).toMatchObject({ code: 78 })
     expect(await cipherlog('receipt', 'verify', missing, '--policy', missing)).toMatchObject({ code: 78 })
+  })
+})
+
+describe('a wrong file is named as such', () => {
+  beforeAll(async () => {
+    const made = await cipherlog('init', '--dir', join(directory, 'cluster'), '--nodes', '1', '--base-port', '0')
+    expect(made.code).toBe(0)
+  })
+
+  test('by receipt verify', async () => {
+    const file = join(directory, 'table.csv')
+    await writeFile(file, 'id,name\n1,ada\n')
+    const { code, err } = await cipherlog('receipt', 'verify', file, '--dir', join(directory, 'cluster'))
+    expect([code, err]).toEqual([1, expect.stringContaining(`${file} is not a receipt.`)])
+  })
+
+  test('by audit verify, without a list of its files', async () => {
+    const { code, out, err } = await cipherlog('audit', 'verify', directory, '--dir', join(directory, 'cluster'))
+    expect([code, out, err]).toEqual([1, '', expect.stringMatching(/is not a trail.*nodes\/1\/data\/trail/)])
   })
 })

@@ -92,9 +92,9 @@ function usageErrorOf(complaint: string): UsageError | undefined {
     .replace(/^error: /, '')
     .trim()
     .replaceAll(/\s*\n\s*/g, ' ')
-  const hint = /^unknown command '(?:ls|show|dir)'/.test(text) ? whatThereIs : 'See --help.'
+  const hint = /^unknown command '(?:ls|show|dir)'/.test(text) ? listingHint : 'See --help.'
   return new UsageError(`${text.charAt(0).toUpperCase()}${text.slice(1)}${/[.)?]$/.test(text) ? '' : '.'} ${hint}`)
 }
 
-const whatThereIs =
-  'What there is: `cipherlog namespaces list`, `clients list`, `keys list`; `cipherlog list NAMESPACE` prints names and values.'
+const listingHint =
+  'To see what exists, run `cipherlog namespaces list`, `clients list` or `keys list`. `cipherlog list NAMESPACE` prints names and values.'

@@ -15,10 +15,7 @@ import { writeNew } from './files.ts'
 /** The command that writes the client's memory holds this lock. */
 export const lockFile = ({ directory }: Context): string => join(directory, 'me.lock')
 
-/**
- * Connects as the client of the cluster directory, after the question for the passphrase. One such command runs at a
- * time.
- */
+/** Prompts for the passphrase and connects as the client of the cluster directory. One such command runs at a time. */
 export async function withLog<T>(
   context: Context,
   use: (log: Cipherlog) => Promise<T>,
@@ -40,10 +37,10 @@ export async function withLog<T>(
 }
 
 /**
- * Connects as a key operator, whose keys are in the same keyring. With `--request` nothing is sent: what is to be signed
+ * Connects as a key operator, whose keys are in the same keyring. With `--request` nothing is sent: the signing request
  * is written to that file.
  * @param signer - who signs such a request.
- * @throws CommandEnded with `--request`, once the file is there.
+ * @throws CommandEnded with `--request`, once the file is written.
  */
 export function withOperator<T>(
   context: Context,
@@ -80,10 +77,10 @@ export async function withReadOnlyLog<T>(
 }
 
 /** For commands that must connect although nothing is being published. */
-export const ofAnyAge = { registryMaxAgeMs: 100 * 365 * 86_400_000 } as const
+export const anyRegistryAge = { registryMaxAgeMs: 100 * 365 * 86_400_000 } as const
 
 /** A cluster without quorum has an old checkpoint. Its status must still be shown, and soon. */
-export const whateverThereIs: GuestOptions = { ...ofAnyAge, readMsMax: 3_000, withoutWitnesses: true }
+export const bestEffort: GuestOptions = { ...anyRegistryAge, readMsMax: 3_000, withoutWitnesses: true }
 
 /** Connects without a key, to public data. */
 export async function withGuest<T>(

@@ -34,7 +34,7 @@ test('a file that cannot be written does not hide that the command may have been
   const nowhere = { directory: join(directory, 'missing') } as Context
   const error = (await keepUnanswered(unanswered(new Uint8Array([1])), nowhere)) as CipherlogError
   expect(error.code).toBe('ERR_OUTCOME_UNKNOWN')
-  expect(error.message).toMatch(/could not be kept.*before you write it again/)
+  expect(error.message).toMatch(/could not be saved.*before you write it again/)
 })
 
 test('other errors stay as they are, those of key events too', async () => {

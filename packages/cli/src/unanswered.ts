@@ -10,7 +10,7 @@ import type { Context } from './context.ts'
 import { readBytes, writeNew } from './files.ts'
 
 /**
- * The error for the caller of a command. If the outcome is unknown, the command is saved and the error names the file.
+ * Returns the error to report. If the outcome is unknown, the command is saved and the error names the file.
  */
 export async function keepUnanswered(thrown: unknown, { directory }: Context): Promise<unknown> {
   if (!(thrown instanceof ProposalOutcomeUnknownError)) return thrown
@@ -20,18 +20,18 @@ export async function keepUnanswered(thrown: unknown, { directory }: Context): P
   const file = join(directory, `unanswered-${toHex(sha256(bytes)).slice(0, 16)}.command`)
   try {
     // The name is made from the content, so an existing file is the same.
-    if (!(await isThere(file))) await writeNew(file, bytes)
+    if (!(await exists(file))) await writeNew(file, bytes)
   } catch (error) {
     return new ProposalOutcomeUnknownError(
-      `The command may have been applied, but no replica could say so in time, and its bytes could not be kept: ${(error as Error).message} Look into the log before you write it again.`,
+      `The command may have been applied, but no replica confirmed it in time, and it could not be saved for \`cipherlog resume\`: ${(error as Error).message} Check \`cipherlog log\` before you write it again.`,
     )
   }
   return new ProposalOutcomeUnknownError(
-    `The command may have been applied, but no replica could say so in time. Do not write it again; learn its outcome with: cipherlog resume ${file}`,
+    `The command may have been applied, but no replica confirmed it in time. Do not write it again; learn its outcome with: cipherlog resume ${file}`,
   )
 }
 
-async function isThere(file: string): Promise<boolean> {
+async function exists(file: string): Promise<boolean> {
   try {
     await readBytes(file)
     return true

@@ -10,7 +10,7 @@ import { addRestoredGroups } from '@cipherlog/server'
 import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { beforeAll, expect, test } from 'vitest'
-import { groupAnew } from '../../../packages/cli/src/restore/restore-group.ts'
+import { rebuildGroup } from '../../../packages/cli/src/restore/restore-group.ts'
 import { firstGroup, groups, opening } from '../../../packages/machine/src/fixtures/groups.fixture.ts'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { endOf, newReplicas, restored } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
@@ -159,7 +159,7 @@ test('a group that begins anew has nothing of what was erased since, also if tha
     const { entries } = root.ledger.directory!
     const policy = { ...trustPolicy, cluster: cluster.id }
     const erasedFrom = () => Promise.resolve([nameOf('a'), ...others, nameOf('c')])
-    const anew = await groupAnew(entries[1]!, entries, { copy, trustPolicy: policy, peerId: idOf('r1'), erasedFrom })
+    const anew = await rebuildGroup(entries[1]!, entries, { copy, trustPolicy: policy, peerId: idOf('r1'), erasedFrom })
     expect(anew.operations.map(({ type }) => type)).toEqual(['listErasures', 'listErasures', 'restoreGroup'])
     const { ledger, closed } = anew.group.started
     const has = ['a', 'b', 'c'].map((name) => ledger.reads.value('orders', nameOf(name).name.key) !== undefined)

@@ -1,6 +1,6 @@
 /** Checks arguments of commands while they are read. A wrong one is a usage error that says what is expected. */
 import { fromHex } from '@cipherlog/core'
-import { parseExactJson, syntaxProblem, type Place } from './exact-json.ts'
+import { parseExactJson, syntaxProblem, type TextPosition } from './exact-json.ts'
 import { UsageError } from '../exit-codes.ts'
 
 /** @returns a parser for commander: a whole number from `min` to `max`. */
@@ -65,15 +65,15 @@ export function textOrJson(text: string): unknown {
 
 /**
  * The value of `text` if it is JSON. Otherwise undefined, or an error if it must be JSON.
- * @param where - stands before the place of a fault, such as `orders.json, `.
- * @param begin - of the text in its file.
+ * @param where - precedes the line and column in an error, such as `orders.json, `.
+ * @param begin - where the text starts in its file.
  * @throws UsageError as {@link textOrJson}
  */
-export function jsonOf(text: string, mustBeJson: boolean, where = '', begin?: Place): unknown {
+export function jsonOf(text: string, mustBeJson: boolean, where = '', begin?: TextPosition): unknown {
   const value = parseExactJson(text, where, begin)
   if (value === undefined && mustBeJson) {
     throw new UsageError(
-      `This looks like JSON and is none (${where}${syntaxProblem(text, begin)}). Correct it, or give --text to seal it as text.`,
+      `This looks like JSON but is not valid (${where}${syntaxProblem(text, begin)}). Correct it, or give --text to seal it as text.`,
     )
   }
   return value

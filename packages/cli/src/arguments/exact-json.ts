@@ -1,7 +1,7 @@
 /**
  * JSON that must come back as it was written. `JSON.parse` silently drops digits and repeated names. So the source is
  * checked. Whole numbers of 64 bits that a number cannot hold become bigints, as the SDK returns them. Any other value
- * that would lose something is refused with its place.
+ * that would lose something is refused with its line and column.
  */
 import type { Value } from '@cipherlog/client'
 import { lineAndColumnOf, toHex } from '@cipherlog/core'
@@ -11,22 +11,22 @@ import { UsageError } from '../exit-codes.ts'
 /** Nesting of arrays and objects; the SDK's limit. */
 const depthMax = 64
 
-/** A problem and its place. */
+/** A problem and its offset in the text. */
 interface Problem {
   readonly at: number
   readonly says: string
 }
 
 /** Where a text begins in its file; both count from 1. */
-export interface Place {
+export interface TextPosition {
   readonly line: number
   readonly column: number
 }
 
-const beginOfFile: Place = { line: 1, column: 1 }
+const beginOfFile: TextPosition = { line: 1, column: 1 }
 
 /**
- * @param where - stands before the place in messages.
+ * @param where - precedes the line and column in messages.
  * @returns the value of `text`; undefined if it is not JSON.
  * @throws UsageError, with line and column, if the value would lose something.
  */
@@ -40,7 +40,7 @@ export function parseExactJson(text: string, where = '', begin = beginOfFile): u
   }
   const { loss, hasBigints } = lossIn(text)
   if (loss !== undefined) {
-    const sentence = `${where}${placeIn(text, loss.at, begin)}: ${loss.says}.`
+    const sentence = `${where}${lineAndColumn(text, loss.at, begin)}: ${loss.says}.`
     throw new UsageError(where === '' ? `The value, ${sentence}` : sentence)
   }
   return hasBigints ? JSON.parse(text, withBigints) : value
@@ -92,10 +92,10 @@ export function syntaxProblem(text: string, begin = beginOfFile): string {
     },
   })
   const { at, says } = first ?? { at: 0, says: 'this is not JSON' }
-  return `${placeIn(text, at, begin)}: ${says}`
+  return `${lineAndColumn(text, at, begin)}: ${says}`
 }
 
-function placeIn(text: string, at: number, begin = beginOfFile): string {
+function lineAndColumn(text: string, at: number, begin = beginOfFile): string {
   const { line, column } = lineAndColumnOf(text.slice(0, at))
   return `line ${begin.line - 1 + line}, column ${line === 1 ? begin.column - 1 + column : column}`
 }
@@ -104,10 +104,10 @@ function placeIn(text: string, at: number, begin = beginOfFile): string {
 function lossIn(text: string): { readonly loss: Problem | undefined; readonly hasBigints: boolean } {
   let loss: Problem | undefined
   let hasBigints = false
-  const note = (at: number, says: string | undefined): void => {
+  const record = (at: number, says: string | undefined): void => {
     if (says !== undefined) loss ??= { at, says }
   }
-  /** Names in each object that is open at this place. */
+  /** Names in each object that is open at this point. */
   const open: Set<string>[] = []
   walk(text, {
     onObjectBegin: () => void open.push(new Set()),
@@ -115,23 +115,25 @@ function lossIn(text: string): { readonly loss: Problem | undefined; readonly ha
     onObjectProperty: (name, at) => {
       const names = open.at(-1)!
       if (names.has(name))
-        note(at, `the name ${JSON.stringify(name)} stands twice in one object, and one would be lost`)
+        record(at, `the name ${JSON.stringify(name)} appears twice in one object, and one would be lost`)
       names.add(name)
-      note(at, lossInText(name))
+      record(at, lossInText(name))
     },
     onLiteralValue: (value: unknown, at, length) => {
-      if (typeof value === 'string') note(at, lossInText(value))
+      if (typeof value === 'string') record(at, lossInText(value))
       if (typeof value !== 'number') return
       const source = text.slice(at, at + length)
       if (isBigint(source, value)) hasBigints = true
-      else note(at, lossInNumber(source, value))
+      else record(at, lossInNumber(source, value))
     },
   })
   return { loss, hasBigints }
 }
 
 function lossInText(text: string): string | undefined {
-  return text.isWellFormed() ? undefined : 'half a surrogate pair (\\ud800 to \\udfff) is no text; write both halves'
+  return text.isWellFormed()
+    ? undefined
+    : 'half a surrogate pair (\\ud800 to \\udfff) is not valid text; write both halves'
 }
 
 function lossInNumber(source: string, value: number): string | undefined {
@@ -158,7 +160,7 @@ function decimalOf(source: string): string {
 function walk(text: string, visitor: Parameters<typeof visit>[1]): void {
   let depth = 0
   const deeper = (at: number): void => {
-    if (++depth > depthMax) throw new UsageError(`${placeIn(text, at)}: nested deeper than ${depthMax}.`)
+    if (++depth > depthMax) throw new UsageError(`${lineAndColumn(text, at)}: nested deeper than ${depthMax}.`)
   }
   const { onObjectBegin, onObjectEnd } = visitor
   visit(
@@ -182,7 +184,7 @@ function walk(text: string, visitor: Parameters<typeof visit>[1]): void {
 
 const syntaxProblems: Readonly<Record<ReturnType<typeof printParseErrorCode>, string>> = {
   InvalidSymbol: 'JSON knows only text in double quotes, numbers, true, false and null here',
-  InvalidNumberFormat: 'this is no number of JSON',
+  InvalidNumberFormat: 'this is not a valid JSON number',
   PropertyNameExpected: 'a name in double quotes belongs here',
   ValueExpected: 'a value belongs here',
   ColonExpected: 'a colon is missing',

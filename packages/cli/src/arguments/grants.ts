@@ -9,13 +9,13 @@ import { UsageError } from '../exit-codes.ts'
 import { withGuest } from '../session.ts'
 
 /**
- * Of the built-in state machines; `envelope`, which every writer of sealed values needs; and `read`, without which a
- * namespace that is not public cannot be read, not even by who writes it.
+ * The operations of the built-in state machines, plus `envelope`, which every writer of sealed values needs, and
+ * `read`, which even writers need to read a namespace that is not public.
  */
 const allOperations: readonly string[] = ['envelope', 'put', 'delete', 'append', 'add', 'adjust', 'rekey', 'read']
 const writesNoEnvelope: readonly string[] = ['add', 'adjust', 'rekey', 'read', 'erase']
 
-/** Nothing brings back what is erased, so this is granted only by name, and to the client of the cluster's owner. */
+/** Erasure is irreversible, so it is granted only by name, and to the client of the cluster's owner. */
 const eraseOperation = 'erase'
 
 export const everything: Grant = { namespaces: '*', operations: [...allOperations, eraseOperation] }
@@ -40,7 +40,7 @@ export const isBuiltIn = ({ operations }: Grant): boolean =>
 
 /**
  * An application's own state machines have operations of their own. So any operation may be granted if such a machine
- * runs. Otherwise an unknown operation is misspelt, and the useless grant would stay for ever.
+ * runs. Otherwise an unknown operation is misspelt, and the useless grant would stay on the log.
  * @throws UsageError `ERR_USAGE`
  */
 export async function requireOperations(grants: readonly Grant[], { view }: Pick<Cipherlog, 'view'>): Promise<void> {

@@ -31,8 +31,8 @@ test.each([
   ['a\n10.0.0.1 node1', 'hosts:2: "node1" is not expected'],
   ['a zone=x zone=y', 'hosts:1: "zone=y" is not expected'],
   ['# a\na zone=', 'hosts:2: "zone=" is not expected'],
-  ['a:7443', 'hosts:1: "a:7443" is no host'],
-  ['a address=https://b', 'hosts:1: "https://b" is no host'],
+  ['a:7443', 'hosts:1: "a:7443" is not a valid host'],
+  ['a address=https://b', 'hosts:1: "https://b" is not a valid host'],
   [`a zone=${'z'.repeat(65)}`, 'hosts:1: A zone has'],
   ['# nothing\n', 'hosts names no host'],
 ])('a wrong line is named: %j', (text, message) => {
@@ -45,10 +45,10 @@ test('a list on the command line may have spaces, and one host has one spelling'
     { name: '2001:db8::1' },
     { name: '10.0.0.3' },
   ])
-  await expect(parseHosts('a,,b')).rejects.toThrow('"" is no host')
-  expect(() => hostArgument('fe80::1%eth0')).toThrow('is no host')
+  await expect(parseHosts('a,,b')).rejects.toThrow('"" is not a valid host')
+  expect(() => hostArgument('fe80::1%eth0')).toThrow('is not a valid host')
 })
 
 test('a host that is there twice is refused', async () => {
-  await expect(requireHosts(await parseHosts('node1,node2,NODE1'), undefined)).rejects.toThrow('node1 is there twice')
+  await expect(requireHosts(await parseHosts('node1,node2,NODE1'), undefined)).rejects.toThrow('node1 is listed twice')
 })

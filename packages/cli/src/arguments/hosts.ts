@@ -29,7 +29,7 @@ export function hostArgument(text: string): string {
   const isName = /^[a-zA-Z0-9]([a-zA-Z0-9.-]{0,251}[a-zA-Z0-9])?$/.test(text) && !/^[0-9.]+$/.test(text)
   if (isName || isIP(text) === 4) return text.toLowerCase()
   throw new UsageError(
-    `${JSON.stringify(text)} is no host; give a name or an IP address that the other hosts and clients reach, without a port.`,
+    `${JSON.stringify(text)} is not a valid host; give a name or an IP address that the other hosts and clients reach, without a port.`,
   )
 }
 
@@ -81,7 +81,7 @@ export function zoneArgument(text: string): string {
 
 /**
  * @param nodes - value of `--nodes`, if it was given.
- * @throws UsageError if there are too many hosts, if one is there twice, if their number differs from that of the nodes,
+ * @throws UsageError if there are too many hosts, if one is listed twice, if their number differs from that of the nodes,
  *   or if other machines cannot connect to one.
  */
 export async function requireHosts(hosts: readonly Host[], nodes: number | undefined): Promise<void> {
@@ -92,13 +92,13 @@ export async function requireHosts(hosts: readonly Host[], nodes: number | undef
   const names = hosts.map(({ name }) => name)
   const twice = names.find((name, i) => names.indexOf(name) !== i)
   if (twice !== undefined) {
-    throw new UsageError(`${twice} is there twice; give each replica a host of its own, or they fail together.`)
+    throw new UsageError(`${twice} is listed twice; give each replica a host of its own, or they fail together.`)
   }
   const { isWildcard } = await import('@cipherlog/server')
   const wildcard = hosts.flatMap(({ name, address = name }) => address).find(isWildcard)
   if (wildcard !== undefined) {
     throw new UsageError(
-      `${wildcard} is every address of a host, to which nobody can connect; give the one that others reach.`,
+      `${wildcard} is a wildcard address, to which nobody can connect; give the address that others reach.`,
     )
   }
 }

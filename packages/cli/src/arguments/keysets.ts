@@ -1,4 +1,4 @@
-/** Finds a keyset by what a person types: a namespace that it serves, its label, or the beginning of its id. */
+/** Finds a keyset by what a person types, and finds the namespaces and readers of keysets. */
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import type { KeysetEntry, Registry } from '@cipherlog/registry'
 import { UsageError } from '../exit-codes.ts'
@@ -44,7 +44,7 @@ export function namespacesOf(registry: Registry, keyset: Uint8Array): string[] {
     .map(({ name }) => name)
 }
 
-/** Present readers of keysets whom no client names, so that revoking a client does not remove them. */
+/** Current readers of keysets whom no client names, so that revoking a client does not remove them. */
 export function readersWithoutClient(registry: Registry): { readonly reader: string; readonly opens: string[] }[] {
   const named = new Set(registry.clients().map(({ reader }) => reader && toHex(reader.signingKey)))
   const present = registry.keysets().flatMap(({ readers }) => [...readers.values()])
@@ -56,7 +56,7 @@ export function readersWithoutClient(registry: Registry): { readonly reader: str
 /**
  * The readers that a keyset keeps without one of them. Revoked clients leave too, as in every rotation.
  * @param reader - its signing key in hex.
- * @throws UsageError if it is no reader of the keyset, or the one of this keyring.
+ * @throws UsageError if it is not a reader of the keyset, or the one of this keyring.
  */
 export function membersWithout({ view, keyring }: Cipherlog, keyset: Uint8Array, reader: string): KeysetMember[] {
   const { registry } = view.current

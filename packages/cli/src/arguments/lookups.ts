@@ -1,5 +1,6 @@
-/** Finds a client by what a person types: its id, or its label. */
-import { CipherlogError, toHex } from '@cipherlog/core'
+/** Finds clients, namespaces and nodes by what a person types: an id, a label or a node number. */
+import type { Cipherlog } from '@cipherlog/client'
+import { CipherlogError, PolicyError, toHex } from '@cipherlog/core'
 import { id, integer } from './arguments.ts'
 import type { Context } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
@@ -19,6 +20,24 @@ export async function clientNamed(context: Context, text: string): Promise<Uint8
     throw new CipherlogError('ERR_REGISTRY_UNKNOWN', `No active client has the label ${text}; see \`clients list\`.`)
   }
   return named[0]!.id
+}
+
+const usageOf: Readonly<Record<string, (namespace: string) => string>> = {
+  kv: (name) => `Read it with \`cipherlog get ${name} NAME\`, and write with \`cipherlog put\`.`,
+  log: (name) => `Read it with \`cipherlog log --namespace ${name}\`, and write with \`cipherlog append\`.`,
+  counter: (name) => `Read it with \`cipherlog read ${name}\`, and write with \`cipherlog add ${name} 1999\`.`,
+  vector: (name) => `Read it with \`cipherlog read ${name}\`, and write with \`cipherlog add ${name} '[1,2,3]'\`.`,
+}
+
+/**
+ * The SDK refuses a namespace of another type too, but its advice is about handles, not commands.
+ * @throws PolicyError `ERR_POLICY_NAMESPACE`
+ */
+export function requireMachine({ view }: Cipherlog, name: string, wanted: string): void {
+  const { machine = wanted } = view.current.registry.namespace(name) ?? {}
+  const usage = machine === wanted ? undefined : usageOf[machine]?.(name)
+  if (usage === undefined) return
+  throw new PolicyError('ERR_POLICY_NAMESPACE', `The namespace ${name} is a ${machine}, not a ${wanted}. ${usage}`)
 }
 
 const isPeerId = (name: string): boolean => /^[0-9a-f]{32}$/.test(name)

@@ -1,4 +1,7 @@
-/** Durations on the command line: `500ms`, `60s`, `5m`, `36h`, `7d`. */
+/**
+ * Durations (`60s`), times (`2026-12-24T18:00`, or `2h` for two hours ago) and sizes (`10GB`) on the command line.
+ * Times are in UTC unless they name an offset. Size units are powers of 1000.
+ */
 import { durationMs, unitMs } from '@cipherlog/core'
 import { UsageError } from '../exit-codes.ts'
 
@@ -26,7 +29,7 @@ const dateAndTime = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?
 
 /**
  * Milliseconds since 1970.
- * @param now - of this machine's clock, for times ago.
+ * @param now - the current time, for relative times.
  * @throws UsageError `ERR_USAGE`
  */
 export function parseMoment(text: string, now: number): number {

@@ -40,7 +40,10 @@ describe('readValue() says what it took a value for', () => {
     const io = { ...testIo(), stdin: testIo({}, '').stdin }
     expect(await readValue('-', { bytes: true }, io)).toEqual({ value: new Uint8Array(), taken: 'Sealed as 0 bytes.' })
     const { value, taken } = await seal('photo', Uint8Array.of(0x89, 0x50, 0xff))
-    expect([value, taken]).toEqual([Uint8Array.of(0x89, 0x50, 0xff), 'Sealed as 3 bytes: this is no text in UTF-8.'])
+    expect([value, taken]).toEqual([
+      Uint8Array.of(0x89, 0x50, 0xff),
+      'Sealed as 3 bytes: the content is not UTF-8 text.',
+    ])
   })
 })
 
@@ -68,7 +71,7 @@ describe('readValue() refuses what would not come back as it was written', () =>
       'order',
       '{\n  "id": 7,\n}',
       {},
-      /^ERR_USAGE: This looks like JSON and is none \(order, line 3, column 1: a name in double quotes belongs here\)\. .*--text/,
+      /^ERR_USAGE: This looks like JSON but is not valid \(order, line 3, column 1: a name in double quotes belongs here\)\. .*--text/,
     ],
     ['order.json', 'id: 7', {}, /^ERR_USAGE: .*order\.json, line 1, column 1: .*--text/],
     ['order', '{"id": NaN}', {}, /line 1, column 8: JSON knows only/],

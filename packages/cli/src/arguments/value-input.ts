@@ -35,7 +35,7 @@ export async function readValue(
   { stdin }: Pick<Streams, 'stdin'>,
 ): Promise<GivenValue> {
   if (form.text === true && form.bytes === true) throw new UsageError('Give --text or --bytes, not both.')
-  if (argument === '@') throw new UsageError('@ is followed by the name of a file.')
+  if (argument === '@') throw new UsageError('Give a file name after @, such as @order.json.')
   if (argument !== '-' && !argument.startsWith('@')) {
     if (form.bytes === true) throw new UsageError('--bytes takes a file (@file) or standard input (-).')
     return (form.text === true ? undefined : givenJson(argument, beginsLikeJson(argument))) ?? asText(argument)
@@ -54,7 +54,7 @@ function fromFile(name: string, bytes: Uint8Array, keepText: boolean): GivenValu
     if (!(error instanceof CipherlogError)) throw error
     // ASCII is the same in nearly all encodings.
     const begin = Buffer.from(bytes.subarray(0, 100)).toString('latin1')
-    if (!keepText && !isNamedJson && !beginsLikeJson(begin)) return asBytes(bytes, ': this is no text in UTF-8')
+    if (!keepText && !isNamedJson && !beginsLikeJson(begin)) return asBytes(bytes, ': the content is not UTF-8 text')
     throw new UsageError(`${name} ${error.message} With --bytes it is sealed as it is.`)
   }
   const { text, encoding, marked } = decoded
@@ -65,7 +65,7 @@ function fromFile(name: string, bytes: Uint8Array, keepText: boolean): GivenValu
   return asText(text, ', decoded from UTF-16; --bytes would keep the file as it is')
 }
 
-/** @param where - stands before the place of a fault. */
+/** @param where - precedes the line and column in an error. */
 function givenJson(text: string, mustBeJson: boolean, where = ''): GivenValue | undefined {
   const value = jsonOf(text, mustBeJson, where)
   if (value === undefined) return undefined

@@ -1,5 +1,5 @@
 /**
- * Keys of age (https://age-encryption.org), as users give them. Errors here have no cause, because those of the library repeat the
+ * Parses age keys (https://age-encryption.org). Errors here have no cause, because those of the library repeat the
  * key, which may be secret.
  */
 import type { Decrypter, Encrypter } from 'age-encryption'
@@ -21,7 +21,8 @@ export async function decrypterWith(identity: string): Promise<Decrypter> {
   const age = await import('age-encryption')
   const decrypter = new age.Decrypter()
   const keys = (await readText(identity)).split(/\s+/).filter((word) => word.startsWith('AGE-SECRET-KEY-'))
-  if (keys.length === 0) throw new UsageError(`${identity} has no secret key of age. \`age-keygen\` makes such files.`)
+  if (keys.length === 0)
+    throw new UsageError(`${identity} contains no age secret key. \`age-keygen\` creates such a file.`)
   if (keys.every((key) => succeeds(() => decrypter.addIdentity(key)))) return decrypter
   throw new UsageError(`A secret key of age in ${identity} is damaged; copy the file again.`)
 }

@@ -1,6 +1,6 @@
 /**
  * The folder of a backup while it is written. Files that an earlier backup has unchanged become links to it, so that they take no
- * second place. With recipients, each file is encrypted in the format of age (https://age-encryption.org/v1) and its name ends
+ * extra space. With recipients, each file is encrypted in the format of age (https://age-encryption.org/v1) and its name ends
  * with `.age`.
  *
  * Invariant: a file has its name only once it is complete and durable.
@@ -24,7 +24,7 @@ export interface Manifest {
   readonly logs: readonly { readonly folder: string; readonly origin: string; readonly size: number }[]
 }
 
-/** Undefined if the folder has none, as that of a backup of an earlier version. */
+/** Returns undefined if the folder has no manifest, like the backups of earlier versions. */
 export async function readManifest(folder: string): Promise<Manifest | undefined> {
   try {
     const manifest = JSON.parse(await readFile(join(folder, manifestName), 'utf8')) as Manifest
@@ -46,15 +46,15 @@ export class BackupFolder {
     this.#recipients = recipients
   }
 
-  #placeOf(path: string, folder = this.#folder): string {
+  #fileOf(path: string, folder = this.#folder): string {
     return join(folder, this.#recipients.length === 0 ? path : `${path}.age`)
   }
 
-  /** @param tag - of the content: a time in milliseconds, which the file gets. */
+  /** @param tag - the version of the content: a time in milliseconds, stored as the file's modification time. */
   async write(path: string, content: AsyncIterable<Uint8Array>, tag?: string): Promise<void> {
-    const place = this.#placeOf(path)
-    await this.#make(dirname(place))
-    await writeDurably(place, await this.#encrypted(content), tag)
+    const file = this.#fileOf(path)
+    await this.#make(dirname(file))
+    await writeDurably(file, await this.#encrypted(content), tag)
   }
 
   /** Writes a file that is never encrypted. */
@@ -72,26 +72,26 @@ export class BackupFolder {
   /** The tag of a file in an earlier backup; undefined if it has none. */
   async tagIn(earlier: string, path: string): Promise<string | undefined> {
     try {
-      return String(Math.round((await stat(this.#placeOf(path, earlier))).mtimeMs))
+      return String(Math.round((await stat(this.#fileOf(path, earlier))).mtimeMs))
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
       throw error
     }
   }
 
-  /** Takes a file of an earlier backup. @returns false if that has none. */
+  /** Links or copies a file from an earlier backup. @returns false if that backup lacks it. */
   async reuse(earlier: string, from: string, path: string): Promise<boolean> {
-    const [source, place] = [this.#placeOf(from, earlier), this.#placeOf(path)]
-    await this.#make(dirname(place))
+    const [source, file] = [this.#fileOf(from, earlier), this.#fileOf(path)]
+    await this.#make(dirname(file))
     try {
-      await link(source, place)
+      await link(source, file)
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException
       if (code === 'ENOENT') return false
       // Another disk, or a file system without links.
       if (!['EXDEV', 'EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'EMLINK'].includes(code ?? '')) throw error
       const { mtimeMs } = await stat(source)
-      await writeDurably(place, (await open(source)).createReadStream(), String(Math.round(mtimeMs)))
+      await writeDurably(file, (await open(source)).createReadStream(), String(Math.round(mtimeMs)))
     }
     return true
   }
@@ -111,14 +111,14 @@ export class BackupFolder {
 }
 
 async function writeDurably(
-  place: string,
+  file: string,
   content: AsyncIterable<Uint8Array> | readonly Uint8Array[],
   tag?: string,
 ): Promise<void> {
-  await writeFileWithHoles(`${place}.part`, content, { durable: true })
+  await writeFileWithHoles(`${file}.part`, content, { durable: true })
   // If a crash loses the time, the next backup fetches the file again.
-  if (tag !== undefined) await utimes(`${place}.part`, Number(tag) / 1000, Number(tag) / 1000)
-  await rename(`${place}.part`, place)
+  if (tag !== undefined) await utimes(`${file}.part`, Number(tag) / 1000, Number(tag) / 1000)
+  await rename(`${file}.part`, file)
 }
 
 export async function syncDirectory(directory: string): Promise<void> {

@@ -1,7 +1,7 @@
 /**
  * Makes a backup and proves that a restore can use it.
  *
- * The replicas serve while they are copied. An erasure, a rewrap or retention behind the chosen checkpoint can remove what that
+ * The replicas serve while they are copied. An erasure, a rewrap or retention after the chosen checkpoint can remove what that
  * checkpoint still needs, and a file of an earlier backup can be damaged. So a copy that fails the check is made again.
  */
 import { hash } from 'node:crypto'
@@ -22,7 +22,7 @@ import { rebuildBackup, UnusableBackupError } from './rebuild-backup.ts'
 const retries = ['last attempt', 'nothing', 'last attempt'] as const
 
 /**
- * `restore`: a restore can use the backup. `files`: its files are whole, and the log has a state machine of an application,
+ * `restore`: a restore can use the backup. `files`: its files are intact, and the log has a state machine of an application,
  * without which the verdicts cannot be computed. `nothing`: it lacks groups.
  */
 export type Checked = 'restore' | 'files' | 'nothing'
@@ -79,7 +79,7 @@ async function fetchUntilUsable({ to, earlier, fetch, onProgress }: CheckedOptio
         return { ...made, checked: await checkBackup(to, made, onProgress) }
       } catch (error) {
         const next = retries[attempt]
-        if (next === undefined || !mayPass(error)) throw error
+        if (next === undefined || !isTransient(error)) throw error
         await rm(last, { recursive: true, force: true })
         await mkdir(to, { recursive: true })
         await rename(to, last)
@@ -92,13 +92,14 @@ async function fetchUntilUsable({ to, earlier, fetch, onProgress }: CheckedOptio
 }
 
 /** A copy can fail its check, and a transfer can break off, such as when the replica installs a snapshot. */
-function mayPass(error: unknown): boolean {
+function isTransient(error: unknown): boolean {
   if (errorCode(error) === 'ERR_UNAVAILABLE') return (error as Error).cause !== undefined
   return errorCode(error) === 'ERR_AUDIT_INVALID' || errorCode(error) === 'ERR_BACKUP_WRAPS'
 }
 
 /**
- * Does what a restore does first: audits all trails from their first leaves, and computes the state with its wrapped keys.
+ * Runs the first step of a restore: audits all trails from their first leaves, and computes the state with its wrapped
+ * keys.
  * @throws CipherlogError `ERR_AUDIT_INVALID`, `ERR_BACKUP_WRAPS`
  */
 export async function checkBackup(

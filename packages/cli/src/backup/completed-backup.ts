@@ -1,6 +1,6 @@
 /**
  * Restores backups that lack the trail of an ended group. Earlier versions wrote such a backup if the nodes were just leaving
- * that group. Its trail never changes but for erasures, and the audit proves it against the end that the root log has recorded,
+ * that group. Its trail changes only by erasures, and the audit proves it against the end that the root log has recorded,
  * so it can come from anywhere.
  */
 import { existsSync } from 'node:fs'
@@ -29,7 +29,7 @@ export async function rebuildCompleted(
     const { missingGroups } = error
     const copies = missingGroups.map((group) => trailsOf(group, options.sources))
     const attempts = Math.min(...copies.map(({ length }) => length)) && Math.max(...copies.map(({ length }) => length))
-    // One copy may be partial or damaged, and the next one whole.
+    // One copy may be partial or damaged, and the next one complete.
     for (let attempt = 0; attempt < attempts; attempt++) {
       const added = missingGroups.map((group) => ({ group, path: join(options.scratch, String(attempt), group) }))
       for (const [i, { path }] of added.entries()) await copyTrail(copies[i]![attempt % copies[i]!.length]!, path)
@@ -38,7 +38,7 @@ export async function rebuildCompleted(
         if (again instanceof UnusableBackupError) return undefined
         throw again
       })
-      // The trail of a group that served would be of another moment than the backup.
+      // The trail of a group that still served would not match the backup point.
       const haveEnded = rebuilt?.groups.every(({ group }) => !missingGroups.includes(toHex(group)))
       if (rebuilt !== undefined && haveEnded === true) return { ...rebuilt, backup: completed }
     }

@@ -32,7 +32,7 @@ export async function withDecrypted<T>(
   use: (folder: string) => Promise<T>,
 ): Promise<T> {
   if (!(await isEncrypted(backup))) return use(backup)
-  if (identity === undefined) throw await closed(backup)
+  if (identity === undefined) throw await needsIdentity(backup)
   await mkdir(scratch, { recursive: true })
   const copy = await mkdtemp(join(scratch, 'decrypted-'))
   try {
@@ -40,7 +40,7 @@ export async function withDecrypted<T>(
       await decryptTo(copy, backup, identity, wanted)
     } catch (error) {
       if (!mayBeDamaged || errorCode(error) !== 'ERR_BACKUP_FOLDER') throw error
-      // A part of it could pass for the whole.
+      // Removes the partial copy, which could be mistaken for a complete one.
       await rm(copy, { recursive: true })
       await mkdir(copy, { mode: 0o700 })
     }
@@ -69,20 +69,20 @@ export async function decryptTo(
   }
 }
 
-/** The backup that a path means, for who needs its files. @throws UsageError if they are encrypted. */
+/** Resolves a path to a backup whose files can be read directly. @throws UsageError if they are encrypted. */
 export async function openedBackupAt(path: string): Promise<string> {
   const backup = await backupAt(path)
-  if (await isEncrypted(backup)) throw await closed(backup)
+  if (await isEncrypted(backup)) throw await needsIdentity(backup)
   return backup
 }
 
 const isEncrypted = async (backup: string): Promise<boolean> =>
   ((await readManifest(backup))?.encryptedTo.length ?? 0) > 0
 
-async function closed(backup: string): Promise<UsageError> {
+async function needsIdentity(backup: string): Promise<UsageError> {
   const recipients = (await readManifest(backup))!.encryptedTo.join(', ')
   return new UsageError(
-    `${backup} is encrypted to ${recipients}. Name the file with that key by --identity, or decrypt it first: \`cipherlog backup open\`.`,
+    `${backup} is encrypted to ${recipients}. Give the file with that key with --identity, or decrypt the backup first with \`cipherlog backup open\`.`,
   )
 }
 

@@ -1,10 +1,10 @@
 /**
- * Makes a backup of running replicas (packages/server/src/host/backup/backup-source.ts). They go on serving.
+ * Makes a backup of running replicas (packages/server/src/host/backup/backup-source.ts). They keep serving.
  *
- * Trails only grow, so what an earlier backup has is not fetched again, but for bodies of which some were erased.
+ * Trails only grow, so files of an earlier backup are not fetched again, except body files that an erasure has changed.
  *
  * The wrapped keys have to fit the checkpoint, while erasures and rewraps may remove some at any time. So they are read twice: before
- * the checkpoint is chosen, and behind it, when only new ones are added.
+ * the checkpoint is chosen, and after it, when only new ones are added.
  */
 import { createHash, type Hash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -15,7 +15,9 @@ import {
   encode,
   errorCode,
   fromBase64,
+  pollUntil,
   readU32,
+  systemClock,
   toHex,
   utf8,
 } from '@cipherlog/core'
@@ -32,7 +34,7 @@ import { PackTable, packTableBytes } from '@cipherlog/storage'
 import { BackupFolder, manifestName, readManifest, type Manifest } from './backup-folder.ts'
 import { filesOf, type LogFile } from './log-files.ts'
 
-/** Files that are fetched at one time. */
+/** The number of files that are fetched concurrently. */
 const atOnce = 8
 /** Time for a replica to publish what it has applied. */
 const publishMsMax = 60_000
@@ -51,13 +53,15 @@ export interface FetchOptions {
   readonly earlier: readonly string[]
   /** Replicas that give groups which the first one lacks. */
   readonly others: () => Promise<readonly Source[]>
-  /** For a cluster with many logs: writes the key event at which they are cut, and waits until all follow it. */
+  /**
+   * For a cluster with many logs: writes the key event that is their backup point, and waits until all have synced it.
+   */
   readonly mark: () => Promise<void>
   /** Time without a leader after which the cluster counts as one without a quorum; default: 5 s. */
   readonly electionMsMax?: number
   /** Time after which a trail that no replica offers counts as missing; default: 15 s. */
   readonly reopenMsMax?: number
-  /** Files. */
+  /** Counts files. */
   readonly onProgress: (done: number, total: number) => void
 }
 
@@ -96,18 +100,22 @@ export async function fetchBackup(first: Source, options: FetchOptions): Promise
 
   const manifest: Manifest = {
     ...{ version: 1, time, encryptedTo: [] },
-    logs: logs.map(({ folder: place, size, checkpoint }) => ({ folder: place, size, origin: originOf(checkpoint) })),
+    logs: logs.map(({ folder: logFolder, size, checkpoint }) => ({
+      folder: logFolder,
+      size,
+      origin: originOf(checkpoint),
+    })),
   }
   // First, so that the next attempt can use what this one has if it fails.
   await folder.writePlain(manifestName, `${JSON.stringify(manifest, undefined, 2)}\n`)
-  const before = await Promise.all(earlier.map(async (place) => ({ place, manifest: await readManifest(place) })))
-  const usable = before.flatMap(({ place, manifest: its }) =>
-    its?.encryptedTo.length === 0 ? [{ place, manifest: its }] : [],
+  const before = await Promise.all(earlier.map(async (backup) => ({ backup, manifest: await readManifest(backup) })))
+  const usable = before.flatMap(({ backup, manifest: its }) =>
+    its?.encryptedTo.length === 0 ? [{ backup, manifest: its }] : [],
   )
   const files = logs.flatMap((log) => [...filesOf(log.size)].map((file) => ({ log, file })))
   let [done, newFiles] = [0, 0]
   await inParallel(files, async ({ log, file }) => {
-    if (!(await whileReopened(reopenMsMax, () => takeOver(folder, usable, log, file)))) newFiles++
+    if (!(await whileReopened(reopenMsMax, () => reuseOrFetch(folder, usable, log, file)))) newFiles++
     onProgress(++done, files.length)
   })
   for (const log of logs) {
@@ -149,20 +157,17 @@ async function planOf(source: Source): Promise<BackupPlan> {
  * @throws CipherlogError `ERR_UNAVAILABLE` if the replica knows no leader for so long.
  */
 async function requireLeader(source: Source, electionMsMax: number): Promise<void> {
-  const end = performance.now() + electionMsMax
-  while ((await source.status()).leaderId === '') {
-    if (performance.now() > end) {
-      throw new CipherlogError(
-        'ERR_UNAVAILABLE',
-        'Too few nodes run, so the cluster publishes nothing. Start the others, and try again. If they are lost, stop this node with `cipherlog down`, and run the same command: then it copies the disk.',
-      )
-    }
-    await sleep(pollMs)
-  }
+  const hasLeader = async (): Promise<boolean> => (await source.status()).leaderId !== ''
+  if (await pollUntil(systemClock, { msMax: electionMsMax, pollMs }, hasLeader)) return
+  throw new CipherlogError(
+    'ERR_UNAVAILABLE',
+    'Too few nodes run, so the cluster publishes nothing. Start the others, and try again. If they are lost, stop this node with `cipherlog down`, and run the same command: then it copies the disk.',
+  )
 }
 
 /**
- * What the replicas give, once the first one has published what was there when the wrapped keys were read.
+ * Plans which logs to fetch from which replica, once the first has published everything that it held when the wrapped
+ * keys were read.
  * @throws CipherlogError `ERR_TIMEOUT`, `ERR_UNAVAILABLE`
  */
 async function plannedLogs(
@@ -198,7 +203,7 @@ async function plannedLogs(
     if (performance.now() > end) {
       throw new CipherlogError(
         'ERR_TIMEOUT',
-        'The replica does not publish what it has applied; see with `cipherlog cluster status` why.',
+        'The replica does not publish what it has applied; `cipherlog cluster status` may show why.',
       )
     }
     await requireLeader(sources[0]!, electionMsMax)
@@ -220,19 +225,19 @@ async function whileReopened<T>(msMax: number, fetch: () => Promise<T>): Promise
 }
 
 /** Takes a file from an earlier backup, or else fetches it. @returns false if it was fetched. */
-async function takeOver(
+async function reuseOrFetch(
   folder: BackupFolder,
-  earlier: readonly { readonly place: string; readonly manifest: Manifest }[],
+  earlier: readonly { readonly backup: string; readonly manifest: Manifest }[],
   { source, folder: into, checkpoint }: SourcedLog,
   { path, leaves, isBody, fullFrom }: LogFile,
 ): Promise<boolean> {
   const url = `/${into}/${path}`
   const origin = originOf(checkpoint)
-  for (const { place, manifest } of leaves === undefined ? earlier : []) {
+  for (const { backup, manifest } of leaves === undefined ? earlier : []) {
     const log = manifest.logs.find((each) => each.origin === origin)
     if (log === undefined || log.size < fullFrom) continue
     const from = `${log.folder}/${path}`
-    const tag = isBody ? await folder.tagIn(place, from) : undefined
+    const tag = isBody ? await folder.tagIn(backup, from) : undefined
     if (isBody) {
       if (tag === undefined) continue
       const answer = await source.backup(url, { tag })
@@ -241,7 +246,7 @@ async function takeOver(
         return false
       }
     }
-    if (await folder.reuse(place, from, `${into}/${path}`)) return true
+    if (await folder.reuse(backup, from, `${into}/${path}`)) return true
   }
   await fetchFile(folder, `${into}/${path}`, { source, url, leaves })
   return false
@@ -292,7 +297,7 @@ async function* wholeOf({ headers, body }: BackupAnswer, path: string): AsyncGen
     yield piece
   }
   if (bytes === Number(headers['content-length'])) return
-  throw new CipherlogError('ERR_UNAVAILABLE', `Only ${bytes} bytes of ${path} came; try again.`)
+  throw new CipherlogError('ERR_UNAVAILABLE', `Only ${bytes} bytes of ${path} arrived; try again.`)
 }
 
 /** A pack that is growing, up to a number of leaves. */
@@ -360,7 +365,7 @@ class Envelopes {
   }
 }
 
-/** What stands behind each length. */
+/** Splits a stream into its length-prefixed frames. */
 async function* frames(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   let pieces: Uint8Array[] = []
   let [bytes, wanted] = [0, 4]
@@ -399,7 +404,7 @@ async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<voi
       next = items.length
     }
   }
-  // After a failure nothing may go on writing into a folder that is removed.
+  // After a failure no worker may keep writing into a folder that is being removed.
   const workers = Array.from({ length: atOnce }, worker)
   await Promise.allSettled(workers)
   await Promise.all(workers)

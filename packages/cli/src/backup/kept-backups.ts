@@ -2,7 +2,7 @@
  * A folder with several backups. Each is complete in itself and has the time of its beginning as its name, in UTC. `latest` is a link
  * to the newest one.
  *
- * Invariant: what has such a name is complete. Backups are written, and removed, under other names.
+ * Invariant: a folder with such a name is complete. Backups are written, and removed, under other names.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm, symlink } from 'node:fs/promises'
@@ -22,7 +22,7 @@ export async function backupsIn(folder: string): Promise<string[]> {
   return names.reverse().map((name) => join(folder, name))
 }
 
-/** The backup that a path means: itself, or the newest one in it. */
+/** Resolves a path to a backup: the path itself, or the newest backup in it. */
 export async function backupAt(path: string): Promise<string> {
   if (!existsSync(path) || isBackup(path)) return path
   return (await backupsIn(path))[0] ?? path
@@ -37,7 +37,7 @@ export async function newerThan(backup: string): Promise<string | undefined> {
   return newest !== undefined && newest > backup ? newest : undefined
 }
 
-/** Makes a single backup: it is there as a whole or not at all. One command at a time does this for a folder. */
+/** Makes a single backup: it appears complete or not at all. One command at a time does this for a folder. */
 export async function makeBackup<T>(
   folder: string,
   make: (to: string, earlier: readonly string[]) => Promise<T>,

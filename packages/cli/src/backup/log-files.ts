@@ -3,11 +3,11 @@ import { bodyPath, bundlePath, entriesPath, tilePath, tileWidthMax } from '@ciph
 
 export interface LogFile {
   readonly path: string
-  /** Of a pack that may have more leaves: how many are taken. */
+  /** For a pack that may hold more leaves: the number of leaves to copy. */
   readonly leaves?: number
   /** Bodies can be erased, so such a file can change at any time. All others never change again once they are full. */
   readonly isBody: boolean
-  /** Size of the tree from which on the file is full. */
+  /** The tree size at which the file is full. */
   readonly fullFrom: number
 }
 

@@ -1,6 +1,6 @@
 /**
- * The moment at which all logs of a cluster are backed up: a key event `backup`. Each group is copied up to where it
- * follows that event.
+ * The backup barrier: a key event `backup` that gives all logs of a cluster a common backup point. Each group is copied
+ * up to the leaf at which it syncs that event.
  */
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -22,9 +22,9 @@ export function hasGroups(dataDir: string): boolean {
 }
 
 /**
- * Resolves once every replica that answers has published the cut of each group that it has.
+ * Resolves once every replica that answers has published the backup point of each group that it has.
  * @param node - signs in place of an operator.
- * @returns false if the node may not sign yet, so soon after the last backup. Its moment counts then.
+ * @returns false if the node may not sign yet, so soon after the last backup. That backup point is reused.
  */
 export async function markBackup(operator: Operator, log: Cipherlog, node?: NodeKeys): Promise<boolean> {
   const end = performance.now() + msMax
@@ -32,8 +32,8 @@ export async function markBackup(operator: Operator, log: Cipherlog, node?: Node
   const number = marking ?? log.view.current.registry.lastBackup
   for (const entry of [undefined, ...(await log.view.logs.renew()).entries.slice(1)]) {
     if (entry?.successors !== undefined) continue
-    while (!(await isFollowing(log, entry, number))) {
-      if (performance.now() > end) throw notFollowing(entry)
+    while (!(await hasSynced(log, entry, number))) {
+      if (performance.now() > end) throw notSynced(entry)
       await sleep(pollMs)
     }
   }
@@ -41,7 +41,7 @@ export async function markBackup(operator: Operator, log: Cipherlog, node?: Node
 }
 
 /** `ERR_GROUP_ORDER`: a group is being split or merged. The others: somebody else has signed an event at the same time. */
-const passing: ReadonlySet<string | undefined> = new Set([
+const transient: ReadonlySet<string | undefined> = new Set([
   ...['ERR_GROUP_ORDER', 'ERR_REGISTRY_NUMBER', 'ERR_REGISTRY_PREVIOUS'],
 ])
 
@@ -58,14 +58,14 @@ async function marked(
     } catch (error) {
       const code = errorCode(error)
       if (code === 'ERR_REGISTRY_BACKUP') return undefined
-      if (!passing.has(code) || performance.now() > end) throw error
+      if (!transient.has(code) || performance.now() > end) throw error
       await sleep(pollMs)
     }
   }
 }
 
 /** @param entry - of a group; undefined: the root log. */
-async function isFollowing(log: Cipherlog, entry: GroupEntry | undefined, number: number): Promise<boolean> {
+async function hasSynced(log: Cipherlog, entry: GroupEntry | undefined, number: number): Promise<boolean> {
   const { replicas } = entry === undefined ? log : await log.view.logs.of(entry)
   const known = await Promise.all(
     replicas.addresses.map(async (address) => {
@@ -83,10 +83,10 @@ async function isFollowing(log: Cipherlog, entry: GroupEntry | undefined, number
   return answers.length > 0 && answers.every((each) => each >= number)
 }
 
-function notFollowing(entry: GroupEntry | undefined): CipherlogError {
+function notSynced(entry: GroupEntry | undefined): CipherlogError {
   const which = entry === undefined ? 'The root log' : `Group ${toHex(entry.group)}`
   return new CipherlogError(
     'ERR_TIMEOUT',
-    `${which} has not published the moment of the backup yet; see with \`cipherlog cluster status\` whether a quorum of its nodes runs.`,
+    `${which} has not published the backup point yet; check with \`cipherlog cluster status\` that a quorum of its nodes is running.`,
   )
 }

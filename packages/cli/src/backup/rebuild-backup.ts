@@ -26,7 +26,7 @@ export interface RebuildOptions {
 export class UnusableBackupError extends CipherlogError {
   /** Groups whose trails the backup lacks, in hex. */
   readonly missingGroups: readonly string[]
-  /** The files are whole, but the verdicts need a state machine of an application. */
+  /** The files are intact, but the verdicts need a state machine of an application. */
   readonly needsMachine: boolean
 
   constructor(name: string, { problems, findings }: AuditReport) {
@@ -46,7 +46,7 @@ export class UnusableBackupError extends CipherlogError {
   }
 }
 
-/** @throws UnusableBackupError; CipherlogError `ERR_BACKUP_WRAPS`, `ERR_AUDIT_INVALID` if it is of another cluster. */
+/** @throws UnusableBackupError; CipherlogError `ERR_BACKUP_WRAPS`, `ERR_AUDIT_INVALID` if it belongs to another cluster. */
 export async function rebuildBackup(backup: Backup, options: RebuildOptions): Promise<RebuiltBackup> {
   const { name, onProgress, trustPolicy = policyOf(clusterOfSigned(backup.signedGenesis)) } = options
   const verifier = await createWorkerVerifier({ threads: 2 })
@@ -61,7 +61,7 @@ export async function rebuildBackup(backup: Backup, options: RebuildOptions): Pr
     })
     if (state === undefined || policyChain === undefined) throw new UnusableBackupError(name, report)
     if (report.cluster !== undefined && !equalBytes(fromHex(report.cluster), trustPolicy.cluster)) {
-      throw new CipherlogError('ERR_AUDIT_INVALID', `The backup in ${name} is of another cluster.`)
+      throw new CipherlogError('ERR_AUDIT_INVALID', `The backup in ${name} belongs to another cluster.`)
     }
     return { report, state, policyChain, groups }
   } finally {

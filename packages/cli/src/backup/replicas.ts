@@ -32,7 +32,7 @@ export async function replicaOf(configFile: string): Promise<ClusterClient | und
   return connected({ address, keys, accept: [cosignerMemberOf(keys).tlsKey] })
 }
 
-/** The other replicas that its configuration names, as far as they answer. */
+/** The other replicas that its configuration names, if they answer. */
 export async function othersOf(configFile: string): Promise<ClusterClient[]> {
   const { config } = await loadConfig({ file: configFile, env: {}, flags: {} })
   const keys = await keysOf(configFile)
@@ -59,7 +59,7 @@ export async function logOf(configFile: string): Promise<Cipherlog> {
   })
 }
 
-/** All nodes that the log lists, as far as they answer. The leader is last. */
+/** All nodes that the log lists, if they answer. The leader is last. */
 export async function listedIn(log: Cipherlog, configFile: string): Promise<ClusterClient[]> {
   const { config } = await loadConfig({ file: configFile, env: {}, flags: {} })
   const admin = new ClusterAdmin({

@@ -36,7 +36,7 @@ export async function connectAs(
 
 /** Options of the SDK: the largest age of a checkpoint, and the time to look for one. */
 export type GuestOptions = Pick<ConnectOptions, 'registryMaxAgeMs' | 'readMsMax'> & {
-  /** Does without the outside witnesses of the trust policy. */
+  /** Does not require the outside witnesses of the trust policy. */
   readonly withoutWitnesses?: boolean
 }
 
@@ -54,7 +54,7 @@ export async function connectAsGuest(profile: Profile, options: GuestOptions = {
   })
 }
 
-/** A copy that still learns what other processes add to the file, so that a long `watch` reads on after a rotation. */
+/** A copy that still learns what other processes add to the file, so that a long `watch` keeps reading after a rotation. */
 function neverSaved(keyring: Keyring): Keyring {
   const load = async (): Promise<Uint8Array | undefined> => {
     const { length } = keyring.entries

@@ -63,13 +63,13 @@ export async function createCluster(directory: string, options: NewCluster): Pro
   }
   const addresses = hosts?.map(({ name, address = name }) => address)
   const ports =
-    addresses === undefined ? await choosePorts(nodes, options.basePort) : placesOn(addresses, options.basePort)
-  // Created under another name and then moved, so that the cluster is there as a whole or not at all.
+    addresses === undefined ? await choosePorts(nodes, options.basePort) : endpointsOn(addresses, options.basePort)
+  // Created under another name and then moved, so that the cluster appears complete or not at all.
   await mkdir(dirname(resolve(directory)), { recursive: true })
   const draft = await mkdtemp(join(dirname(resolve(directory)), `.${basename(directory)}-`))
   try {
     await ignoreInGit(draft)
-    const plans = ports.map((place, i) => ({ number: i + 1, keys: generateNodeKeys(random), ...place }))
+    const plans = ports.map((endpoint, i) => ({ number: i + 1, keys: generateNodeKeys(random), ...endpoint }))
     const keyring = await createKeyringFile(join(draft, clusterFiles.keyring), {
       passphrase,
       logN: options.logN,
@@ -133,21 +133,22 @@ export async function createCluster(directory: string, options: NewCluster): Pro
   return readProfile(directory)
 }
 
-export interface Place {
+/** The host and ports of a replica. */
+export interface Endpoint {
   readonly host?: string
   readonly api: number
   readonly peers: number
 }
 
 /** Every host has the same ports. A second replica behind one address gets the next ones. */
-export function placesOn(addresses: readonly string[], basePort = defaultBasePort): Place[] {
+export function endpointsOn(addresses: readonly string[], basePort = defaultBasePort): Endpoint[] {
   return addresses.map((host, i) => {
     const api = basePort + addresses.slice(0, i).filter((other) => other === host).length
     return { host, api, peers: api + peerPortOffset }
   })
 }
 
-async function choosePorts(nodes: number, basePort = 0): Promise<Place[]> {
+async function choosePorts(nodes: number, basePort = 0): Promise<Endpoint[]> {
   const count = Array.from({ length: nodes }, (_, i) => i)
   if (basePort === 0) {
     const ports = await freePorts(2 * nodes)

@@ -5,7 +5,13 @@ export { registerOwnClient } from './register.ts'
 export { readProfile, type Profile } from '@cipherlog/client/profile'
 export { readTrustPolicy } from '../files.ts'
 export { clusterFiles, listNodes, nodeFiles, type NodeFiles } from './layout.ts'
-export { lastWords, startNodeProcess, type NodeProcess, type NodeProcessOptions } from './processes/node-process.ts'
+export {
+  lastWords,
+  logTail,
+  startNodeProcess,
+  type NodeProcess,
+  type NodeProcessOptions,
+} from './processes/node-process.ts'
 export { startNodes, stopNodes } from './processes/run-nodes.ts'
 export { addLocal, openAdmin, replaceLocal } from './members/local-members.ts'
 export { peerIdOf } from './node-files.ts'

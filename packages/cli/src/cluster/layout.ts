@@ -9,7 +9,7 @@
  *     zones.json            zones of new replicas by peer id, until the first `up` has put them on the log
  *     nodes/<n>/            node.toml, node.keys, data/, node.log, node.pid
  *     nodes/<replica id>/   files of a removed replica: evidence, never started again
- *     hosts/<n>/            of a cluster on several hosts: node.toml, node.keys, genesis.cbor, to be moved to host n
+ *     hosts/<n>/            for a cluster on several hosts: node.toml, node.keys, genesis.cbor, to be moved to host n
  *
  * The directory of a node or host holds no key of a person. Folders below `hosts` are never started here.
  */
@@ -78,5 +78,8 @@ export async function listNodes(clusterDirectory: string): Promise<NodeFiles[]> 
 export async function nodeNumbered(clusterDirectory: string, number: number): Promise<NodeFiles> {
   const node = (await listNodes(clusterDirectory)).find((candidate) => candidate.number === number)
   if (node !== undefined) return node
-  throw new CipherlogError('ERR_DIRECTORY', `There is no node ${number} in ${clusterDirectory}/nodes; look there.`)
+  throw new CipherlogError(
+    'ERR_DIRECTORY',
+    `There is no node ${number} in ${clusterDirectory}/nodes. Its subfolders are the node numbers.`,
+  )
 }

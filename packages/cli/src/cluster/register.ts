@@ -1,4 +1,4 @@
-/** What the first `up` puts on the log: the first client, which belongs to the key operator, and the zones of the replicas. */
+/** The registrations of the first `up`: the operator's own client, and the zones of the replicas. */
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -33,7 +33,7 @@ const zonesFile = (directory: string): string => join(directory, clusterFiles.zo
 
 export const hasNewZones = (directory: string): boolean => existsSync(zonesFile(directory))
 
-/** Says on the log where the replicas of a new cluster are, once. */
+/** Records the zones of a new cluster's replicas on the log, once. */
 export async function setNewZones(directory: string, operator: Pick<Operator, 'setZone'>): Promise<void> {
   if (!hasNewZones(directory)) return
   const zones = JSON.parse(await readText(zonesFile(directory))) as Readonly<Record<string, string>>

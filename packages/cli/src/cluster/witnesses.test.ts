@@ -27,7 +27,7 @@ test('a majority must sign, unless the file has a quorum', () => {
 test.each([
   ['no witness', '', /names no witness/],
   ['a witness without URL', `witness w1 ${witnessVkey('w1')}`, /no URL for w1/],
-  ['a quorum of some', `${three}group g 1 w1 w2\nquorum g`, /no group of all witnesses/],
+  ['a quorum of some', `${three}group g 1 w1 w2\nquorum g`, /not a group of all witnesses/],
   ['a group that cannot agree', `${three}group g 4 w1 w2 w3`, /^file:4: /],
   ['a damaged key', lineOf('w1').replace('+', '+0'), /^file:1: /],
   ['another word', 'witnesses w1', /^file:1: "witnesses"/],

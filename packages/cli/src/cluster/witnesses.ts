@@ -21,7 +21,7 @@ const fileName = 'witnesses'
 
 /**
  * Reads witnesses with their URLs, and how many must sign. If the file has no quorum, that is a majority.
- * @throws CipherlogError `ERR_FILE` if it says anything that one number cannot say.
+ * @throws CipherlogError `ERR_FILE` if its quorum is not a plain threshold of all witnesses.
  */
 export function parseWitnesses(text: string, file: string): WitnessSettings {
   const { witnesses, groups, quorums } = parsePolicyLines(text, file)
@@ -36,18 +36,20 @@ export function parseWitnesses(text: string, file: string): WitnessSettings {
   const names = witnesses.map(({ name }) => name)
   const group = quorum === undefined ? undefined : (groups.get(quorum) ?? { required: 1, members: [quorum] })
   if (group !== undefined && group.members.toSorted().join('\n') !== names.toSorted().join('\n')) {
-    throw bad('has a quorum that is no group of all witnesses; nodes and clients know only how many must sign.')
+    throw bad(
+      'has a quorum that is not a group of all witnesses; nodes and clients support only a number of required signatures.',
+    )
   }
   return { witnesses_required: group?.required ?? majorityOf(list.length), witnesses: list }
 }
 
 const majorityOf = (count: number): number => Math.floor(count / 2) + 1
 
-/** What a person has to add to the `node.toml` of a node on another host. */
+/** The lines to add to the `node.toml` of a node on another host. */
 export function linesForHosts({ witnesses, witnesses_required: required }: WitnessSettings): string {
   const lines = `At its end:\n\n${stringify({ witnesses })}`
   if (required === majorityOf(witnesses.length)) return lines
-  // A key that belongs to no table stands before all tables.
+  // A key that belongs to no table must precede all tables.
   return `Before its first table:\n\n${stringify({ witnesses_required: required })}\n${lines}`
 }
 
@@ -86,14 +88,14 @@ export async function useWitnesses(
   return { settings, changed }
 }
 
-/** Comments stay, unless other witnesses have to go. */
+/** Keeps the comments of the file, unless it already has witnesses, which must be replaced. */
 function withWitnesses(config: string, settings: WitnessSettings): string {
   const before = parse(config)
   if (before['witnesses'] !== undefined || before['witnesses_required'] !== undefined) {
     return stringify({ ...before, ...settings })
   }
   const { witnesses, ...required } = settings
-  // A key that belongs to no table stands before all tables.
+  // A key that belongs to no table must precede all tables.
   return `${stringify(required)}${config.trimEnd()}\n\n${stringify({ witnesses })}`
 }
 

@@ -8,7 +8,7 @@ const slotBytes = 8
 
 /**
  * Flips one bit in the middle of the last stored body of a trail of `size` leaves.
- * @returns the place of the byte, for people.
+ * @returns a description of where the byte is.
  * @throws CipherlogError `ERR_DEMO_LEAVES` if the trail holds no command with a body.
  */
 export async function editStoredByte(trailDirectory: string, size: number): Promise<string> {

@@ -1,6 +1,6 @@
 /**
  * Makes a self-signed certificate for a replica's own TLS key. The host has that key, so a hostile node passes every
- * check of the connection. It is the least X.509 (RFC 5280, version 1) that TLS needs to carry an Ed25519 key.
+ * check of the connection. It is the minimal X.509 certificate (RFC 5280, version 1) that TLS needs to carry an Ed25519 key.
  */
 import { createPrivateKey, createPublicKey, sign } from 'node:crypto'
 import { concatBytes, fromHex, plainBytes, utf8 } from '@cipherlog/core'

@@ -17,7 +17,7 @@ export interface ReorderedTrail {
 }
 
 /**
- * Exchanges the last two command bundles. Each keeps its bytes and gets the other's place and time.
+ * Exchanges the last two command bundles. Each keeps its bytes and gets the other's log index and time.
  * @throws CipherlogError `ERR_DEMO_LEAVES` if there are not two.
  */
 export function reorderCommands(leaves: readonly CopiedLeaf[]): ReorderedTrail {
@@ -65,8 +65,8 @@ export async function writeTrail(
 /** Both formats of records begin with a map header, key 1, and the kind. */
 const kindOf = (record: Uint8Array): number | undefined => record[2]
 
-function movedTo(leaf: CopiedLeaf, place: CopiedLeaf): CopiedLeaf {
-  const { logIndex, logTime } = decode(leafRecord, place.record)
+function movedTo(leaf: CopiedLeaf, target: CopiedLeaf): CopiedLeaf {
+  const { logIndex, logTime } = decode(leafRecord, target.record)
   return { ...leaf, record: encode(leafRecord, { ...decode(leafRecord, leaf.record), logIndex, logTime }) }
 }
 

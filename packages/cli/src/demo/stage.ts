@@ -106,7 +106,7 @@ async function published(trailDirectory: string, leaf: number): Promise<void> {
   const deadline = performance.now() + publishedMsMax
   while (sizeOf(await readCheckpoint(trailDirectory)) <= leaf) {
     if (performance.now() > deadline) {
-      const message = 'The first node does not publish; look at `cipherlog status` and its log.'
+      const message = 'The first node does not publish; check `cipherlog status` and its log file.'
       throw new CipherlogError('ERR_NOT_PUBLISHED', message)
     }
     await sleep(50)

@@ -1,5 +1,5 @@
 /**
- * Copies a trail for an attack. The original is only read. A running node may write to it meanwhile, so the copy is cut
+ * Copies a trail for an attack. The original is only read. A running node may write to it meanwhile, so the copy is truncated
  * to the size of its checkpoint.
  */
 import { copyFile, mkdir, readdir, readFile } from 'node:fs/promises'

@@ -1,4 +1,4 @@
-/** What is wrong with a cluster, in the form in which its nodes say it (`GET /findings`), and what to do. */
+/** A problem of a cluster and its remedy, in the form that nodes report at `GET /findings`. */
 import { z } from 'zod'
 
 export const severities = ['critical', 'warning', 'info'] as const
@@ -8,11 +8,11 @@ export interface Finding {
   /** Stable, such as `clock-off`. */
   readonly code: string
   readonly severity: Severity
-  /** What it is about, such as `replica 93bb…`. */
+  /** The subject of the finding, such as `replica 93bb…`. */
   readonly subject: string
   /** A sentence without capital and full stop, as is `action`. */
   readonly says: string
-  /** Undefined if it passes by itself. */
+  /** Undefined if the problem resolves itself. */
   readonly action?: string | undefined
   /** Milliseconds since the Unix epoch. */
   readonly since?: number | undefined
@@ -39,7 +39,7 @@ export const findingsSchema = z.object({
   settings: z.record(z.string().max(100), z.number()).optional(),
 })
 
-/** Each fact once, however many say it: with the worst severity and the earliest time. The worst come first. */
+/** Merges duplicate findings, keeping the worst severity and the earliest time. The worst come first. */
 export function merged(findings: readonly Finding[]): Finding[] {
   const facts = new Map<string, Finding>()
   for (const finding of findings) {

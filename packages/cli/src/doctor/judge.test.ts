@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf'
 import { StatusResponseSchema, type StatusResponse } from '@cipherlog/api'
 import { expect, test } from 'vitest'
 import type { Finding } from './finding.ts'
-import { judge, peerPorts, unasked, type Look } from './judge.ts'
+import { judge, peerPorts, unasked, type Observation } from './judge.ts'
 import type { Probe } from './probe.ts'
 
 const apiOf = (peerId: string): string => `https://${peerId}:7443`
@@ -27,7 +27,7 @@ function answer(
 
 const silent = (peerId: string): Probe => ({ api: apiOf(peerId), failure: 'refuses the connection' })
 
-function codes(probes: readonly Probe[], changes: Partial<Look> = {}): string[] {
+function codes(probes: readonly Probe[], changes: Partial<Observation> = {}): string[] {
   const endpoints = probes.map(({ api }) => api)
   return judge({ probes, closedPorts: new Map(), endpoints, ...changes }).map(
     ({ code, severity, subject }) => `${severity} ${code}: ${subject}`,

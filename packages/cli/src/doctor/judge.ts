@@ -1,14 +1,14 @@
-/** What the answers of all replicas, seen together and from outside, say about a cluster. */
+/** Derives findings about a cluster from the combined answers of its replicas. */
 import { parseAddress } from '@cipherlog/server'
 import { merged, type Finding } from './finding.ts'
 import type { Probe } from './probe.ts'
 
-/** Clocks may differ by so much before it matters. */
+/** The largest harmless difference between two clocks. */
 const clockMsMax = 10_000
-/** From here on, a client or replica with this clock may find no quorum of right signatures. */
+/** From this difference on, a client or replica may find no quorum of valid signatures. */
 const clockMsFatal = 40_000
 
-export interface Look {
+export interface Observation {
   readonly probes: readonly Probe[]
   /** Why nobody can connect from here to a port on which replicas listen for each other, by its `host:port`. */
   readonly closedPorts: ReadonlyMap<string, string>
@@ -18,20 +18,20 @@ export interface Look {
 
 type Answering = Probe & Required<Pick<Probe, 'status'>> & { readonly status: NonNullable<Probe['status']> }
 
-export function judge(look: Look): Finding[] {
-  const answering = look.probes.filter((each): each is Answering => each.status !== undefined)
+export function judge(observation: Observation): Finding[] {
+  const answering = observation.probes.filter((each): each is Answering => each.status !== undefined)
   return merged([
     ...said(answering),
-    ...unreachable(look, answering),
+    ...unreachable(observation, answering),
     ...versions(answering),
     ...settings(answering),
     ...clocks(answering),
-    ...shape(answering, look),
+    ...shape(answering, observation),
   ])
 }
 
 /**
- * What the replicas find. One that answers here is not down, and says itself whom it does not reach. One that reaches nobody
+ * The replicas' own findings. A replica that answers here is not down, and reports its unreachable peers itself. One that reaches no peer
  * is not to blame if nobody else is up.
  */
 function said(answering: readonly Answering[]): Finding[] {
@@ -59,13 +59,13 @@ const asFinding = (warning: string): Finding => ({
 
 const named = (peerId: string, api: string): string => `replica ${peerId}${api === '' ? '' : ` (${api})`}`
 
-/** Ids of those who vote, by the newest configuration that a replica knows. */
+/** Ids of the voters, by the newest configuration that any replica knows. */
 function votersOf(answering: readonly Answering[]): readonly string[] {
   const newest = answering.toSorted((a, b) => Number(b.status.commitIndex - a.status.commitIndex))[0]
   return newest?.status.configuration?.voters ?? []
 }
 
-function unreachable({ probes, closedPorts }: Look, answering: readonly Answering[]): Finding[] {
+function unreachable({ probes, closedPorts }: Observation, answering: readonly Answering[]): Finding[] {
   const peers = answering.flatMap(({ status }) => status.peers)
   const findings = probes.flatMap(({ api, failure }): Finding[] => {
     if (failure === undefined) return []
@@ -74,7 +74,7 @@ function unreachable({ probes, closedPorts }: Look, answering: readonly Answerin
     const problem = { severity: 'warning' as const, subject: peerId === undefined ? api : `replica ${peerId}` }
     const name = peerId === undefined ? `the replica at ${api}` : named(peerId, api)
     if (asPeer.some(({ connected }) => connected)) {
-      const action = 'look at the network and firewalls between this machine and that address'
+      const action = 'check the network and firewalls between this machine and that address'
       return [{ ...problem, code: 'unreached-here', says: `${name} runs, but from here it ${failure}`, action }]
     }
     return [{ ...problem, code: 'node-down', says: `${name} ${failure}`, action: 'start it, or correct its address' }]
@@ -88,7 +88,7 @@ function unreachable({ probes, closedPorts }: Look, answering: readonly Answerin
       severity: 'critical',
       subject: 'cluster',
       says: `${up.length} of ${voters.length || probes.length} voting replicas answer, and none leads: nothing can be written`,
-      action: 'start the others, or mend the network between them',
+      action: 'start the others, or repair the network between them',
     })
   }
   const down = new Set(probes.filter(({ failure }) => failure !== undefined).map(({ api }) => api))
@@ -108,7 +108,7 @@ function unreachable({ probes, closedPorts }: Look, answering: readonly Answerin
 function versions(answering: readonly Answering[]): Finding[] {
   const all = [...new Set(answering.map(({ status }) => status.version))].toSorted()
   const rules = Math.min(...answering.map(({ status }) => status.rulesVersionMax))
-  const inForce = Math.max(0, ...answering.map(({ status }) => status.rulesVersion))
+  const activeRules = Math.max(0, ...answering.map(({ status }) => status.rulesVersion))
   return [
     ...(all.length < 2
       ? []
@@ -121,14 +121,14 @@ function versions(answering: readonly Answering[]): Finding[] {
             action: 'finish the upgrade, one replica after the other',
           },
         ]),
-    ...(answering.length === 0 || rules <= inForce
+    ...(answering.length === 0 || rules <= activeRules
       ? []
       : [
           {
             code: 'rules-old',
             severity: 'info' as const,
             subject: 'cluster',
-            says: `the log follows rules ${inForce}, and all replicas know rules ${rules}`,
+            says: `the log follows rules ${activeRules}, and all replicas know rules ${rules}`,
             action: `raise them when all clients have the new software: cipherlog cluster rules ${rules}`,
           },
         ]),
@@ -167,13 +167,13 @@ function clocks(answering: readonly Answering[]): Finding[] {
       severity: Math.abs(median) < clockMsFatal ? 'warning' : 'critical',
       subject: 'this machine',
       says: `the clock of this machine is ${seconds} s ${median > 0 ? 'behind' : 'ahead of'} the clocks of the replicas`,
-      action: 'set it, and keep it by NTP',
+      action: 'set the clock, and synchronize it with NTP',
     },
   ]
 }
 
 /** How many replicas there are, and whether clients know them. */
-function shape(answering: readonly Answering[], { endpoints }: Look): Finding[] {
+function shape(answering: readonly Answering[], { endpoints }: Observation): Finding[] {
   const voters = votersOf(answering)
   const findings: Finding[] = []
   const info = (code: string, says: string, action: string): void => {
@@ -189,7 +189,7 @@ function shape(answering: readonly Answering[], { endpoints }: Look): Finding[] 
     const fewer = voters.length - 1
     info(
       'replicas-even',
-      `${voters.length} replicas vote, which survive no more losses than ${fewer}`,
+      `${voters.length} replicas vote, which tolerates no more failures than ${fewer}`,
       'add one, or remove one',
     )
   }

@@ -1,5 +1,5 @@
 /**
- * Asks one replica as a stranger would: whether its name is known, its ports are open, and what it says about itself. Nothing
+ * Asks one replica without credentials: whether its name resolves, whether its ports are open, and for its own status. Nothing
  * of that is verified.
  */
 import { request } from 'node:https'
@@ -18,7 +18,7 @@ export interface Probe {
   /** Why it does not answer, as a part of a sentence; undefined if it does. */
   readonly failure?: string | undefined
   readonly status?: StatusResponse | undefined
-  /** Undefined: its version does not say. */
+  /** Undefined if its version does not report findings. */
   readonly findings?: readonly Finding[] | undefined
   /** Settings that should be the same on all replicas. */
   readonly settings?: Readonly<Record<string, number>> | undefined
@@ -36,7 +36,7 @@ export async function probe(api: string): Promise<Probe> {
     const start = Date.now()
     const said = await ask(`${api}/cipherlog.v1.CipherlogService/Status`, '{}')
     const now = (start + Date.now()) / 2
-    if (said.status !== 200) return { api, failure: `answers with HTTP ${said.status}, so it is no replica` }
+    if (said.status !== 200) return { api, failure: `answers with HTTP ${said.status}, so it is not a replica` }
     const status = fromJson(StatusResponseSchema, JSON.parse(said.text) as JsonValue, { ignoreUnknownFields: true })
     const clock = Number(status.clockMs)
     const found = await ask(`${api}/findings`)

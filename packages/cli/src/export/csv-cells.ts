@@ -1,13 +1,13 @@
 /**
- * Cells of an exported table (RFC 4180). No text in them runs as a formula when a spreadsheet opens the file: a tab stands
+ * Cells of an exported table (RFC 4180). No text in them runs as a formula when a spreadsheet opens the file: a tab is put
  * before its first character, as OWASP recommends, and an import of the file takes the tab away.
  */
 import type { Value } from '@cipherlog/client'
 import { toStrictJson } from '../arguments/exact-json.ts'
 
 /**
- * Where a spreadsheet may see the begin of a formula: at the begin of a text, and behind what separates cells where
- * decimals have commas. Full-width characters count in some languages.
+ * Where a spreadsheet may see the start of a formula: at the start of a text, and after a character that separates
+ * cells in locales with decimal commas. Some locales also accept full-width characters.
  */
 const formula = String.raw`(^|[;\r\n])(\t*[=+\-@\uff1d\uff0b\uff0d\uff20])`
 const [unguarded, guarded] = [new RegExp(formula, 'g'), new RegExp(formula.replace('(\\t*', '\\t(\\t*'), 'g')]
@@ -34,6 +34,6 @@ export function csvCell(value: Value | undefined): string {
 function textOf(value: Value): string {
   if (typeof value === 'string') return value
   const json = toStrictJson(value)
-  // Dates and bytes are text. In lists and objects, a tab before a formula would be no JSON.
+  // Dates and bytes are text. In lists and objects, a tab before a formula would be invalid JSON.
   return json.startsWith('"') ? (JSON.parse(json) as string) : json.replaceAll(/;(?=[=+\-@])/g, '\\u003b')
 }

@@ -1,6 +1,6 @@
 /**
- * What an export makes of a record: its own fields, and beside them `cipherlog.position`, `cipherlog.time` and the like.
- * A record that has no fields stands in `cipherlog.value`. An import turns them back into the same record.
+ * The exported form of a record: its own fields, and beside them `cipherlog.position`, `cipherlog.time` and the like.
+ * A record that has no fields is stored in `cipherlog.value`. An import turns them back into the same record.
  */
 import type { Value } from '@cipherlog/client'
 import { UsageError } from '../exit-codes.ts'

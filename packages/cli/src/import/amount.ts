@@ -4,23 +4,23 @@ import type { Value } from '@cipherlog/client'
 /**
  * `12.50` with two decimals is 1250. Nothing is rounded or guessed.
  * @param value - text or a number.
- * @param decimals - digits behind the point that one unit of the counter stands for.
+ * @param decimals - digits after the point that one unit of the counter stands for.
  * @returns the amount, or a sentence that says what is wrong with it.
  */
 export function amountOf(value: Value | undefined, decimals: number): bigint | string {
   if (typeof value === 'bigint') return value * 10n ** BigInt(decimals)
-  if (typeof value !== 'string' && typeof value !== 'number') return 'is no amount'
+  if (typeof value !== 'string' && typeof value !== 'number') return 'is not an amount'
   const text = String(value).trim()
   const shown = JSON.stringify(text)
   const [, sign, whole = '', separator, fraction = '', exponent = '0'] =
     /^([-+\u2212]?)(\d*)(?:([.,])(\d*))?(?:[eE]([-+]?\d{1,3}))?$/.exec(text) ?? []
   if (sign === undefined || (whole === '' && fraction === '')) {
-    return `${shown} is no amount; write it like 1250 or 12.50, without currency and without separators of thousands`
+    return `${shown} is not an amount; write it like 1250 or 12.50, without currency and without thousands separators`
   }
   // 1,234 and 12.500 are thousands in some countries and decimals in others.
   const isAmbiguous = typeof value === 'string' && fraction.length === 3 && exponent === '0' && whole !== ''
   if (isAmbiguous && (separator === ',' || decimals < 3) && !/^0+$/.test(whole)) {
-    return `${shown} may be ${whole}${fraction} or ${whole}.${fraction}; write it without separators of thousands, and with --decimals 3 if these are decimals`
+    return `${shown} may be ${whole}${fraction} or ${whole}.${fraction}; write it without thousands separators, and with --decimals 3 if these are decimals`
   }
   const shift = Number(exponent) - fraction.length + decimals
   const digits = BigInt(`${whole}${fraction}`)
@@ -30,7 +30,7 @@ export function amountOf(value: Value | undefined, decimals: number): bigint | s
     const amount = digits / unit
     if (amount * unit === digits) return isNegative ? -amount : amount
     const needed = fraction.replace(/0+$/, '').length - Number(exponent)
-    return `${shown} has more than ${decimals} decimals; say --decimals ${needed}, or round sums: --sum-by FIELD --round`
+    return `${shown} has more than ${decimals} decimals; give --decimals ${needed}, or round sums: --sum-by FIELD --round`
   }
   // A spreadsheet shows 123456789012 as 1.23457E+11, and saves what it shows.
   if (typeof value === 'string' && Number(exponent) > fraction.length) {

@@ -80,17 +80,17 @@ test('names like __proto__ are names of columns', async () => {
 
 test.each([
   ['nothing', '\n\n', [], 'bills.csv is empty'],
-  ['no names', '2026-11-02T08:07:11Z,fjord,156\n', [], 'line 1: "2026-11-02T08:07:11Z" is no name of a column'],
+  ['no names', '2026-11-02T08:07:11Z,fjord,156\n', [], 'line 1: "2026-11-02T08:07:11Z" is not a column name'],
   ['no names', 'fjord,156\n', [], 'line 1: "156" is no name'],
-  ['no names', 'fjord,156\n', ['value'], 'line 1 has no column value, but: fjord, 156. If these are no names'],
+  ['no names', 'fjord,156\n', ['value'], 'line 1 has no column value, but: fjord, 156. If these are not column names'],
   ['a needed column that is missing', 'a,b\n1,2\n', ['a', 'c', 'd'], 'line 1 has no column c, d, but: a, b.'],
-  ['a column that stands twice', 'id,time,id\n1,2,3\n', [], 'line 1: the column "id" stands there twice'],
+  ['a column that appears twice', 'id,time,id\n1,2,3\n', [], 'line 1: the column "id" appears twice'],
   ['a field too many', 'a,b\n1,2\n1,2,3\n', [], 'line 3: "3" stands in column 3, which has no name in line 1'],
   ['a title above the names', 'Report\na,b\n1,2\n', [], 'line 2: "b" stands in column 2'],
   ['a column without a name', 'a,,c\n1,,2\n1,x,2\n', [], 'line 3: "x" stands in column 2'],
   ['a row that is cut off', 'a,b,c\n1,2,3\n1,2', [], 'line 3 ends before the column "c"'],
   ['a quotation mark that is not closed', 'a,b\n1,2\n1,"2\n3,4\n', [], 'behind line 2: a field begins with'],
-  ['a quotation mark in a field', 'a,b\n1,2\n1,2" pipe\n', [], 'line 3: a quotation mark stands inside'],
+  ['a quotation mark in a field', 'a,b\n1,2\n1,2" pipe\n', [], 'line 3: a quotation mark is inside'],
 ])('csvRows() refuses %s, with the line', async (_what, text, needed, says) => {
   await expect(rowsOf(text, needed)).rejects.toThrow(says)
 })

@@ -22,7 +22,7 @@ interface Row {
   readonly cells: readonly (string | undefined)[]
 }
 
-/** The separator is found out from this many characters. */
+/** The separator is detected from this many characters. */
 const beginLength = 65536
 /** Longer than any record that fits into a bundle. */
 const rowBytesMax = 32 * 1024 * 1024
@@ -31,9 +31,9 @@ const rowBytesMax = 32 * 1024 * 1024
  * @param pieces - of the text, without a byte order mark.
  * @param name - of the source, for errors.
  * @param needed - columns that must be there. They tell the row with the names from a title above it.
- * @param separator - by default it is found out from the text.
- * @returns the rows that came together.
- * @throws UsageError, with the line, on what is no table with a name for each column.
+ * @param separator - by default it is detected from the text.
+ * @returns the rows, in batches.
+ * @throws UsageError, with the line, if the text is not a table with a name for each column.
  */
 export async function* csvRows(
   pieces: AsyncIterable<string>,
@@ -139,7 +139,7 @@ class RowParser {
     const where = isOpen ? `behind line ${this.#lastLine}` : `line ${Number(error['lines']) - this.#surplus}`
     const says = isOpen
       ? 'a field begins with a quotation mark that nothing closes'
-      : 'a quotation mark stands inside a field'
+      : 'a quotation mark is inside a field'
     return new UsageError(
       `${this.#name}, ${where}: ${says}. Put the whole field in quotes, and write each mark in it twice.`,
     )
@@ -190,7 +190,7 @@ class Table {
     const [first] = this.#above
     if (first === undefined) throw new UsageError(`${this.#name} is empty. Its first line names the columns.`)
     throw new UsageError(
-      `${this.#name}, line ${first.line} has no column ${this.#missing(first).join(', ')}, but: ${first.names.join(', ')}. If these are no names, put a line with the names of the columns above them.`,
+      `${this.#name}, line ${first.line} has no column ${this.#missing(first).join(', ')}, but: ${first.names.join(', ')}. If these are not column names, put a line with the names of the columns above them.`,
     )
   }
 
@@ -204,13 +204,13 @@ class Table {
     const twice = names.find((name, i) => name !== undefined && names.indexOf(name) !== i)
     if (twice !== undefined) {
       throw new UsageError(
-        `${this.#name}, line ${line}: the column ${JSON.stringify(twice)} stands there twice. Give each column a name of its own.`,
+        `${this.#name}, line ${line}: the column ${JSON.stringify(twice)} appears twice. Give each column a name of its own.`,
       )
     }
     const value = names.find((name = '') => isValue(name))
     if (value === undefined || this.#takesAnyName) return header
     throw new UsageError(
-      `${this.#name}, line ${line}: ${JSON.stringify(value)} is no name of a column. Put a line with the names of the columns above the first record.`,
+      `${this.#name}, line ${line}: ${JSON.stringify(value)} is not a column name. Put a line with the names of the columns above the first record.`,
     )
   }
 
@@ -219,13 +219,13 @@ class Table {
     const unnamed = cells.findIndex((cell = '', i) => cell !== '' && names[i] === undefined)
     if (unnamed !== -1) {
       throw new UsageError(
-        `${where}: ${JSON.stringify(cells[unnamed])} stands in column ${unnamed + 1}, which has no name in line ${headerLine}. Name the column, put a field that holds a separator in quotes, or take out a title above the names.`,
+        `${where}: ${JSON.stringify(cells[unnamed])} is in column ${unnamed + 1}, which has no name in line ${headerLine}. Name the column, put a field that holds a separator in quotes, or remove a title above the names.`,
       )
     }
     const missing = names.findIndex((name, i) => name !== undefined && i >= cells.length)
     if (missing !== -1) {
       throw new UsageError(
-        `${where} ends before the column ${JSON.stringify(names[missing])}. Is the file complete? Take out what is no record.`,
+        `${where} ends before the column ${JSON.stringify(names[missing])}. Is the file complete? Remove lines that are not records.`,
       )
     }
     const fields = names.map((name, i) => [name, cells[i]] as const)
@@ -235,6 +235,6 @@ class Table {
   }
 }
 
-/** Numbers and times are no names, but for years. */
+/** Numbers and times are not column names, except for years. */
 const isValue = (cell: string): boolean =>
   (/^[-+]?\d+(?:[.,]\d+)*$/.test(cell) && !/^(?:19|20)\d\d$/.test(cell)) || /^\d{4}-\d\d-\d\d[T ]\d\d:/.test(cell)

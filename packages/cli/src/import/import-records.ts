@@ -32,11 +32,11 @@ const bundleRecords = 256
 const bytesMax = 32 * 1024 * 1024
 
 /**
- * Writes records in the given groups, until they end, one fails, or `signal` aborts. Always waits for records that were
- * handed in.
+ * Writes records in the given groups, until they end, one fails, or `signal` aborts. Always waits for records that are
+ * already queued.
  * @param options.write - seals and sends one record.
  * @param options.onWritten - called for each record on the log, in order.
- * @param options.togetherMax - records that are handed in at once. Three times as many may be on their way.
+ * @param options.togetherMax - records that are queued at once. Three times as many may be in flight.
  */
 export async function importRecords<R extends ImportRecord>(
   records: AsyncIterable<readonly R[]>,
@@ -48,7 +48,7 @@ export async function importRecords<R extends ImportRecord>(
   },
 ): Promise<ImportOutcome<R>> {
   const { write, onWritten, signal, togetherMax = bundleRecords } = options
-  // One bundle on its way, one that waits, and one that is being sealed.
+  // One bundle in flight, one that waits, and one that is being sealed.
   const recordsMax = 3 * togetherMax
   const waiting: { readonly record: R; readonly sent: Promise<PromiseSettledResult<Written>> }[] = []
   let [written, duplicates, bytes] = [0, 0, 0]
@@ -83,7 +83,7 @@ export async function importRecords<R extends ImportRecord>(
           await settleFirst()
         }
         if (!goesOn()) break
-        // In one turn, so that the SDK keeps their order.
+        // In one tick of the event loop, so that the SDK keeps their order.
         for (const record of together) {
           waiting.push({ record, sent: Promise.allSettled([write(record)]).then(([result]) => result) })
         }

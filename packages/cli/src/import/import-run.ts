@@ -1,8 +1,8 @@
 /**
- * Imports a file or standard input, in one process, and goes on after an interruption.
+ * Imports a file or standard input, in one process, and resumes after an interruption.
  *
- * Each record of a file has an idempotency key, of its own fields or of its place in the file. So what a killed process
- * had written and not noted is not written again.
+ * Each record of a file has an idempotency key, derived from its fields or its number in the file. So a record that a
+ * killed process wrote without saving its progress is not written again.
  */
 import { randomUUID } from 'node:crypto'
 import { resolve } from 'node:path'
@@ -18,9 +18,9 @@ import { progressBar } from '../terminal/progress-bar.ts'
 import { withLog } from '../session.ts'
 
 export interface SourceRecord extends ImportRecord {
-  /** Where it stands, such as `line 7`. */
-  readonly place: string
-  /** Over the texts of all records up to this one. */
+  /** Its location in the source, such as `line 7`. */
+  readonly location: string
+  /** A hash over the texts of all records up to this one. */
   readonly chain: string
   /** Idempotency key of its own fields. */
   readonly key: string | undefined
@@ -30,7 +30,7 @@ export interface Import<R extends SourceRecord> {
   readonly namespace: string
   /** A file, or `-` for standard input. */
   readonly source: string
-  /** What the numbers of records count. */
+  /** The unit in which records are numbered. */
   readonly unit: 'line' | 'record'
   /** Number of the first record to take. */
   readonly first?: number | undefined
@@ -51,7 +51,7 @@ export interface Import<R extends SourceRecord> {
 /** Saving waits for the disk. What was written since is written again after a kill, to no effect. */
 const saveEveryMs = 250
 
-/** @throws CipherlogError if not all records are on the log. The message says which are, and how to go on. */
+/** @throws CipherlogError if not all records are on the log. The message says which are, and how to continue. */
 export async function runImport<R extends SourceRecord>(
   context: Context,
   { namespace, source, unit, first: given, id, read, begin, write, togetherMax }: Import<R>,
@@ -61,7 +61,7 @@ export async function runImport<R extends SourceRecord>(
   const name = fromStdin ? 'Standard input' : source
   const open = async (): Promise<Readable> => (fromStdin ? (stdin as Readable) : openStream(source))
 
-  // Lines and records count differently, so the place in one says nothing about the other.
+  // Lines and records count differently, so progress in one says nothing about the other.
   const names = [namespace, resolve(source), ...(unit === 'line' ? [] : [unit])]
   const stateFile = fromStdin ? undefined : new ImportStateFile(directory, ...names)
   const earlier = await stateFile?.read()
@@ -69,7 +69,7 @@ export async function runImport<R extends SourceRecord>(
   // A file is first read to its end, so that a fault in line 90,000 is reported before line 1 is sent.
   const count = fromStdin ? undefined : await countRecords(read(await open(), name), name, unit, before)
   if (before !== undefined && before.line > 0)
-    output.note(`Going on after ${unit} ${before.line}, where an import of ${name} stopped.`)
+    output.note(`Resuming after ${unit} ${before.line}, where an import of ${name} stopped.`)
 
   const later = new Set(before?.later)
   let state: ImportState = {
@@ -143,7 +143,7 @@ async function countRecords(
   }
   if (seen) return count - (before?.later.length ?? 0)
   throw new UsageError(
-    `${name} is not as it was when an import of it stopped after ${unit} ${before!.line}; say with --from-${unit} where to begin.`,
+    `${name} has changed since its import stopped after ${unit} ${before!.line}; give --from-${unit} to say where to begin.`,
   )
 }
 
@@ -157,12 +157,13 @@ function stopped(
 ): CipherlogError {
   const upTo = line === 0 ? 'No record is on the log' : `The records up to ${unit} ${line} are on the log`
   const others = later.length === 0 ? '' : `, and ${later.length} behind it`
-  const goOn = fromStdin ? `go on with --from-${unit} ${line + 1}` : 'the same command goes on from there'
+  const howToContinue = fromStdin ? `continue with --from-${unit} ${line + 1}` : 'the same command continues from there'
   const details = { [unit]: line, later }
-  if (failed === undefined) return new CipherlogError('ERR_CANCELED', `Interrupted. ${upTo}; ${goOn}.`, { details })
+  if (failed === undefined)
+    return new CipherlogError('ERR_CANCELED', `Interrupted. ${upTo}; ${howToContinue}.`, { details })
   const { record, error } = failed
   const reason = (error instanceof Error ? error.message : String(error)).replace(/\.?$/, '.')
-  const message = `${record === undefined ? '' : `${name}, ${record.place}: `}${reason} ${upTo}${others}; ${goOn}.`
+  const message = `${record === undefined ? '' : `${name}, ${record.location}: `}${reason} ${upTo}${others}; ${howToContinue}.`
   // The SDK's error for a value that it refuses, such as one that fits no bundle.
   if (error instanceof RangeError) return new UsageError(message)
   return new CipherlogError(errorCode(error) ?? 'ERR_INTERNAL', message, { cause: error, details })

@@ -34,7 +34,7 @@ test('jsonValues() takes the one list of records out of an object', async () => 
   expect(await textsOf('{"Records":[]}')).toEqual([])
   await expect(textsOf('{"a":[{"id":1}],"b":[{"id":2}]}')).rejects.toThrow('several lists of records, "a" and "b"')
   // It may be one order with its items.
-  await expect(textsOf(around(records[0]!), 'unknown')).rejects.toThrow('Say --format json if each item')
+  await expect(textsOf(around(records[0]!), 'unknown')).rejects.toThrow('Give --format json if each item')
   expect(await textsOf(around(records[0]!), 'lines')).toEqual([around(records[0]!)])
 })
 

@@ -2,16 +2,16 @@
  * Finds the records in JSON that may be larger than memory: values one after the other (JSON Lines, also indented), the
  * items of a list, or the items of the one list of records in an object, such as CloudTrail's `Records`.
  *
- * It only finds where a record begins and ends. Whether that text is JSON is found out when it is parsed.
+ * It only finds where a record begins and ends. Whether that text is JSON is checked when it is parsed.
  */
 import { CipherlogError } from '@cipherlog/core'
-import type { Place } from '../arguments/exact-json.ts'
+import type { TextPosition } from '../arguments/exact-json.ts'
 import { UsageError } from '../exit-codes.ts'
 
 export interface JsonText {
   readonly text: string
   /** Where it begins. */
-  readonly begin: Place
+  readonly begin: TextPosition
 }
 
 /** In UTF-16 units; twice as long as any record that fits into a bundle. */
@@ -25,8 +25,8 @@ const depths = { values: 0, list: 1, object: 2 } as const
  * @param name - of the source, for errors.
  * @param form - `lines`: each object is a record, even if it holds a list of records. `unknown`: the same, but one object alone that
  *   holds a list of records is refused, because it may be meant either way.
- * @param onNote - told what the source has beside its records.
- * @returns the records that came together.
+ * @param onNote - receives notes about content of the source that is not a record.
+ * @returns the records, in batches.
  * @throws UsageError, CipherlogError `ERR_FILE` if it cannot be taken apart.
  */
 export async function* jsonValues(
@@ -99,7 +99,7 @@ function holdsRecords(
   if (lists.length > 1) throw severalLists(name, names)
   if (form !== 'document') {
     throw new UsageError(
-      `${name} is one object with the list ${names}. Say --format json if each item of the list is a record, or --format jsonl if the object is one.`,
+      `${name} is one object with the list ${names}. Give --format json if each item of the list is a record, or --format jsonl if the object is one.`,
     )
   }
   const others = Object.keys(value).filter((field) => field !== lists[0]![0])
@@ -115,7 +115,7 @@ const isObject = (value: unknown): boolean => typeof value === 'object' && value
 
 function severalLists(name: string, names: string): UsageError {
   return new UsageError(
-    `${name} holds several lists of records${names === '' ? '' : `, ${names}`}. Take out one of them, such as with \`jq -c '.Records[]'\`; or say --format jsonl if the object is one record.`,
+    `${name} holds several lists of records${names === '' ? '' : `, ${names}`}. Extract one of them, such as with \`jq -c '.Records[]'\`; or give --format jsonl if the object is one record.`,
   )
 }
 
@@ -128,16 +128,16 @@ class ValueFinder {
   #isEscaped = false
   /** The list or object around the records is closed. */
   #isOver = false
-  /** Counts the fields of an object; the present one; the one whose items are the records. */
+  /** Counts the fields of an object; the current one; the one whose items are the records. */
   #field = { number: 0, isList: false, ofRecords: undefined as number | undefined }
   /** The first character of the first record. */
   opening: string | undefined
-  /** Of a record that has begun and not ended. */
-  #begin: Place | undefined
+  /** The start of the record that is being read. */
+  #begin: TextPosition | undefined
   #parts: string[] = []
   #length = 0
-  /** The present character. */
-  #place = { line: 1, column: 0 }
+  /** The position of the current character. */
+  #position = { line: 1, column: 0 }
   #last = ''
 
   constructor(recordDepth: number, name: string) {
@@ -164,7 +164,7 @@ class ValueFinder {
       const character = piece[i]!
       this.#count(character)
       if (this.#inText) {
-        // A line break in a text is a fault. The next record begins behind it.
+        // A line break in a text is a fault. The next record begins after it.
         this.#inText = (character !== '"' || this.#isEscaped) && character !== '\n' && character !== '\r'
         this.#isEscaped = character === '\\' && !this.#isEscaped
         continue
@@ -172,7 +172,7 @@ class ValueFinder {
       const isAtRecord = this.#depth === this.#recordDepth
       if (isAtRecord && this.isWithin && this.#isBetween(character)) finish(i)
       if (isAtRecord && !this.isWithin && this.#begins(character)) {
-        this.#begin = { ...this.#place }
+        this.#begin = { ...this.#position }
         this.opening ??= character
         start = i
       }
@@ -191,7 +191,7 @@ class ValueFinder {
   /** The last record, which nothing has ended. @throws CipherlogError `ERR_FILE` if the list around the records is not closed. */
   end(): JsonText[] {
     if (this.#recordDepth > 0 && !this.#isOver) {
-      const { line } = this.#place
+      const { line } = this.#position
       throw new CipherlogError(
         'ERR_FILE',
         `${this.#name}, line ${line}: the file ends before its JSON does. Is it complete?`,
@@ -219,7 +219,7 @@ class ValueFinder {
   #open(bracket: string): void {
     if (this.#isOver) {
       throw new UsageError(
-        `${this.#name}, line ${this.#place.line}: more JSON follows the first list. Put all records into one list, or each on a line of its own.`,
+        `${this.#name}, line ${this.#position.line}: more JSON follows the first list. Put all records into one list, or each on a line of its own.`,
       )
     }
     this.#depth++
@@ -243,9 +243,9 @@ class ValueFinder {
 
   #count(character: string): void {
     if (character === '\r' || (character === '\n' && this.#last !== '\r')) {
-      this.#place.line++
-      this.#place.column = 0
-    } else if (character !== '\n') this.#place.column++
+      this.#position.line++
+      this.#position.column = 0
+    } else if (character !== '\n') this.#position.column++
     this.#last = character
   }
 }

@@ -18,7 +18,7 @@ const lineFeed = 0x0a
 /**
  * @param name - of the source, for errors.
  * @returns lines in the groups in which they were read.
- * @throws CipherlogError `ERR_FILE`, with the line, if it is no text or too long.
+ * @throws CipherlogError `ERR_FILE`, with the line, if it is not text or too long.
  */
 export async function* readLines(chunks: AsyncIterable<Uint8Array | string>, name: string): AsyncGenerator<Line[]> {
   let number = 0

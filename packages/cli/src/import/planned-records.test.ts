@@ -85,7 +85,7 @@ test('the ending of a file tells its format, and the text does where there is no
   expect(await planned(order, {}, 'orders.NDJSON')).toMatchObject([{ value: { id: 1 } }])
   expect(await planned(order, {}, 'orders.json')).toMatchObject([{ value: { id: 2 } }])
   expect(await planned(`\n${order}\n${order}`, {}, 'Standard input')).toMatchObject([{ value: { id: 1 } }, {}])
-  await expect(planned(order, {}, 'Standard input')).rejects.toThrow('Say --format json if')
+  await expect(planned(order, {}, 'Standard input')).rejects.toThrow('Give --format json if')
   expect(await planned('\ufeffid;a\n1;b', {}, 'Standard input')).toMatchObject([{ value: { id: '1', a: 'b' } }])
   await expect(planned('[{"id":1},{"id":}]', {}, 'a.json')).rejects.toThrow(
     'a.json, line 1, column 17: a value belongs',

@@ -1,4 +1,4 @@
-/** What becomes of the records of a source: records of a log, names with values, or amounts in cells. */
+/** Turns the records of a source into records of a log, names with values, or amounts in cells. */
 import type { SubjectOptions, Value } from '@cipherlog/client'
 import { utf8 } from '@cipherlog/core'
 import { UsageError } from '../exit-codes.ts'
@@ -18,7 +18,7 @@ export interface ImportPlan extends SubjectPlan {
   readonly separator?: string | undefined
   /** Exported records do not get their subjects again. */
   readonly dropSubjects?: boolean | undefined
-  /** Tell records apart. */
+  /** The fields that identify a record. */
   readonly keyField?: readonly string[] | undefined
   /** For a kv: holds the name. */
   readonly nameField?: string | undefined
@@ -57,7 +57,7 @@ const partMax = 2n ** 31n - 1n
 export const decimalsMax = 18
 
 /**
- * @param onNote - told what the import leaves out or replaces.
+ * @param onNote - receives notes about records that the import skips or replaces.
  * @throws UsageError, with the line, on the first record that does not fit the plan; else as sourceValues().
  */
 export async function* plannedRecords(
@@ -81,12 +81,12 @@ export async function* plannedRecords(
   const names = new RepeatedNames(name, onNote)
   const sums = new Map<string, bigint>()
   for await (const values of sourceValues(chunks, name, { format, separator, columns, onNote })) {
-    const records = values.map(({ value, text, place }): PlannedRecord => {
-      const where = `${name}, ${place}`
+    const records = values.map(({ value, text, location }): PlannedRecord => {
+      const where = `${name}, ${location}`
       chain = nextChain(chain, text)
       const { partition = plan.partition, expiresAt, subjectId } = importedAttributes(value, where)
       return {
-        ...{ number: ++number, size: text.length, place, chain, partition, expiresAt },
+        ...{ number: ++number, size: text.length, location, chain, partition, expiresAt },
         about: subjectIn(value, subjectId, plan, where),
         key: keyField && keyOfRecord(value, keyField, where),
         value: importedValue(nameField === undefined ? value : withoutField(value, nameField)),
@@ -95,7 +95,7 @@ export async function* plannedRecords(
         amount: amountField === undefined ? 0n : amountIn(value, amountField, exactDecimals, isSummed === true, where),
       }
     })
-    if (nameField !== undefined) for (const record of records) names.add(record.partition, record.name, record.place)
+    if (nameField !== undefined) for (const record of records) names.add(record.partition, record.name, record.location)
     if (isSummed !== true) yield records
     else for (const { cell, amount } of records) sums.set(cell, (sums.get(cell) ?? 0n) + amount)
   }
@@ -112,9 +112,9 @@ function partsOf(sums: ReadonlyMap<string, bigint>, unit: bigint, chainOfAll: st
       const amount = rest > partMax ? partMax : rest < -partMax ? -partMax : rest
       rest -= amount
       const chain = nextChain(parts.at(-1)?.chain ?? chainOfAll, `${cell}\n${amount}`)
-      const place = `sum of ${JSON.stringify(cell)}`
+      const location = `sum of ${JSON.stringify(cell)}`
       parts.push({
-        ...{ number: parts.length + 1, size: cell.length, place, chain, key: undefined },
+        ...{ number: parts.length + 1, size: cell.length, location, chain, key: undefined },
         ...{ value: null, name: '', cell, amount },
       })
     } while (rest !== 0n)
@@ -128,7 +128,7 @@ function rounded(sum: bigint, unit: bigint): bigint {
   return sum < 0n ? -magnitude : magnitude
 }
 
-/** @param subjectId - what an export says. The command line overrides it. */
+/** @param subjectId - the subject id in an exported record. The command line overrides it. */
 function subjectIn(value: Value, subjectId: string | undefined, plan: ImportPlan, where: string): SubjectOptions {
   const { subject, subjectField, dropSubjects } = plan
   if ((subject ?? subjectField) === undefined)

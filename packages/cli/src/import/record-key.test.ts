@@ -16,7 +16,7 @@ test.each(['note', 'at', 'tags', 'missing', 'toString', '__proto__'])('keyOfReco
 
 test('keyOfRecord() refuses what is no object, and a name that is too long', () => {
   for (const value of ['id,17', 17, null, ['id', 17]]) {
-    expect(() => keyOfRecord(value, ['id'], 'a.csv, line 1')).toThrow('a.csv, line 1 is no JSON object')
+    expect(() => keyOfRecord(value, ['id'], 'a.csv, line 1')).toThrow('a.csv, line 1 is not a JSON object')
   }
   expect(keyOfRecord({ id: 'é'.repeat(512) }, ['id'], 'x').length).toBe(512)
   expect(() => keyOfRecord({ id: 'é'.repeat(513) }, ['id'], 'x')).toThrow('x has more than 1024 bytes')

@@ -1,4 +1,4 @@
-/** The idempotency key of a record: what its own fields say, such as the id of an event. */
+/** The idempotency key of a record: the values of its identifying fields, such as the id of an event. */
 import type { Value } from '@cipherlog/client'
 import { utf8 } from '@cipherlog/core'
 import { idempotencyKeyBytesMax } from '@cipherlog/format'
@@ -6,14 +6,14 @@ import { UsageError } from '../exit-codes.ts'
 import { isFields, textOfField } from './fields.ts'
 
 /**
- * One field's text as it is, so that `--idempotency-key` names the same record; of several a list.
+ * For one field the key is its text, so that `--idempotency-key` names the same record. For several it is a list.
  * @param fields - at least one.
  * @param where - begins the error, such as `usage.jsonl, line 7`.
  * @throws UsageError if a field is not there, or cannot tell records apart.
  */
 export function keyOfRecord(value: Value, fields: readonly string[], where: string): string {
   if (!isFields(value)) {
-    throw new UsageError(`${where} is no JSON object, in which --key-field could find ${fields.join(', ')}.`)
+    throw new UsageError(`${where} is not a JSON object, so --key-field cannot find ${fields.join(', ')}.`)
   }
   const texts = fields.map((field) => {
     const text = textOfField(value, field)

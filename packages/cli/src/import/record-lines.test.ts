@@ -32,6 +32,6 @@ describe('readRecords()', () => {
     ['an object over several lines', '{"door":4}\n{\n  "door": 5\n}', 2],
     ['records with commas between them', '{"door":4},\n{"door":5}', 1],
   ])('says how to write %s', async (_what, file, line) => {
-    await expect(valuesOf(file)).rejects.toThrow(`events.jsonl, line ${line}: the JSON goes on after this line.`)
+    await expect(valuesOf(file)).rejects.toThrow(`events.jsonl, line ${line}: the JSON continues after this line.`)
   })
 })

@@ -1,6 +1,6 @@
 /**
- * Records from lines: JSON if the first one is an object or a list, else text. Records stay for ever, so a file that
- * mixes both is refused, and so is JSON that goes on in the next line.
+ * Records from lines: JSON if the first one is an object or a list, else text. Records cannot be changed, so a file that
+ * mixes both is refused, and so is JSON that continues on the next line.
  */
 import type { SubjectOptions, Value } from '@cipherlog/client'
 import { beginsLikeJson, jsonOf } from '../arguments/arguments.ts'
@@ -27,7 +27,7 @@ export interface ParsedLine extends SourceRecord {
 /**
  * Empty lines hold no record.
  * @param name - of the source, for errors.
- * @returns the records that came together.
+ * @returns the records, in batches.
  * @throws UsageError on a line that cannot be sealed; CipherlogError `ERR_FILE` as readLines() does
  */
 export async function* readRecords(
@@ -50,10 +50,10 @@ export async function* readRecords(
         chain = nextChain(chain, text)
         const key = keyField && keyOfRecord(value, keyField, `${name}, line ${line}`)
         const about = subjectOfRecord(value, plan, `${name}, line ${line}`)
-        records.push({ number: line, place: `line ${line}`, value, size: text.length, chain, isJson, key, about })
+        records.push({ number: line, location: `line ${line}`, value, size: text.length, chain, isJson, key, about })
       }
     } finally {
-      // Also what stands before a fault.
+      // Also yields the records that precede an invalid line.
       yield records
     }
   }
@@ -62,7 +62,7 @@ export async function* readRecords(
 function requireEnd(text: string, where: string): void {
   if (!/[,[{:]\s*$/.test(text)) return
   throw new UsageError(
-    `${where}: the JSON goes on after this line. Put each record on one line, as \`jq -c .\` writes them, and a list's items as \`jq -c '.[]'\`.`,
+    `${where}: the JSON continues after this line. Put each record on one line, as \`jq -c .\` writes them, and a list's items as \`jq -c '.[]'\`.`,
   )
 }
 
@@ -70,7 +70,7 @@ function requireEnd(text: string, where: string): void {
 function requireText(text: string, where: string, firstLine: number): void {
   if (!beginsLikeJson(text) || !isJson(text)) return
   throw new UsageError(
-    `${where} is JSON, and line ${firstLine} is text. Take out what is no record, or give --text to seal each line as text.`,
+    `${where} is JSON, and line ${firstLine} is text. Remove lines that are not records, or give --text to seal each line as text.`,
   )
 }
 

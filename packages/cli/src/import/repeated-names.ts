@@ -2,14 +2,14 @@
 
 /** Names that are remembered, which takes about 100 MB. A source may be larger than memory. */
 const namesMax = 1_000_000
-/** Repetitions that are reported with their places. */
+/** Repetitions that are reported with their locations. */
 const shownMax = 5
 
 export class RepeatedNames {
   readonly #source: string
   readonly #onNote: (note: string) => void
-  /** The place of the last record under each name. */
-  readonly #places = new Map<string, string>()
+  /** The location of the last record under each name. */
+  readonly #locations = new Map<string, string>()
   #count = 0
 
   constructor(source: string, onNote: (note: string) => void) {
@@ -17,20 +17,21 @@ export class RepeatedNames {
     this.#onNote = onNote
   }
 
-  add(partition: string | undefined, name: string, place: string): void {
+  add(partition: string | undefined, name: string, location: string): void {
     // Names are the same however their letters are composed.
     const key = JSON.stringify([partition, name]).normalize()
-    const before = this.#places.get(key)
-    if (before !== undefined || this.#places.size < namesMax) this.#places.set(key, place)
+    const before = this.#locations.get(key)
+    if (before !== undefined || this.#locations.size < namesMax) this.#locations.set(key, location)
     if (before === undefined || ++this.#count > shownMax) return
     this.#onNote(
-      `${this.#source}, ${place} has the same name as ${before}, ${JSON.stringify(name)}, and replaces its value.`,
+      `${this.#source}, ${location} has the same name as ${before}, ${JSON.stringify(name)}, and replaces its value.`,
     )
   }
 
   /** Call it after the last record. */
   end(): void {
     if (this.#count > shownMax) this.#onNote(`In all, ${this.#count} records replace an earlier one of the same name.`)
-    if (this.#places.size === namesMax) this.#onNote(`Only the first ${namesMax} names were checked for repetitions.`)
+    if (this.#locations.size === namesMax)
+      this.#onNote(`Only the first ${namesMax} names were checked for repetitions.`)
   }
 }

@@ -1,6 +1,6 @@
 /** The records of a file or of standard input, in CSV, JSON Lines or JSON. */
 import type { Value } from '@cipherlog/client'
-import { parseExactJson, syntaxProblem, type Place } from '../arguments/exact-json.ts'
+import { parseExactJson, syntaxProblem, type TextPosition } from '../arguments/exact-json.ts'
 import { UsageError } from '../exit-codes.ts'
 import { csvRows } from './csv-rows.ts'
 import { jsonValues } from './json-values.ts'
@@ -11,10 +11,10 @@ export type SourceFormat = (typeof sourceFormats)[number]
 
 export interface SourceValue {
   readonly value: Value
-  /** As it stands in the source; equal texts are equal records. */
+  /** The text in the source; equal texts are equal records. */
   readonly text: string
   /** Where it begins, such as `line 7`. */
-  readonly place: string
+  readonly location: string
 }
 
 const formatsOfFiles: Readonly<Record<string, SourceFormat>> = {
@@ -28,19 +28,19 @@ export interface SourceOptions {
   readonly separator?: string | undefined
   /** Columns that a table must have. */
   readonly columns: readonly string[]
-  /** Told what the source has beside its records. */
+  /** Receives notes about content of the source that is not a record. */
   readonly onNote?: ((note: string) => void) | undefined
 }
 
-/** What the ending of a file's name says, if anything. */
+/** The format that a file's extension implies, if any. */
 export function formatOfFile(name: string): SourceFormat | undefined {
   return formatsOfFiles[/\.(\w+)$/.exec(name)?.[1]?.toLowerCase() ?? '']
 }
 
 /**
- * @param name - of the source. Its ending tells the format unless `format` does. Else the text does.
- * @returns the records that came together.
- * @throws UsageError, CipherlogError `ERR_FILE`, with the line, on what is no such text.
+ * @param name - of the source. The format is `format`, else that of its extension, else detected.
+ * @returns the records, in batches.
+ * @throws UsageError, CipherlogError `ERR_FILE`, with the line, if the text is not in that format.
  */
 export async function* sourceValues(
   chunks: AsyncIterable<Uint8Array | string>,
@@ -55,7 +55,7 @@ export async function* sourceValues(
       yield rows.map(({ line, fields }) => ({
         value: fields,
         text: JSON.stringify(Object.entries(fields)),
-        place: `line ${line}`,
+        location: `line ${line}`,
       }))
     }
     return
@@ -65,18 +65,18 @@ export async function* sourceValues(
     yield values.map(({ text, begin }) => ({
       value: valueOf(text, name, begin),
       text,
-      place: `line ${begin.line}`,
+      location: `line ${begin.line}`,
     }))
   }
 }
 
-function valueOf(text: string, name: string, begin: Place): Value {
+function valueOf(text: string, name: string, begin: TextPosition): Value {
   const value = parseExactJson(text, `${name}, `, begin)
   if (value === undefined) throw new UsageError(`${name}, ${syntaxProblem(text, begin)}.`)
   return value as Value
 }
 
-/** The first character that is no space, and the whole text. */
+/** The first character that is not a space, and the whole text. */
 async function withOpening(
   text: AsyncGenerator<string>,
 ): Promise<{ readonly opening: string; readonly pieces: AsyncGenerator<string> }> {

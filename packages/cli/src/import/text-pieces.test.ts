@@ -28,7 +28,7 @@ test.each([1, 2, 3, 4, 5, 1000])(
 
 test.each([1, 4, 1000])('textPieces() names the line that is not UTF-8 (chunks of %d bytes)', async (length) => {
   const latin1 = Buffer.from('name\nRuiz\nJosé;1\n', 'latin1')
-  await expect(textOf(latin1, length)).rejects.toThrow('usage.csv, line 3: this is no text in UTF-8')
+  await expect(textOf(latin1, length)).rejects.toThrow('usage.csv, line 3: this is not UTF-8 text')
   await expect(textOf(Buffer.from('name\nJosé').subarray(0, 9), length)).rejects.toThrow('usage.csv, line 2: ')
 })
 

@@ -1,11 +1,11 @@
 /**
  * Decodes a file or standard input, which may be larger than memory, piece by piece: UTF-8, or UTF-16 with a byte order
- * mark. A guessed code page would change names silently, so everything else is refused with the place.
+ * mark. A guessed code page would change names silently, so everything else is refused with its line.
  */
 import { CipherlogError, decodeFileText, lineAndColumnOf } from '@cipherlog/core'
 import { inUtf8 } from './lines.ts'
 
-/** What people give instead of text, by the first bytes. */
+/** Common binary formats that are given by mistake, by their first bytes. */
 const otherFiles = [
   { begin: [0x1f, 0x8b], says: 'is compressed; unpack it with `gunzip`' },
   { begin: [0x50, 0x4b, 0x03, 0x04], says: 'is a workbook or an archive; save the table as "CSV UTF-8", or unpack it' },
@@ -15,7 +15,7 @@ const otherFiles = [
 /**
  * The text without its byte order mark.
  * @param name - of the source, for errors.
- * @throws CipherlogError `ERR_FILE`, with the line, if it is no such text.
+ * @throws CipherlogError `ERR_FILE`, with the line, if it is in another encoding.
  */
 export async function* textPieces(chunks: AsyncIterable<Uint8Array | string>, name: string): AsyncGenerator<string> {
   let rest: Uint8Array = new Uint8Array(0)
@@ -60,16 +60,16 @@ function cutOff(bytes: Uint8Array): number {
 }
 
 function notText(bytes: Uint8Array, name: string, linesBefore: number, cause: unknown): CipherlogError {
-  let place = { line: 1, column: 1 }
+  let position = { line: 1, column: 1 }
   try {
     decodeFileText(bytes)
   } catch (error) {
-    place = (error as CipherlogError).details as unknown as typeof place
+    position = (error as CipherlogError).details as unknown as typeof position
   }
-  const line = linesBefore + place.line
+  const line = linesBefore + position.line
   return new CipherlogError(
     'ERR_FILE',
-    `${name}, line ${line}: this is no text in UTF-8, perhaps because Excel saved it as "CSV". Save it as "CSV UTF-8", or convert it: iconv -f windows-1252 -t utf-8`,
+    `${name}, line ${line}: this is not UTF-8 text, perhaps because Excel saved it as "CSV". Save it as "CSV UTF-8", or convert it: iconv -f windows-1252 -t utf-8`,
     { cause, details: { line } },
   )
 }

@@ -30,7 +30,7 @@ export interface View {
 /** How the root log names a group. */
 export type GroupWord = NonNullable<SignedView['group']>
 
-/** What is kept of a log between two runs. */
+/** The state of a log that is saved between runs. */
 export interface SeenLog {
   readonly origin: string
   readonly size: number
@@ -38,13 +38,13 @@ export interface SeenLog {
   readonly checkpoint: string
   /** Base64. */
   readonly policyChain: string
-  /** Of a group. */
+  /** Present for the log of a group. */
   readonly group?: GroupWord | undefined
   /** Base64 of the compact range of all records that were checked. */
   readonly records?: string | undefined
 }
 
-/** What was accepted last. */
+/** The last accepted view. */
 export interface KnownLog {
   readonly view: View
   readonly records: string | undefined
@@ -59,11 +59,11 @@ export interface ShownLog {
   readonly known: () => KnownLog | undefined
 }
 
-/** What is wrong with single hosts, by the URL of the trail. */
+/** Problems of individual hosts, by the URL of the trail. */
 export type Faults = Map<string, string>
 
-/** Notes an error of one host, unless it is an alarm. Then the result is undefined. */
-export async function noting<T>(faults: Faults, url: string, ask: () => Promise<T>): Promise<T | undefined> {
+/** Records an error of one host and returns undefined. An alarm is thrown instead. */
+export async function recordingFaults<T>(faults: Faults, url: string, ask: () => Promise<T>): Promise<T | undefined> {
   try {
     return await ask()
   } catch (error) {
@@ -73,7 +73,7 @@ export async function noting<T>(faults: Faults, url: string, ask: () => Promise<
   }
 }
 
-/** These end the watch. All other errors are faults of one host. */
+/** These errors stop the monitor. All other errors are faults of one host. */
 function isAlarm({ code }: CipherlogError): boolean {
   return code === 'ERR_VERIFY_SPLIT_VIEW' || code === 'ERR_POLICY_RESTORED'
 }
@@ -94,7 +94,7 @@ export async function followLog(
   const views = shown.flatMap(({ published, others }) => [published, ...others])
   // The tiles of the host that is furthest show that its tree extends all others.
   for (const host of shown.toSorted((a, b) => b.published.checkpoint.size - a.published.checkpoint.size)) {
-    const seen = await noting(faults, host.trail.url, () => accept(host, views, depth))
+    const seen = await recordingFaults(faults, host.trail.url, () => accept(host, views, depth))
     if (seen !== undefined) return seen
   }
   return undefined
@@ -125,7 +125,7 @@ async function accept(
   }
 }
 
-/** Reads all records behind those that were checked before. */
+/** Reads all records after those that were checked before. */
 async function readRecords(before: string | undefined, size: number, trail: RemoteTrail): Promise<CompactRange> {
   const range = before === undefined ? new CompactRange() : CompactRange.fromBytes(fromBase64(before))
   while (range.size < size) {

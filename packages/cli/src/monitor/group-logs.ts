@@ -1,6 +1,6 @@
 /**
  * The logs of a cluster's groups, followed as the root log is. Which groups there are and who signs for them is verified under a
- * checkpoint of the root log (docs/reference/formats/group-directory.md). Where their members are is the word of one replica.
+ * checkpoint of the root log (docs/reference/formats/group-directory.md). The addresses of their members are one replica's unverified claim.
  */
 import { fromBinary, type MessageShape } from '@bufbuild/protobuf'
 import { GetGroupsResponseSchema } from '@cipherlog/api'
@@ -36,7 +36,7 @@ import {
 import {
   fault,
   followLog,
-  noting,
+  recordingFaults,
   tilesOf,
   type Faults,
   type GroupWord,
@@ -55,7 +55,7 @@ export interface GroupList {
   readonly policy: PolicyView
   /** By number; the first is that of the root log. */
   readonly entries: readonly GroupEntry[]
-  /** What proves an entry, by number. */
+  /** The proof of each entry, by number. */
   readonly wordOf: (number: number) => Promise<GroupWord>
   /** By hex of the peer id, as the replica says. */
   readonly addresses: ReadonlyMap<string, string>
@@ -131,8 +131,8 @@ const namesGroups = (lastLeaf: Uint8Array): boolean =>
 export async function hasGroups(trail: RemoteTrail, { checkpoint }: View): Promise<boolean> {
   const { size: treeSize, rootHash } = checkpoint
   const leafIndex = treeSize - 1
-  const [tile, place] = [Math.floor(leafIndex / tileWidthMax), leafIndex % tileWidthMax]
-  const lastLeaf = (await trail.readEntries(tile, place + 1))[place]
+  const [tile, offset] = [Math.floor(leafIndex / tileWidthMax), leafIndex % tileWidthMax]
+  const lastLeaf = (await trail.readEntries(tile, offset + 1))[offset]
   if (lastLeaf === undefined) throw fault('lacks records of its tree')
   const proof = await inclusionProof(leafIndex, treeSize, tilesOf(trail, treeSize))
   verifyInclusion({ leafIndex, treeSize, rootHash, leafHash: leafHash(lastLeaf), proof })
@@ -140,7 +140,7 @@ export async function hasGroups(trail: RemoteTrail, { checkpoint }: View): Promi
 }
 
 export interface GroupLogsOptions {
-  /** That of the root log, on the hosts that the user has named. */
+  /** The trail of the root log, on the hosts that the user has named. */
   readonly trails: readonly RemoteTrail[]
   readonly trustPolicy: TrustPolicy
   readonly depth: WatchDepth
@@ -192,7 +192,7 @@ async function followGroup(
   const { policyChain } = list.view.signed
   const asked = hostsOf(entry, list, trails).map((host) => {
     const trail = host.beside(log)
-    return noting(problems, trail.url, async (): Promise<ShownLog | undefined> => {
+    return recordingFaults(problems, trail.url, async (): Promise<ShownLog | undefined> => {
       const bytes = await trail.get('checkpoint', noteBytesMax)
       // It has never been a member, or the group has not published anything yet.
       if (bytes === undefined) return undefined

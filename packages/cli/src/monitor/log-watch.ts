@@ -10,7 +10,7 @@ import { openPolicyChain, type PolicyView } from '@cipherlog/registry'
 import {
   fault,
   followLog,
-  noting,
+  recordingFaults,
   type Faults,
   type KnownLog,
   type SeenLog,
@@ -34,7 +34,7 @@ interface Replica {
   readonly groups: Uint8Array | undefined
 }
 
-/** What is kept between two runs: the root log, and the groups by the origins of their logs. */
+/** The state that is saved between runs: the root log, and the groups by the origins of their logs. */
 export interface WatchState extends SeenLog {
   readonly groups?: Readonly<Record<string, SeenLog>>
 }
@@ -85,14 +85,14 @@ export class LogWatch {
     const faults: Faults = new Map()
     const { trails, trustPolicy, depth } = this.#options
     const asked = await Promise.all(
-      trails.map((trail) => noting(faults, trail.url, () => askReplica(trail, trustPolicy))),
+      trails.map((trail) => recordingFaults(faults, trail.url, () => askReplica(trail, trustPolicy))),
     )
     const replicas = asked.filter((each) => each !== undefined)
     const generation = Math.max(...replicas.map(({ policy }) => policy.generation))
     const present = replicas.filter(({ policy }) => policy.generation === generation)
     const lists = await Promise.all(
       present.map(({ trail, policy, policyChain, groups }) =>
-        noting(faults, trail.url, async () => groups && openGroupList(groups, policy, policyChain)),
+        recordingFaults(faults, trail.url, async () => groups && openGroupList(groups, policy, policyChain)),
       ),
     )
     const shown = present.map(({ trail, policy, published, witnessed }, i) => ({
@@ -121,7 +121,7 @@ export class LogWatch {
     if (size === this.#aloneAt) return false
     for (const { trail, published } of replicas) {
       if (published.checkpoint.size !== size) continue
-      const are = await noting(faults, trail.url, () => hasGroups(trail, published))
+      const are = await recordingFaults(faults, trail.url, () => hasGroups(trail, published))
       if (are === false) this.#aloneAt = size
       if (are !== undefined) return are
     }
@@ -143,7 +143,7 @@ export class LogWatch {
     if (end === undefined || end.treeSize < state.size) {
       throw new PolicyError(
         'ERR_POLICY_RESTORED',
-        `The cluster goes on from a backup of ${end?.treeSize ?? 0} leaves, and ${state.size} were seen here: what came after is lost. To accept that, remove the state file.`,
+        `The cluster was restored from a backup of ${end?.treeSize ?? 0} leaves, and ${state.size} were seen here: what came after is lost. To accept that, remove the state file.`,
         { details: { origin: policy.origin, knownOrigin: state.origin, knownCheckpoint: state.checkpoint } },
       )
     }
@@ -163,7 +163,7 @@ function reportOf(url: string, replica: Replica | undefined, problem: string | u
 
 async function askReplica(trail: RemoteTrail, trustPolicy: TrustPolicy): Promise<Replica> {
   // A replica of a cluster with one log answers with an error, as one does that cannot answer now.
-  const groups = await noting(new Map(), trail.url, () => trail.groups())
+  const groups = await recordingFaults(new Map(), trail.url, () => trail.groups())
   const witnessedNote = await trail.get('checkpoint.witnessed', noteBytesMax)
   const note = await trail.get('checkpoint', noteBytesMax)
   // Read last, so that it covers the checkpoints.
@@ -171,7 +171,7 @@ async function askReplica(trail: RemoteTrail, trustPolicy: TrustPolicy): Promise
   if (note === undefined || policyChain === undefined) {
     throw fault('has published no checkpoint')
   }
-  // Outside witnesses sign later than replicas. How many must sign is a question of those who rely on a checkpoint.
+  // Outside witnesses sign later than replicas. Those who rely on a checkpoint decide how many must sign.
   const policy = openPolicyChain(policyChain, { ...trustPolicy, witnessesRequired: 0 })
   const viewOf = (bytes: Uint8Array): View => {
     const text = utf8ToString(bytes)

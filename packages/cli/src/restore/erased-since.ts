@@ -12,16 +12,16 @@ import { parseErasures, type Erasure } from './erasure-list.ts'
 import { listNodes } from '../cluster/layout.ts'
 import { hasGroups } from '../backup/mark-backup.ts'
 
-/** Where a backup ends a log: the number of its leaves there. What stands behind them was written later. */
+/** Returns the number of leaves that a backup has of a log. Later leaves were written after the backup. */
 export type EndOf = (origin: string) => number
 
-/** What is known of a log. */
+/** The erasures that were found in one log. */
 interface ErasedInLog {
   readonly origin: string
   readonly erasures: readonly Erasure[]
 }
 
-/** What the nodes of a cluster know. */
+/** The erasures that were found on the local nodes. */
 export interface ErasedByNodes {
   readonly erasures: readonly Erasure[]
   /** False: there is no node here whose trail can be read. */
@@ -31,8 +31,8 @@ export interface ErasedByNodes {
 }
 
 /**
- * What the stopped nodes of a cluster have erased since a backup.
- * @param log - of the backup.
+ * Finds the erasures since a backup on the stopped nodes of a cluster.
+ * @param log - the log that was backed up.
  */
 export async function erasedByNodes(
   clusterDirectory: string,
@@ -55,7 +55,7 @@ export async function erasedByNodes(
   return { erasures: [...known.values()].flat(), isKnown, unknown }
 }
 
-/** What a group has erased from a leaf on, as far as the nodes here know. They may run. */
+/** Finds a group's erasures from a leaf on in the trails of the local nodes, which may be running. */
 export async function erasedByGroup(clusterDirectory: string, origin: string, leaf: number): Promise<Erasure[]> {
   const endOf: EndOf = (each) => (each === origin ? leaf : Infinity)
   const found = await Promise.all(
@@ -65,21 +65,21 @@ export async function erasedByGroup(clusterDirectory: string, origin: string, le
 }
 
 /**
- * What a list, or a folder of a newer backup or a node, says was erased since a backup.
+ * Finds the erasures since a backup in a list, or in the folder of a newer backup or a node.
  * @returns undefined if the folder has no trail that can be read.
- * @throws UsageError if the file is no list; CipherlogError `ERR_FILE`.
+ * @throws UsageError if the file is not a list; CipherlogError `ERR_FILE`.
  */
 export async function erasedBySource(source: string, endOf: EndOf): Promise<Erasure[] | undefined> {
   if (!(await stat(source)).isDirectory()) {
     const listed = parseErasures(await readText(source))
-    return listed.filter(({ place }) => place === undefined || place.leaf >= endOf(place.origin))
+    return listed.filter(({ position }) => position === undefined || position.leaf >= endOf(position.origin))
   }
   const folder = existsSync(join(source, 'trail')) ? source : join(source, 'data')
   const root = await erasedIn(join(folder, 'trail'), endOf)
   return root && [...root, ...(await erasedBeside(folder, endOf))].flatMap(({ erasures }) => erasures)
 }
 
-/** In the older generations and the groups beside a trail. Those that cannot be read are left out. */
+/** Searches the older generations and the groups beside a trail, skipping unreadable ones. */
 async function erasedBeside(folder: string, endOf: EndOf): Promise<ErasedInLog[]> {
   const older = (await readdir(folder)).filter((name) => /^trail-\d+$/.test(name)).map((name) => join(folder, name))
   const groups = hasGroups(folder) ? await readdir(join(folder, 'groups')) : []
@@ -92,7 +92,7 @@ export async function originOfTrail(trail: string): Promise<string> {
   return parseCheckpoint(parseNote(await readFile(join(trail, 'checkpoint'), 'utf8')).text).origin
 }
 
-/** Undefined if the trail is damaged or not whole, as that of a node that has just joined. */
+/** Undefined if the trail is damaged or incomplete, like that of a node that has just joined. */
 async function erasedIn(trail: string, endOf: EndOf): Promise<ErasedInLog[] | undefined> {
   try {
     const origin = await originOfTrail(trail)
@@ -100,8 +100,8 @@ async function erasedIn(trail: string, endOf: EndOf): Promise<ErasedInLog[] | un
     const logged = end === Infinity ? [] : await loggedErasures(trail, end)
     if (logged === undefined) return undefined
     const erasures = logged.flatMap(({ leaf, names, subjects }): Erasure[] => [
-      ...names.map(([namespace, key]) => ({ name: { namespace, key }, place: { origin, leaf } })),
-      ...subjects.map((subject) => ({ subject, place: { origin, leaf } })),
+      ...names.map(([namespace, key]) => ({ name: { namespace, key }, position: { origin, leaf } })),
+      ...subjects.map((subject) => ({ subject, position: { origin, leaf } })),
     ])
     return [{ origin, erasures }]
   } catch (error) {

@@ -2,17 +2,21 @@ import { listedErasuresBytesMax, listedErasures } from '@cipherlog/format'
 import { encode } from '@cipherlog/core'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { expect, test } from 'vitest'
-import { fitting, formatErasures, hiddenOf, parseErasures, roomBeside, type Erasure } from './erasure-list.ts'
+import { fitting, formatErasures, blindedOf, parseErasures, roomBeside, type Erasure } from './erasure-list.ts'
 
-const place = { origin: 'test.example/0123456789abcdef/00000000000000000000000000000000/0', leaf: 17 }
+const position = { origin: 'test.example/0123456789abcdef/00000000000000000000000000000000/0', leaf: 17 }
 const name = { namespace: 'customers', key: Uint8Array.of(0, 10, 255) }
-const erasures: Erasure[] = [{ name, place }, { subject: Uint8Array.of(7) }, { subject: Uint8Array.of(8, 9), place }]
+const erasures: Erasure[] = [
+  { name, position },
+  { subject: Uint8Array.of(7) },
+  { subject: Uint8Array.of(8, 9), position },
+]
 
 test('a list of erasures is read as it was written, also with the line ends of Windows', () => {
   const text = formatErasures([...erasures, ...erasures])
-  expect(text).toBe(`name customers 000aff ${place.origin}#17\nsubject 07\nsubject 0809 ${place.origin}#17\n`)
+  expect(text).toBe(`name customers 000aff ${position.origin}#17\nsubject 07\nsubject 0809 ${position.origin}#17\n`)
   for (const end of ['\n', '\r\n']) expect(parseErasures(text.replaceAll('\n', end))).toEqual(erasures)
-  expect(hiddenOf([...erasures, { name }])).toEqual({
+  expect(blindedOf([...erasures, { name }])).toEqual({
     names: [name],
     subjects: [Uint8Array.of(7), Uint8Array.of(8, 9)],
   })

@@ -1,6 +1,7 @@
 /**
- * Lists of erasures: what a restore from an older backup must not bring back. The names in them are hidden as on the log. A line is
- * `name`, namespace and key, or `subject` and its bytes, in hex. Then comes where the erasure stands: origin#leaf.
+ * Lists of erasures, which a restore from an older backup must repeat. Their names are blinded, as on the log. A line
+ * is `name`, namespace and key, or `subject` and its bytes, in hex, followed by the position of the erasure:
+ * origin#leaf.
  */
 import type { BlindedErasures } from '@cipherlog/client'
 import { encode, fromHex, toHex } from '@cipherlog/core'
@@ -13,46 +14,46 @@ export interface Erasure {
   readonly name?: BlindedErasures['names'][number]
   readonly subject?: Uint8Array
   /** Absent in a list that was written by hand: the erasure is newer than any backup. */
-  readonly place?: { readonly origin: string; readonly leaf: number }
+  readonly position?: { readonly origin: string; readonly leaf: number }
 }
 
 const hex = '((?:[0-9a-f]{2}){1,512})'
-const place = '(?: (\\S{1,256})#(0|[1-9][0-9]{0,14}))?'
-const namePattern = new RegExp(`^name (\\S+) ${hex}${place}$`)
-const subjectPattern = new RegExp(`^subject ${hex}${place}$`)
+const position = '(?: (\\S{1,256})#(0|[1-9][0-9]{0,14}))?'
+const namePattern = new RegExp(`^name (\\S+) ${hex}${position}$`)
+const subjectPattern = new RegExp(`^subject ${hex}${position}$`)
 
 /** A line for each erasure. */
 export function formatErasures(erasures: readonly Erasure[]): string {
-  const lines = erasures.map(({ name, subject, place: at }) => {
+  const lines = erasures.map(({ name, subject, position: at }) => {
     const what = name === undefined ? `subject ${toHex(subject!)}` : `name ${name.namespace} ${toHex(name.key)}`
     return at === undefined ? what : `${what} ${at.origin}#${at.leaf}`
   })
   return [...new Set(lines)].map((line) => `${line}\n`).join('')
 }
 
-/** @throws UsageError that names the first line which is not of such a list. */
+/** @throws UsageError that names the first line that is malformed. */
 export function parseErasures(text: string): Erasure[] {
-  const placeOf = (origin: string | undefined, leaf: string | undefined): Pick<Erasure, 'place'> =>
-    origin === undefined ? {} : { place: { origin, leaf: Number(leaf) } }
+  const positionOf = (origin: string | undefined, leaf: string | undefined): Pick<Erasure, 'position'> =>
+    origin === undefined ? {} : { position: { origin, leaf: Number(leaf) } }
   return text.split(/\r?\n/).flatMap((line, i): Erasure[] => {
     const [name, subject] = [namePattern.exec(line), subjectPattern.exec(line)]
     if (name !== null) {
-      return [{ name: { namespace: name[1]!, key: fromHex(name[2]!) }, ...placeOf(name[3], name[4]) }]
+      return [{ name: { namespace: name[1]!, key: fromHex(name[2]!) }, ...positionOf(name[3], name[4]) }]
     }
-    if (subject !== null) return [{ subject: fromHex(subject[1]!), ...placeOf(subject[2], subject[3]) }]
+    if (subject !== null) return [{ subject: fromHex(subject[1]!), ...positionOf(subject[2], subject[3]) }]
     if (line.trim() === '') return []
-    throw new UsageError(`Line ${i + 1} is not of a list of erasures, as \`cipherlog erase --export\` writes it.`)
+    throw new UsageError(`Line ${i + 1} is not part of a list of erasures as \`cipherlog erase --export\` writes it.`)
   })
 }
 
-/** The same as the log names it, without places and repetitions. */
-export function hiddenOf(erasures: readonly Erasure[]): BlindedErasures {
+/** The blinded names and subjects of a list, without positions and duplicates. */
+export function blindedOf(erasures: readonly Erasure[]): BlindedErasures {
   const names = new Map(erasures.flatMap(({ name }) => (name ? [[`${name.namespace} ${toHex(name.key)}`, name]] : [])))
   const subjects = new Map(erasures.flatMap(({ subject }) => (subject ? [[toHex(subject), subject]] : [])))
   return { names: [...names.values()], subjects: [...subjects.values()] }
 }
 
-/** Bytes of a policy chain that stay for the cosigner sets of all times. */
+/** Bytes of a policy chain that are reserved for all past and future cosigner sets. */
 const setsBytesMax = 1_048_576
 
 /**
@@ -79,7 +80,7 @@ export function fitting(
   erasures: readonly Erasure[],
   bytesMax = listedErasuresBytesMax,
 ): { readonly first: ListedErasures; readonly rest: Erasure[] } {
-  const { names, subjects } = hiddenOf(erasures)
+  const { names, subjects } = blindedOf(erasures)
   const listed: ListedErasures = { names: [], subjects: [] }
   const rest: Erasure[] = []
   let bytes = encode(listedErasures, listed).length + 8

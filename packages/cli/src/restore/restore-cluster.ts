@@ -1,6 +1,6 @@
 /**
  * Restores a cluster from a backup as its next generation (docs/operating/restore.md). It audits the
- * backup, rebuilds its state, lets the operators sign a group start, and creates every node anew with keys that have
+ * backup, rebuilds its state, lets the operators sign a group start, and creates new nodes with keys that have
  * signed nothing.
  *
  * Files of the old nodes are set aside and never used again, because their keys may have signed data that the backup
@@ -37,7 +37,7 @@ import {
 import { rebuildCompleted } from '../backup/completed-backup.ts'
 import { openedBackupAt } from '../backup/decrypted-backup.ts'
 import { policyOf, rebuildBackup } from '../backup/rebuild-backup.ts'
-import { placesOn, type Place } from '../cluster/create-cluster.ts'
+import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
 import { erasedByNodes, erasedBySource, originOfTrail, type EndOf } from './erased-since.ts'
 import { fitting, formatErasures, roomBeside, type Erasure } from './erasure-list.ts'
 import { UsageError } from '../exit-codes.ts'
@@ -75,9 +75,9 @@ export interface Restored {
   /** Number of leaves in the backup. */
   readonly treeSize: number
   readonly endpoints: readonly string[]
-  /** New place of the old nodes' files, if there were any. */
+  /** New location of the old nodes' files, if there were any. */
   readonly setAside: string | undefined
-  /** New place of this client's old memory, if it had one. */
+  /** New location of this client's old memory, if it had one. */
   readonly memorySetAside: string | undefined
   /** Number of names and subjects that were erased after the backup, and stay erased. */
   readonly erased: number
@@ -85,11 +85,11 @@ export interface Restored {
   readonly erasures: string | undefined
 }
 
-/** Those who sign the restore. @throws CipherlogError `ERR_KEY_MISSING` if too few of their keys are here. */
+/** The operators who sign the restore. @throws CipherlogError `ERR_KEY_MISSING` if too few of their keys are here. */
 export function operatorsOfBackup(operators: KeyQuorum, keys: readonly OperatorSigner[]): readonly OperatorSigner[] {
   const signers = signersOf(operators, keys)
   if (signers.length >= operators.threshold) return signers
-  const message = `${operators.threshold} of those who were operators at the time of the backup must sign, and this keyring has the keys of ${signers.length}. If operators have changed since, restore a newer backup, or use the keyring of then.`
+  const message = `${operators.threshold} of those who were operators at the time of the backup must sign, and this keyring has the keys of ${signers.length}. If operators have changed since, restore a newer backup, or use the keyring from that time.`
   throw new CipherlogError('ERR_KEY_MISSING', message)
 }
 
@@ -155,18 +155,18 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
     ledgerOptions,
   )
   const begun = await beginGroups(ledger, state, groups)
-  await deleteStrays(ledger, state)
+  await deleteOutOfRange(ledger, state)
   const erasures = rest.length > 0 ? join(profile.directory, `erased-after-backup.${ended}`) : undefined
   if (erasures !== undefined) await writeFile(erasures, formatErasures(rest))
   const setAside = await moveAside(nodesOf(profile), ended)
   const { hosts } = options
   // Folders of an earlier generation that were not moved to their hosts yet.
   if (hosts !== undefined) await moveAside(join(profile.directory, 'hosts'), ended)
-  const places =
+  const ports =
     hosts === undefined
       ? await choosePorts(profile.endpoints, keys.length)
-      : placesOn(hosts, options.basePort ?? portOf(profile))
-  const endpoints = await writeNodes(profile, keys, places, hosts !== undefined)
+      : endpointsOn(hosts, options.basePort ?? portOf(profile))
+  const endpoints = await writeNodes(profile, keys, ports, hosts !== undefined)
   const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
   for (const [i, { peerId }] of keys.entries()) {
     const folder =
@@ -201,7 +201,7 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
 /**
  * Writes the data directory of one more replica of a restored cluster. Its log continues from the backup's state, which
  * no entry holds.
- * @param start - of the present generation. It must continue from this backup, which is checked.
+ * @param start - the group start of the current generation. It must continue from this backup, which is checked.
  * @throws CipherlogError `ERR_BACKUP_*`, `ERR_AUDIT_INVALID`, `ERR_DATA_DIR_USED`, `ERR_VERIFY_GROUP_START` if it is
  *   another backup.
  */
@@ -218,13 +218,13 @@ export async function writeJoinerData(
   if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
   const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
   const started = await Ledger.startGeneration(state, start.signed, policyChain, ledgerOptions)
-  await deleteStrays(started.ledger, state)
+  await deleteOutOfRange(started.ledger, state)
   const { peerId, dataDir } = options
   await writeRestoredData({ dataDir, cluster, peerId, started: { state, ...started }, olderTrails })
 }
 
 /**
- * What was erased after the backup, as far as old nodes and the given sources know.
+ * Collects the erasures after the backup from the old nodes and the given sources.
  * @param endOf - where the backup ends each log.
  */
 async function erasuresAfter(
@@ -233,19 +233,19 @@ async function erasuresAfter(
   { registry }: Ledger,
   { erasures: sources = [], areErasuresCertain = true, onUnknownErasures }: RestoreOptions,
 ): Promise<Erasure[]> {
-  const told: Erasure[] = []
-  let isTold = false
+  const listed: Erasure[] = []
+  let hasSource = false
   for (const source of sources) {
     const found = await erasedBySource(source, endOf)
     if (found === undefined && areErasuresCertain) {
       throw new UsageError(`${source} is neither a list of erasures nor the folder of a backup or a node.`)
     }
-    isTold ||= found !== undefined
-    told.push(...(found ?? []))
+    hasSource ||= found !== undefined
+    listed.push(...(found ?? []))
   }
   const { erasures, isKnown, unknown } = await erasedByNodes(directory, endOf, registry)
-  if (!isTold && (!isKnown || unknown.length > 0)) await onUnknownErasures(isKnown ? unknown : [])
-  return [...told, ...erasures]
+  if (!hasSource && (!isKnown || unknown.length > 0)) await onUnknownErasures(isKnown ? unknown : [])
+  return [...listed, ...erasures]
 }
 
 /** Logs that have ended before the backup have nothing newer. An earlier restore has listed what was lost at their ends. */
@@ -259,8 +259,8 @@ async function endsOf(backup: Backup, { origin, treeSize }: Ledger, groups: read
   return (each) => ends.get(each) ?? 0
 }
 
-/** The root log of a cluster with many logs has the data no more that it had as the only one. */
-async function deleteStrays(ledger: Ledger, state: State): Promise<void> {
+/** Deletes the data that the root log held before it handed them over to groups. */
+async function deleteOutOfRange(ledger: Ledger, state: State): Promise<void> {
   const keys: Uint8Array[] = []
   for await (const key of ledger.outOfRangeKeys()) keys.push(key)
   for (const key of keys) state.delete(key)
@@ -312,10 +312,10 @@ const portOf = ({ endpoints }: Profile): number | undefined => Number(new URL(en
 async function writeNodes(
   profile: Profile,
   keys: readonly NodeKeys[],
-  places: readonly Place[],
+  ports: readonly Endpoint[],
   elsewhere: boolean,
 ): Promise<string[]> {
-  const plans = keys.map((own, i) => ({ keys: own, ...places[i]! }))
+  const plans = keys.map((own, i) => ({ keys: own, ...ports[i]! }))
   if (!elsewhere) await mkdir(nodesOf(profile), { recursive: true })
   const genesis = await readFile(join(profile.directory, clusterFiles.genesis))
   for (const [i, plan] of plans.entries()) {

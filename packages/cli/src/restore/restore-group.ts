@@ -1,6 +1,6 @@
 /**
- * A group that has lost its majority for ever begins anew on one node. Its data come from a copy: what a node that is left
- * has published, or a backup. The copy is audited first.
+ * Rebuilds a group that has permanently lost its majority, on one node. Its data come from the published trail of a
+ * surviving node, or from a backup. That copy is audited first.
  */
 import { rebuildState } from '@cipherlog/audit'
 import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
@@ -16,8 +16,8 @@ import { ledgerOptions } from './restore-cluster.ts'
 /** The group follows the root log by one entry with all these lists, and perhaps with those of an attempt that has failed. */
 const listsMax = 7
 
-/** A group as it can begin anew. */
-export interface GroupAnew {
+/** A rebuilt group, ready to start. */
+export interface RestorableGroup {
   /** For the operators to sign, in this order. The last one begins the group. */
   readonly operations: readonly KeyOperation[]
   readonly group: RestoredGroup
@@ -34,17 +34,17 @@ export interface GroupAnew {
  * @throws CipherlogError `ERR_AUDIT_INVALID` if the copy does not verify, or lacks the group; UsageError if more was erased
  *   since than operators can list.
  */
-export async function groupAnew(
+export async function rebuildGroup(
   lost: GroupEntry,
   entries: readonly GroupEntry[],
   options: {
     readonly copy: Backup
     readonly trustPolicy: TrustPolicy
     readonly peerId: Uint8Array
-    /** What the lost group has erased from a leaf on, as far as anybody knows. */
+    /** Returns the known erasures of the lost group from a leaf on. */
     readonly erasedFrom: (origin: string, leaf: number) => Promise<readonly Erasure[]>
   },
-): Promise<GroupAnew> {
+): Promise<RestorableGroup> {
   const { copy, trustPolicy, peerId, erasedFrom } = options
   const verifier = await createWorkerVerifier({ threads: 2 })
   try {
@@ -90,7 +90,7 @@ export async function groupAnew(
     }
     const successor = await takeRootRegistry(found.state, state!, successorBy(begin, registry, earlier))
     const logs = new Set([toHex(lost.group)])
-    // In the directory a group comes behind those from which it goes on.
+    // The directory lists a group after its predecessors.
     for (const entry of entries.toReversed()) {
       if (entry.successors?.some((next) => logs.has(toHex(next))) === true) logs.add(toHex(entry.group))
     }

@@ -1,5 +1,5 @@
 /**
- * Proves that a cluster can go on from a backup: restores it into a scratch folder, starts one node there on loopback, and reads.
+ * Proves that a cluster can be restored from a backup: restores it into a scratch folder, starts one node there on loopback, and reads.
  * Nothing of the real cluster is touched, and everything is removed afterwards.
  */
 import { copyFile, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
@@ -27,7 +27,7 @@ export interface TestedNamespace {
   readonly machine: string
   /** Records, or one sum, that were proven and opened. */
   readonly read: number
-  /** Those that no key in the keyring opens. */
+  /** Records that no key in the keyring can decrypt. */
   readonly unreadable: number
 }
 

@@ -44,8 +44,8 @@ export function createOutput(json: boolean, { stdout, stderr, env }: Omit<Stream
       if (!live) return
       clear()
       if (text === undefined) return
-      // Only one line can be cleared, so the text must not go on in the next one.
-      // A terminal that does not say its width has 0 columns.
+      // Only one line can be cleared, so the text must not wrap.
+      // A terminal that does not report its width has 0 columns.
       const { columns = 0 } = stderr
       stderr.write(columns === 0 || text.length < columns ? text : `${text.slice(0, columns - 2)}…`)
       shown = true
@@ -112,7 +112,7 @@ export function printError(error: unknown, json: boolean, { stderr, env }: Pick<
     stderr.write(`${toJson({ error: { code, message, details: expected ? error.details : {} } })}\n`)
     return
   }
-  // Progress may stand on this line.
+  // Clears a progress line.
   if (stderr.isTTY === true) stderr.write('\r\u001b[K')
   stderr.write(`${style(stderr, 'red', code)}: ${forTerminal(stderr, asTyped(message, env))}\n`)
   if (!expected && error instanceof Error && error.stack !== undefined) stderr.write(`${error.stack}\n`)

@@ -29,9 +29,9 @@ export async function readPassphrase(
   if (stdin.isTTY !== true) {
     throw refused(`The keyring needs a passphrase: set ${source.variable} or give ${source.option}.`)
   }
-  const questions = options.confirm ? [options.question, 'The same again: '] : [options.question]
+  const questions = options.confirm ? [options.question, 'Repeat the passphrase: '] : [options.question]
   const [passphrase, again] = await ask(source, questions)
-  if (options.confirm && again !== passphrase) throw refused('The two passphrases differ; start again.')
+  if (options.confirm && again !== passphrase) throw refused('The two passphrases differ. Run the command again.')
   return notEmpty(passphrase!)
 }
 

@@ -53,7 +53,7 @@ export function parsePolicyLines(text: string, file: string): PolicyLines {
       if (!(required >= 1 && required <= members.length)) throw bad('A group has a number, `any` or `all`, and names.')
       groups.set(name, { required, members })
     } else if (word === 'quorum' && name !== '') quorums.push(name)
-    else throw bad(`${JSON.stringify(word)} begins no line of a tlog-policy; see c2sp.org/tlog-policy.`)
+    else throw bad(`${JSON.stringify(word)} is not a keyword of a tlog-policy; see c2sp.org/tlog-policy.`)
   }
   return { logs, witnesses, groups, quorums }
 }

@@ -40,7 +40,7 @@ export function createWitnessServer(options: WitnessServerOptions): Server {
       request.on('error', () => response.destroy())
       answer(options, request)
         .catch((error: unknown) => {
-          // Who goes away in the middle of a request must not fill the operator's log.
+          // A client that disconnects during a request must not fill the operator's log.
           if (request.destroyed && !request.complete) return plain(400, 'the request has ended early\n')
           onError(error)
           return plain(500, 'the witness has a fault, and its operator has a message\n')

@@ -6,7 +6,7 @@
  *     signed/        the newest checkpoint that it signed of each log, by SHA-256 of the origin
  *     split-views/   of each log that has signed two histories, a pair of checkpoints that shows it
  *
- * Never bring back an older copy of this folder: the witness could then sign another history.
+ * Never restore an older copy of this folder: the witness could then sign another history.
  */
 import { mkdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -52,10 +52,10 @@ export async function readWitnessKey(folder: string): Promise<WitnessKey> {
   } catch (error) {
     if (!(error instanceof CipherlogError)) throw error
   }
-  throw new CipherlogError('ERR_FILE', `${file} is no key of a witness; make one with \`cipherlog witness init\`.`)
+  throw new CipherlogError('ERR_FILE', `${file} is not the key of a witness; make one with \`cipherlog witness init\`.`)
 }
 
-/** The logs in the folder. A change of the file counts at once. */
+/** The logs in the folder. A change of the file takes effect at once. */
 export class KnownLogs {
   readonly #file: string
   #keys: readonly VerifierKey[] = []

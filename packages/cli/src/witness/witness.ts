@@ -123,7 +123,7 @@ export class Witness {
       return reply(422, 'this witness has signed another root for this size\n')
     }
     try {
-      // A log that is new here is believed once.
+      // A log that is new here is trusted on first use.
       if (last !== undefined) {
         verifyConsistency({ size1: oldSize, root1: last.rootHash, size2: size, root2: rootHash, proof })
       } else if (proof.length > 0) {
@@ -141,7 +141,7 @@ export class Witness {
     return reply(200, line)
   }
 
-  /** The own line in a note. */
+  /** This witness's signature line in a note. */
   #lineIn(note: string): { readonly line: string; readonly timeSeconds: number } | undefined {
     const { text, signatures } = parseNote(note)
     const own = signatures.find(({ name }) => name === this.key.name)

@@ -143,16 +143,16 @@ export class ClusterAdmin {
   }
 
   /**
-   * Orders a group to split. @param at - first place of the upper half; default: near the middle.
+   * Orders a group to split. @param at - first routing key of the upper half; default: near the middle.
    * @returns the number of the order. @throws CipherlogError `ERR_GROUP_ORDER`, `ERR_UNAVAILABLE`
    */
   async splitGroup(group: Uint8Array, at?: Uint8Array): Promise<number> {
-    const place = at ?? (await this.#middleOf(group))
-    return this.#onLeader((client) => client.splitGroup(group, place))
+    const splitPoint = at ?? (await this.#splitPointOf(group))
+    return this.#onLeader((client) => client.splitGroup(group, splitPoint))
   }
 
   /** Only members of a group have its keys. Undefined leaves the search to the leader of the root log. */
-  async #middleOf(group: Uint8Array): Promise<Uint8Array | undefined> {
+  async #splitPointOf(group: Uint8Array): Promise<Uint8Array | undefined> {
     for (const client of await this.replicas()) {
       try {
         const at = await client.findMiddle(group)
@@ -223,7 +223,7 @@ export class ClusterAdmin {
         .filter((address) => !this.#options.addresses.includes(address))
       const all = [...answers, ...(await this.#answers([...new Set(others)]))]
       const leaders = all.filter(({ status }) => status.role === 'leader')
-      // Of two leaders, the one with the newer term. The other does not know yet that it was deposed.
+      // Prefers the leader with the newer term. The other does not know yet that it was deposed.
       leaders.sort((a, b) => Number(b.status.term - a.status.term))
       if (leaders.length > 0) return leaders[0]
       if (performance.now() > deadline) return undefined
@@ -262,12 +262,12 @@ export class ClusterAdmin {
 }
 
 function silent(addresses: readonly string[]): CipherlogError {
-  const message = `None of ${addresses.join(', ')} answers this administrator; look whether the replicas run, whether these addresses of theirs are reached from here, and whether the log lists the key that is used.`
+  const message = `None of ${addresses.join(', ')} answers this administrator; check that the replicas are running, that these addresses are reachable from here, and that the log lists the key in use.`
   return new CipherlogError('ERR_UNAVAILABLE', message, { details: { addresses: [...addresses] } })
 }
 
 function unreachable(addresses: readonly string[]): CipherlogError {
-  const message = `No leader was found among ${addresses.join(', ')}; look whether a majority of the replicas runs.`
+  const message = `No leader was found among ${addresses.join(', ')}; check that a majority of the replicas is running.`
   return new CipherlogError('ERR_UNAVAILABLE', message, { details: { addresses: [...addresses] } })
 }
 

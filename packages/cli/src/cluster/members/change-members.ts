@@ -44,11 +44,11 @@ const catchUpMsMax = 600_000
 /** Time limit for publishing. The replica has the log by then, and the missing signatures take seconds. */
 const publishMsMax = 120_000
 /** Time in which replicas that fetch the older part of the trail must get at least one more tile. */
-const trailStandsMsMax = 60_000
+const trailStallMsMax = 60_000
 /** Time for the others to answer before a replica is removed. An answer may need a second call with other keys. */
 const answerMsMax = 5_000
 const pollMs = 200
-/** Cosigners of the root log from which on a cluster with many logs gets other nodes. They survive the loss of two. */
+/** Once the root log has this many cosigners, new nodes only host groups. Five survive the loss of two. */
 const cosignersEnough = 5
 /** Number of log entries that a learner may lack and still count as caught up. The leader checks it too. */
 const caughtUpEntries = 100
@@ -149,27 +149,27 @@ export function isUnlisted(log: Cipherlog, peerId: Uint8Array): boolean {
   return listed.includes(true) && listed.at(-1) === false
 }
 
-/** The listed node of this id, if it is no cosigner of the root log. */
+/** The listed node of this id, if it is not a cosigner of the root log. */
 function groupNode({ view }: Cipherlog, peerId: Uint8Array): NodeEntry | undefined {
   const { registry } = view.current
   const isCosigner = registry.cosignerSets.at(-1)!.set.members.some((member) => equalBytes(member.peerId, peerId))
   return isCosigner ? undefined : registry.nodes().find(({ member }) => equalBytes(member.peerId, peerId))
 }
 
-/** Whether a node has its whole part in the cluster although it does not vote. */
+/** Whether a node is a full member that hosts groups, although it does not vote. */
 export const isForGroupsOnly = (log: Cipherlog, peerId: Uint8Array): boolean =>
   groupNode(log, peerId)?.retired === false
 
-/** The part that a new node gets. */
-interface NewPart {
+/** The role of a new node. */
+interface NewRole {
   /** It is listed for groups only. */
   readonly forGroups: boolean
   /** Peer ids of the nodes that it replaces. */
   readonly replaced: readonly Uint8Array[]
 }
 
-/** A node that replaces another gets the part of that. */
-async function partOf(log: Cipherlog, added: NewMember, instead: string | undefined): Promise<NewPart> {
+/** A node that replaces another inherits its role. */
+async function roleOf(log: Cipherlog, added: NewMember, instead: string | undefined): Promise<NewRole> {
   const { registry, laterEvents } = await log.view.refresh()
   const { peerId: id } = added.member
   const cosigners = (laterEvents.cosignerSet ?? registry.cosignerSets.at(-1)!.set).members
@@ -187,14 +187,14 @@ async function partOf(log: Cipherlog, added: NewMember, instead: string | undefi
  * In a cluster with many logs: the nodes that are replaced retire, so that others get their groups. The new one is listed
  * with their zone.
  */
-async function listNode(log: Cipherlog, { member, answerPossession }: NewMember, part: NewPart): Promise<void> {
+async function listNode(log: Cipherlog, { member, answerPossession }: NewMember, role: NewRole): Promise<void> {
   const { registry } = await log.view.refresh()
-  if (registry.groups === undefined && !part.forGroups) return
+  if (registry.groups === undefined && !role.forGroups) return
   const entryOf = (id: Uint8Array) => registry.nodes().find((node) => equalBytes(node.member.peerId, id))
-  const zone = part.replaced.map((id) => entryOf(id)?.zone ?? '').findLast((each) => each !== '')
-  const isListed = entryOf(member.peerId) !== undefined || (zone === undefined && !part.forGroups)
+  const zone = role.replaced.map((id) => entryOf(id)?.zone ?? '').findLast((each) => each !== '')
+  const isListed = entryOf(member.peerId) !== undefined || (zone === undefined && !role.forGroups)
   const listed = isListed ? [] : [{ member, possession: answerPossession, zone: zone ?? '' }]
-  const ids = new Map(part.replaced.map((id) => [toHex(id), id]))
+  const ids = new Map(role.replaced.map((id) => [toHex(id), id]))
   const retired = [...ids.values()].filter((id) => entryOf(id)?.retired !== true)
   if (listed.length + retired.length === 0) return
   await new Operator(log).submit({
@@ -205,7 +205,7 @@ async function listNode(log: Cipherlog, { member, answerPossession }: NewMember,
 }
 
 /**
- * A node without the root log could not go on with its groups.
+ * A node without the root log could not keep serving its groups.
  * @throws CipherlogError `ERR_MEMBERSHIP_GROUPS`
  */
 export async function requireWithoutGroups(log: Cipherlog, peerId: string): Promise<void> {
@@ -245,7 +245,7 @@ export async function waitUntilCaughtUp(admin: ClusterAdmin, peerId: string, pro
     if (matchIndex > 0 && commitIndex - matchIndex <= caughtUpEntries) return
     progress('catch-up', matchIndex, commitIndex)
     if (performance.now() > deadline) {
-      const message = `${peerId} holds ${matchIndex} of ${commitIndex} entries after ${catchUpMsMax / 60_000} minutes; look into its log, then repeat the command.`
+      const message = `${peerId} holds ${matchIndex} of ${commitIndex} entries after ${catchUpMsMax / 60_000} minutes; check its log file, then repeat the command.`
       throw new CipherlogError('ERR_TIMEOUT', message, { details: { peerId, matchIndex, commitIndex } })
     }
     await sleep(pollMs)
@@ -273,7 +273,7 @@ export async function waitUntilPublished(
     if (performance.now() > deadline) {
       const found =
         publishedSize === undefined ? `does not answer at ${peers}` : `has published ${publishedSize} leaves`
-      const message = `${peerId} votes, but ${found}, and the last change of cosigners is at ${transitionSize}; take no other replica away, look into its log, then repeat the command.`
+      const message = `${peerId} votes, but ${found}, and the last change of cosigners is at ${transitionSize}; do not remove another replica, check its log file, then repeat the command.`
       throw new CipherlogError('ERR_TIMEOUT', message, {
         details: { peerId, transitionSize, ...(publishedSize === undefined ? {} : { publishedSize }) },
       })
@@ -314,7 +314,7 @@ export async function removeMember(
 
 /**
  * Changes the members. A replica that joined with a snapshot fetches the older part of the trail afterwards. If the
- * change needs that replica's trail, this waits as long as the replicas get ahead.
+ * change needs that replica's trail, this waits as long as the replicas make progress.
  * @throws CipherlogError `ERR_MEMBERSHIP_*`
  */
 async function changeWithTrail(
@@ -332,7 +332,7 @@ async function changeWithTrail(
       if (errorCode(error) !== 'ERR_MEMBERSHIP_TRAIL') throw error
       const lacking = lackingLeaves(await admin.status())
       if (lacking < last.lacking) last = { lacking, at: performance.now() }
-      if (performance.now() > last.at + trailStandsMsMax) throw error
+      if (performance.now() > last.at + trailStallMsMax) throw error
       first ??= lacking
       progress('trail', first - lacking, first)
     }
@@ -354,16 +354,16 @@ export async function bringIn(
   options: { readonly instead?: string; readonly start: () => Promise<void>; readonly progress: Progress },
 ): Promise<boolean> {
   const { instead, start, progress } = options
-  const part = await partOf(log, added, instead)
+  const role = await roleOf(log, added, instead)
   // Once it is listed, new checkpoints may need it. So a replica that cannot start must fail before.
   await start()
   progress('list')
-  await listNode(log, added, part)
-  if (part.forGroups) {
+  await listNode(log, added, role)
+  if (role.forGroups) {
     progress('learn')
     await addLearner(admin, added.address)
     await waitUntilCaughtUp(admin, added.address.peerId, progress)
-    for (const peerId of part.replaced) await removeMember(admin, toHex(peerId), { force: false, progress })
+    for (const peerId of role.replaced) await removeMember(admin, toHex(peerId), { force: false, progress })
     return false
   }
   await listCosigner(log, added, instead === undefined ? undefined : fromHex(instead))

@@ -1,5 +1,5 @@
 /**
- * Changes whether a node signs for the root log and votes in it, or only follows it. The node goes on running, and its groups
+ * Changes whether a node signs for the root log and votes in it, or only follows it. The node keeps running, and its groups
  * stay as they are. The same command continues an interrupted change.
  */
 import { Operator } from '@cipherlog/client/operator'
@@ -30,7 +30,7 @@ async function listedNode(log: Cipherlog, admin: ClusterAdmin, peerId: string): 
   }
   throw new CipherlogError(
     'ERR_REGISTRY_UNKNOWN',
-    `No node ${peerId} takes part in the cluster for good; \`cipherlog cluster nodes\` lists those that do.`,
+    `${peerId} is not an active node of the cluster; \`cipherlog cluster nodes\` lists the nodes.`,
   )
 }
 
@@ -44,7 +44,7 @@ export async function promoteNode(
   const node = await listedNode(log, admin, peerId)
   const { members } = log.view.signers
   if (members.length >= cosignersMax && !members.some((member) => equalBytes(member.peerId, node.member.peerId))) {
-    const message = `The root log has ${cosignersMax} signers, and no more are possible; first take one with \`cipherlog cluster nodes demote\`.`
+    const message = `The root log has ${cosignersMax} signers, and no more are possible; first demote one with \`cipherlog cluster nodes demote\`.`
     throw new CipherlogError('ERR_MEMBERSHIP_INVALID', message, { details: { peerId } })
   }
   // Checkpoints may soon need its signature, so it must have the log before.
@@ -69,7 +69,7 @@ export async function demoteNode(
     throw new CipherlogError('ERR_MEMBERSHIP_INVALID', message, { details: { peerId } })
   }
   const { registry } = log.view.current
-  // The lists of nodes are all that names it from now on.
+  // From now on only the list of nodes names it.
   if (!registry.nodes().some((node) => equalBytes(node.member.peerId, member.peerId))) {
     await new Operator(log).addNode({ member, answerPossession, zone: '' })
   }

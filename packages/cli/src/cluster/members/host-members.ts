@@ -12,7 +12,7 @@ import { connectCluster, describeMember, generateNodeKeys, parseAddress } from '
 import { readBytes } from '../../files.ts'
 import type { ClusterAdmin } from './admin.ts'
 import { isEarlier, requireReplaceable, type NewMember, type Progress } from './change-members.ts'
-import { placesOn } from '../create-cluster.ts'
+import { endpointsOn } from '../create-cluster.ts'
 import { clusterFiles } from '../layout.ts'
 import { addRemote, beginFrom, checkBackup, othersOf, replaceRemote, type AddedNode } from './local-members.ts'
 import { readMemberFile } from './member-file.ts'
@@ -51,9 +51,9 @@ export async function bringInFromHost(
   const folder = join(directory, 'hosts', host)
   const description = `${folder}.json`
   const port = options.basePort ?? portOf(log)
-  const [place] = placesOn([host], port)
-  const api = apiUrl(place!.api, host)
-  const peers = peersAddress(place!.peers, host)
+  const [endpoint] = endpointsOn([host], port)
+  const api = apiUrl(endpoint!.api, host)
+  const peers = peersAddress(endpoint!.peers, host)
   if (!existsSync(description)) {
     checkBackup(log, options.backup)
     if (instead !== undefined) await requireReplaceable(log, admin, instead)
@@ -64,7 +64,7 @@ export async function bringInFromHost(
     const unfinished = `${folder}.unfinished`
     for (const left of [unfinished, folder]) await rm(left, { recursive: true, force: true })
     const genesis = await readBytes(join(directory, clusterFiles.genesis))
-    await writeHostFolder(unfinished, { keys, ...place!, others, join: true }, genesis)
+    await writeHostFolder(unfinished, { keys, ...endpoint!, others, join: true }, genesis)
     await beginFrom(options.backup, log, { directory: unfinished }, keys)
     await rename(unfinished, folder)
     await writeFile(description, `${JSON.stringify(describeMember(keys, log.cluster), undefined, 2)}\n`)
@@ -73,7 +73,7 @@ export async function bringInFromHost(
   const described = await readMemberFile(description)
   const { peerId } = described.member
   if (instead !== undefined && !isEarlier(fromHex(instead), peerId)) {
-    const message = `${description} is of a replica that does not replace ${instead}; if it is not needed, remove that file.`
+    const message = `${description} describes a replica that does not replace ${instead}; if it is not needed, remove that file.`
     throw new CipherlogError('ERR_DIRECTORY', message)
   }
   await requireRunning(described, peers, folder)
@@ -94,7 +94,7 @@ function portOf({ replicas }: Cipherlog): number {
 
 /** Once a replica is listed, new checkpoints may need it. So it must run before. */
 async function requireRunning({ member }: Pick<NewMember, 'member'>, peers: string, folder: string): Promise<void> {
-  // It does not know these keys, but shows its own before that matters.
+  // The replica does not know these keys, but it presents its own before it checks them.
   const keys = { peerId: systemRandom.bytes(16), tls: systemRandom.bytes(32) }
   try {
     const client = await connectCluster({ address: parseAddress(peers)!, keys, accept: [member.tlsKey] })

@@ -114,7 +114,7 @@ export async function openAdmin(directory: string, log: Cipherlog): Promise<Clus
   const known = nodes.length === 0 ? await peersByApi(log) : nodes.flatMap(({ knownPeers }) => knownPeers)
   const addresses = [...new Set(known)]
   if (addresses.length === 0) {
-    const message = `None of ${log.replicas.addresses.join(', ')} says where the replicas listen for each other; look whether they run.`
+    const message = `None of ${log.replicas.addresses.join(', ')} says where the replicas listen for each other; check that they are running.`
     throw new CipherlogError('ERR_UNAVAILABLE', message)
   }
   return new ClusterAdmin({
@@ -262,7 +262,7 @@ export async function replaceRemote(
 
 /**
  * Removes a replica from the cluster. If it is a node of this directory, it is stopped and its files are set aside.
- * @returns the new place of the files.
+ * @returns the new location of the files.
  * @throws CipherlogError `ERR_MEMBERSHIP_*`
  */
 export async function removeReplica(
@@ -274,7 +274,7 @@ export async function removeReplica(
 ): Promise<string | undefined> {
   const { peers, configuration } = await admin.status()
   if (configuration.voters.every((voter) => voter === peerId)) {
-    const message = 'The last replica cannot be removed, for the log would have none; `cipherlog down` stops it.'
+    const message = 'The last replica cannot be removed, because the log would be lost; `cipherlog down` stops it.'
     throw new CipherlogError('ERR_MEMBERSHIP_INVALID', message, { details: { peerId } })
   }
   const address = peers.find((peer) => peer.peerId === peerId)?.api
@@ -293,7 +293,7 @@ export async function removeReplica(
 }
 
 /**
- * The folder gets the replica's id as its name. So it is none of the cluster's nodes, nothing starts it again, and its
+ * The folder gets the replica's id as its name. So it no longer counts as a node, nothing starts it again, and its
  * number is free.
  */
 async function retire(files: NodeFiles, peerId: string): Promise<string> {
@@ -355,7 +355,7 @@ export async function beginFrom(
   const dataDir = join(directory, 'data')
   if (start === undefined || backup === undefined || existsSync(dataDir)) return
   const { writeJoinerData } = await import('../../restore/restore-cluster.ts')
-  // Written under another name first, so that it is there as a whole or not at all.
+  // Written under another name first, so that it appears complete or not at all.
   const unfinished = `${dataDir}.new`
   await rm(unfinished, { recursive: true, force: true })
   await writeJoinerData(start, { backup, peerId, dataDir: unfinished })

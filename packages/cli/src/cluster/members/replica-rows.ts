@@ -1,4 +1,4 @@
-/** The replicas of a running cluster, each with what the leader and it itself say about it. */
+/** The replicas of a running cluster, each with the leader's view of it and its own status. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { Context } from '../../context.ts'
 import type { ClusterAdmin, ClusterStatus, PeerStatus } from './admin.ts'

@@ -80,7 +80,7 @@ export async function startNodeProcess(
 }
 
 /** The last lines of a node's log, without empty ones; none if the log was set aside meanwhile. */
-export async function lastWords(node: NodeFiles, lines = 3): Promise<string[]> {
+export async function logTail(node: NodeFiles, lines = 3): Promise<string[]> {
   let log: FileHandle
   try {
     log = await open(node.logFile, 'r')
@@ -99,6 +99,9 @@ export async function lastWords(node: NodeFiles, lines = 3): Promise<string[]> {
     await log.close()
   }
 }
+
+/** @deprecated Use {@link logTail}. */
+export const lastWords = logTail
 
 /** A node reads its settings from its file. It must not get a person's passphrase. */
 function nodeEnvironment(): NodeJS.ProcessEnv {
@@ -138,13 +141,13 @@ async function waitUntilUp(
 }
 
 async function startFailed(node: NodeFiles, how: string): Promise<CipherlogError> {
-  const words = await lastWords(node)
-  const last = words.at(-1) ?? 'it said nothing'
+  const tail = await logTail(node)
+  const last = tail.at(-1) ?? 'its log is empty'
   const problem = last.startsWith('ERR_WAL_LOST:')
     ? `has lost its data: mount its disk, or if that is gone, replace the node with \`cipherlog cluster replace ${node.number}\``
     : `${how}: ${last.replace(/\.$/, '')}`
   return new CipherlogError('ERR_NODE_START', `Node ${node.number} ${problem}. Its log is ${node.logFile}.`, {
-    details: { node: node.number, logFile: node.logFile, lastWords: words },
+    details: { node: node.number, logFile: node.logFile, lastWords: tail },
   })
 }
 

@@ -6,7 +6,7 @@ import { execFile } from 'node:child_process'
 import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, pollUntil, systemClock } from '@cipherlog/core'
 import type { NodeFiles } from '../layout.ts'
 
 const run = promisify(execFile)
@@ -40,20 +40,20 @@ export function writePid(node: NodeFiles, pid: number): void {
  */
 export async function forgetEnded(node: NodeFiles): Promise<number | undefined> {
   for (;;) {
-    const note = readNote(node)
-    if (note === undefined) return undefined
-    const pid = pidIn(note)
+    const content = readPidFile(node)
+    if (content === undefined) return undefined
+    const pid = pidIn(content)
     if (pid !== undefined && (await isNode(node, pid))) return pid
     if (pid === undefined && isBeingWritten(node)) await sleep(pollMs)
-    else removeNote(node, note)
+    else removePidFile(node, content)
   }
 }
 
 /**
- * Removes a process file if it still holds `note`. It is first moved and then read, because it could change between a
+ * Removes a process file if it still holds `content`. It is first moved and then read, because it could change between a
  * check and its removal.
  */
-export function removeNote({ pidFile }: NodeFiles, note: string): void {
+export function removePidFile({ pidFile }: NodeFiles, content: string): void {
   const aside = `${pidFile}.${process.pid}`
   try {
     renameSync(pidFile, aside)
@@ -61,13 +61,13 @@ export function removeNote({ pidFile }: NodeFiles, note: string): void {
     if (isMissing(error)) return
     throw error
   }
-  if (readFileSync(aside, 'utf8') === note) rmSync(aside)
+  if (readFileSync(aside, 'utf8') === content) rmSync(aside)
   else renameSync(aside, pidFile)
 }
 
 /** The process id of a running node; undefined if it does not run. */
 export async function runningPid(node: NodeFiles): Promise<number | undefined> {
-  const pid = pidIn(readNote(node) ?? '')
+  const pid = pidIn(readPidFile(node) ?? '')
   return pid !== undefined && (await isNode(node, pid)) ? pid : undefined
 }
 
@@ -84,20 +84,16 @@ export async function stopRunning(node: NodeFiles): Promise<boolean> {
     // The process has ended since.
     if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
   }
-  const deadline = performance.now() + stopMsMax
-  while (await isNode(node, pid)) {
-    if (performance.now() > deadline) {
-      const message = `Node ${node.number} (process ${pid}) does not stop; look into ${node.logFile}.`
-      throw new CipherlogError('ERR_NODE_STOPPED', message, { details: { pid } })
-    }
-    await sleep(pollMs)
+  if (!(await pollUntil(systemClock, { msMax: stopMsMax, pollMs }, async () => !(await isNode(node, pid))))) {
+    const message = `Node ${node.number} (process ${pid}) does not stop; check ${node.logFile}.`
+    throw new CipherlogError('ERR_NODE_STOPPED', message, { details: { pid } })
   }
   await forgetEnded(node)
   return true
 }
 
 /** Undefined if there is no file. */
-function readNote(node: NodeFiles): string | undefined {
+function readPidFile(node: NodeFiles): string | undefined {
   try {
     return readFileSync(node.pidFile, 'utf8')
   } catch (error) {
@@ -106,8 +102,8 @@ function readNote(node: NodeFiles): string | undefined {
   }
 }
 
-function pidIn(note: string): number | undefined {
-  return /^\d{1,10}\n$/.test(note) ? Number(note) : undefined
+function pidIn(content: string): number | undefined {
+  return /^\d{1,10}\n$/.test(content) ? Number(content) : undefined
 }
 
 function isBeingWritten(node: NodeFiles): boolean {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { nodeFiles } from '../layout.ts'
-import { forgetEnded, removeNote, runningPid, stopRunning } from './pid-file.ts'
+import { forgetEnded, removePidFile, runningPid, stopRunning } from './pid-file.ts'
 import { startNodes } from './run-nodes.ts'
 
 let directory: string
@@ -80,9 +80,9 @@ test('the note of a process is removed only if it still names that process', asy
   const node = nodeFiles(directory, 5)
   await mkdir(node.directory, { recursive: true })
   await writeFile(node.pidFile, '12\n')
-  removeNote(node, '11\n')
+  removePidFile(node, '11\n')
   expect([await readdir(node.directory), await readFile(node.pidFile, 'utf8')]).toEqual([['node.pid'], '12\n'])
-  removeNote(node, '12\n')
-  removeNote(node, '12\n')
+  removePidFile(node, '12\n')
+  removePidFile(node, '12\n')
   expect(await readdir(node.directory)).toEqual([])
 })

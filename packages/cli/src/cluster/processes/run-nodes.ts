@@ -34,12 +34,12 @@ export async function startWhatCan(
   for (const node of nodes) {
     const pid = await forgetEnded(node)
     if (pid === undefined) continue
-    const message = `Node ${node.number} runs already (process ${pid}); stop it with \`cipherlog down\`.`
+    const message = `Node ${node.number} is already running (process ${pid}); stop it with \`cipherlog down\`.`
     throw new CipherlogError('ERR_ALREADY_RUNNING', message, { details: { node: node.number, pid } })
   }
   const started = await Promise.allSettled(
     nodes.map(async (node) => {
-      const process = await startNoted(node, options)
+      const process = await startWithPidFile(node, options)
       void process.exited.then(() => forgetEnded(node))
       options.onUp?.(process)
       return process
@@ -56,16 +56,16 @@ export async function stopNodes(processes: readonly NodeProcess[]): Promise<void
 }
 
 /** The process id is recorded before the node serves, so that it can be stopped even if this command is interrupted. */
-async function startNoted(node: NodeFiles, options: NodeProcessOptions): Promise<NodeProcess> {
-  let isNoted = false
+async function startWithPidFile(node: NodeFiles, options: NodeProcessOptions): Promise<NodeProcess> {
+  let hasPidFile = false
   const onSpawn = (pid: number) => {
     writePid(node, pid)
-    isNoted = true
+    hasPidFile = true
   }
   try {
     return await startNodeProcess(node, { ...options, onSpawn })
   } catch (error) {
-    if (isNoted) await forgetEnded(node)
+    if (hasPidFile) await forgetEnded(node)
     throw error
   }
 }

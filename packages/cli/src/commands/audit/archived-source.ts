@@ -12,7 +12,7 @@ export async function withArchive(here: TrailSource, directory: string): Promise
     async list() {
       const files = (await here.list()).filter(({ path }) => path !== archiveMarkerPath)
       const known = new Set(files.flatMap(({ path, bytes }) => (bytes === undefined ? [] : [path])))
-      // What has moved is named there before it is removed here, so one of the two lists has it.
+      // A file is added to the archive before it is removed here, so one of the two lists has it.
       disk = await archivedDisk(directory)
       for (const path of await filesBelow(disk, 'tile')) if (!known.has(path)) moved.add(path)
       const sizes: TrailFile[] = []

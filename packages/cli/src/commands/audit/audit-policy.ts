@@ -8,12 +8,12 @@ import { clusterFiles } from '../../cluster/layout.ts'
 import { readProfile } from '@cipherlog/client/profile'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { readBytes, readTrustPolicy } from '../../files.ts'
-import { whateverThereIs, withGuest } from '../../session.ts'
+import { bestEffort, withGuest } from '../../session.ts'
 
 export function addAuditPolicy(audit: Command, io: Io): void {
   audit
     .command('policy')
-    .description('print the tlog-policy of the log, with its vkeys, for other C2SP tools and for witnesses')
+    .description("print the log's tlog-policy and verifier keys, for witnesses and other C2SP tools")
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const [{ noteKeysOf, PolicyView }, { formatVkey, parseVkey }] = await Promise.all([
@@ -38,14 +38,17 @@ export function addAuditPolicy(audit: Command, io: Io): void {
       context.output.note(
         [
           ...(policies.length > 1 ? ['Replicas are being replaced: both policies must hold for this size.'] : []),
-          'A tool that takes one key takes that of the replica whose checkpoint it reads:',
+          'For a tool that takes a single key, use the key of the replica whose checkpoint it reads:',
           ...logKeys.map(({ peerId, vkey }) => `  ${peerId}  ${vkey}`),
         ].join('\n'),
       )
     })
 }
 
-/** As the replicas have published it, also if no witness has signed yet. Before the first start, that of the genesis. */
+/**
+ * The policy that the replicas have published, even if no witness has signed yet. Before the first start, the policy of
+ * the genesis.
+ */
 async function currentPolicy(
   context: Context,
   trustPolicy: TrustPolicy,
@@ -54,7 +57,7 @@ async function currentPolicy(
     return await withGuest(
       context,
       ({ view: { current } }) => Promise.resolve({ found: current.policy, size: current.checkpoint.size }),
-      whateverThereIs,
+      bestEffort,
     )
   } catch (error) {
     if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error

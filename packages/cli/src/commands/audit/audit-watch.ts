@@ -28,15 +28,16 @@ const silentMsMax = 600_000
 export function addAuditWatch(audit: Command, io: Io): void {
   audit
     .command('watch')
+    .summary('monitor a cluster for split views')
     .description(
-      'follow a cluster from outside with all its logs, and end with exit code 1 and a file of evidence if one shows two histories',
+      'monitor all logs of a cluster from outside. If one shows two histories, the command writes a file of evidence and exits with code 1',
     )
     .argument('[url...]', 'replicas or copies of the trail; default: the endpoints of --dir')
-    .option('--policy <file>', 'trust policy; default: that of --dir')
-    .option('--state <file>', 'what was seen so far; default: audit-watch.json beside the policy')
+    .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
+    .option('--state <file>', 'the file that keeps the verified state; default: audit-watch.json beside the policy')
     .addOption(new Option('--every <time>', 'time between two checks').argParser(parseDuration).default(10_000, '10s'))
     .option('--depth <depth>', 'checkpoints; or records, which also hashes every record', 'records')
-    .option('--once', 'look once and end')
+    .option('--once', 'check once and exit')
     .action(async (urls: readonly string[], options: WatchOptions, command: Command) => {
       const { output, directory } = contextOf(command, io)
       const depth = oneOf(options.depth, depths, 'depth')
@@ -44,7 +45,7 @@ export function addAuditWatch(audit: Command, io: Io): void {
       const stateFile = resolve(options.state ?? join(dirname(policyFile), 'audit-watch.json'))
       const endpoints = urls.length > 0 ? urls : (await readProfile(directory)).endpoints
       const wrong = endpoints.find((url) => !/^https?:$/.test(URL.canParse(url) ? new URL(url).protocol : ''))
-      if (wrong !== undefined) throw new UsageError(`${wrong} is no URL such as https://10.0.0.1:7443.`)
+      if (wrong !== undefined) throw new UsageError(`${wrong} is not a URL such as https://10.0.0.1:7443.`)
       const [{ LogWatch }, { remoteTrail }] = await Promise.all([
         import('../../monitor/log-watch.ts'),
         import('../../monitor/remote-trail.ts'),
@@ -56,7 +57,7 @@ export function addAuditWatch(audit: Command, io: Io): void {
         depth,
         state: await readState(stateFile),
       })
-      let said = ''
+      let printed = ''
       while (!stop.aborted) {
         let report: WatchReport
         try {
@@ -69,11 +70,11 @@ export function addAuditWatch(audit: Command, io: Io): void {
         const silence = silenceOf(report)
         const lines = [...replicas.map(formatReplica), ...formatGroups(report)]
         const text = [...lines, ...(silence === undefined ? [] : [silence.message])].join('\n')
-        if (text !== said) {
+        if (text !== printed) {
           const { origin, size } = state ?? {}
           output.result({ time: new Date(), origin, size, replicas, groups, silent: silence !== undefined }, text)
         }
-        said = text
+        printed = text
         if (options.once === true) {
           if (silence !== undefined) throw silence
           return
@@ -83,9 +84,9 @@ export function addAuditWatch(audit: Command, io: Io): void {
     })
   audit
     .command('evidence')
-    .description('check a file that shows a split view, offline; exit code 1 if it shows none')
-    .argument('<file>')
-    .option('--policy <file>', 'trust policy of the log; without it, compare the cluster that is printed')
+    .description('verify evidence of a split view, offline. The exit code is 1 if it shows none')
+    .argument('<file>', 'the evidence that `audit watch` or a witness wrote')
+    .option('--policy <file>', 'the trust policy of the log; without it, check the printed cluster yourself')
     .action(async (file: string, { policy }: { readonly policy?: string }, command: Command) => {
       const { output } = contextOf(command, io)
       const { describeSplitView, verifySplitView } = await import('@cipherlog/registry')
@@ -113,7 +114,7 @@ async function withEvidence(error: unknown, folder: string): Promise<unknown> {
   return new VerificationError('ERR_VERIFY_SPLIT_VIEW', message, { details: { evidence } })
 }
 
-/** The error if nobody shows anything new of a log; undefined if somebody does. */
+/** Returns an error if no replica shows a recent checkpoint of some log. */
 function silenceOf({ replicas, groups, lacksGroups }: WatchReport): CipherlogError | undefined {
   const newest = Math.max(...replicas.map(({ cosignedAt, problem }) => (problem === undefined ? (cosignedAt ?? 0) : 0)))
   if (newest === 0) return new CipherlogError('ERR_UNAVAILABLE', 'No replica shows a checkpoint that can be accepted.')
@@ -139,8 +140,8 @@ function formatReplica({ url, size, witnessedSize, problem }: ReplicaReport): st
 }
 
 /**
- * One line for all groups with which nothing is wrong. An ended group that nobody has any more has none. What is wrong with a
- * whole node stands in its own line.
+ * Summarizes all healthy groups in one line, and omits ended groups that no node keeps. A problem of a whole node is
+ * reported in the line of that node.
  */
 export function formatGroups({ replicas, groups }: Pick<WatchReport, 'replicas' | 'groups'>): string[] {
   const faulty = new Set(replicas.flatMap(({ url, problem }) => (problem === undefined ? [] : [new URL(url).origin])))

@@ -7,11 +7,12 @@ import type { AuditProgress, AuditReport, TrailSource } from '@cipherlog/audit'
 import type { Seen } from '@cipherlog/format'
 import { CipherlogError } from '@cipherlog/core'
 import type { Command } from 'commander'
-import { clusterFiles } from '../../cluster/layout.ts'
+import { clusterFiles, nodeFiles } from '../../cluster/layout.ts'
 import { contextOf, type Io } from '../../context.ts'
 import { readText, readTrustPolicy } from '../../files.ts'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
+import { shown } from '../cluster/init.ts'
 import { addAuditPolicy } from './audit-policy.ts'
 import { addAuditWatch } from './audit-watch.ts'
 
@@ -25,17 +26,20 @@ interface VerifyOptions {
 }
 
 export function addAudit(program: Command, io: Io): void {
-  const audit = program.command('audit').description('check a trail: signatures, tree, rules, verdicts, sums')
+  const audit = program.command('audit').description('verify a trail, or monitor a cluster from outside')
   audit
     .command('verify')
-    .description('verify a copied trail offline; exit code 1 if it is not valid')
+    .summary('verify a trail offline')
+    .description(
+      'verify the signatures, tree, rules, verdicts and sums of a trail, offline. The exit code is 1 if it is not valid',
+    )
     .argument('<trail>', 'folder with the files of a trail, such as a copy of nodes/1/data/trail')
-    .option('--policy <file>', 'trust policy; default: that of --dir')
-    .option('--earlier <file>', 'a checkpoint you kept: the trail must extend it; may be repeated', collect, [])
+    .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
+    .option('--earlier <file>', 'a saved checkpoint that the trail must extend; may be repeated', collect, [])
     .option('--older <folder>', 'trail of an older generation, oldest first; may be repeated', collect, [])
     .option(
       '--group <folder>',
-      'trail of a group in a cluster with many logs; may be repeated. Default: those beside the trail, as in the data of a node',
+      "the trail of a group; may be repeated; default: the groups in the node's data folder that holds the trail",
       collect,
       [],
     )
@@ -43,7 +47,7 @@ export function addAudit(program: Command, io: Io): void {
       '--archived',
       'also read old files that the node has moved to its archive; only for a folder that you trust',
     )
-    .option('--files-only', 'check signatures, tree and digests, without computing verdicts and sums again')
+    .option('--files-only', 'check signatures, tree and digests, without recomputing verdicts and sums')
     .action(async (trail: string, options: VerifyOptions, command: Command) => {
       const { output, directory } = contextOf(command, io)
       const [{ auditTrail }, { createWorkerVerifier, trailDirectory }, { withArchive }, { archiveMarkerPath }] =
@@ -59,6 +63,8 @@ export function addAudit(program: Command, io: Io): void {
       }
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
       for (const folder of [trail, ...options.older, ...options.group]) await requireDirectory(folder)
+      // Programs get a report for any folder. For a person it would list every file as unknown.
+      if (!output.json) requireTrail(trail, directory)
       const groups = options.group.length === 0 ? await groupsBeside(trail) : options.group
       const earlier = await Promise.all(options.earlier.map(readCheckpoint))
       const verifier = await createWorkerVerifier({ threads: Math.min(8, availableParallelism()) })
@@ -131,7 +137,19 @@ async function requireDirectory(path: string): Promise<void> {
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
   }
-  throw new CipherlogError('ERR_FILE', `${path} is no folder; name the folder that holds \`checkpoint\` and \`tile/\`.`)
+  throw new CipherlogError(
+    'ERR_FILE',
+    `${path} is not a folder; name the folder that holds \`checkpoint\` and \`tile/\`.`,
+  )
+}
+
+function requireTrail(folder: string, directory: string): void {
+  if (['checkpoint', 'tile'].some((name) => existsSync(join(folder, name)))) return
+  const example = shown(join(nodeFiles(directory, 1).dataDirectory, 'trail'))
+  throw new CipherlogError(
+    'ERR_AUDIT_INVALID',
+    `${folder} is not a trail: it has neither \`checkpoint\` nor \`tile/\`. A node keeps its trail in a folder such as ${example}.`,
+  )
 }
 
 function notValid({ problems }: AuditReport): CipherlogError {
@@ -150,7 +168,7 @@ export function formatReport(report: AuditReport): string {
       .join(', ') || 'none'
   const cosigned = report.cosignedAt === undefined ? 'never' : new Date(report.cosignedAt * 1000).toISOString()
   return [
-    `trail     ${report.origin ?? `of cluster ${report.cluster ?? 'unknown'}, without a checkpoint that counts`}`,
+    `trail     ${report.origin ?? `of cluster ${report.cluster ?? 'unknown'}, without a valid checkpoint`}`,
     `tree      ${report.treeSize} leaves, root ${report.rootHash ?? 'unknown'}`,
     `cosigned  ${cosigned}, by a quorum`,
     `leaves    ${counts(report.leaves)}`,

@@ -12,10 +12,12 @@ import { lockFile } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 
 export function addDemo(program: Command, io: Io): void {
-  const demo = program.command('demo').description('see for yourself')
+  const demo = program.command('demo').description('demonstrate that tampering is detected')
   demo
     .command('tamper')
-    .description('attack a copy of the trail and a writer as the host of a node could; each attempt must be refused')
+    .description(
+      'attack a copy of the trail and a writer as a hostile host would, and show that each attack is detected',
+    )
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const { runTamperDemo, withStage } = await import('../../demo/index.ts')
@@ -36,7 +38,7 @@ export function addDemo(program: Command, io: Io): void {
       )
       if (!results.some(({ attack }) => attack === 'sign the forgery')) {
         context.output.note(
-          'This host is a quorum by itself: a history that it rewrites and signs again is noticed only by who kept an earlier checkpoint or trusts an outside witness.',
+          'This host is a quorum by itself: a history that it rewrites and signs again is noticed only by someone who kept an earlier checkpoint or trusts an outside witness.',
         )
       }
       const unnoticed = results.filter(({ refused }) => !refused)

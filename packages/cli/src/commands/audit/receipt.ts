@@ -1,5 +1,6 @@
-/** `cipherlog receipt verify`: verifies offline that a leaf stands in the log. */
+/** `cipherlog receipt verify`: verifies offline that a leaf is in the log. */
 import { join } from 'node:path'
+import { CipherlogError, DecodeError } from '@cipherlog/core'
 import { verdictName } from '@cipherlog/format'
 import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
@@ -14,27 +15,40 @@ interface VerifyOptions {
   readonly command?: number
 }
 
+/** A decoding error alone does not tell the user that they have named the wrong file. */
+function namingFiles<T>(receipt: string, bundle: string | undefined, verify: () => T): T {
+  try {
+    return verify()
+  } catch (cause) {
+    if (!(cause instanceof DecodeError)) throw cause
+    const orBundle = bundle === undefined ? '' : `, or ${bundle} is not a bundle`
+    const message = `${receipt} is not a receipt${orBundle}. Name a file that --receipt wrote. Decoding failed with: ${cause.message}`
+    throw new CipherlogError(cause.code, message, { cause, details: cause.details })
+  }
+}
+
 export function addReceipt(program: Command, io: Io): void {
-  const receipt = program.command('receipt').description('check what the log has confirmed')
+  const receipt = program.command('receipt').description('verify the receipt of a write')
   receipt
     .command('verify')
     .description('verify a receipt offline')
-    .argument('<file>', 'receipt, as `put --receipt` writes it')
-    .option('--policy <file>', 'trust policy; default: that of --dir')
+    .argument('<file>', 'a receipt, as `put --receipt` writes it')
+    .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
     .option('--bundle <file>', 'the signed bundle that the receipt is about')
-    .option('--command <n>', 'which command of the bundle, from 0', integer(0, 255))
+    .option('--command <n>', 'the index of the command in the bundle, from 0', integer(0, 255))
     .action(async (file: string, options: VerifyOptions, command: Command) => {
       const { output, directory } = contextOf(command, io)
       if (options.command !== undefined && options.bundle === undefined) {
         throw new UsageError('--command counts the commands of a bundle; name it with --bundle.')
       }
       const { verifyReceipt } = await import('@cipherlog/registry')
-      const verified = verifyReceipt({
+      const input = {
         receipt: await readBytes(file),
         trustPolicy: await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy)),
         ...(options.bundle === undefined ? {} : { bundle: await readBytes(options.bundle) }),
         ...(options.command === undefined ? {} : { command: options.command }),
-      })
+      }
+      const verified = namingFiles(file, options.bundle, () => verifyReceipt(input))
       const { position, leafRecord, checkpoint, verdict, head } = verified
       const logTime = new Date(leafRecord.logTime).toISOString()
       const verdicts = (leafRecord.verdicts ?? []).map(verdictName)

@@ -9,19 +9,19 @@ import { UsageError } from '../../exit-codes.ts'
 const listenDefault = '127.0.0.1:7300'
 
 export function addWitness(program: Command, io: Io): void {
-  const witness = program.command('witness').description('sign checkpoints of other logs, or have yours signed')
+  const witness = program.command('witness').description('run a witness, or require witnesses for this cluster')
   witness
     .command('init')
-    .description('make a witness in a new folder, and print the line that logs need')
-    .argument('<folder>')
-    .requiredOption('--name <name>', 'its name, for ever, such as witness.example/w1')
-    .option('--url <url>', 'where logs will reach it', `http://${listenDefault}`)
+    .description('create a witness, and print the line that logs need to use it')
+    .argument('<folder>', "the witness's folder")
+    .requiredOption('--name <name>', 'its permanent name, such as witness.example/w1')
+    .option('--url <url>', 'the URL at which logs will reach it', `http://${listenDefault}`)
     .action(
       async (folder: string, { name, url }: { readonly name: string; readonly url: string }, command: Command) => {
         const { output } = contextOf(command, io)
         if (!/^[^\s+]+$/.test(name) || !URL.canParse(url))
           throw new UsageError(
-            'A name is not empty, and has no spaces and no plus; a URL is like https://witness.example.',
+            'Give a --name without spaces or plus signs, and a --url such as https://witness.example.',
           )
         const { createWitness, vkeyOf } = await import('../../witness/witness-folder.ts')
         const vkey = vkeyOf(await createWitness(folder, name, systemRandom))
@@ -29,14 +29,14 @@ export function addWitness(program: Command, io: Io): void {
         output.note(
           `Put the logs to sign for into ${folder}/logs: \`cipherlog audit policy\` prints the lines of a log.`,
         )
-        output.note(`Then \`cipherlog witness run ${folder}\`. Never bring back an older copy of the folder.`)
+        output.note(`Then \`cipherlog witness run ${folder}\`. Never restore an older copy of the folder.`)
       },
     )
   witness
     .command('run')
-    .description('sign for the logs that the folder names, until Ctrl-C')
-    .argument('<folder>')
-    .option('--listen <host:port>', 'plain HTTP; a proxy in front adds TLS', listenDefault)
+    .description('cosign checkpoints of the logs that the folder lists, until Ctrl-C')
+    .argument('<folder>', "the witness's folder")
+    .option('--listen <host:port>', 'the address for plain HTTP; put a proxy in front for TLS', listenDefault)
     .action(async (folder: string, { listen }: { readonly listen: string }, command: Command) => {
       const { output } = contextOf(command, io)
       const [{ parseAddress }, { runWitness }, { withLock }] = await Promise.all([
@@ -66,7 +66,7 @@ export function addWitness(program: Command, io: Io): void {
     })
   witness
     .command('ask')
-    .description('let the nodes of this folder ask outside witnesses, and this client demand their signatures')
+    .description('make the local nodes ask outside witnesses, and this client require their signatures')
     .argument('<file>', 'a tlog-policy with `witness` lines, and a quorum if it is not a majority')
     .action(async (file: string, _options: unknown, command: Command) => {
       const { output, directory } = contextOf(command, io)

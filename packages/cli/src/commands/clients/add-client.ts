@@ -55,33 +55,33 @@ const requestPrefix = 'cipherlog-request:'
 const lineLengthMax = 100_000
 
 const aboutAdding = `
-A colleague or a service runs \`cipherlog join https://host:port\` where it will work, and sends you the line that this prints:
-  cipherlog clients add alice --read LINE                  reads everything, from the first record on
-  cipherlog clients add shop --read --grant orders LINE    reads and writes orders
-Send back the line that comes out. Only the one who asked can open it.
+A colleague or service runs \`cipherlog join https://host:port\` on its own
+machine, and sends you the request that this prints. Pass the request to this
+command, and send back the invitation that it prints. Only the requester can
+decrypt the invitation.
 `
 
 export function addAddClient(clients: Command, io: Io): void {
   clients
     .command('add')
-    .description('add a client: one that sends a request, one whose folder is made here (--out), or a public key')
-    .argument('[name]', 'for people; public')
+    .description('add a client from its request, in a new folder (--out), or by its public key')
+    .argument('[name]', 'a public label for the client')
     .argument('[request...]', 'the line that `cipherlog join` printed for the client')
-    .option('--read', 'let it open values too: those that are there, and those to come')
-    .option('--label <text>', 'the name, if the client has no request')
+    .option('--read', 'let it decrypt existing and future values')
+    .option('--label <text>', 'the label, instead of the name argument')
     .option(
       '--grant <pattern[:operations]>',
-      'such as orders:put,delete or orders:read; orders/* is what lies below orders; may be repeated; default: everything, or to read everything with --read',
+      'what the client may do, such as orders:put,delete; orders/* covers the namespaces below orders; may be repeated; default: everything, or only reading with --read',
       collectGrants,
       [],
     )
-    .option('--out <folder>', 'make keys, and a folder with which the client connects (cipherlog --dir <folder>)')
+    .option('--out <folder>', "create the client's keys and cluster directory in this folder")
     .option(
       '--new-passphrase-file <file>',
-      'passphrase of the new keyring; else CIPHERLOG_NEW_PASSPHRASE, else you are asked',
+      'read the passphrase of the new keyring from this file; default: $CIPHERLOG_NEW_PASSPHRASE, or a prompt',
     )
-    .option('--public-key <hex>', 'Ed25519 key of a client elsewhere, 32 bytes')
-    .option('--possession <hex>', 'its proof of possession for this cluster, 64 bytes')
+    .option('--public-key <hex>', 'the Ed25519 public key of a client that created its own key, 32 bytes')
+    .option('--possession <hex>', 'with --public-key: its proof of possession for this cluster, 64 bytes')
     .addHelpText('after', aboutAdding)
     .action(async (name: string | undefined, rest: readonly string[], options: AddOptions, command: Command) => {
       const context = contextOf(command, io)
@@ -115,7 +115,7 @@ async function addClient(
 ): Promise<AddedClient> {
   if (request !== undefined) {
     if (out !== undefined || publicKey !== undefined || possession !== undefined) {
-      throw new UsageError('A request brings its own keys; leave out --out, --public-key and --possession.')
+      throw new UsageError('A request contains its own keys; leave out --out, --public-key and --possession.')
     }
     return withOperator(context, (operator, log) => invite(context, operator, log, request, registration))
   }
@@ -126,7 +126,7 @@ async function addClient(
     )
   }
   if (publicKey === undefined || possession === undefined) {
-    throw new UsageError('--public-key and --possession come together, from the client.')
+    throw new UsageError('Give both --public-key and --possession; the client creates them.')
   }
   if (out !== undefined) throw new UsageError('--out makes a key of its own; leave it out with --public-key.')
   if (read === true) throw new UsageError('--read needs a request from the client, which `cipherlog join` prints.')
@@ -142,7 +142,7 @@ async function addClient(
   })
 }
 
-/** Writes an invitation that nobody can paste to a file. Programs get the text itself. */
+/** Writes an invitation that is too long to paste to a file. With `--json` it stays in the result. */
 async function withFile(added: AddedClient, isForProgram: boolean): Promise<AddedClient> {
   const { invitation, client } = added
   if (isForProgram || invitation === undefined || invitation.length <= lineLengthMax) return added
@@ -207,7 +207,7 @@ async function addLocalClient(
   })
 }
 
-/** Makes a keyring here, and has it join as one elsewhere would. */
+/** Creates a local keyring, and has it join like a remote client. */
 async function inviteHere(
   context: Context,
   operator: Operator,
@@ -249,9 +249,11 @@ function explain(
     const done = leaf === undefined ? 'was there already, with these rights' : `has its rights from leaf ${leaf} on`
     const what =
       file === undefined ? 'the line above' : 'the file above, which holds keys for vectors, for `cipherlog join FILE`'
-    output.note(`${label ?? toHex(client)} ${done}. Send back ${what}; only the one who asked can open it.`)
+    output.note(`${label ?? toHex(client)} ${done}. Send back ${what}; only the requester can open it.`)
   }
   for (const { keyset, why } of lacking) output.note(`It cannot open keyset ${toHex(keyset)}: ${reasons[why]}.`)
   if (reads)
-    output.note('What it has read, and the keys that it has, nobody can take back: `cipherlog clients revoke`.')
+    output.note(
+      '`cipherlog clients revoke` ends its access, but cannot take back the keys and data that it already has.',
+    )
 }

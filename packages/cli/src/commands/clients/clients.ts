@@ -11,14 +11,18 @@ import { addRevokeClient } from './revoke-client.ts'
 import { clientNamed } from '../../arguments/lookups.ts'
 
 export function addClients(program: Command, io: Io): void {
-  const clients = program.command('clients').description('who may write, and who may read')
+  const clients = program.command('clients').description('add and revoke clients, and set their grants')
   addAddClient(clients, io)
 
   clients
     .command('grant')
-    .description('replace what a client may do')
-    .argument('<client>', 'its id, or its label if no other client has it')
-    .requiredOption('--grant <pattern[:operations]>', 'as for `clients add`; may be repeated', collectGrants)
+    .description('replace the grants of a client')
+    .argument('<client>', "the client's id, or its label if that is unique")
+    .requiredOption(
+      '--grant <pattern[:operations]>',
+      'what the client may do, such as orders:put,delete; may be repeated',
+      collectGrants,
+    )
     .action(async (name: string, { grant: grants }: { grant: Grant[] }, command: Command) => {
       const context = contextOf(command, io)
       const client = await clientNamed(context, name)
@@ -35,7 +39,7 @@ export function addClients(program: Command, io: Io): void {
 
   clients
     .command('list')
-    .description('list all clients with their grants, and the namespaces that they open')
+    .description('list the clients, their grants and the namespaces that they can decrypt')
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const { list, readers } = await withGuest(context, async ({ view }) => {
@@ -67,18 +71,21 @@ export function addClients(program: Command, io: Io): void {
 }
 
 const aboutChanging = `
-No operator is needed, unless several operators have to sign in your cluster: then write down with --request what they sign.
-Id, grants and open sessions stay. Programs that use this folder go on by themselves. Copies of the keyring on other machines
-stop writing until they are replaced by the new one.
+No operator is needed, unless several operators must sign in your cluster; in
+that case, add --request FILE. The client keeps its id, grants and open
+sessions. Applications that use this directory pick up the new key by
+themselves. Copies of the keyring on other machines cannot write until you
+replace them.
 
-Do this from time to time, or when somebody has seen the old key. It does not help if somebody has the whole keyring: that
-one can change the key as well, and has the keys with which you read. Then have an operator revoke the client.
+Change the key periodically, or when someone may have seen it. This does not
+help if someone has the whole keyring, because they can change the key too, and
+have your decryption keys. In that case, have an operator revoke the client.
 `
 
 export function addChangeKey(clients: Command, io: Io): void {
   clients
     .command('change-key')
-    .description('replace the key with which this client signs')
+    .description('rotate the signing key of this client')
     .addHelpText('after', aboutChanging)
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)

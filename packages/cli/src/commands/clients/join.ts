@@ -1,6 +1,6 @@
 /**
- * `cipherlog join`: a person or service gets a folder of its own for a cluster of others. Its keys are made here; the
- * operator gets the public halves as one line of text, and one line comes back.
+ * `cipherlog join`: creates a client directory for an existing cluster. The keys are created locally. The operator gets
+ * the public keys as one line of text, and answers with an invitation.
  */
 import { access, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -18,18 +18,24 @@ import { lockFile } from '../../session.ts'
 import { shown } from '../cluster/init.ts'
 
 const aboutJoining = `
-  1. You:          cipherlog join https://10.0.0.4:7443      prints a request, which holds no secret
-  2. An operator:  cipherlog clients add NAME --read REQUEST  prints an invitation, which only you can open
-  3. You:          cipherlog join INVITATION                  and the folder is ready for commands and Cipherlog.open()
+Joining takes three steps:
 
-Take the invitation from the operator by a way on which nobody else can write to you: it says which cluster you trust.
+  1. You:          cipherlog join https://10.0.0.4:7443
+  2. An operator:  cipherlog clients add NAME --read REQUEST
+  3. You:          cipherlog join INVITATION
+
+The request holds no secret, and only you can decrypt the invitation. Afterwards
+the directory is ready for commands and for Cipherlog.open().
+
+Get the invitation over a channel that nobody else can write to, because it
+determines which cluster you trust.
 `
 
 export function addJoin(program: Command, io: Io): void {
   program
     .command('join')
-    .description('join a cluster of others: ask with an address, then accept the invitation')
-    .argument('[line...]', 'address of a replica (https://host:port); or the invitation, or a file that holds it')
+    .description('request access to a cluster, or accept an invitation')
+    .argument('[line...]', 'the address of a replica (https://host:port), or the invitation, or a file that holds it')
     .addHelpText('after', aboutJoining)
     .action(async (words: readonly string[], _options: unknown, command: Command) => {
       const context = contextOf(command, io)
@@ -50,7 +56,7 @@ function addressIn(text: string): string | undefined {
   return /^https:\/\/[^\s/]+\/?$/.test(address) ? new URL(address).origin : undefined
 }
 
-const isThere = (path: string): Promise<boolean> =>
+const exists = (path: string): Promise<boolean> =>
   access(path).then(
     () => true,
     () => false,
@@ -82,7 +88,7 @@ async function clusterToJoin(
   const { clusterAt } = await import('@cipherlog/client/cluster-folder')
   output.progress('Connecting …')
   const there = address === undefined ? undefined : await clusterAt(address)
-  if (await isThere(join(directory, clusterFiles.profile))) {
+  if (await exists(join(directory, clusterFiles.profile))) {
     const { name, trustPolicyFile } = await readProfile(directory)
     const { cluster } = await readTrustPolicy(trustPolicyFile)
     if (there !== undefined && !equalBytes(there.cluster, cluster)) {
@@ -101,7 +107,7 @@ async function clusterToJoin(
 async function ownKeyring(context: Context): Promise<Keyring> {
   const path = join(context.directory, clusterFiles.keyring)
   const { createKeyringFile, openKeyringFile } = await import('@cipherlog/client')
-  if (await isThere(path)) return openKeyringFile(path, { passphrase: await context.passphrase() })
+  if (await exists(path)) return openKeyringFile(path, { passphrase: await context.passphrase() })
   return createKeyringFile(path, { passphrase: await context.passphrase(true) })
 }
 
@@ -109,7 +115,7 @@ async function ownKeyring(context: Context): Promise<Keyring> {
 async function accept(context: Context, line: string): Promise<void> {
   const { directory, output } = context
   const keyringFile = join(directory, clusterFiles.keyring)
-  if (!(await isThere(keyringFile))) {
+  if (!(await exists(keyringFile))) {
     throw new UsageError(
       `${shown(directory)} has made no request; run \`cipherlog join https://host:port\` first, or name the folder that did with --dir.`,
     )
@@ -121,7 +127,7 @@ async function accept(context: Context, line: string): Promise<void> {
     const content = await acceptInvitation(keyring, line)
     await keyring.save()
     const file = (of: keyof typeof clusterFiles): string => join(directory, clusterFiles[of])
-    if (await isThere(file('profile'))) return content
+    if (await exists(file('profile'))) return content
     const { client, endpoints, trustPolicy } = content
     await writeFile(file('trustPolicy'), encodeTrustPolicy(trustPolicy))
     const files = { trustPolicyFile: file('trustPolicy'), keyringFile, memoryFile: file('memory') }
@@ -133,5 +139,7 @@ async function accept(context: Context, line: string): Promise<void> {
     { directory, name, client, keysets: opened },
     `${shown(directory)} connects to ${name} as client ${toHex(client)}${keysets.length === 0 ? '' : ', and opens what it may read'}.`,
   )
-  output.note('`cipherlog namespaces list` shows what there is; an application opens the folder with Cipherlog.open().')
+  output.note(
+    '`cipherlog namespaces list` shows the namespaces; an application opens the folder with Cipherlog.open().',
+  )
 }

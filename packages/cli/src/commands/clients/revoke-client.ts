@@ -9,18 +9,19 @@ import { contextOf, type Io } from '../../context.ts'
 import { withOperator } from '../../session.ts'
 
 const aboutRevoking = `
-A revoked client writes nothing more, and replicas give it nothing that is not public. What it could read until now it can
-read for ever: it has the keys, and may have copies. With --yes, or if you agree, these keys are replaced at once, so that it
-opens nothing that is written from then on. With --json nothing is asked.
+A revoked client can no longer write, and replicas serve it only public data. It
+can still decrypt everything that it could read before, because it has the keys
+and may have copies. With --yes, or if you confirm, those keys are rotated at
+once, so that it cannot decrypt later writes. With --json there is no prompt.
 `
 
 export function addRevokeClient(clients: Command, io: Io): void {
   clients
     .command('revoke')
-    .description('end a client for ever, from the position of this event on')
-    .argument('<client>', 'its id, or its label if no other client has it')
-    .requiredOption('--reason <text>', 'public, and for ever')
-    .option('--yes', 'replace the keys that it has, without a question')
+    .description('revoke a client permanently')
+    .argument('<client>', "the client's id, or its label if that is unique")
+    .requiredOption('--reason <text>', 'the reason, which is public and permanent')
+    .option('--yes', 'rotate the keys that it has, without asking')
     .addHelpText('after', aboutRevoking)
     .action(async (name: string, { reason, yes = false }: { reason: string; yes?: boolean }, command: Command) => {
       const context = contextOf(command, io)
@@ -36,7 +37,7 @@ export function addRevokeClient(clients: Command, io: Io): void {
         const opens = await openedBy(log, client)
         if (opens.length > 0) {
           const names = opens.flatMap(({ namespaces }) => namespaces).join(', ')
-          output.note(`${name} still opens all that was written until now in ${names}. Nobody can take that back.`)
+          output.note(`${name} still opens all that was written until now in ${names}. That cannot be undone.`)
         }
         const replace = opens.length > 0 && (yes || (await confirm(context, 'Replace the keys that it has?')))
         return { event, groups, opens, rotated: replace ? (await operator.removeReader(client)).rotated : [] }
@@ -60,7 +61,7 @@ export function addRevokeClient(clients: Command, io: Io): void {
     })
 }
 
-/** Says of each group whether the client has ended there. */
+/** Describes whether a group has applied the revocation. */
 function groupText({ group, follows }: FollowingGroup, registryAgeMsMax: number): string {
   if (follows) return `Group ${group} follows.`
   return `Group ${group} is open: too few of its nodes answer, or they do not reach the root log. Once they do, it can take commands of this client for at most ${registryAgeMsMax / 1000} s more.`

@@ -1,11 +1,11 @@
-/** Runs a change of who takes part in a cluster, and shows its steps. */
+/** Runs commands that administer the members of a cluster, and shows their progress. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { ClusterAdmin } from '../../cluster/members/admin.ts'
 import type { Progress } from '../../cluster/members/change-members.ts'
 import { withAdmin } from '../../cluster/members/replica-rows.ts'
 import type { Context } from '../../context.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
-import { ofAnyAge, whateverThereIs, withGuest, withLog, withReadOnlyLog } from '../../session.ts'
+import { anyRegistryAge, bestEffort, withGuest, withLog, withReadOnlyLog } from '../../session.ts'
 import { listNodes } from '../../cluster/layout.ts'
 
 /**
@@ -17,18 +17,22 @@ export function changeCluster<T>(
   context: Context,
   use: (log: Cipherlog, admin: ClusterAdmin, progress: Progress) => Promise<T>,
 ): Promise<T> {
-  return withLog(context, (log) => withAdmin(context, log, (admin) => use(log, admin, showProgress(context))), ofAnyAge)
+  return withLog(
+    context,
+    (log) => withAdmin(context, log, (admin) => use(log, admin, showProgress(context))),
+    anyRegistryAge,
+  )
 }
 
 const steps = {
-  list: 'Listing the replica among the cosigners …',
+  list: 'Adding the replica to the cosigners …',
   learn: 'Making it a learner …',
-  'catch-up': 'It catches up',
-  trail: 'It fetches the older part of the log',
+  'catch-up': 'Catching up',
+  trail: 'Fetching the older part of the log',
   vote: 'Making it a voter …',
-  publish: 'It publishes',
-  unlist: 'Taking it from the list of cosigners …',
-  leave: 'Ending its part …',
+  publish: 'Waiting for it to publish',
+  unlist: 'Removing it from the cosigners …',
+  leave: 'Removing it from the cluster …',
 } as const
 
 function showProgress({ output }: Context): Progress {
@@ -51,5 +55,5 @@ export async function asGuest<T>(
 ): Promise<T> {
   const withIt = (log: Cipherlog): Promise<T> => withAdmin(context, log, (admin) => use(admin, log))
   const isHere = (await listNodes(context.directory)).length > 0
-  return isHere ? withGuest(context, withIt, whateverThereIs) : withReadOnlyLog(context, withIt, ofAnyAge)
+  return isHere ? withGuest(context, withIt, bestEffort) : withReadOnlyLog(context, withIt, anyRegistryAge)
 }

@@ -1,4 +1,7 @@
-/** `cipherlog backup`: a copy of what a restore needs, without keys. `cipherlog backup test` proves that it is enough. */
+/**
+ * `cipherlog backup`: copies the data that a restore needs, without keys. `cipherlog backup test` restores it as a
+ * trial.
+ */
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
@@ -34,37 +37,38 @@ interface TestOptions {
 export function addBackup(program: Command, io: Io): void {
   const backup = program
     .command('backup')
-    .description('copy what a restore needs, while the nodes serve, and check it; no key is in it')
-    .argument('<folder>', 'new folder; with --keep, one with a backup for each run')
+    .summary('back up the cluster, or test a backup')
+    .description('back up the running cluster and verify the copy. A backup contains no keys')
+    .argument('<folder>', 'a new folder; with --keep, a folder that holds one backup per run')
     .option(
       '--node <n>',
-      'number of a node here, or on a host of its own the folder with its node.toml; default: one that does not lead',
+      'the node to copy: the number of a local node, or the folder with its node.toml; default: a follower',
     )
     .option('--keep <n>', 'add a backup to the folder, and keep the newest n', integer(1, 10_000))
-    .option('--encrypt-to <recipient...>', 'public keys of age, such as age1…')
+    .option('--encrypt-to <recipient...>', 'encrypt the backup to these age public keys, such as age1…')
     .action(async (folder: string, options: BackupOptions, command: Command) => {
       await backUp(contextOf(command, io), resolve(folder), options)
     })
   backup
     .command('test')
-    .description('restore a backup into a scratch folder, start it there, and read: says what that has proven')
-    .argument('[folder]', 'a backup, or a folder with several: then the newest one')
-    .option('--identity <file>', 'secret key of age, if it is encrypted')
-    .option('--scratch <folder>', 'where there is room for twice the backup; default: that of the system')
+    .description('restore a backup into a scratch folder, start it and read from it')
+    .argument('[folder]', 'a backup, or a folder of backups, of which the newest is used')
+    .option('--identity <file>', 'the age identity file, if the backup is encrypted')
+    .option('--scratch <folder>', "a folder with space for twice the backup; default: the system's temporary folder")
     // A new folder may have the name `test`.
     .addOption(backup.createOption('--node <n>').hideHelp())
     .action(async (folder: string | undefined, options: TestOptions & BackupOptions, command: Command) => {
       const context = contextOf(command, io)
       if (folder !== undefined) await test(context, resolve(folder), options)
       else if (options.node !== undefined) await backUp(context, resolve('test'), options)
-      else throw new UsageError('Name the folder of the backup that is to be tested.')
+      else throw new UsageError('Name the folder of the backup to test.')
     })
   backup
     .command('open')
     .description('decrypt a backup into a new folder')
-    .argument('[backup]', 'an encrypted backup, or a folder with several: then the newest one')
+    .argument('[backup]', 'an encrypted backup, or a folder of backups, of which the newest is used')
     .argument('[folder]', 'new folder')
-    .option('--identity <file>', 'secret key of age')
+    .option('--identity <file>', 'the age identity file')
     .addOption(backup.createOption('--node <n>').hideHelp())
     .action(
       async (
@@ -80,7 +84,7 @@ export function addBackup(program: Command, io: Io): void {
           return
         }
         if (from === undefined || to === undefined || identity === undefined)
-          throw new UsageError('Name the backup, a new folder, and by --identity the file with the key.')
+          throw new UsageError('Name the backup and a new folder, and give the age identity file with --identity.')
         await requireWritable(resolve(to))
         const { backupAt, makeBackup } = await import('../../backup/kept-backups.ts')
         const { decryptTo } = await import('../../backup/decrypted-backup.ts')
@@ -140,13 +144,13 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
   }
 }
 
-/** Replicas that run. */
+/** Connections to the running replicas. */
 interface Replicas {
   readonly first: ClusterClient
   readonly others: () => Promise<readonly ClusterClient[]>
   /** For a cluster with many logs: sets the moment at which they are copied, and waits until all have reached it. */
   readonly mark: () => Promise<void>
-  /** Says when the newest backup was made, so that a node can warn if none follows. */
+  /** Reports the time of the newest backup, so that a node can warn if none follows. */
   readonly tell: (time: number) => Promise<void>
   readonly close: () => Promise<void>
 }
@@ -171,7 +175,7 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
     if (node !== undefined) return undefined
     throw new CipherlogError(
       'ERR_UNAVAILABLE',
-      'No replica answers; look whether they run, with `cipherlog cluster status`.',
+      'No replica answers; check that they are running with `cipherlog cluster status`.',
     )
   }
   if (node !== undefined) opened.push(first)
@@ -201,7 +205,7 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
       // The folder of the cluster has an operator's key.
       if (node.files !== undefined) return byOperator()
       context.output.note(
-        'Another backup was made in the last ten minutes. This one is as of the same moment, and has nothing that was written later.',
+        'Another backup was made in the last ten minutes. This one has the same backup point, and contains nothing that was written later.',
       )
     },
     async close() {
@@ -240,14 +244,16 @@ function showBackup(
   if (removed.length > 0) output.note(`Removed ${removed.map(shown).join(', ')}.`)
   if (checked !== 'files') return
   output.note(
-    "Its files are whole. The log has an application's own state machine, so verdicts and wrapped keys were not checked: `rebuildState` of the audit package does that with the machine.",
+    "Its files are intact. The log has an application's own state machine, so verdicts and wrapped keys were not checked: `rebuildState` of the audit package does that with the machine.",
   )
 }
 
 const howToComplete = (folder: string): string =>
   `The rest is in ${shown(folder)}. Start a node that has the group, and make another backup. Or run this command on its host before the next backup, and put the folders below \`groups\` and \`envelopes\` together.`
 
-/** Copies the disk of a node that does not run. A node has only some of the groups, so others may have to rest. */
+/**
+ * Copies the disk of a stopped node. A node has only some of the groups, so other nodes may have to be stopped briefly.
+ */
 async function copyStopped(context: Context, folder: string, node: ChosenNode): Promise<void> {
   const { addToBackup, backUp } = await import('@cipherlog/server')
   const { makeBackup } = await import('../../backup/kept-backups.ts')
@@ -259,7 +265,7 @@ async function copyStopped(context: Context, folder: string, node: ChosenNode): 
     for (const other of node.files === undefined ? [] : await listNodes(context.directory)) {
       if (other.number === node.files?.number || (contents.groups?.missing.length ?? 0) === 0) continue
       const options = { ...(await dataOf(other.configFile)), to }
-      contents = await resting(other, () => addToBackup(options, contents))
+      contents = await whileStopped(other, () => addToBackup(options, contents))
     }
     return { ...contents, checked: await checkBackup(to, contents, showAuditProgress(context.output)) }
   })
@@ -276,15 +282,15 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
   const { testBackup } = await import('../../restore/test-restore.ts')
   const backup = await backupAt(folder)
   await mkdir(resolve(scratch), { recursive: true })
-  // Nobody else can have made it, or look into it.
-  const place = await mkdtemp(join(resolve(scratch), 'cipherlog-test-'))
-  const tested = await withDecrypted(backup, { identity, scratch: place }, (plain) =>
+  // A new private folder, which no other user can have prepared or can read.
+  const workFolder = await mkdtemp(join(resolve(scratch), 'cipherlog-test-'))
+  const tested = await withDecrypted(backup, { identity, scratch: workFolder }, (plain) =>
     testBackup(profile, {
-      ...{ backup: plain, scratch: place, passphrase },
+      ...{ backup: plain, scratch: workFolder, passphrase },
       onProgress: showAuditProgress(output),
       onStep: (step) => output.progress(step),
     }),
-  ).finally(() => rm(place, { recursive: true, force: true }))
+  ).finally(() => rm(workFolder, { recursive: true, force: true }))
   output.progress(undefined)
   const lines = tested.namespaces.map(
     ({ namespace, machine, read, unreadable }) =>
@@ -297,13 +303,13 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
       `audited   ${tested.treeSize} leaves, from the first one on: every signature, verdict and sum`,
       'started   one node on this machine, as the next generation',
       ...lines,
-      'A cluster can go on from this backup.',
+      'A cluster can be restored from this backup.',
     ].join('\n'),
   )
 }
 
 /** Runs `work` while a node is stopped, and starts the node again if it ran. */
-export async function resting<T>(node: NodeFiles | undefined, work: () => Promise<T>): Promise<T> {
+export async function whileStopped<T>(node: NodeFiles | undefined, work: () => Promise<T>): Promise<T> {
   const { startNodes } = await import('../../cluster/processes/run-nodes.ts')
   const ran = node !== undefined && (await stopRunning(node))
   try {

@@ -14,7 +14,7 @@ import { peerIdNamed } from '../../arguments/lookups.ts'
 export function addClusterNodes(cluster: Command, io: Io): void {
   const nodes = cluster
     .command('nodes')
-    .description('the nodes of a cluster: zones, groups, and who has retired')
+    .description('list the nodes with their zones and groups, or change them')
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const { listNodes } = await import('@cipherlog/client/operator')
@@ -24,9 +24,9 @@ export function addClusterNodes(cluster: Command, io: Io): void {
 
   nodes
     .command('zone')
-    .description('say where a node is: groups are spread over zones, which fail one at a time')
-    .argument('<node>', 'its number here, or its peer id')
-    .argument('<zone>', 'such as a room, a data centre or a provider; public', zoneArgument)
+    .description('set the zone of a node; groups are spread across zones')
+    .argument('<node>', 'the number of a local node, or a peer id')
+    .argument('<zone>', 'a failure domain, such as a room, a data centre or a provider; public', zoneArgument)
     .action(async (name: string, zone: string, _options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const peerId = await peerIdNamed(context, name)
@@ -36,8 +36,8 @@ export function addClusterNodes(cluster: Command, io: Io): void {
 
   nodes
     .command('promote')
-    .description('have a node that follows the root log sign for it and vote')
-    .argument('<node>', 'its number here, or its peer id')
+    .description('let a node vote in the root log and sign for it')
+    .argument('<node>', 'the number of a local node, or a peer id')
     .action(async (name: string, _options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const peerId = await peerIdNamed(context, name)
@@ -50,8 +50,8 @@ export function addClusterNodes(cluster: Command, io: Io): void {
 
   nodes
     .command('demote')
-    .description('have a node only follow the root log, without a vote; it keeps its groups')
-    .argument('<node>', 'its number here, or its peer id')
+    .description('let a node follow the root log without a vote; it keeps its groups')
+    .argument('<node>', 'the number of a local node, or a peer id')
     .action(async (name: string, _options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const peerId = await peerIdNamed(context, name)
@@ -64,24 +64,24 @@ export function addClusterNodes(cluster: Command, io: Io): void {
 
   nodes
     .command('retire')
-    .description('take all groups from a node, and give it none any more, for ever')
-    .argument('<node>', 'its number here, or its peer id')
-    .option('--yes', 'do not ask')
+    .description('move all groups off a node, permanently')
+    .argument('<node>', 'the number of a local node, or a peer id')
+    .option('--yes', 'do not ask for confirmation')
     .action(async (name: string, { yes = false }: { readonly yes?: boolean }, command: Command) => {
       const context = contextOf(command, io)
       const peerId = await peerIdNamed(context, name)
-      if (!yes && !(await confirm(context, `Retire ${peerId} for ever?`))) {
+      if (!yes && !(await confirm(context, `Retire ${peerId} permanently?`))) {
         throw new UsageError('The node has not retired. To retire it without a question, add --yes.')
       }
       const { number } = await withOperator(context, (operator) => operator.retireNode(fromHex(peerId)))
       context.output.result(
         { peerId, event: number },
-        `${peerId} retires. When \`cipherlog cluster nodes\` shows no groups for it, \`cipherlog cluster remove\` ends its part.`,
+        `${peerId} is retiring. When \`cipherlog cluster nodes\` shows no groups for it, remove it with \`cipherlog cluster remove\`.`,
       )
     })
 }
 
-/** Without the nodes that have left: they stay listed for ever. */
+/** Omits the nodes that have left, which the registry lists permanently. */
 export function nodeRows(nodes: readonly NodeInfo[]): string {
   const present = nodes.filter(({ isCosigner, isRetired, groups }) => isCosigner || !isRetired || groups.length > 0)
   return table(

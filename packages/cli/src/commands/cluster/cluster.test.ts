@@ -21,5 +21,5 @@ test.each([
   const io = testIo()
   const options = ['--member', 'member.json', '--peers-address', peers, '--api', api]
   expect(await run(['cluster', 'add', ...options], io)).toBe(2)
-  expect(io.err()).toContain(`${named} is not where`)
+  expect(io.err()).toContain(`${named} is not a`)
 })

@@ -33,11 +33,11 @@ interface RemoteOptions {
 }
 
 export function addCluster(program: Command, io: Io): void {
-  const cluster = program.command('cluster').description('who takes part, and how that is changed')
+  const cluster = program.command('cluster').description('manage replicas, groups and the rules version')
 
   cluster
     .command('status')
-    .description('each replica: its part, its log, its disk')
+    .description('show the Raft state and disk health of each replica')
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const status = await asGuest(context, readStatus)
@@ -47,9 +47,9 @@ export function addCluster(program: Command, io: Io): void {
   remote(cluster.command('add'))
     .option(
       '--for-groups',
-      'in a cluster with many logs: it does not sign for the root log; so it is by default once 5 others do',
+      'with many logs: the node only hosts groups, and does not sign for the root log; this is the default once 5 nodes sign',
     )
-    .description('add a replica: made and started here, or for a host of its own (--host, --member)')
+    .description('add a replica on this machine or on another host')
     .action(async (options: RemoteOptions, command: Command) => {
       const context = contextOf(command, io)
       if (options.host !== undefined) return fromHost(context, { ...options, host: options.host })
@@ -63,8 +63,8 @@ export function addCluster(program: Command, io: Io): void {
     })
 
   remote(cluster.command('replace'))
-    .description('replace a replica that lost its disk by its next incarnation, in one change')
-    .argument('<replica>', 'number of the node here, or peer id of what is replaced')
+    .description('replace a replica that has lost its disk')
+    .argument('<replica>', 'the number of a local node, or a peer id')
     .action(async (replica: string, options: RemoteOptions, command: Command) => {
       const context = contextOf(command, io)
       if (options.host !== undefined) {
@@ -84,9 +84,9 @@ export function addCluster(program: Command, io: Io): void {
 
   cluster
     .command('remove')
-    .description('end the part of a replica in the cluster, for ever')
-    .argument('<replica>', 'number of the node here, or peer id')
-    .option('--force', 'even if too few of the others have the whole trail')
+    .description('remove a replica permanently')
+    .argument('<replica>', 'the number of a local node, or a peer id')
+    .option('--force', 'remove it even if too few other replicas have the whole trail')
     .action(async (replica: string, { force = false }: { force?: boolean }, command: Command) => {
       const context = contextOf(command, io)
       const peerId = await peerIdNamed(context, replica)
@@ -100,8 +100,8 @@ export function addCluster(program: Command, io: Io): void {
 
   cluster
     .command('transfer')
-    .description('hand leadership to another replica, such as before the leader is stopped')
-    .argument('[replica]', 'number of the node here, or peer id; default: the voter that is furthest')
+    .description('transfer leadership, for example before stopping the leader')
+    .argument('[replica]', 'the number of a local node, or a peer id; default: the most up-to-date voter')
     .action(async (replica: string | undefined, _options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const to = replica === undefined ? undefined : await peerIdNamed(context, replica)
@@ -123,8 +123,8 @@ async function fromHost(context: Context, options: HostOptions): Promise<void> {
     return bringInFromHost(directory, log, admin, options, progress)
   })
   if (!('folder' in node)) {
-    const place = options.instead === undefined ? '' : ` in the place of ${options.instead}`
-    output.result(node, `${described(node)} ${partOf(node)}${place}.`)
+    const replaced = options.instead === undefined ? '' : ` in the place of ${options.instead}`
+    output.result(node, `${described(node)} ${partOf(node)}${replaced}.`)
     return
   }
   const steps = movingSteps(node.folder, options.host)
@@ -148,14 +148,14 @@ function remote(command: Command): Command {
   return command
     .option(
       '--host <address>',
-      'name or IP address of the host where it will run; makes a folder for that first',
+      'the host on which it will run; the first call creates a folder to move there, and the second adds the replica',
       hostArgument,
     )
-    .option('--base-port <port>', 'with --host: its API port; the others connect 100 above', integer(1, 65_000))
-    .option('--member <file>', 'what `cipherlog-node member` printed where the replica will run')
-    .option('--peers-address <host:port>', 'where it listens for the other replicas')
-    .option('--api <url>', 'base URL of its API, such as https://10.0.0.4:7001')
-    .option('--backup <folder>', 'of a cluster that was restored: the backup it goes on from')
+    .option('--base-port <port>', 'with --host: its API port; the peer port is 100 higher', integer(1, 65_000))
+    .option('--member <file>', "the output of `cipherlog-node member` on the replica's host")
+    .option('--peers-address <host:port>', 'with --member: the address on which it listens for other replicas')
+    .option('--api <url>', 'with --member: the base URL of its API, such as https://10.0.0.4:7001')
+    .option('--backup <folder>', 'in a restored cluster: the backup from which it was restored')
 }
 
 async function readMember(options: RemoteOptions): Promise<NewMember | undefined> {
@@ -170,19 +170,19 @@ async function readMember(options: RemoteOptions): Promise<NewMember | undefined
   return { ...described, address: { peerId: toHex(described.member.peerId), peers: peersAddress, api }, forGroups }
 }
 
-/** The addresses are checked before they stand on the log, because the other replicas will use them. */
+/** The addresses are checked before they are written to the log, because the other replicas will use them. */
 async function requireReachable(peers: string, api: string): Promise<void> {
   const { isWildcard, parseAddress } = await import('@cipherlog/server')
   const address = parseAddress(peers)
   if (address === undefined || address.port === 0 || isWildcard(address.host)) {
     throw new UsageError(
-      `--peers-address ${peers} is not where others can connect; give host:port, such as 10.0.0.4:7444.`,
+      `--peers-address ${peers} is not an address that other replicas can connect to; give host:port, such as 10.0.0.4:7444.`,
     )
   }
   const url = URL.canParse(api) ? new URL(api) : undefined
   if (url?.protocol !== 'https:' || isWildcard(url.hostname.replace(/^\[|\]$/g, ''))) {
     throw new UsageError(
-      `--api ${api} is not where clients can connect; give https://host:port, such as https://10.0.0.4:7443.`,
+      `--api ${api} is not a URL that clients can connect to; give https://host:port, such as https://10.0.0.4:7443.`,
     )
   }
 }
@@ -225,6 +225,6 @@ export function formatClusterStatus({ leader, replicas }: { leader: ClusterStatu
 
 function diskOf(own: ClusterStatus | undefined): string {
   if (own === undefined) return ''
-  if (own.inDoubt) return 'in doubt'
+  if (own.inDoubt) return 'recovering'
   return own.damagedEntries > 0 ? `${own.damagedEntries} damaged` : 'good'
 }

@@ -1,4 +1,4 @@
-/** `cipherlog doctor`: looks at everything an operator should know, from outside or on a host, and says what to do. */
+/** `cipherlog doctor`: diagnoses a cluster or one node, and suggests a remedy for each finding. */
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { errorCode } from '@cipherlog/core'
@@ -16,8 +16,11 @@ import { shown } from './init.ts'
 export function addDoctor(program: Command, io: Io): void {
   program
     .command('doctor')
-    .description('look at the whole cluster and at this machine, and say what is wrong and what to do')
-    .option('--node <folder>', 'look at the node of this host instead: the folder with its node.toml')
+    .summary('diagnose problems and suggest remedies')
+    .description(
+      'diagnose the cluster and this machine, and suggest remedies, the worst problem first. The exit code is 1 if action is needed, and 69 if the cluster may be unavailable',
+    )
+    .option('--node <folder>', 'diagnose only the node on this host: the folder with its node.toml')
     .action(async ({ node }: { node?: string }, command: Command) => {
       const context = contextOf(command, io)
       const findings = merged(await (node === undefined ? examineCluster(context) : examineNode(context, node)))
@@ -27,7 +30,7 @@ export function addDoctor(program: Command, io: Io): void {
     })
 }
 
-/** For scripts: whether somebody has to act, and whether the cluster may not work. */
+/** Tells scripts whether action is needed, and whether the cluster may be unavailable. */
 function exitCodeOf(findings: readonly Finding[]) {
   if (findings.some(({ severity }) => severity === 'critical')) return exitCodes.unavailable
   return findings.some(({ severity }) => severity === 'warning') ? exitCodes.refused : exitCodes.done
@@ -50,10 +53,10 @@ async function examineCluster(context: Context): Promise<Finding[]> {
   ]
 }
 
-/** Whether a client can prove the log from here: the replicas may all answer, and yet have no quorum of right signatures. */
+/** Checks that a client can verify the log from here. All replicas may answer without a quorum of valid signatures. */
 async function unproven(context: Context, probes: readonly Probe[]): Promise<Finding[]> {
   if (probes.every(({ status }) => status === undefined)) return []
-  context.output.progress('Proving the log …')
+  context.output.progress('Verifying the log …')
   try {
     await withGuest(context, (log) => log.status(), { readMsMax: 10_000 })
     return []
@@ -67,13 +70,13 @@ async function unproven(context: Context, probes: readonly Probe[]): Promise<Fin
         severity: 'critical',
         subject: 'cluster',
         says: `clients on this machine cannot use the log (${code}: ${sentence})`,
-        action: 'do what this error says; docs/ERRORS.md has more',
+        action: 'follow the advice in this error; docs/ERRORS.md has more',
       },
     ]
   }
 }
 
-/** Files of the administrator that others must not have. */
+/** Finds secret files that are exposed or were left behind. */
 async function examineFolder({ directory, keyringFile }: Profile): Promise<Finding[]> {
   const findings: Finding[] = []
   if (isOpen((await stat(keyringFile)).mode)) {
@@ -102,7 +105,7 @@ async function examineFolder({ directory, keyringFile }: Profile): Promise<Findi
 /** Whether users other than the owner may read a file. Windows has no such modes. */
 const isOpen = (mode: number): boolean => process.platform !== 'win32' && (mode & 0o044) !== 0
 
-/** None if it is no folder. */
+/** Returns no names if the path is not a folder. */
 async function namesIn(folder: string): Promise<string[]> {
   try {
     return await readdir(folder)
@@ -120,11 +123,11 @@ async function examineFiles(folder: string): Promise<Finding[]> {
   return [
     ...problems.map(({ code, message }): Finding => ({
       code: 'start-fails',
-      // The others may do without it.
+      // Not critical, because the other replicas may still have a quorum.
       severity: 'warning',
       subject: `${subject}: ${code}`,
       says: `${subject} ${isRunning ? 'will not start again' : 'does not start'} (${code}: ${message.replace(/\.$/, '')})`,
-      action: 'do what this error says',
+      action: 'follow the advice in this error',
     })),
     ...warnings.map((warning): Finding => ({
       code: 'setting-incomplete',
@@ -136,7 +139,7 @@ async function examineFiles(folder: string): Promise<Finding[]> {
   ]
 }
 
-/** The node of this host: its files, what it says itself, and whether it reaches the others. */
+/** Checks the node on this host: its files, its own findings, and its connections to its peers. */
 async function examineNode({ output }: Context, folder: string): Promise<Finding[]> {
   const findings = await examineFiles(folder)
   const { configuredAddresses, loadConfig } = await import('@cipherlog/server')
@@ -153,7 +156,7 @@ async function examineNode({ output }: Context, folder: string): Promise<Finding
       severity: 'warning',
       subject: `node in ${shown(folder)}`,
       says: `the node of this host ${failure} (${localApi})`,
-      action: 'start it, and look into its log',
+      action: 'start it, and check its log file',
     })
   }
   const closed = await closedAmong(loaded.config.peers.map(({ address }) => formatted(address)))
@@ -162,7 +165,7 @@ async function examineNode({ output }: Context, folder: string): Promise<Finding
     severity: 'warning',
     subject: address,
     says: `from this host, the replica at ${address} ${why}`,
-    action: 'see whether it runs, and look at the network and firewalls between the two',
+    action: 'check that it is running, and check the network and firewalls between the two',
   }))
   return [...findings, ...said, ...unreached]
 }

@@ -45,28 +45,30 @@ export function hostAlias(): Option {
 export function addInit(program: Command, io: Io): void {
   program
     .command('init')
-    .description('make a new cluster: keys of nodes, operator, client and reader, genesis, trust policy')
-    .option('--name <name>', 'public name of the log, for ever', initDefaults.name)
-    .option('--nodes <n>', 'replicas, 1 to 7', integer(1, 7), initDefaults.nodes)
+    .summary('create a cluster without starting it')
+    .description(
+      'create a cluster without starting it: the keys of the nodes, your own keys, the genesis and the trust policy',
+    )
+    .option('--name <name>', 'the public name of the log, which cannot be changed', initDefaults.name)
+    .option('--nodes <n>', 'the number of replicas, 1 to 7', integer(1, 7), initDefaults.nodes)
     .option(
       '--base-port <port>',
-      'first API port; peers listen 100 above; 0 for any free ports',
+      'the first API port; peer ports are 100 higher; 0 picks free ports',
       integer(0, 65_000),
       initDefaults.basePort,
     )
     .option('--mode <mode>', modeNames.join(' or '), initDefaults.mode)
-    .option(
-      '--rules <n>',
-      'begin with older rules, for clients of an earlier version; default: the newest',
-      integer(1, 99),
-    )
-    .option('--token <uri>', 'hardware or a key service that keeps your signing keys (PKCS #11)')
+    .option('--rules <n>', 'start with an older rules version, for older clients; default: the newest', integer(1, 99))
+    .option('--token <uri>', 'keep your signing keys in this PKCS #11 token')
     .addOption(hostAlias())
     .option(
       '--hosts <list>',
-      'the same hosts at once, separated by commas; or @FILE, whose lines are HOST [zone=ZONE] [address=ADDRESS]',
+      'the hosts of the replicas, separated by commas, instead of --nodes; or @FILE with lines of the form HOST [zone=ZONE] [address=ADDRESS]',
     )
-    .option('--witnesses <file>', 'outside witnesses that must sign: lines of `cipherlog witness init`')
+    .option(
+      '--witnesses <file>',
+      'require signatures of these outside witnesses: a file with the lines that `cipherlog witness init` prints',
+    )
     .action(async ({ host, hosts: list, ...options }: InitArguments, command: Command) => {
       const context = contextOf(command, io)
       if (host !== undefined && list !== undefined) throw new UsageError('Give --host or --hosts, not both.')
@@ -92,9 +94,9 @@ async function initOnHosts(
 ): Promise<void> {
   const { hosts, basePort } = options
   await requireHosts(hosts, nodesGiven ? options.nodes : undefined)
-  if (basePort === 0) throw new UsageError('Which ports are free on other hosts is not known here; give --base-port.')
+  if (basePort === 0) throw new UsageError('Free ports cannot be chosen on other hosts. Give --base-port.')
   const profile = await initCluster(context, { ...options, nodes: hosts.length })
-  const places = hosts.map(({ name, zone }, i) => ({
+  const targets = hosts.map(({ name, zone }, i) => ({
     host: name,
     folder: hostDirectory(context.directory, i + 1),
     ...(zone === undefined ? {} : { zone }),
@@ -105,24 +107,24 @@ async function initOnHosts(
       name: profile.name,
       endpoints: profile.endpoints,
       client: profile.client,
-      hosts: places,
+      hosts: targets,
     },
     [
       `Made a cluster of ${countOf(hosts.length)} in ${shown(context.directory)}. Move each folder to its host, do not copy it:`,
       '',
       table(
         ['folder', 'host', 'api', 'zone'],
-        places.map(({ folder, host, zone = '' }, i) => [shown(folder), host, profile.endpoints[i]!, zone]),
+        targets.map(({ folder, host, zone = '' }, i) => [shown(folder), host, profile.endpoints[i]!, zone]),
       ),
       '',
       'Next:',
-      ...places.flatMap(({ folder, host: to }) => movingSteps(folder, to)),
+      ...targets.flatMap(({ folder, host: to }) => movingSteps(folder, to)),
       ...nextSteps(context),
     ].join('\n'),
   )
 }
 
-/** What brings a folder to its host, and starts the node there. */
+/** The shell commands that move a folder to its host and start the node there. */
 export function movingSteps(folder: string, host: string): string[] {
   const to = isIP(host) === 6 ? `[${host}]` : host
   return [
@@ -158,9 +160,11 @@ export async function initCluster(context: Context, options: InitOptions): Promi
   })
   const { output } = context
   if (mode === 'development') {
-    output.note('Development proving keys: whoever made them can forge the proofs of counters. Never for production.')
+    output.note(
+      'Development proving keys: their author can forge the proofs of counters. Do not use this cluster in production.',
+    )
   } else {
-    output.note('Counters need proving keys that nobody can forge proofs with: see `cipherlog ceremony --help`.')
+    output.note('Counters need proving keys from a ceremony: see `cipherlog ceremony --help`.')
   }
   if (options.witnesses !== undefined) {
     const { useWitnesses } = await import('../../cluster/witnesses.ts')
@@ -171,10 +175,10 @@ export async function initCluster(context: Context, options: InitOptions): Promi
     return profile
   }
   output.note(
-    'No outside witness: whoever runs all nodes could show another history to somebody who has seen none before.',
+    'No outside witness is configured, so a party that runs all nodes could show a different history to a new client.',
   )
   output.note(
-    'Keep receipts and copies of checkpoints where that party cannot reach them; `audit verify --earlier` compares.',
+    "Keep receipts and checkpoints out of that party's reach; `cipherlog audit verify --earlier` checks a trail against a checkpoint.",
   )
   return profile
 }

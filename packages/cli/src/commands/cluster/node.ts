@@ -13,10 +13,10 @@ import { table } from '../../terminal/table.ts'
 export function addNode(program: Command, io: Io): void {
   program
     .command('node')
-    .description('the files of one node')
+    .description('check the disk of a stopped node')
     .command('fsck')
-    .description('check the disk of a node that is stopped; changes nothing; exit code 1 if it found damage')
-    .argument('<node>', 'its number here, or its folder')
+    .description("check a stopped node's disk without changing it. The exit code is 1 if it is damaged")
+    .argument('<node>', "the number of a local node, or a node's folder")
     .action(async (node: string, _options: unknown, command: Command) => {
       const { output, directory } = contextOf(command, io)
       const folder = /^\d{1,2}$/.test(node)
@@ -38,7 +38,7 @@ export function addNode(program: Command, io: Io): void {
 async function dataFolderOf(path: string): Promise<string> {
   const candidates = [path, join(path, 'data')]
   for (const folder of candidates) if (await exists(join(folder, 'identity.json'))) return folder
-  const problem = (await exists(path)) ? 'holds no data of a node' : 'is no folder'
+  const problem = (await exists(path)) ? 'holds no data of a node' : 'is not a folder'
   throw new CipherlogError('ERR_FILE', `${path} ${problem}; name a node of this cluster, or its data folder.`)
 }
 
@@ -92,19 +92,19 @@ function formatFolder({ state, trail }: Pick<FsckReport, 'state' | 'trail'>): st
 const remedies = {
   start: 'start it',
   peers: 'start it',
-  remake: 'make it anew',
+  remake: 'rebuild it',
   replace: 'replace the node',
   none: 'not needed',
 } as const
 
 function advice({ problems }: FsckReport): string {
   if (problems.some(({ remedy }) => remedy === 'replace')) {
-    return 'What the others cannot give back is among them: replace the node with `cipherlog cluster replace`.'
+    return 'Some of the damaged data cannot be recovered from other replicas: replace the node with `cipherlog cluster replace`.'
   }
   const folders = problems.flatMap(({ store, group, remedy }) =>
     remedy === 'remake' ? [`\`${join('data', ...(group === undefined ? [] : ['groups', group]), store)}\``] : [],
   )
   return folders.length === 0
-    ? 'Start it: it mends itself, with the help of the others.'
-    : `Move ${[...new Set(folders)].join(' and ')} away, then start it: it makes that anew, with the help of the others.`
+    ? 'Start the node: it repairs itself from the other replicas.'
+    : `Move ${[...new Set(folders)].join(' and ')} away, then start the node: it rebuilds that data from the other replicas.`
 }

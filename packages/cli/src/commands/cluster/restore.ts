@@ -1,4 +1,4 @@
-/** `cipherlog restore`: a cluster goes on from a backup, as its next generation. */
+/** `cipherlog restore`: starts the next generation of a cluster from a backup. */
 import { access } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
@@ -20,16 +20,19 @@ import { hostAlias, shown } from './init.ts'
 export function addRestore(program: Command, io: Io): void {
   program
     .command('restore')
-    .description('go on from a backup, as the next generation, with nodes made anew; what came after it is lost')
-    .argument('<backup>', 'folder that `cipherlog backup` made, or one with several: then the newest')
-    .option('--identity <file>', 'secret key of age, if the backup is encrypted')
-    .option('-n, --nodes <n>', 'replicas of the new generation', integer(1, 7), 3)
+    .summary('restore the cluster from a backup')
+    .description(
+      'start the next generation of the cluster from a backup, with new nodes. Writes after the backup are lost',
+    )
+    .argument('<backup>', 'a backup, or a folder of backups, of which the newest is used')
+    .option('--identity <file>', 'the age identity file, if the backup is encrypted')
+    .option('-n, --nodes <n>', 'the number of replicas in the new generation', integer(1, 7), 3)
     .option('--hosts <list>', 'hosts of the new replicas, separated by commas; default: this machine', hostList)
     .addOption(hostAlias().conflicts('hosts'))
-    .option('--base-port <port>', 'with --host: first API port there, as for init', integer(1, 65_000))
+    .option('--base-port <port>', 'with --hosts: the first API port, as for `init`', integer(1, 65_000))
     .option(
       '--erasures <path...>',
-      'what was erased after the backup: a list of `cipherlog erase --export`, a newer backup, or the folder of an old node',
+      'keep later erasures: a list from `cipherlog erase --export`, a newer backup, or the folder of an old node',
     )
     .action(async (backup: string, options: RestoreArguments, command: Command) => {
       const context = contextOf(command, io)
@@ -41,11 +44,11 @@ export function addRestore(program: Command, io: Io): void {
         const named = hosts.map((name) => ({ name }))
         await requireHosts(named, nodesGiven ? options.nodes : undefined)
       } else if (basePort !== undefined) {
-        throw new UsageError('--base-port is for --host; nodes here go on at the ports that clients know.')
+        throw new UsageError('--base-port requires --hosts, because local nodes keep the ports that clients know.')
       }
       await requireStopped(context.directory)
       await ignoreInGit(context.directory)
-      // Before a long audit.
+      // Fails early, before the long audit.
       for (const path of options.erasures ?? []) await access(path)
       const { restoreCluster } = await import('../../restore/restore-cluster.ts')
       const passphrase = await context.passphrase()
@@ -59,7 +62,7 @@ export function addRestore(program: Command, io: Io): void {
       const restore = (folder: string, erasures: readonly string[]): Promise<Restored> =>
         restoreCluster(profile, {
           ...{ backup: folder, nodes, passphrase, onProgress, erasures },
-          // A newer backup that nobody has named may be damaged, which may be why this one is restored.
+          // A newer backup that the user did not name may be damaged, which may be the reason for restoring this one.
           areErasuresCertain: newer === undefined,
           onUnknownErasures: (groups) => acceptReturning(context, groups),
           ...(hosts === undefined ? {} : { hosts }),
@@ -71,14 +74,15 @@ export function addRestore(program: Command, io: Io): void {
         ),
       )
       context.output.progress(undefined)
-      const aside = restored.setAside === undefined ? '' : ` The nodes from before are in ${shown(restored.setAside)}.`
+      const aside =
+        restored.setAside === undefined ? '' : ` The previous nodes were moved to ${shown(restored.setAside)}.`
       const how =
         hosts === undefined
           ? 'start it with `cipherlog up`'
           : `move each folder below ${shown(join(context.directory, 'hosts'))} to its host, start the node there, then run \`cipherlog up\` here`
       context.output.result(
         restored,
-        `Generation ${restored.generation} goes on after ${restored.treeSize} leaves; ${how}.${aside}`,
+        `Generation ${restored.generation} continues after ${restored.treeSize} leaves; ${how}.${aside}`,
       )
       if (restored.erased > 0) {
         context.output.note(`${restored.erased} names and subjects that were erased after the backup stay erased.`)
@@ -86,7 +90,7 @@ export function addRestore(program: Command, io: Io): void {
       if (restored.erasures !== undefined) {
         const file = shown(restored.erasures)
         context.output.note(
-          `These were too many for one list. The others are back: erase them before anybody writes, with \`cipherlog erase --list ${file}\``,
+          `There were too many erasures to repeat at once, so some erased data is back. Erase it before anyone writes, with \`cipherlog erase --list ${file}\``,
         )
       }
       context.output.note(
@@ -106,10 +110,10 @@ async function allDecrypted<T>(
   return withDecrypted(first, options, (folder) => allDecrypted(rest, options, (folders) => use([folder, ...folders])))
 }
 
-/** Erasures stand in the signed parts of a trail. */
+/** Erasures are in the signed parts of a trail. */
 const isForErasures = (path: string): boolean => /(^|\/)(checkpoint|tile\/(entries|bundle)\/.*)$/.test(path)
 
-/** A person at a terminal is asked. A program goes on with a warning. @throws UsageError if the person says no. */
+/** Prompts at a terminal; otherwise continues with a warning. @throws UsageError if the user declines. */
 async function acceptReturning(context: Context, groups: readonly string[]): Promise<void> {
   context.output.progress(undefined)
   const where = groups.length === 0 ? '' : ` in ${groups.join(', ')}`
@@ -117,7 +121,7 @@ async function acceptReturning(context: Context, groups: readonly string[]): Pro
     `No node here can say what was erased after the backup${where}. Such records come back, unless --erasures names a newer backup or a list.`,
   )
   if (context.output.json || context.stdin.isTTY !== true) return
-  if (!(await confirm(context, 'Restore all the same?'))) throw new UsageError('Nothing was restored.')
+  if (!(await confirm(context, 'Restore anyway?'))) throw new UsageError('Nothing was restored.')
 }
 
 interface RestoreArguments {

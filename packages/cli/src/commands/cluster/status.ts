@@ -2,7 +2,7 @@
 import type { LogStatus, ReplicaStatus } from '@cipherlog/client'
 import type { Command } from 'commander'
 import { contextOf, type Io } from '../../context.ts'
-import { whateverThereIs, withGuest } from '../../session.ts'
+import { bestEffort, withGuest } from '../../session.ts'
 import { formatSize } from '../../arguments/units.ts'
 import { table } from '../../terminal/table.ts'
 import { warningLines } from '../../terminal/warnings.ts'
@@ -10,13 +10,13 @@ import { warningLines } from '../../terminal/warnings.ts'
 export function addStatus(program: Command, io: Io): void {
   program
     .command('status')
-    .description('show the replicas: who leads, what is committed, recorded and published')
+    .description('show the verified state of the log, and each replica')
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const [status, hasGroups] = await withGuest(
         context,
         async (log) => [await log.status(), log.view.logs.areMany] as const,
-        whateverThereIs,
+        bestEffort,
       )
       context.output.result(status, formatStatus(status))
       if (hasGroups) context.output.note('This is the root log. The data are in groups: `cipherlog cluster groups`')

@@ -68,7 +68,7 @@ describe('cipherlog up --detach', () => {
   test('leaves the nodes of an older cluster running, whatever else fails', async () => {
     const { code, err, pid } = await up('another', new AbortController().signal)
     expect(code).toBe(78)
-    expect(err).toContain('They go on running')
+    expect(err).toContain('The nodes run in the background')
     expect(pid).toBeDefined()
   })
 

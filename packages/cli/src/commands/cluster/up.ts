@@ -1,4 +1,4 @@
-/** `cipherlog up`: runs the nodes of a cluster, each in its own process, until Ctrl-C or in the background. */
+/** `cipherlog up | down`: starts and stops the local nodes of a cluster, each in its own process. */
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -7,21 +7,21 @@ import { CipherlogError, errorCode, NotLeaderError, toHex } from '@cipherlog/cor
 import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles, listNodes, nodeFiles, nodeNumbered, type NodeFiles } from '../../cluster/layout.ts'
-import { lastWords, type NodeProcess } from '../../cluster/processes/node-process.ts'
+import { logTail, type NodeProcess } from '../../cluster/processes/node-process.ts'
 import { runningPid, stopRunning } from '../../cluster/processes/pid-file.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { startWhatCan, stopNodes } from '../../cluster/processes/run-nodes.ts'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
-import { whateverThereIs, withGuest, withLog } from '../../session.ts'
+import { bestEffort, withGuest, withLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { countOf, initCluster, initDefaults, shown } from './init.ts'
 
 /** An election and a first checkpoint take seconds. Other replicas that start at the same time need a few more. */
 const quorumMsMax = 30_000
 const pollMs = 500
-/** Time limit for one look at the cluster. The next one begins anew. */
-const lookMsMax = 3_000
+/** Time limit for one attempt to reach the cluster. */
+const attemptMsMax = 3_000
 /** Errors that a client gets from replicas without a quorum. */
 const withoutQuorum: ReadonlySet<string | undefined> = new Set([
   ...['ERR_KEY_UNPROVEN', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER'],
@@ -37,15 +37,18 @@ interface UpOptions {
 export function addUp(program: Command, io: Io): void {
   program
     .command('up')
-    .description('run the nodes that are here and do not run, and register you; makes a cluster first if there is none')
-    .option('-n, --nodes <n>', 'replicas of a cluster that is made now', integer(1, 7))
+    .summary('start the local nodes, creating a cluster if needed')
+    .description(
+      'start the local nodes that are stopped, and register your client. If there is no cluster, it is created first',
+    )
+    .option('-n, --nodes <n>', 'the number of replicas of a new cluster', integer(1, 7))
     .option(
       '--base-port <port>',
-      'ports of a cluster that is made now, as for init',
+      'the first API port of a new cluster, as for `init`',
       integer(0, 65_000),
       initDefaults.basePort,
     )
-    .option('--detach', 'leave the nodes running; `cipherlog down` stops them')
+    .option('--detach', 'run the nodes in the background; `cipherlog down` stops them')
     .action(async (options: UpOptions, command: Command) => {
       const context = contextOf(command, io)
       const isNew = !(await exists(join(context.directory, clusterFiles.profile)))
@@ -54,7 +57,7 @@ export function addUp(program: Command, io: Io): void {
       const here = await nodesOf(context, options)
       const stopSignal = io.stopSignal()
       if (here.length === 0) {
-        await joinThose(context, profile, stopSignal)
+        await waitForRemoteNodes(context, profile, stopSignal)
         return
       }
       const nodes = await stoppedNodes(here)
@@ -62,7 +65,7 @@ export function addUp(program: Command, io: Io): void {
       const { running, failures } = await startWhatCan(nodes, { detached: options.detach === true })
       if (running.length === 0 || (isNew && failures.length > 0)) {
         await stopNodes(running)
-        throw togetherOf(failures)
+        throw combined(failures)
       }
       context.output.progress('Waiting for a quorum …')
       const problem = await problemOf(() => registerIfNew(context), stopSignal)
@@ -70,15 +73,15 @@ export function addUp(program: Command, io: Io): void {
         await stopNodes(running)
         throw problem ?? new CipherlogError('ERR_CANCELED', 'Interrupted; the nodes that were started have stopped.')
       }
-      // Running nodes are needed for a quorum, so they stay, whatever else is wrong.
+      // Running nodes are needed for a quorum, so they keep running despite other problems.
       showNodes(context, profile, running, problem === undefined ? 'is up' : 'has started')
       const problems = [...failures, ...(problem === undefined ? [] : [problem])]
       if (options.detach === true) {
-        context.output.note('They go on running; stop them with `cipherlog down`.')
-        if (problems.length > 0) throw togetherOf(problems)
+        context.output.note('The nodes run in the background; stop them with `cipherlog down`.')
+        if (problems.length > 0) throw combined(problems)
         return
       }
-      if (problems.length > 0) context.output.note(togetherOf(problems).message)
+      if (problems.length > 0) context.output.note(combined(problems).message)
       context.output.note('Ctrl-C stops them all.')
       await watchNodes(context, running, stopSignal)
     })
@@ -99,7 +102,11 @@ async function nodesOf({ directory }: Context, { nodes: wanted }: UpOptions): Pr
 }
 
 /** All nodes run on other hosts. This command only waits for them and registers the client of this folder. */
-async function joinThose(context: Context, { name, endpoints }: Profile, stopSignal: AbortSignal): Promise<void> {
+async function waitForRemoteNodes(
+  context: Context,
+  { name, endpoints }: Profile,
+  stopSignal: AbortSignal,
+): Promise<void> {
   context.output.note(`No node runs on this machine; looking for those at ${endpoints.join(', ')}.`)
   const problem = await problemOf(() => registerIfNew(context), stopSignal)
   if (problem !== undefined) throw problem
@@ -112,7 +119,7 @@ async function stoppedNodes(nodes: readonly NodeFiles[]): Promise<NodeFiles[]> {
   const pids = await Promise.all(nodes.map(runningPid))
   const stopped = nodes.filter((_node, i) => pids[i] === undefined)
   if (stopped.length === 0) {
-    const message = 'All nodes run already; look at `cipherlog status`, or stop them with `cipherlog down`.'
+    const message = 'All nodes are already running; check `cipherlog status`, or stop them with `cipherlog down`.'
     throw new CipherlogError('ERR_ALREADY_RUNNING', message, { details: { pids } })
   }
   return stopped
@@ -156,13 +163,13 @@ function aborted(signal: AbortSignal): Promise<undefined> {
 }
 
 /** One error for all nodes that did not start, and for the consequences. */
-function togetherOf(problems: readonly Error[]): Error {
+function combined(problems: readonly Error[]): Error {
   if (problems.length === 1) return problems[0]!
   return new CipherlogError('ERR_NODE_START', problems.map(({ message }) => message).join('\n'))
 }
 
 /**
- * Rejects unless the cluster can commit. Without a passphrase the nodes run all the same, and the first `up` with a
+ * Rejects unless the cluster can commit. Without a passphrase the nodes still run, and the first `up` with a
  * passphrase registers the client.
  */
 export async function registerIfNew(context: Context): Promise<void> {
@@ -176,7 +183,7 @@ export async function registerIfNew(context: Context): Promise<void> {
     await context.passphrase()
   } catch (error) {
     if (!(error instanceof CipherlogError) || error.code !== 'ERR_PASSPHRASE') throw error
-    context.output.note(`Your client is not on the log yet, since the keyring stays closed. ${error.message}`)
+    context.output.note(`Your client is not on the log yet, because the keyring could not be opened. ${error.message}`)
     return
   }
   const isNew = await withLog(context, async (log) => {
@@ -200,12 +207,12 @@ async function isKnown(context: Context, client: Uint8Array): Promise<boolean> {
     }
   }
   try {
-    return (await withGuest(context, look, { readMsMax: lookMsMax })).known
+    return (await withGuest(context, look, { readMsMax: attemptMsMax })).known
   } catch (error) {
     if (errorCode(error) !== 'ERR_KEY_UNPROVEN') throw error
     // There may be no new checkpoint until a new cosigner signs. The command that starts this cosigner needs the nodes
     // running.
-    const { known, waits } = await withGuest(context, look, whateverThereIs)
+    const { known, waits } = await withGuest(context, look, bestEffort)
     if (!known || !waits) throw error
     context.output.note(
       'Nothing new is published: the last change of cosigners waits for signatures. Repeat the `cluster` command that began it.',
@@ -220,7 +227,7 @@ function showNodes({ output }: Context, { name }: Profile, running: readonly Nod
   output.progress(undefined)
   output.result({ name, nodes }, `${name} ${state}.\n\n${table(['node', 'api', 'process'], rows)}`)
   output.note(
-    `Open ${running[0]!.apiUrl} in a browser to see how the cluster is. Its certificate is its own: accept it.`,
+    `Open ${running[0]!.apiUrl} in a browser to see the status page. Its certificate is self-signed, so the browser will warn.`,
   )
 }
 
@@ -234,10 +241,10 @@ async function watchNodes(
     const how = await process.exited
     if (stopSignal.aborted) return
     const node = nodeFiles(directory, process.number)
-    const words = (await lastWords(node, 1)).at(-1) ?? 'nothing'
+    const words = (await logTail(node, 1)).at(-1) ?? 'nothing'
     output.result(
       { event: 'down', node: process.number, exit: how, lastWords: words },
-      `Node ${process.number} has ended (${how}). Its last words: ${words}\nIts log is ${shown(node.logFile)}; the others go on.`,
+      `Node ${process.number} has ended (${how}). Its last log line: ${words}\nIts log file is ${shown(node.logFile)}. The other nodes keep running.`,
     )
   })
   await Promise.race([aborted(stopSignal), Promise.all(ends)])
@@ -261,8 +268,12 @@ async function exists(path: string): Promise<boolean> {
 export function addDown(program: Command, io: Io): void {
   program
     .command('down')
-    .description('stop the nodes that `up` has left running, or one of them')
-    .option('--node <n>', 'only this one; hand leadership over first if it leads', integer(1, 99))
+    .description('stop the local nodes')
+    .option(
+      '--node <n>',
+      'stop only this node; if it is the leader, run `cipherlog cluster transfer` first',
+      integer(1, 99),
+    )
     .action(async ({ node: number }: { node?: number }, command: Command) => {
       const { output, directory } = contextOf(command, io)
       const nodes = number === undefined ? await listNodes(directory) : [await nodeNumbered(directory, number)]

@@ -1,10 +1,10 @@
-/** `cipherlog erase`: a name or a subject is forgotten, and every replica signs when its disk has forgotten it too. */
+/** `cipherlog erase`: erases a name or a subject, and waits until every replica has signed that its disk is clear. */
 import { resolve } from 'node:path'
 import type { Cipherlog, ErasureStatus, LogStatus } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { Option, type Command } from 'commander'
 import { confirm } from '../../terminal/confirm.ts'
-import { formatErasures, hiddenOf, parseErasures } from '../../restore/erasure-list.ts'
+import { formatErasures, blindedOf, parseErasures } from '../../restore/erasure-list.ts'
 import { listNodes } from '../../cluster/layout.ts'
 import { CommandEnded, contextOf, type Context, type Io } from '../../context.ts'
 import { parseDuration } from '../../arguments/units.ts'
@@ -14,7 +14,7 @@ import { readText, writeNew } from '../../files.ts'
 import type { Output } from '../../terminal/output.ts'
 import { withLog, withReadOnlyLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
-import { partitionOf, withPartition, type PartitionOptions } from './partition.ts'
+import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 
 interface EraseOptions extends PartitionOptions {
   readonly subject?: string
@@ -26,26 +26,27 @@ interface EraseOptions extends PartitionOptions {
   readonly yes?: boolean
 }
 
-/** What no erasure reaches. It is said before the question, because a person decides then. */
+/** The limits of an erasure. They are shown before the prompt, so that the user can weigh them. */
 const outOfReach =
   'This cannot be undone. Copies elsewhere stay: older backups, exported files, and what readers have kept.'
 
 export function addErase(program: Command, io: Io): void {
   withPartition(program.command('erase'))
-    .description('erase all values that a name ever had (kv), or everything under a subject, on every replica')
-    .argument('[namespace]')
-    .argument('[name]')
-    .option('--subject <subject>', 'everything that was written with this --subject, in all namespaces')
-    .option('--list <file>', 'all that is on a list which --export has written')
-    .option('--export <file>', 'erase nothing: write the list of all erasures, for a restore from an older backup')
-    .option('--from <folder>', 'with --export: a backup, or the folder of a node; default: the nodes here')
-    .option('--status <position...>', 'ask again which replicas are done; an earlier run printed the positions')
+    .summary('permanently erase a name or a subject')
+    .description('erase all values that a name ever had (kv), or all data of a subject, from every replica')
+    .argument('[namespace]', 'the namespace of the name')
+    .argument('[name]', 'the name to erase')
+    .option('--subject <subject>', 'erase everything that was written with this subject, in all namespaces')
+    .option('--list <file>', 'erase everything on a list that --export wrote')
+    .option('--export <file>', 'erase nothing, but write the list of all erasures, for a restore from an older backup')
+    .option('--from <folder>', 'with --export: read a backup or the folder of a node; default: the local nodes')
+    .option('--status <position...>', 'show the progress of earlier erasures, by the positions that they printed')
     .addOption(
       new Option('--timeout <duration>', 'how long to wait for the replicas; 0s does not wait')
         .argParser(parseDuration)
         .default(60_000, '60s'),
     )
-    .option('--yes', 'do not ask')
+    .option('--yes', 'do not ask for confirmation')
     .action(
       async (namespace: string | undefined, name: string | undefined, options: EraseOptions, command: Command) => {
         const context = contextOf(command, io)
@@ -63,15 +64,16 @@ export function addErase(program: Command, io: Io): void {
           })
           return
         }
-        const listed = list === undefined ? undefined : hiddenOf(parseErasures(await readText(list)))
+        const listed = list === undefined ? undefined : blindedOf(parseErasures(await readText(list)))
         context.output.note(outOfReach)
         const one = subject === undefined ? `${name} in ${namespace}` : `everything about ${subject}`
-        const what = listed === undefined ? one : `all that ${list} names`
+        const what = listed === undefined ? one : `everything listed in ${list}`
+        const erasedText = name === undefined ? `The data of ${subject ?? `the list ${list}`}` : one
         if (!yes && !(await confirm(context, `Erase ${what}?`)))
           throw new UsageError('Nothing was erased. To erase without a question, add --yes.')
         await withLog(context, async (log) => {
           if (name !== undefined) requireNames(log, namespace!)
-          const kv = name === undefined ? undefined : log.kv(namespace!, partitionOf(options))
+          const kv = name === undefined ? undefined : kvOf(log, namespace!, options)
           const wasStored = await kv?.get(name!).then((read) => read !== undefined, withoutReading)
           const done =
             listed !== undefined
@@ -81,7 +83,9 @@ export function addErase(program: Command, io: Io): void {
                 : [await kv!.erase(name!)]
           if (wasStored === false) context.output.note(nothingStored(name!, namespace!))
           else {
-            context.output.note(`Nobody is given ${what} any more. The replicas remove it from their disks now.`)
+            context.output.note(
+              `${erasedText} can no longer be read. The replicas are now removing it from their disks.`,
+            )
             if (subject !== undefined) context.output.note(aboutSpelling)
           }
           const positions = done.map(({ position }) => position)
@@ -91,9 +95,9 @@ export function addErase(program: Command, io: Io): void {
     )
 }
 
-/** Replicas know subjects only as hashes, and take an erasure of any. */
+/** Replicas know subjects only as hashes, and accept the erasure of an unknown one. */
 const aboutSpelling =
-  'Replicas cannot say whether there was anything. Make sure that the subject is spelled as when it was written.'
+  'Replicas cannot tell whether the subject had any data. Make sure that the subject is spelled as when it was written.'
 
 const nothingStored = (name: string, namespace: string): string =>
   `Nothing is stored under ${name} in ${namespace}: make sure that it is spelled right. If the name was deleted, its old values are erased now.`
@@ -109,7 +113,7 @@ function requireNames({ view }: Cipherlog, namespace: string): void {
   )
 }
 
-/** Who may erase need not be able to read. */
+/** A client may have the right to erase without being able to read. */
 function withoutReading(error: unknown): true | undefined {
   const code = errorCode(error)
   if (code === 'ERR_KEY_MISSING' || code === 'ERR_OPEN_FAILED') return true
@@ -122,7 +126,7 @@ async function exportErasures({ directory, output }: Context, file: string, from
   const { erasedBySource } = await import('../../restore/erased-since.ts')
   const folders = from === undefined ? (await listNodes(directory)).map((node) => node.dataDirectory) : [resolve(from)]
   if (folders.length === 0)
-    throw new UsageError('There is no node here. Say --from with a backup, or with the folder of a node.')
+    throw new UsageError('This directory has no node. Give --from with a backup or the folder of a node.')
   const found = await Promise.all(folders.map((folder) => erasedBySource(folder, () => 0)))
   const known = found.filter((each) => each !== undefined)
   if (known.length === 0) throw new UsageError(`There is no trail that can be read in ${folders.join(', ')}.`)
@@ -156,7 +160,7 @@ async function waitFor(
   showErased(output, { positions, ...found, ...status }, timeoutMs > 0)
 }
 
-/** Nodes outside a group can have the logs before it, so an erasure may wait for a node that its table does not show. */
+/** Nodes outside a group may hold its predecessors, so an erasure may wait for a node that the table does not show. */
 export function aboutEarlierLogs({ replicas }: Pick<LogStatus, 'replicas'>): string {
   const peers = replicas.flatMap(({ status }) => status?.peers ?? [])
   const names = peers
@@ -167,7 +171,7 @@ export function aboutEarlierLogs({ replicas }: Pick<LogStatus, 'replicas'>): str
     : `The records are also in logs from before this group, which every node has to clear. Start node ${[...new Set(names)].join(', ')}.`
 }
 
-/** @throws CommandEnded with the exit code of what is not done yet, if somebody has waited for it. */
+/** @throws CommandEnded with exit code 69 if the command has waited and a replica is still not done. */
 export function showErased(
   output: Output,
   status: ErasureStatus & { readonly positions: readonly string[] },
@@ -177,7 +181,7 @@ export function showErased(
   output.result(status, table(['replica', 'erased'], rows))
   if (status.isDone) return
   output.note(
-    `Some replicas are not done. Ask again: \`cipherlog erase --status ${status.positions.map(shortPosition).join(' ')}\``,
+    `Some replicas have not finished. Check again with \`cipherlog erase --status ${status.positions.map(shortPosition).join(' ')}\``,
   )
   if (hasWaited) throw new CommandEnded(exitCodes.unavailable)
 }

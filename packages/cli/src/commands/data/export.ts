@@ -19,7 +19,7 @@ import { decimalsMax } from '../../import/planned-records.ts'
 import { formatOfFile, sourceFormats, type SourceFormat } from '../../import/source-values.ts'
 import { forTerminal } from '../../terminal/output.ts'
 import { withReadOnlyLog } from '../../session.ts'
-import { partitionOf, withPartition, type PartitionOptions } from './partition.ts'
+import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 
 interface ExportOptions extends PartitionOptions {
   readonly format?: SourceFormat
@@ -30,7 +30,7 @@ interface ExportOptions extends PartitionOptions {
   readonly decimals?: number
 }
 
-/** What the present pass over the namespace has found. */
+/** Totals of the current pass over the namespace. */
 interface Found {
   records: number
   /** Records that this keyring cannot open. */
@@ -42,20 +42,21 @@ interface Found {
 /** @param found - is filled while the rows are read. @param until - the last position that is read. */
 type ReadRows = (found: Found, until?: string) => AsyncIterable<ExportedFields>
 
-/** Reads of sums that are made at the same time. */
+/** The number of sums that are read concurrently. */
 const sumsTogether = 32
 
 export function addExport(program: Command, io: Io): void {
   withPartition(program.command('export'))
-    .description('write the contents of a namespace for other programs (log, kv, counter)')
-    .argument('<namespace>')
-    .option('--format <format>', `${sourceFormats.join(', ')}; default: as the file's name says, or jsonl`, (text) =>
+    .summary('write a namespace as CSV, JSON Lines or JSON')
+    .description('write the contents of a log, kv or counter as CSV, JSON Lines or JSON')
+    .argument('<namespace>', 'the namespace')
+    .option('--format <format>', `${sourceFormats.join(', ')}; default: by the file extension, or jsonl`, (text) =>
       oneOf(text, sourceFormats, 'format'),
     )
-    .option('--out <file>', 'a new file; default: standard output')
-    .option('--after <position>', 'log: only what follows this position, at which an earlier export ended')
-    .option('--cell <name>', 'counter: only the cell of this name; may be repeated', collected)
-    .option('--cells <file>', 'counter: only the cells whose names are the lines of this file')
+    .option('--out <file>', 'write to this new file; default: standard output')
+    .option('--after <position>', 'log: only records after this position, where an earlier export ended')
+    .option('--cell <name>', 'counter: only this cell; may be repeated', collected)
+    .option('--cells <file>', 'counter: only the cells listed in this file, one per line')
     .option('--decimals <n>', 'counter: 2 writes 1250 as 12.50; default: 0', integer(0, decimalsMax))
     .action(async (namespace: string, options: ExportOptions, command: Command) => {
       const context = contextOf(command, io)
@@ -77,7 +78,9 @@ export function addExport(program: Command, io: Io): void {
         context.output.note(`${unreadable} records are left out, because this client cannot open them.`)
       }
       if (last !== undefined)
-        context.output.note(`To go on from here later: cipherlog export ${namespace} --after ${shortPosition(last)}`)
+        context.output.note(
+          `To export newer records later: cipherlog export ${namespace} --after ${shortPosition(last)}`,
+        )
     })
 }
 
@@ -102,7 +105,7 @@ async function rowsOf(
   }
   if (machine === 'kv') {
     if (after !== undefined) throw new UsageError('--after is for logs. Values are exported together.')
-    return (found) => values(log.kv(namespace, partitionOf(options)), options.partition === undefined, found)
+    return (found) => values(kvOf(log, namespace, options), options.partition === undefined, found)
   }
   if (machine !== undefined && machine !== 'log')
     throw new UsageError(`${namespace} is a ${machine}. An export takes a log, a kv or a counter.`)
@@ -166,7 +169,7 @@ function fieldsOf({ value, count, position, logTime }: CounterReading, decimals:
   return { sum: decimalText(value, decimals), count, position, time: new Date(logTime).toISOString() }
 }
 
-/** Of the cells to which something was added. */
+/** Yields the sums of the named cells, skipping empty ones. */
 async function* sums(
   log: Cipherlog,
   namespace: string,
@@ -216,11 +219,14 @@ async function* csvOf(rows: ReadRows, found: Found): AsyncGenerator<string> {
   if (columns.size === 0) return
   // An import recognises the table by its first column, and objects list fields that are named by numbers first.
   const names = [...columns].toSorted((a, b) => Number(isAdded(b)) - Number(isAdded(a)))
-  // Excel takes a file without the mark for Windows-1252.
+  // Excel takes a file without a byte order mark for Windows-1252.
   yield `\ufeff${names.map(csvCell).join()}\r\n`
   for await (const row of rows(found, first.last)) {
     if (Object.keys(row).some((name) => !columns.has(name))) {
-      throw new CipherlogError('ERR_CANCELED', 'Stopped: values with new fields were written meanwhile. Try again.')
+      throw new CipherlogError(
+        'ERR_CANCELED',
+        'The export stopped, because values with new fields were written while it ran. Run it again.',
+      )
     }
     // With an empty cell, the record null would come back as an object without fields.
     const cells = row[valueField] === null ? { ...row, [valueField]: 'null' } : row

@@ -31,35 +31,36 @@ interface ImportOptions extends PartitionOptions, SubjectPlan {
 
 export function addImport(program: Command, io: Io): void {
   withPartition(program.command('import'))
-    .description('seal the records of a file: CSV, JSON Lines or JSON (log, kv, counter)')
-    .argument('<namespace>')
-    .argument('<file>', 'or - for standard input')
-    .option('--format <format>', `${sourceFormats.join(', ')}; default: as the file's name or its text says`, (text) =>
+    .summary('load records from CSV, JSON Lines or JSON')
+    .description('encrypt and write the records of a CSV, JSON Lines or JSON file to a log, kv or counter')
+    .argument('<namespace>', 'the namespace')
+    .argument('<file>', 'the file, or - for standard input')
+    .option('--format <format>', `${sourceFormats.join(', ')}; default: detected from the file`, (text) =>
       oneOf(text, sourceFormats, 'format'),
     )
     .option(
       '--separator <character>',
-      "csv: what separates the fields, such as ';' or tab; default: as the text says",
+      "csv: the field separator, such as ';' or tab; default: detected from the file",
       parseSeparator,
     )
     .option(
       '--key-field <names>',
-      'fields that name each record, such as id or source,id; one that was written in the last eight days is left out',
+      'the fields that identify each record, such as id or source,id; records that were written in the last eight days are skipped',
       (names: string, before: readonly string[] = []) => [...before, ...names.split(',')],
     )
     .option('--name-field <name>', 'kv: the field that holds the name; the rest is its value')
-    .option('--subject <text>', 'log, kv: whom all records are about, for `cipherlog erase --subject`')
-    .option('--subject-field <name>', 'log, kv: the field that says whom each record is about')
+    .option('--subject <text>', 'log, kv: the subject of all records, for `cipherlog erase --subject`')
+    .option('--subject-field <name>', 'log, kv: the field that holds the subject of each record')
     .option('--drop-subjects', 'log, kv: write the records of an export without their subjects')
     .option('--amount-field <name>', 'counter: the field that holds the amount; negative ones are refunds')
-    .option('--decimals <n>', 'counter: 2 makes 1250 of 12.50; default: 0', integer(0, decimalsMax))
+    .option('--decimals <n>', 'counter: 2 reads 12.50 as 1250; default: 0', integer(0, decimalsMax))
     .option('--cell-field <name>', 'counter: the field that holds the name of the cell')
-    .option('--sum-by <name>', 'counter: the same, with one contribution for each cell instead of each record')
+    .option('--sum-by <name>', 'counter: like --cell-field, but add the records up first and write one amount per cell')
     .option('--round', 'with --sum-by: round each sum to the decimals; without it, more decimals are refused')
-    .option('--from-record <n>', 'the first record to take', integer(1, Number.MAX_SAFE_INTEGER))
+    .option('--from-record <n>', 'start at this record', integer(1, Number.MAX_SAFE_INTEGER))
     .option(
       '--idempotency-key <text>',
-      'a name for this import: repeated with the same file within eight days, it changes nothing',
+      'a unique key for this import; repeating it with the same file within eight days changes nothing',
     )
     .action(async (namespace: string, source: string, options: ImportOptions, command: Command) => {
       const { output, ...context } = contextOf(command, io)
@@ -84,7 +85,7 @@ export function addImport(program: Command, io: Io): void {
           },
           begin: async (log, count) => {
             await requireMachine(log, namespace, machine)
-            if (machine === 'counter') tellTime(output, count, plan)
+            if (machine === 'counter') noteProvingTime(output, count, plan)
             else requireOwnSubjects(log, subjectClusters)
           },
           write: async (log, { value, name, cell, amount, partition, expiresAt, about }, keyed) => {
@@ -94,7 +95,7 @@ export function addImport(program: Command, io: Io): void {
             if (machine === 'log') return log.log(namespace).append(value, { ...keyed, ...about })
             return log.kv(namespace, { partition }).put(name, value, { ...keyed, ...about, expiresAt })
           },
-          // Ctrl-C waits for those that were handed in.
+          // Ctrl-C waits for those that are already queued.
           ...(machine === 'counter' ? { togetherMax: 1 } : {}),
         },
       )
@@ -103,7 +104,7 @@ export function addImport(program: Command, io: Io): void {
         { records: written, duplicates, last, ...(notes.size === 0 ? {} : { notes: [...notes] }) },
         `${written} ${what} applied${last === undefined ? '' : `, the last at ${shortPosition(last)}`}`,
       )
-      if (duplicates > 0) output.note(`${duplicates} were on the log before; nothing was changed for them.`)
+      if (duplicates > 0) output.note(`${duplicates} were already on the log, and were skipped.`)
     })
 }
 
@@ -117,15 +118,15 @@ function planOf({ sumBy, cellField, ...options }: ImportOptions): ImportPlan {
   if (hasSubjects && amountField !== undefined)
     throw new UsageError('Amounts have no subject, because they cannot be taken out of their sums.')
   if (hasSubjects && options.dropSubjects === true)
-    throw new UsageError('--drop-subjects goes with neither --subject nor --subject-field.')
+    throw new UsageError('--drop-subjects cannot be combined with --subject or --subject-field.')
   if (options.separator !== undefined && (options.format ?? 'csv') !== 'csv')
     throw new UsageError('--separator is for the format csv.')
   if (nameField === undefined && options.partition !== undefined)
-    throw new UsageError('--partition goes with --name-field.')
+    throw new UsageError('--partition requires --name-field.')
   if (amountField === undefined && [sumBy, cellField, decimals].some((option) => option !== undefined))
-    throw new UsageError('--decimals, --cell-field and --sum-by go with --amount-field.')
+    throw new UsageError('--decimals, --cell-field and --sum-by require --amount-field.')
   if (sumBy === undefined && options.round === true)
-    throw new UsageError('--round goes with --sum-by: single amounts are never rounded.')
+    throw new UsageError('--round requires --sum-by: single amounts are never rounded.')
   if (sumBy !== undefined && cellField !== undefined)
     throw new UsageError('--cell-field writes each record, and --sum-by each sum. Give one of them.')
   if (sumBy !== undefined && keyField !== undefined) {
@@ -154,7 +155,7 @@ async function requireMachine({ view }: Cipherlog, name: string, machine: string
   throw new UsageError(`${name} is a ${namespace.machine}. It ${need}.`)
 }
 
-/** @param clusters - that the subject ids of the records name, in hex. @throws UsageError if one is another cluster. */
+/** @param clusters - the clusters in the records' subject ids, in hex. @throws UsageError if one is another cluster. */
 function requireOwnSubjects({ cluster }: Cipherlog, clusters: ReadonlySet<string>): void {
   if ([...clusters].every((each) => each === toHex(cluster))) return
   throw new UsageError(
@@ -163,7 +164,7 @@ function requireOwnSubjects({ cluster }: Cipherlog, clusters: ReadonlySet<string
 }
 
 /** Proofs are made one after the other. */
-function tellTime(output: Output, count: number | undefined, { isSummed }: ImportPlan): void {
+function noteProvingTime(output: Output, count: number | undefined, { isSummed }: ImportPlan): void {
   if (count !== undefined && count < 10) return
   const proofs = count === undefined ? 'Each amount needs a proof' : `${count} amounts need a proof each`
   const time =

@@ -2,7 +2,7 @@
 import type { CellListOptions, Cipherlog, Kv, Listed, ListOptions as RangeOptions, Version } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import { Option, type Command } from 'commander'
-import { partitionOf, withPartition, type PartitionOptions } from './partition.ts'
+import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 import { integer } from '../../arguments/arguments.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import { contextOf, type Io } from '../../context.ts'
@@ -36,16 +36,17 @@ const count = integer(1, Number.MAX_SAFE_INTEGER)
 
 export function addLists(program: Command, io: Io): void {
   withPartition(program.command('list'))
+    .summary('list names with their values or sums')
     .description(
-      'names with their values (kv) or sums (counter, vector), each proven; that none is missing is what a replica says',
+      'list the names of a namespace with their values (kv) or sums (counter, vector). Each entry is verified, but a replica could omit one',
     )
-    .argument('[namespace]')
-    .option('--all-partitions', 'kv: also the names of every partition, each with its partition')
-    .option('--prefix <text>', 'only names that start with this')
-    .option('--from <name>', 'ordered namespaces: from this name on')
-    .option('--to <name>', 'ordered namespaces: only names before this one')
-    .option('--names-only', 'sums: without opening them, which can take seconds and needs their key')
-    .option('--limit <n>', 'at most so many; the last line says how to go on', count)
+    .argument('[namespace]', 'the namespace')
+    .option('--all-partitions', 'kv: include the names in every partition')
+    .option('--prefix <text>', 'only names that start with this text')
+    .option('--from <name>', 'ordered namespaces: start at this name')
+    .option('--to <name>', 'ordered namespaces: stop before this name')
+    .option('--names-only', 'sums: skip decryption, which needs the key and can take seconds')
+    .option('--limit <n>', 'print at most this many entries, and a cursor for the rest', count)
     .option('--cursor <cursor>', 'continue an earlier list, at the cursor that it printed')
     .addOption(new Option('--after <cursor>', 'an older spelling of --cursor').conflicts('cursor').hideHelp())
     .action(async (namespace: string | undefined, options: ListOptions, command: Command) => {
@@ -68,29 +69,29 @@ export function addLists(program: Command, io: Io): void {
         }
       })
       if (unreadable > 0) {
-        context.output.note(`${unreadable} values cannot be opened with this keyring; \`cipherlog watch\` says why.`)
+        context.output.note(`${unreadable} values cannot be opened with this keyring; \`cipherlog log\` shows why.`)
       }
       if (listed === options.limit) {
         const others = (['partition', 'prefix', 'to'] as const).flatMap((name) =>
           options[name] === undefined ? [] : [` --${name} ${shellWord(options[name])}`],
         )
         if (options.allPartitions) others.push(' --all-partitions')
-        context.output.note(`To go on from here: \`cipherlog list ${namespace}${others.join('')} --cursor ${cursor}\``)
+        context.output.note(`To continue: \`cipherlog list ${namespace}${others.join('')} --cursor ${cursor}\``)
       }
     })
 
   withPartition(program.command('history'))
-    .description('what was stored under a name (kv), the newest first, with deletions')
-    .argument('<namespace>')
-    .argument('<name>')
-    .option('--until <position>', 'only up to this position (origin#leaf.command)')
-    .option('--limit <n>', 'at most so many', count)
+    .description('print all versions of a name, newest first (kv)')
+    .argument('<namespace>', 'the namespace')
+    .argument('<name>', 'the name of the value')
+    .option('--until <position>', 'only versions up to this position, such as 17.0')
+    .option('--limit <n>', 'print at most this many versions', count)
     .action(async (namespace: string, name: string, options: HistoryOptions, command: Command) => {
       const context = contextOf(command, io)
       const { limit } = options
       await withReadOnlyLog(context, async (log) => {
         const until = await longPosition(log, options.until)
-        for await (const version of log.kv(namespace, partitionOf(options)).history(name, { until, limit })) {
+        for await (const version of kvOf(log, namespace, options).history(name, { until, limit })) {
           context.output.result(version, formatVersion(version))
         }
       })
@@ -116,7 +117,7 @@ async function* entriesOf(
   if (namesOnly)
     throw new UsageError('--names-only is for sums. The name of a value is sealed together with the value.')
   if (allPartitions && partition !== undefined) throw new UsageError('Give --partition or --all-partitions, not both.')
-  const kv = log.kv(namespace, partitionOf(options))
+  const kv = kvOf(log, namespace, options)
   const range = { prefix, from, to, limit, after, onProblem }
   const entries =
     allPartitions || partition !== undefined

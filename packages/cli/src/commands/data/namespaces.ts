@@ -1,4 +1,4 @@
-/** `cipherlog namespaces`: creates a namespace, for ever, or lists all. */
+/** `cipherlog namespaces`: creates and lists namespaces, and sets their retention. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
 import { CipherlogError, encode, equalBytes, toHex } from '@cipherlog/core'
@@ -46,53 +46,61 @@ const suiteOfMachine: Readonly<Record<Machine, Suite>> = {
 const bound = integer(1, 0x7fff_ffff)
 
 const aboutGranted = `
-With --read granted, replicas give ciphertext of this namespace only to clients with a grant for it, such as orders:read.
-You get that grant; \`cipherlog clients add\` and \`clients grant\` give it to others. To open what they are given they need
-the keyset's keys too: \`cipherlog keys share\`. This cannot be changed later. Know before you choose it:
-  - Hosts of replicas, backups and copies of a node's trail hold the ciphertext all the same. What keeps content secret
-    is its key.
-  - Who wrote when, names of namespaces, sizes and verdicts stay public.
-  - Replicas then serve no ciphertext of any namespace as files (/trail/tile/body). Who audits a copy made over HTTP can
-    no longer check proofs and sums of this cluster; \`cipherlog audit verify\` on a node's own trail can.
+With --read granted, replicas serve the ciphertext of this namespace only to
+clients with a grant such as orders:read. You get that grant;
+\`cipherlog clients add\` and \`clients grant\` give it to others. To decrypt, they
+also need the keys: see \`cipherlog keys share\`. The choice is permanent, and has
+these limits:
+
+  - Hosts of replicas, backups and copies of a node's trail still hold the
+    ciphertext. Only the key keeps the content secret.
+  - Writers, times, namespace names, sizes and verdicts stay public.
+  - Replicas no longer serve the ciphertext of any namespace as files
+    (/trail/tile/body). An audit of a copy made over HTTP can then not check
+    proofs and sums; \`cipherlog audit verify\` on a node's own trail still can.
 `
 
 const aboutOrdered = `
-With --ordered, names in this namespace are not hidden. Replicas keep them in order, so that \`cipherlog list\` finds a range or
-a prefix without reading all the others. Everyone who can read the log then reads every name: hosts of replicas, auditors,
-whoever has a copy or a backup, for ever. Values stay sealed. This cannot be changed later. Names have at most 512 bytes.
+With --ordered, names are stored in plaintext and in order, so that
+\`cipherlog list\` finds a range or prefix without reading all names. Anyone who
+can read the log can then read every name, permanently: hosts, auditors and
+holders of backups. Values stay encrypted. Names have at most 512 bytes. The
+choice is permanent.
 `
 
 const aboutKeep = `
-With --keep, old content falls out, and replicas drop it in the background: with 30d, values that were replaced or deleted and
-records of a log after 30 days; with newest, all but the newest value of each name. Heads and signatures stay, so the log can be
-audited. Copies elsewhere, such as older backups, keep what they have. \`cipherlog namespaces keep\` changes it later.
+Retention (--keep) lets replicas drop old content in the background. With 30d,
+they drop replaced or deleted values, and the records of a log, after 30 days.
+With newest, they keep only the newest value of each name. Command headers and
+signatures stay, so the log can still be audited. Copies such as older backups
+are not affected. \`cipherlog namespaces keep\` changes the retention later.
 `
 
-/** What a namespace keeps: a time, \`newest\` or \`all\`. Undefined: all. */
+/** Parses a retention: a duration, `newest` or `all`. Returns undefined for `all`. */
 function keepMsOf(text: string): number | undefined {
   if (text === 'all') return undefined
   return text === 'newest' ? 0 : parseDuration(text)
 }
 
 export function addNamespaces(program: Command, io: Io): void {
-  const namespaces = program.command('namespaces').description('what commands are written into')
+  const namespaces = program.command('namespaces').description('create and list namespaces')
   namespaces
     .command('create')
-    .description('create a namespace, with a keyset of its own unless one is named')
+    .description('create a namespace, which cannot be deleted later')
     .argument('<name>', 'such as orders or eu/revenue; servers see it')
-    .requiredOption('--machine <machine>', machines.join(', '))
-    .option('--keyset <id>', 'keyset whose readers open it, or `new`', 'new')
-    .option('--circuit <id>', 'counter: which amounts can be proven', 'sealed-amount-32')
-    .option('--length <n>', 'vector: numbers in a vector', integer(1, 8192))
-    .option('--max-abs <n>', 'vector: largest absolute value of one number', bound)
-    .option('--max-count <n>', 'vector: contributions until the key must be rotated', bound)
+    .requiredOption('--machine <machine>', `the type of the namespace: ${machines.join(', ')}`)
+    .option('--keyset <id>', 'the keyset that encrypts it, or `new` to create one', 'new')
+    .option('--circuit <id>', 'counter: the circuit that proves the range of each amount', 'sealed-amount-32')
+    .option('--length <n>', 'vector: the number of elements', integer(1, 8192))
+    .option('--max-abs <n>', 'vector: the largest absolute value of an element', bound)
+    .option('--max-count <n>', 'vector: the number of additions after which the key must be rotated', bound)
     .option(
       '--read <who>',
-      'who is given ciphertext: public, or granted (clients with a grant for `read`, and you)',
+      'who may fetch the ciphertext: public, or granted (you, and clients with a `read` grant)',
       'public',
     )
-    .option('--ordered', 'kv: keep names clear and in order; servers see them')
-    .option('--keep <time>', 'kv and log: how long old content stays, such as 30d; or newest, or all', 'all')
+    .option('--ordered', 'kv: store names in plaintext and in order; servers see them')
+    .option('--keep <time>', 'kv, log: how long old content is kept: a duration such as 30d, newest, or all', 'all')
     .addHelpText('after', aboutGranted + aboutOrdered + aboutKeep)
     .action(async (name: string, options: CreateOptions, command: Command) => {
       const context = contextOf(command, io)
@@ -107,7 +115,7 @@ export function addNamespaces(program: Command, io: Io): void {
       }
       if (options.ordered === true && machine !== 'kv') throw new UsageError('--ordered is for --machine kv.')
       const keyset = options.keyset === 'new' ? undefined : id(options.keyset, 'keyset')
-      if (keepMs !== undefined) requireForgetful(machine, keepMs)
+      if (keepMs !== undefined) requireValidRetention(machine, keepMs)
       const created = await withOperator(context, async (operator, log) => {
         requireCreatable(log, name, parts.circuit)
         const chosen = await chooseKeyset(log, operator, { name, machine, keyset, vector: parts.vector })
@@ -121,15 +129,17 @@ export function addNamespaces(program: Command, io: Io): void {
         `Created ${name}, a ${machine} of suite ${suiteNames[created.suite]}, keyset ${toHex(created.keyset)}.`,
       )
       if (options.ordered === true) {
-        context.output.note('Servers see every name in it, and keep them for ever. Values are sealed.')
+        context.output.note(
+          'Servers see every name in this namespace, and keep the names permanently. Values are encrypted.',
+        )
       }
     })
 
   namespaces
     .command('keep')
-    .description('say what a namespace keeps from now on')
+    .description('set how long a namespace keeps old content')
     .argument('<name>', 'the namespace')
-    .argument('<time>', 'how long old content stays, such as 30d; or newest, or all')
+    .argument('<time>', 'how long old content is kept: a duration such as 30d, newest, or all')
     .addHelpText('after', aboutKeep)
     .action(async (name: string, time: string, _options: unknown, command: Command) => {
       const context = contextOf(command, io)
@@ -163,12 +173,12 @@ export function addNamespaces(program: Command, io: Io): void {
     })
 }
 
-/** The log would refuse these too, but only after a keyset was created for the namespace, and keysets stay for ever. */
-function requireForgetful(machine: Machine, keepMs: number): void {
+/** The log would refuse these too, but only after a keyset was created for the namespace, and keysets are permanent. */
+function requireValidRetention(machine: Machine, keepMs: number): void {
   if (machine !== 'kv' && machine !== 'log') throw new UsageError('--keep is for --machine kv and log.')
   if (machine === 'log' && keepMs === 0) {
     throw new UsageError(
-      'Records of a log have no names, so none is the newest of one; keep them for a time, such as 30d.',
+      '--keep newest is for a kv, because the records of a log have no names. Keep them for a time, such as 30d.',
     )
   }
 }
@@ -179,7 +189,10 @@ export function keptText(machine: string | undefined, { keepMs }: Retention = {}
   return keepMs === 0 ? 'newest values' : `newest values, and others for ${formatDuration(keepMs)}`
 }
 
-/** Before it is created: else nobody might be able to read it. Clients that an older version added have no such grant. */
+/**
+ * Runs before the namespace is created, so that somebody can read it. Clients that an older version added lack this
+ * grant.
+ */
 async function letOwnClientRead({ identity, view }: Cipherlog, operator: Operator, name: string): Promise<void> {
   const { registry, batchRecord } = view.current
   const own = identity && registry.client(identity.client)
@@ -212,7 +225,7 @@ function requireName(name: string): void {
   }
 }
 
-/** The log would refuse these too, but only after a keyset was created for the namespace, and keysets stay for ever. */
+/** The log would refuse these too, but only after a keyset was created for the namespace, and keysets are permanent. */
 function requireCreatable({ view }: Cipherlog, name: string, circuit: string | undefined): void {
   const { registry } = view.current
   if (registry.namespace(name) !== undefined) {
@@ -242,7 +255,7 @@ async function otherReaders(
   )
   if (others.length < readersMax[suite]) return others
   throw new UsageError(
-    `${others.length} clients may read ${name}, and a key of ${suiteNames[suite]} reaches ${readersMax[suite] - 1} beside you; narrow their grants first.`,
+    `${others.length} clients may read ${name}, and a key of ${suiteNames[suite]} supports ${readersMax[suite] - 1} readers besides you; narrow their grants first.`,
   )
 }
 

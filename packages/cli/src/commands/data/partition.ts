@@ -1,16 +1,18 @@
-/** The option `--partition` of commands that read or write names (kv). */
-import type { KvOptions } from '@cipherlog/client'
+/** The option `--partition`, and the handle of commands that read or write names (kv). */
+import type { Cipherlog, Kv } from '@cipherlog/client'
 import type { Command } from 'commander'
+import { requireMachine } from '../../arguments/lookups.ts'
 
 export interface PartitionOptions {
   readonly partition?: string
 }
 
 export function withPartition(command: Command): Command {
-  return command.option('--partition <name>', 'the partition that the name is in, such as a tenant')
+  return command.option('--partition <name>', 'the partition of the names, such as a tenant')
 }
 
-/** Options for the SDK's handle. */
-export function partitionOf({ partition }: PartitionOptions): KvOptions {
-  return partition === undefined ? {} : { partition }
+/** @throws PolicyError `ERR_POLICY_NAMESPACE` if the namespace is not a kv. */
+export function kvOf(log: Cipherlog, namespace: string, { partition }: PartitionOptions): Kv {
+  requireMachine(log, namespace, 'kv')
+  return log.kv(namespace, partition === undefined ? {} : { partition })
 }

@@ -1,4 +1,4 @@
-/** `cipherlog resume`: finds out what happened to a command without an answer. */
+/** `cipherlog resume`: resolves a write whose outcome is unknown. */
 import type { Command } from 'commander'
 import { shortPosition } from '../../arguments/positions.ts'
 import { contextOf, type Io } from '../../context.ts'
@@ -13,10 +13,11 @@ interface ResumeOptions extends WriteOptions {
 export function addResume(program: Command, io: Io): void {
   program
     .command('resume')
-    .description('send a command without an answer again: the same bytes, applied once')
-    .argument('<file>', 'that an earlier command named in its error')
-    .option('--look-up', 'only ask whether it was applied; change nothing')
-    .option('--receipt <file>', 'wait for the receipt and write it, with the bundle beside it')
+    .summary('retry a write whose outcome is unknown')
+    .description('retry a write whose outcome is unknown. It sends the same bytes, so it is applied at most once')
+    .argument('<file>', 'the file that the error of the write named')
+    .option('--look-up', 'only check whether the write was applied')
+    .option('--receipt <file>', 'wait for the receipt, and write it to this file and its bundle to FILE.bundle')
     .action(async (file: string, options: ResumeOptions, command: Command) => {
       const context = contextOf(command, io)
       const bytes = await readBytes(file)
@@ -30,6 +31,7 @@ export function addResume(program: Command, io: Io): void {
         { applied: found !== undefined, position },
         position === undefined ? 'not applied so far' : `applied at ${shortPosition(position)}`,
       )
-      if (found === undefined) context.output.note(`It may still be. To have it applied: cipherlog resume ${file}`)
+      if (found === undefined)
+        context.output.note(`It may still be applied. To send it again: cipherlog resume ${file}`)
     })
 }

@@ -3,6 +3,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { amount, numbers } from '../../arguments/arguments.ts'
+import { requireMachine } from '../../arguments/lookups.ts'
 import { shortPosition } from '../../arguments/positions.ts'
 import { contextOf, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -18,39 +19,44 @@ interface CellOptions extends WriteOptions {
 
 export function addSums(program: Command, io: Io): void {
   withIdempotencyKey(program.command('add'))
-    .description('add an encrypted amount (counter, with a proof of its range) or vector')
-    .argument('<namespace>')
+    .summary('add to an encrypted sum (counter, vector)')
+    .description('add an encrypted amount to a counter, with a proof of its range, or add a vector')
+    .argument('<namespace>', 'the namespace')
     .argument('<amount>', 'a whole number such as 1999, or -1999 for a refund; or a vector such as [1,2,3]')
-    .option('--cell <name>', 'which sum of the namespace; servers do not see the name')
-    .option('--hide-sign', 'servers do not see whether the amount may be negative')
-    .option('--receipt <file>', 'wait for the receipt and write it, with the bundle beside it')
+    .option('--cell <name>', 'the cell to add to; servers do not see its name')
+    .option('--hide-sign', 'hide from servers whether the amount may be negative')
+    .option('--receipt <file>', 'wait for the receipt, and write it to this file and its bundle to FILE.bundle')
     .action(async (namespace: string, text: string, options: CellOptions, command: Command) => {
       const context = contextOf(command, io)
       const vector = text.trim().startsWith('[') ? numbers(text) : undefined
       const value = vector === undefined ? amount(text) : 0n
       const cell = { ...keyOf(options), ...(options.cell === undefined ? {} : { cell: options.cell }) }
-      await write(context, options, (log) =>
-        vector === undefined
+      await write(context, options, (log) => {
+        requireMachine(log, namespace, vector === undefined ? 'counter' : 'vector')
+        return vector === undefined
           ? log
               .counter(namespace)
               .add(value, { ...cell, hideSign: options.hideSign === true, onProgress: showProving(context.output) })
-          : log.vector(namespace).add(vector, cell),
-      )
+          : log.vector(namespace).add(vector, cell)
+      })
     })
 
   program
     .command('read')
-    .description('read and open a sum, proven against a checkpoint')
-    .argument('<namespace>')
-    .option('--cell <name>', 'which sum of the namespace')
+    .description('verify, decrypt and print a sum (counter, vector)')
+    .argument('<namespace>', 'the namespace')
+    .option('--cell <name>', 'the cell to read')
     .action(async (namespace: string, { cell }: CellOptions, command: Command) => {
       const context = contextOf(command, io)
       const reading = await withLog(context, (log) =>
         readSum(log, namespace, cell === undefined ? {} : { cell }, context.output),
       )
       if (reading === undefined) {
-        const what = cell === undefined ? namespace : `${cell} of ${namespace}`
-        throw new CipherlogError('ERR_NOT_FOUND', `Nothing was added to ${what} yet.`)
+        const what = cell === undefined ? `${namespace} without a cell` : `the cell ${cell} of ${namespace}`
+        throw new CipherlogError(
+          'ERR_NOT_FOUND',
+          `Nothing was added to ${what} yet. Name a cell with --cell; \`cipherlog list ${namespace}\` shows them.`,
+        )
       }
       const { sum, count, position, treeSize } = reading
       context.output.result(reading, Array.isArray(sum) ? `[${sum.join(', ')}]` : String(sum))
@@ -69,7 +75,10 @@ async function readSum(log: Cipherlog, namespace: string, options: { readonly ce
     return { sum: values, ...rest }
   }
   if (definition?.machine === 'kv' || definition?.machine === 'log') {
-    const how = definition.machine === 'kv' ? 'read a value with `cipherlog get`' : 'read it with `cipherlog watch`'
+    const how =
+      definition.machine === 'kv'
+        ? 'read a value with `cipherlog get`'
+        : 'read it with `cipherlog watch` or `cipherlog log`'
     throw new UsageError(`${namespace} is a ${definition.machine} and holds no sum; ${how}.`)
   }
   const onProgress = (share: number): void =>

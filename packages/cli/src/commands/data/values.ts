@@ -3,6 +3,7 @@ import type { Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
+import { requireMachine } from '../../arguments/lookups.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { toExactJson } from '../../arguments/exact-json.ts'
@@ -12,7 +13,7 @@ import { formatValue } from '../../terminal/format-value.ts'
 import { withLog } from '../../session.ts'
 import { readValue, type ValueForm } from '../../arguments/value-input.ts'
 import { addLists } from './list.ts'
-import { partitionOf, withPartition, type PartitionOptions } from './partition.ts'
+import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 import { keyOf, withIdempotencyKey, write, type WriteOptions } from './write-receipt.ts'
 import { runImport } from '../../import/import-run.ts'
 import { readRecords, type RecordForm } from '../../import/record-lines.ts'
@@ -46,93 +47,95 @@ export function addValues(program: Command, io: Io): void {
   interface PutOptions extends ValueOptions, ConditionOptions {
     readonly expiresIn?: string
   }
-  withIfPosition(withWriteOptions(program.command('put').description('seal a value under a name (kv)')))
-    .option('--if-absent', 'only if nothing is stored under the name')
-    .option('--expires-in <duration>', 'the name is absent after this time, such as 15m; servers see it')
-    .argument('<namespace>')
-    .argument('<name>')
+  withIfPosition(withWriteOptions(program.command('put').description('encrypt and store a value under a name (kv)')))
+    .option('--if-absent', 'write only if the name has no value')
+    .option('--expires-in <duration>', 'let the value expire after this time, such as 15m; servers see the expiry')
+    .argument('<namespace>', 'the namespace')
+    .argument('<name>', 'the name of the value')
     .argument('<value>', valueHelp)
     .action(async (namespace: string, name: string, value: string, options: PutOptions, command: Command) => {
       const context = contextOf(command, io)
       const given = await readValue(value, options, context)
       const { expiresIn } = options
-      const kv = partitionOf(options)
       const putOptions = {
         ...optionsOfName(options),
         ...subjectOf(options),
         ...(expiresIn === undefined ? {} : { expiresIn }),
       }
       await write(context, options, async (log) =>
-        log.kv(namespace, kv).put(name, given.value, await withLongPosition(log, putOptions)),
+        kvOf(log, namespace, options).put(name, given.value, await withLongPosition(log, putOptions)),
       )
       context.output.note(given.taken)
     })
 
-  withWriteOptions(program.command('append').description('seal a record at the end (log)'))
-    .argument('<namespace>')
+  withWriteOptions(program.command('append').description('encrypt and append a record (log)'))
+    .argument('<namespace>', 'the namespace')
     .argument('[value]', valueHelp)
-    .option('--lines <file>', 'seal one record for each line of a file, or of standard input (-)')
-    .option('--from-line <n>', 'with --lines: the first line to take', integer(1, Number.MAX_SAFE_INTEGER))
+    .option('--lines <file>', 'append one record for each line of a file, or of standard input (-)')
+    .option('--from-line <n>', 'with --lines: start at this line', integer(1, Number.MAX_SAFE_INTEGER))
     .option(
       '--key-field <name>',
-      'with --lines: a field that names each record, such as id; one that was appended in the last eight days is left out; may be repeated',
+      'with --lines: a field that identifies each record, such as id; records that were appended in the last eight days are skipped; may be repeated',
       (name: string, before: readonly string[] = []) => [...before, name],
     )
-    .option('--subject-field <name>', 'with --lines: the field that says whom each record is about')
+    .option('--subject-field <name>', 'with --lines: the field that holds the subject of each record')
     .action(async (namespace: string, value: string | undefined, options: AppendOptions, command: Command) => {
       const context = contextOf(command, io)
       const { lines, fromLine, keyField } = options
       if (lines !== undefined) {
         if (value !== undefined) throw new UsageError('Give a value or --lines, not both.')
         if (options.receipt !== undefined || options.bytes === true)
-          throw new UsageError('--lines goes with neither --bytes nor --receipt.')
+          throw new UsageError('--lines cannot be combined with --bytes or --receipt.')
         if (options.idempotencyKey !== undefined)
-          throw new UsageError('One key is for one record; with --lines name the field that holds it: --key-field id.')
+          throw new UsageError(
+            '--idempotency-key identifies a single record. With --lines, name the field that identifies each one: --key-field id.',
+          )
         await appendLines(context, namespace, { ...options, lines })
         return
       }
       if (value === undefined) throw new UsageError('Give a value, or --lines with a file. See --help.')
       if (fromLine !== undefined || keyField !== undefined)
-        throw new UsageError('--from-line and --key-field go with --lines.')
-      if (options.subjectField !== undefined) throw new UsageError('--subject-field goes with --lines.')
+        throw new UsageError('--from-line and --key-field require --lines.')
+      if (options.subjectField !== undefined) throw new UsageError('--subject-field requires --lines.')
       const given = await readValue(value, options, context)
-      await write(context, options, (log) =>
-        log.log(namespace).append(given.value, { ...keyOf(options), ...subjectOf(options) }),
-      )
+      await write(context, options, (log) => {
+        requireMachine(log, namespace, 'log')
+        return log.log(namespace).append(given.value, { ...keyOf(options), ...subjectOf(options) })
+      })
       context.output.note(given.taken)
     })
 
   interface DeleteOptions extends WriteOptions, ConditionOptions {}
   withIfPosition(withIdempotencyKey(program.command('delete')))
-    .description('delete a name (kv); its history stays in the log')
-    .argument('<namespace>')
-    .argument('<name>')
-    .option('--receipt <file>', 'wait for the receipt and write it, with the bundle beside it')
+    .description('delete a name, but keep its history (kv)')
+    .argument('<namespace>', 'the namespace')
+    .argument('<name>', 'the name of the value')
+    .option('--receipt <file>', 'wait for the receipt, and write it to this file and its bundle to FILE.bundle')
     .action(async (namespace: string, name: string, options: DeleteOptions, command: Command) => {
       const nameOptions = optionsOfName(options)
       await write(contextOf(command, io), options, async (log) =>
-        log.kv(namespace, partitionOf(options)).delete(name, await withLongPosition(log, nameOptions)),
+        kvOf(log, namespace, options).delete(name, await withLongPosition(log, nameOptions)),
       )
     })
 
   withPartition(program.command('get'))
-    .description('read and open the newest value of a name (kv); exit code 1 if there is none')
-    .argument('<namespace>')
-    .argument('<name>')
-    .option('--out <file>', 'write the value to a new file: bytes and text as they were sealed')
-    .option('--at <position>', 'the value that the name had there (origin#leaf.command), as `history` shows it')
-    .option('--replicas <number>', 'whose word counts: one, quorum or all', (text) =>
+    .summary('print the newest value of a name (kv)')
+    .description('verify, decrypt and print the newest value of a name (kv). The exit code is 1 if it has none')
+    .argument('<namespace>', 'the namespace')
+    .argument('<name>', 'the name of the value')
+    .option('--out <file>', 'write the value to a new file; bytes and text are written unchanged')
+    .option('--at <position>', 'print the value that the name had at this position, such as 17.0')
+    .option('--replicas <one|quorum|all>', 'how many replicas are asked for the newest value', (text) =>
       oneOf(text, ['one', 'quorum', 'all'], 'number of replicas'),
     )
     .action(async (namespace: string, name: string, options: GetOptions, command: Command) => {
       const { out, at, replicas } = options
       if (at !== undefined && replicas !== undefined)
-        throw new UsageError('--replicas is for the newest value, without --at.')
+        throw new UsageError('--replicas applies to the newest value, and cannot be combined with --at.')
       const context = contextOf(command, io)
       if (out !== undefined) await requireWritable(out)
-      const kv = partitionOf(options)
       const read = await withLog(context, async (log) =>
-        log.kv(namespace, kv).get(name, { at: await longPosition(log, at), replicas }),
+        kvOf(log, namespace, options).get(name, { at: await longPosition(log, at), replicas }),
       )
       if (read === undefined) {
         const when = at === undefined ? 'is' : `was, at ${at},`
@@ -153,7 +156,7 @@ export function addValues(program: Command, io: Io): void {
 function withIfPosition(command: Command): Command {
   return withPartition(command).option(
     '--if-position <position>',
-    'only if the newest value is the one there; get --json prints it',
+    'write only if the newest value is the one at this position, which `get` prints',
   )
 }
 
@@ -178,10 +181,10 @@ const subjectOf = ({ subject }: ValueOptions): SubjectOptions => (subject === un
 
 function withWriteOptions(command: Command): Command {
   return withIdempotencyKey(command)
-    .option('--subject <subject>', 'whom or what it is about; `erase --subject` forgets it')
-    .option('--text', 'take the value as text even if it looks like JSON')
-    .option('--bytes', 'seal a file or standard input as it is')
-    .option('--receipt <file>', 'wait for the receipt and write it, with the bundle beside it')
+    .option('--subject <subject>', 'the person or thing that the value is about, for `cipherlog erase --subject`')
+    .option('--text', 'store the value as text, even if it looks like JSON')
+    .option('--bytes', 'store a file or standard input as bytes, unchanged')
+    .option('--receipt <file>', 'wait for the receipt, and write it to this file and its bundle to FILE.bundle')
 }
 
 /** Contents of a file from which the same value can be sealed again. */
@@ -216,6 +219,6 @@ export async function appendLines(context: Context, namespace: string, options: 
     { records: written, duplicates, last },
     `${written} records applied${last === undefined ? '' : `, the last at ${shortPosition(last)}`}`,
   )
-  if (duplicates > 0) output.note(`${duplicates} were on the log before; nothing was changed for them.`)
-  if (written > 0) output.note(`Sealed as ${isJson ? 'JSON' : 'text'}, one record a line.`)
+  if (duplicates > 0) output.note(`${duplicates} were already on the log, and were skipped.`)
+  if (written > 0) output.note(`Sealed as ${isJson ? 'JSON' : 'text'}, one record per line.`)
 }

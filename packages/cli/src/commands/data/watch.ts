@@ -32,8 +32,8 @@ interface LogOptions extends RangeOptions {
 const pageEntries = 1000
 
 export function addWatch(program: Command, io: Io): void {
-  withRange(program.command('watch').description('follow the log, command by command, until Ctrl-C'))
-    .option('--wait', 'for the namespace, if there is none yet')
+  withRange(program.command('watch').description('print commands as they are written, until Ctrl-C'))
+    .option('--wait', 'wait for the namespace if it does not exist yet')
     .action(async ({ wait: waitForNamespace, ...options }: WatchOptions, command: Command) => {
       const context = contextOf(command, io)
       const given = rangeOf(options)
@@ -45,14 +45,13 @@ export function addWatch(program: Command, io: Io): void {
           context.output.result(entry, formatEntry(entry))
           last = entry.resume
         }
-        if (last !== undefined)
-          context.output.note(`To go on from here: cipherlog watch --after ${shortPosition(last)}`)
+        if (last !== undefined) context.output.note(`To continue: cipherlog watch --after ${shortPosition(last)}`)
       })
     })
-  withRange(program.command('log').description('print the commands that are on the log, oldest first'))
+  withRange(program.command('log').description('print the commands on the log, oldest first'))
     .option('--backwards', 'newest first')
-    .option('--limit <count>', 'at most so many; default: all', integer(1, Number.MAX_SAFE_INTEGER))
-    .option('--cursor <position>', 'go on after the last command of an earlier call with the same options')
+    .option('--limit <count>', 'print at most this many commands; default: all', integer(1, Number.MAX_SAFE_INTEGER))
+    .option('--cursor <position>', 'continue an earlier call that had the same options, at the cursor that it printed')
     .action(async ({ limit = Infinity, backwards, cursor: first, ...options }: LogOptions, command: Command) => {
       const context = contextOf(command, io)
       const given = rangeOf(options)
@@ -69,7 +68,7 @@ export function addWatch(program: Command, io: Io): void {
           cursor = page.cursor
         } while (cursor !== undefined && left > 0)
         if (cursor !== undefined)
-          context.output.note(`There is more: give the same options and --cursor ${shortPosition(cursor)}`)
+          context.output.note(`To continue, repeat the command with --cursor ${shortPosition(cursor)}`)
       })
     })
 }
@@ -78,15 +77,15 @@ function withRange(command: Command): Command {
   return command
     .option(
       '--from <leaf>',
-      'first leaf, of the newest generation; default: 0, the beginning of the oldest one that is kept',
+      'start at this leaf of the newest generation; default: 0, the start of the oldest generation that is kept',
       integer(0, Number.MAX_SAFE_INTEGER),
     )
     .option(
       '--after <position>',
-      'go on after this position (origin#leaf.command, or the resume of an entry), also across a restore',
+      'start after this position, such as 17.0, or after the `resume` field of an entry; works across a restore',
     )
-    .option('--since <time>', 'begin at this time, such as 2026-12-24, 2026-12-24T18:00 (UTC) or 2h (ago)')
-    .option('--until <time>', 'end before this time, or after this position')
+    .option('--since <time>', 'start at this time, such as 2026-12-24, 2026-12-24T18:00 (UTC) or 2h (ago)')
+    .option('--until <time>', 'stop before this time, or after this position')
     .option('--namespace <name>', 'only this namespace')
 }
 

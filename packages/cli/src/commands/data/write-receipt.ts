@@ -19,7 +19,7 @@ export interface WriteOptions {
 export function withIdempotencyKey(command: Command): Command {
   return command.option(
     '--idempotency-key <text>',
-    'a name for this one write: repeated within eight days, it changes nothing; servers do not see it',
+    'a unique key for this write; repeating it within eight days changes nothing; servers do not see the key',
   )
 }
 
@@ -35,17 +35,19 @@ export async function write(
   send: (log: Cipherlog) => Promise<Done>,
 ): Promise<void> {
   await requireReceiptFiles(options)
-  let told = false
+  let isReported = false
   try {
     await withLog(context, async (log) => {
       await keepReceipt(await send(log), options, context.output)
-      told = true
+      isReported = true
     })
   } catch (error) {
     // A failed save only costs the next command some work. The write has succeeded, so it must not look failed and be
     // repeated.
-    if (!told) throw await keepUnanswered(error, context)
-    context.output.note(`What this client remembers could not be saved: ${(error as Error).message}`)
+    if (!isReported) throw await keepUnanswered(error, context)
+    context.output.note(
+      `The write succeeded, but this client's local state could not be saved: ${(error as Error).message}`,
+    )
   }
 }
 
@@ -60,7 +62,7 @@ export async function keepReceipt(done: Done, { receipt: file }: WriteOptions, o
   const { position, verdict, duplicate, command } = done
   if (file === undefined) {
     output.result({ position, verdict, duplicate }, `applied at ${shortPosition(position)}`)
-    if (duplicate) output.note('The log had it before; nothing was changed.')
+    if (duplicate) output.note('This write was already on the log; nothing was changed.')
     return
   }
   output.progress('Waiting for the receipt …')
@@ -70,7 +72,7 @@ export async function keepReceipt(done: Done, { receipt: file }: WriteOptions, o
     await writeNew(bundleFileOf(file), bundle)
   } catch (cause) {
     // The command was applied. If it looked refused, a user would write it again.
-    const message = `The command was applied at ${shortPosition(position)}, but its receipt is not kept: ${(cause as Error).message}`
+    const message = `The command was applied at ${shortPosition(position)}, but its receipt could not be saved: ${(cause as Error).message}`
     throw new CipherlogError(errorCode(cause) ?? 'ERR_INTERNAL', message, { cause, details: { position } })
   }
   output.result(

@@ -1,9 +1,8 @@
 /** `cipherlog cluster groups`: lists the logs of a cluster, lets it have many, splits and moves them. */
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { GetPlacementResponse } from '@cipherlog/api'
 import type { Cipherlog } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
-import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
+import { CipherlogError, fromHex, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import type { ClusterAdmin } from '../../cluster/members/admin.ts'
@@ -21,8 +20,9 @@ import { addGroupsRestore } from './restore.ts'
 import { addPlacement, stepText } from './placement.ts'
 
 const aboutGroups = `
-A cluster begins with one log. With groups, each of several logs serves a range of names. Applications need not change,
-but they must use a version of the SDK that knows groups.
+A cluster starts with one log. With groups, each of several logs serves a range
+of names. Applications need no changes, but must use a version of the SDK that
+supports groups.
 `
 
 interface OnOptions {
@@ -35,7 +35,7 @@ interface OnOptions {
 export function addClusterGroups(cluster: Command, io: Io): void {
   const groups = cluster
     .command('groups')
-    .description('the logs of a cluster: ranges, members, leaders, sizes')
+    .description('list the groups of a cluster with many logs, or change them')
     .addHelpText('after', aboutGroups)
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)
@@ -54,23 +54,32 @@ export function addClusterGroups(cluster: Command, io: Io): void {
           : rows(serving),
       )
       const ended = found.length - serving.length
-      if (ended > 0) context.output.note(`These have the data now. Logs that have ended: ${ended} (--json lists them).`)
+      if (ended > 0)
+        context.output.note(`Only serving groups are shown. Logs that have ended: ${ended} (--json lists them).`)
     })
 
   groups
     .command('on')
-    .description('let the cluster have many logs, for ever')
-    .option('--members-min <number>', 'least number of members of a group; default: 3, or all', integer(1, 7))
-    .option('--zones-min <number>', 'least number of zones in which they are; default: 1', integer(1, 7))
-    .option('--registry-age <duration>', 'how long a group goes on without the root log; default: 1m', parseDuration)
-    .option('--yes', 'do not ask')
+    .description('enable many logs, permanently')
+    .option(
+      '--members-min <number>',
+      'the minimum number of members of a group; default: 3, or all nodes',
+      integer(1, 7),
+    )
+    .option('--zones-min <number>', 'the minimum number of zones that a group spans; default: 1', integer(1, 7))
+    .option(
+      '--registry-age <duration>',
+      'how long a group keeps accepting writes without the root log; default: 1m',
+      parseDuration,
+    )
+    .option('--yes', 'do not ask for confirmation')
     .action(async ({ membersMin, zonesMin, registryAge, yes = false }: OnOptions, command: Command) => {
       const context = contextOf(command, io)
       const enabled = await withOperator(context, async (operator, log) => {
         const isOn = log.view.current.registry.groups !== undefined
         if (!isOn) {
           context.output.note(
-            'The present log hands its data over to a group, and keeps key events only. Clients that do not know groups, such as those of the released version, can then neither read nor write (ERR_GROUP_ENDED) until they are updated. This cannot be undone.',
+            'The current log hands its data over to a group, and keeps key events only. Older clients that do not support groups can then neither read nor write (ERR_GROUP_ENDED) until they are updated. This cannot be undone.',
           )
           if (!yes && !(await confirm(context, 'Let the cluster have many logs?'))) {
             throw new UsageError('The cluster keeps its one log. To let it have many without a question, add --yes.')
@@ -84,8 +93,8 @@ export function addClusterGroups(cluster: Command, io: Io): void {
   groups
     .command('split')
     .description('split a group in two, each with a leader of its own')
-    .argument('<group>', 'its id, or the beginning of it')
-    .option('--at <namespace>', 'the second one begins with this namespace; default: near the middle')
+    .argument('<group>', "the group's id, or a prefix of it")
+    .option('--at <namespace>', 'start the second group at this namespace; default: near the middle')
     .action(async (name: string, { at }: { readonly at?: string }, command: Command) => {
       const context = contextOf(command, io)
       const halves = await asGuest(context, (admin, log) => split(context, admin, log, { name, at }))
@@ -99,13 +108,13 @@ export function addClusterGroups(cluster: Command, io: Io): void {
 }
 
 interface PlacedInfo extends GroupInfo {
-  /** What its leader does for it, as a share of what a node can do. */
+  /** The load of the group on its leader, as a share of a node's capacity. */
   readonly load?: number
-  /** What it was ordered to do. */
+  /** The order that the group is carrying out. */
   readonly order?: string
 }
 
-/** Only the leader knows loads and orders, and only who has a node's keys may ask it. */
+/** Only the leader knows loads and orders, and asking it requires a node's keys. */
 async function placementOf(context: Context, log: Cipherlog): Promise<GetPlacementResponse | undefined> {
   try {
     return await withAdmin(context, log, (admin) => admin.placement())
@@ -139,20 +148,17 @@ async function split(
   const { group } = groupNamed(name, await listGroups(log))
   await admin.splitGroup(fromHex(group), at === undefined ? undefined : routingKeyOf(at))
   output.progress('The group hands its data over …')
-  const end = performance.now() + splitMsMax
-  for (;;) {
+  const serving = await pollUntil(systemClock, { msMax: splitMsMax, pollMs }, async () => {
     const groups = await listGroups(log)
     const successors = groups.find((each) => each.group === group)?.successors ?? []
     const halves = groups.filter((each) => successors.includes(each.group))
-    if (halves.length > 0 && halves.every(({ leaderId }) => leaderId !== undefined)) return halves
-    if (performance.now() > end) {
-      throw new CipherlogError(
-        'ERR_TIMEOUT',
-        'The group was told to split and has not answered yet. `cipherlog cluster groups` shows when it has.',
-      )
-    }
-    await sleep(pollMs)
-  }
+    return halves.length > 0 && halves.every(({ leaderId }) => leaderId !== undefined) && halves
+  })
+  if (serving !== undefined) return serving
+  throw new CipherlogError(
+    'ERR_TIMEOUT',
+    'The group was told to split and has not answered yet. `cipherlog cluster groups` shows when it has.',
+  )
 }
 
 /** The serving group whose id begins with `name`. */
@@ -170,8 +176,8 @@ function rows(groups: readonly PlacedInfo[]): string {
     ['group', 'from', 'to', 'members', 'leader', 'leaves', 'load', 'order'],
     groups.map(({ group, from, to, members, leaderId, treeSize, load, order = '' }) => [
       group,
-      placeText(from),
-      to === undefined ? 'the end' : placeText(to),
+      routingKeyText(from),
+      to === undefined ? 'the end' : routingKeyText(to),
       String(members.length),
       leaderId ?? (treeSize === undefined ? 'no answer' : 'none now'),
       String(treeSize ?? ''),
@@ -184,9 +190,10 @@ function rows(groups: readonly PlacedInfo[]): string {
 const printed = ({ from, to, ...group }: PlacedInfo) => ({ ...group, from: toHex(from), to: to && toHex(to) })
 
 /** Namespace, and the beginning of the stored key, which is mostly a hash. */
-function placeText(place: Uint8Array): string {
-  if (place.length === 0) return 'the beginning'
-  const end = place.indexOf(0)
-  const [namespace, key] = end === -1 ? [place, new Uint8Array(0)] : [place.subarray(0, end), place.subarray(end + 1)]
+function routingKeyText(routingKey: Uint8Array): string {
+  if (routingKey.length === 0) return 'the beginning'
+  const end = routingKey.indexOf(0)
+  const [namespace, key] =
+    end === -1 ? [routingKey, new Uint8Array(0)] : [routingKey.subarray(0, end), routingKey.subarray(end + 1)]
   return `${new TextDecoder().decode(namespace)} ${toHex(key.subarray(0, 8))}`.trimEnd()
 }

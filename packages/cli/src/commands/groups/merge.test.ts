@@ -24,8 +24,8 @@ const all = [ended, a, b, c]
 test('finds the group behind, and takes two neighbours in any order', () => {
   expect(neighbours(a, undefined, all)).toEqual([a.group, b.group])
   expect(neighbours(c, b, all)).toEqual([b.group, c.group])
-  expect(() => neighbours(a, c, all)).toThrow('no neighbours')
-  expect(() => neighbours(c, undefined, all)).toThrow('No group is behind')
+  expect(() => neighbours(a, c, all)).toThrow('not adjacent')
+  expect(() => neighbours(c, undefined, all)).toThrow('This is the last group')
 })
 
 const output = { progress: vi.fn() } as unknown as Output

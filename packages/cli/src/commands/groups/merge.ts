@@ -20,9 +20,9 @@ export function addGroupsMerge(
 ): void {
   groups
     .command('merge')
-    .description('make one group of two neighbours that have the same members')
-    .argument('<group>', 'its id, or the beginning of it')
-    .argument('[other]', 'the group beside it; default: the one behind it in the order of names')
+    .description('merge two adjacent groups that have the same members')
+    .argument('<group>', "the group's id, or a prefix of it")
+    .argument('[other]', 'the adjacent group; default: the next one in key order')
     .action(async (name: string, other: string | undefined, _options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const merged = await asGuest(context, async (admin, log) => {
@@ -41,23 +41,23 @@ export function neighbours(
   other: GroupInfo | undefined,
   all: readonly GroupInfo[],
 ): readonly [left: string, right: string] {
-  const isBehind = (right: GroupInfo, { to }: GroupInfo): boolean =>
+  const follows = (right: GroupInfo, { to }: GroupInfo): boolean =>
     right.successors.length === 0 && to !== undefined && equalBytes(right.from, to)
-  const next = other ?? all.find((each) => isBehind(each, group))
+  const next = other ?? all.find((each) => follows(each, group))
   if (next === undefined) {
     throw new UsageError(
-      'No group is behind this one. Name the group before it: `cipherlog cluster groups` lists them.',
+      'This is the last group, so none follows it. Name the group before it; `cipherlog cluster groups` lists them.',
     )
   }
-  if (isBehind(next, group)) return [group.group, next.group]
-  if (isBehind(group, next)) return [next.group, group.group]
-  throw new UsageError('The two groups are no neighbours: one must begin with the name at which the other ends.')
+  if (follows(next, group)) return [group.group, next.group]
+  if (follows(group, next)) return [next.group, group.group]
+  throw new UsageError('The two groups are not adjacent: one must begin with the name at which the other ends.')
 }
 
 /**
  * Resolves once the directory has the group that was made of the two.
  * @returns its id.
- * @throws CipherlogError `ERR_GROUP_ORDER` if the order is not possible, or the group behind has said no.
+ * @throws CipherlogError `ERR_GROUP_ORDER` if the order is not possible, or the second group has declined.
  */
 export async function merge(
   { output }: Pick<Context, 'output'>,
@@ -77,7 +77,7 @@ export async function merge(
     // The directory may be older than the order.
     const isOpen = entry?.order?.number === order
     if (isKnown && !isOpen) {
-      throw new RefusedError('ERR_GROUP_ORDER', `Group ${right} has said no, and both groups go on.`)
+      throw new RefusedError('ERR_GROUP_ORDER', `Group ${right} has declined the merge, and both groups keep serving.`)
     }
     isKnown = isOpen
     if (performance.now() > end) {

@@ -43,5 +43,5 @@ test('says that the group has refused if it keeps its members', async () => {
 test('wants to know which node comes or goes', async () => {
   const io = testIo()
   expect(await run(['cluster', 'groups', 'move', 'ab'], io)).toBe(2)
-  expect(io.err()).toContain('Name the node')
+  expect(io.err()).toContain('Give --from for the node that leaves')
 })

@@ -35,13 +35,13 @@ export function addGroupsMove(
 ): void {
   groups
     .command('move')
-    .description('exchange a node of a group, while the group goes on')
-    .argument('<group>', 'its id, or the beginning of it')
-    .option('--from <node>', 'the node that leaves the group: its number here, or its peer id')
-    .option('--to <node>', 'the node that comes: its number here, or its peer id')
+    .description('move a group from one node to another while it keeps serving')
+    .argument('<group>', "the group's id, or a prefix of it")
+    .option('--from <node>', "the node that leaves the group: a local node's number, or a peer id")
+    .option('--to <node>', "the node that joins the group: a local node's number, or a peer id")
     .action(async (name: string, { from, to }: MoveOptions, command: Command) => {
       if (from === undefined && to === undefined)
-        throw new UsageError('Name the node that leaves, that comes, or both.')
+        throw new UsageError('Give --from for the node that leaves, --to for the node that joins, or both.')
       const context = contextOf(command, io)
       const goes = from === undefined ? undefined : await peerIdNamed(context, from)
       const comes = to === undefined ? undefined : await peerIdNamed(context, to)
@@ -98,10 +98,10 @@ export async function move(
 function refused({ comes, goes }: Pick<Exchange, 'comes' | 'goes'>): RefusedError {
   const why =
     comes === undefined
-      ? `${goes} stays: the others did not go on without it`
+      ? `${goes} stays, because the other members could not continue without it`
       : `${comes} did not have its data within 10 minutes, so its members stay`
   return new RefusedError(
     'ERR_GROUP_ORDER',
-    `The group has said no. ${why}. Look whether the nodes run and reach each other, and repeat the command.`,
+    `The group has declined the move. ${why}. Check that the nodes are running and reach each other, and repeat the command.`,
   )
 }

@@ -11,7 +11,8 @@ import { table } from '../../terminal/table.ts'
 import { asGuest } from '../cluster/admin-session.ts'
 
 const aboutLimits = `
-Without options it shows what is set. The limits are signed into the log, so they hold whoever leads the cluster.
+Without options, the command shows the current limits. They are recorded on the
+log, so they stay valid when the leader changes.
 `
 
 interface LimitOptions {
@@ -33,29 +34,36 @@ export function addPlacement(groups: Command, io: Io, groupNamed: (name: string,
   }
   groups
     .command('pause')
-    .description('let the cluster split, move and merge no groups by itself')
+    .description('pause automatic splitting, moving and merging')
     .action(
-      pause(true, 'Groups stay where they are, but for orders by hand. `cipherlog cluster groups resume` ends that.'),
+      pause(
+        true,
+        'Automatic placement is paused; manual commands still work. `cipherlog cluster groups resume` resumes it.',
+      ),
     )
   groups
     .command('resume')
-    .description('let the cluster split, move and merge groups by itself again')
+    .description('resume automatic splitting, moving and merging')
     .action(pause(false, 'The cluster splits, moves and merges groups by itself.'))
 
   groups
     .command('limits')
-    .description('when the cluster splits, moves and merges groups by itself')
+    .description('show or set the thresholds of automatic placement')
     .option('--lost <duration>', 'a node that is silent for this long is replaced; default: 10m', parseDuration)
     .option('--settle <duration>', 'load is measured over this time; default: 20s', parseDuration)
-    .option('--move-again <duration>', 'a group moves for its load once in this time; default: 30m', parseDuration)
+    .option(
+      '--move-again <duration>',
+      'a group is moved for load at most once in this time; default: 30m',
+      parseDuration,
+    )
     .option('--cold <duration>', 'groups without load for this long are merged; default: 1d', parseDuration)
     .option(
       '--node-millicores <number>',
-      'what a node can do, in thousandths of a core; default: 1000',
+      'the capacity of a node, in thousandths of a core; default: 1000',
       integer(1, 1_000_000),
     )
     .option('--state-mib <number>', 'a group with a larger state is split; default: 2048', integer(1, 2 ** 40))
-    .option('--orders-max <number>', 'open orders at a time; default: 16', integer(1, 64))
+    .option('--orders-max <number>', 'the number of concurrent placement orders; default: 16', integer(1, 64))
     .addHelpText('after', aboutLimits)
     .action(async ({ lost, settle, moveAgain, cold, stateMib, ...rest }: LimitOptions, command: Command) => {
       const context = contextOf(command, io)
@@ -78,8 +86,8 @@ export function addPlacement(groups: Command, io: Io, groupNamed: (name: string,
 
   groups
     .command('explain')
-    .description('what the cluster does by itself with its groups, and why not more')
-    .argument('[group]', 'its id, or the beginning of it; default: all')
+    .description('explain the decisions of automatic placement')
+    .argument('[group]', "the group's id, or a prefix of it; default: all groups")
     .action(async (name: string | undefined, _options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const found = await asGuest(context, async (admin, log) => {
@@ -99,7 +107,7 @@ function limitLines(limits: PlacementLimits): string {
   return lines.length === 0 ? 'All limits have their defaults; see --help.' : table(['limit', 'value'], lines)
 }
 
-/** What concerns a group: its orders, and the load of the nodes that have it. */
+/** Narrows the placement to one group: its orders, and the load of its nodes. */
 export function about(placement: GetPlacementResponse, group: string | undefined): GetPlacementResponse {
   if (group === undefined) return placement
   const groups = placement.groups.filter((each) => each.group === group)
@@ -135,9 +143,9 @@ export function explained({ paused, nodes, groups, steps, reasons }: GetPlacemen
   const rest = [...list('Done now:', [...busy, ...begun]), ...list('Not done:', not)]
   return shortIds(
     [
-      ...(paused ? ['Placement is paused: `cipherlog cluster groups resume` lets it go on.', ''] : []),
+      ...(paused ? ['Placement is paused: `cipherlog cluster groups resume` resumes it.', ''] : []),
       table(
-        ['node', 'zone', 'load', 'groups', 'leads', 'free', 'last heard of'],
+        ['node', 'zone', 'load', 'groups', 'leads', 'free', 'last contact'],
         nodes.map((node) => [
           shortIds(node.peerId),
           node.zone,

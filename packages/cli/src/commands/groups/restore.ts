@@ -1,6 +1,6 @@
 /**
- * `cipherlog cluster groups restore`: a group that has lost its majority for ever begins anew, from what a node that is left
- * has published, or from a backup.
+ * `cipherlog cluster groups restore`: restarts a group that has permanently lost its majority, from the published trail
+ * of a surviving node or from a backup.
  */
 import { resolve } from 'node:path'
 import type { GroupInfo } from '@cipherlog/client/operator'
@@ -13,7 +13,7 @@ import { contextOf, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readTrustPolicy } from '../../files.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
-import { dataOf, resting } from '../cluster/backup.ts'
+import { dataOf, whileStopped } from '../cluster/backup.ts'
 import { nodeHere } from '../../arguments/lookups.ts'
 
 interface RestoreOptions {
@@ -31,16 +31,16 @@ export function addGroupsRestore(
 ): void {
   groups
     .command('restore')
-    .description('begin a group anew that has lost most of its nodes for ever, on one node; the newest writes are lost')
-    .argument('<group>', 'its id, or the beginning of it')
-    .option('--from <node>', 'number of a node here that still has the group')
+    .description('restore a group that has lost its majority onto one node; the newest writes are lost')
+    .argument('<group>', "the group's id, or a prefix of it")
+    .option('--from <node>', 'the number of a local node that still has the group')
     .option('--backup <folder>', 'take the data from a backup instead')
-    .option('--to <node>', 'with --backup: number of the node here that gets the group')
-    .option('--yes', 'do not ask')
+    .option('--to <node>', 'with --backup: the number of the local node that gets the group')
+    .option('--yes', 'do not ask for confirmation')
     .action(async (name: string, { from, backup, to, yes = false }: RestoreOptions, command: Command) => {
       const chosen = from ?? to
       if (chosen === undefined || (from === undefined) !== (backup !== undefined)) {
-        throw new UsageError('Say where the data are: --from NODE, or --backup FOLDER with --to NODE.')
+        throw new UsageError('Name the source of the data: --from NODE, or --backup FOLDER with --to NODE.')
       }
       const context = contextOf(command, io)
       const node = await nodeHere(context, chosen)
@@ -55,29 +55,29 @@ export function addGroupsRestore(
       })
       const { addRestoredGroups, copyOnNode, openBackup } = await import('@cipherlog/server')
       const { openedBackupAt } = await import('../../backup/decrypted-backup.ts')
-      const { groupAnew } = await import('../../restore/restore-group.ts')
+      const { rebuildGroup } = await import('../../restore/restore-group.ts')
       const { erasedByGroup } = await import('../../restore/erased-since.ts')
       const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
       const data = await dataOf(node.configFile)
-      const { operations, group, treeSize } = await resting(node, async () => {
-        context.output.progress('Computing the group again …')
+      const { operations, group, treeSize } = await whileStopped(node, async () => {
+        context.output.progress('Rebuilding the group …')
         const copy =
           backup === undefined
             ? await copyOnNode(data.dataDir, toHex(lost.group))
             : await openBackup(await openedBackupAt(resolve(backup)))
         const erasedFrom = (origin: string, leaf: number): Promise<Erasure[]> =>
           erasedByGroup(context.directory, origin, leaf)
-        const anew = await groupAnew(lost, entries, { copy, trustPolicy, peerId: data.peerId, erasedFrom })
-        const time = new Date(anew.logTime).toISOString()
+        const rebuilt = await rebuildGroup(lost, entries, { copy, trustPolicy, peerId: data.peerId, erasedFrom })
+        const time = new Date(rebuilt.logTime).toISOString()
         const recorded = lost.recorded?.treeSize ?? 0
         context.output.note(
-          `The copy has ${anew.treeSize} leaves, up to ${time}; the root log knows of ${recorded}. What the group wrote later is lost for ever.`,
+          `The copy has ${rebuilt.treeSize} leaves, up to ${time}; the root log knows of ${recorded}. Later writes of the group will be lost permanently.`,
         )
-        if (!yes && !(await confirm(context, 'Begin the group anew from there?'))) {
-          throw new UsageError('Nothing was changed. To begin the group anew without a question, add --yes.')
+        if (!yes && !(await confirm(context, 'Restore the group from this copy?'))) {
+          throw new UsageError('Nothing was changed. To restore the group without a question, add --yes.')
         }
-        await addRestoredGroups(data.dataDir, data, [anew.group], anew.trails)
-        return anew
+        await addRestoredGroups(data.dataDir, data, [rebuilt.group], rebuilt.trails)
+        return rebuilt
       })
       await withOperator(context, async (operator) => {
         for (const [i, operation] of operations.entries()) {
@@ -87,7 +87,7 @@ export function addGroupsRestore(
       const next = toHex(group.started.ledger.group)
       context.output.result(
         { group: next, treeSize },
-        `Group ${next} goes on, on node ${node.number} alone; \`cipherlog cluster groups move ${next.slice(0, 8)} --to NODE\` adds others.`,
+        `Group ${next} is restored on node ${node.number} alone; \`cipherlog cluster groups move ${next.slice(0, 8)} --to NODE\` adds others.`,
       )
     })
 }

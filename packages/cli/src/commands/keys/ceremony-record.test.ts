@@ -13,7 +13,7 @@ let file: string
 beforeEach(async () => {
   folder = await mkdtemp(join(tmpdir(), 'cipherlog-record-'))
   file = join(folder, 'keys.ceremony')
-  await new CeremonyRecord(file).note(honest, 'Ida K.')
+  await new CeremonyRecord(file).add(honest, 'Ida K.')
 })
 afterEach(() => rm(folder, { recursive: true }))
 
@@ -32,7 +32,7 @@ test('the record of a ceremony reveals a replaced contribution, in either part a
 
 test('a contribution that was noted and then made again, after a crash, counts in its second form', async () => {
   const again = { ...honest, provingKeys: [by('Jo', 3), by('Ida K.', 5)] }
-  await (await CeremonyRecord.open(file)).note(again, 'Ida K.')
+  await (await CeremonyRecord.open(file)).add(again, 'Ida K.')
   const record = await CeremonyRecord.open(file)
   expect(() => record.check(again, [])).not.toThrow()
 })

@@ -1,13 +1,13 @@
 /**
  * The hashes of the contributions that were made on this machine, in `FILE.hashes` beside the file of a ceremony. The
- * record never travels, so it reveals a contribution that somebody else has replaced under the same name.
+ * record is never passed on, so it reveals a contribution that somebody else has replaced under the same name.
  */
 import { existsSync } from 'node:fs'
 import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import type { CeremonyState } from '@cipherlog/prover'
 import { readText, replaceContent } from '../../files.ts'
 
-export interface NotedContribution {
+export interface RecordedContribution {
   readonly hash: string
   readonly part: 'powers of tau' | 'proving keys'
   readonly name: string
@@ -17,7 +17,7 @@ type Contributions = Pick<CeremonyState, 'powersOfTau' | 'provingKeys'>
 
 const linePattern = /^([0-9a-f]{64})\t(powers of tau|proving keys)\t(.+)$/
 
-export function contributionsOf({ powersOfTau, provingKeys }: Contributions): NotedContribution[] {
+export function contributionsOf({ powersOfTau, provingKeys }: Contributions): RecordedContribution[] {
   return [
     ...powersOfTau.map(({ name, sha256 }) => ({ hash: toHex(sha256), part: 'powers of tau' as const, name })),
     ...provingKeys.map(({ name, sha256 }) => ({ hash: toHex(sha256), part: 'proving keys' as const, name })),
@@ -26,39 +26,39 @@ export function contributionsOf({ powersOfTau, provingKeys }: Contributions): No
 
 export class CeremonyRecord {
   readonly path: string
-  readonly #noted: NotedContribution[]
+  readonly #recorded: RecordedContribution[]
 
   /** An empty record, which replaces that of an earlier ceremony when it is first written. */
-  constructor(file: string, noted: NotedContribution[] = []) {
+  constructor(file: string, recorded: RecordedContribution[] = []) {
     this.path = pathOf(file)
-    this.#noted = noted
+    this.#recorded = recorded
   }
 
   /** @throws CipherlogError `ERR_FILE` if the record is damaged. */
   static async open(file: string): Promise<CeremonyRecord> {
     const path = pathOf(file)
     const lines = existsSync(path) ? (await readText(path)).split(/\r?\n/).filter((line) => line !== '') : []
-    const noted = lines.map((line) => {
+    const recorded = lines.map((line) => {
       const [, hash, part, name] = linePattern.exec(line) ?? []
-      if (name !== undefined) return { hash, part, name } as NotedContribution
+      if (name !== undefined) return { hash, part, name } as RecordedContribution
       throw new CipherlogError('ERR_FILE', `${path} is damaged. Delete it, and give your hashes with --hash.`)
     })
-    return new CeremonyRecord(file, noted)
+    return new CeremonyRecord(file, recorded)
   }
 
   get isEmpty(): boolean {
-    return this.#noted.length === 0
+    return this.#recorded.length === 0
   }
 
   hashesOf(name: string): Uint8Array[] {
-    return this.#noted.filter((noted) => noted.name === name).map(({ hash }) => fromHex(hash))
+    return this.#recorded.filter((recorded) => recorded.name === name).map(({ hash }) => fromHex(hash))
   }
 
   /** Call it before the ceremony's file is saved. Earlier lines stay, because that file may then fail to be written. */
-  async note(state: Contributions, name: string): Promise<void> {
-    const isNew = ({ hash }: NotedContribution) => !this.#noted.some((noted) => noted.hash === hash)
-    this.#noted.push(...contributionsOf(state).filter((made) => made.name === name && isNew(made)))
-    await replaceContent(this.path, this.#noted.map((each) => `${each.hash}\t${each.part}\t${each.name}\n`).join(''))
+  async add(state: Contributions, name: string): Promise<void> {
+    const isNew = ({ hash }: RecordedContribution) => !this.#recorded.some((recorded) => recorded.hash === hash)
+    this.#recorded.push(...contributionsOf(state).filter((made) => made.name === name && isNew(made)))
+    await replaceContent(this.path, this.#recorded.map((each) => `${each.hash}\t${each.part}\t${each.name}\n`).join(''))
   }
 
   /**
@@ -67,9 +67,9 @@ export class CeremonyRecord {
    */
   check(state: Contributions, given: readonly Uint8Array[]): void {
     const present = new Set(contributionsOf(state).map(({ hash }) => hash))
-    const replaced = this.#noted.find(
+    const replaced = this.#recorded.find(
       ({ name, part }) =>
-        !this.#noted.some((each) => each.name === name && each.part === part && present.has(each.hash)),
+        !this.#recorded.some((each) => each.name === name && each.part === part && present.has(each.hash)),
     )
     const lacking = replaced?.hash ?? given.map((hash) => toHex(hash)).find((hash) => !present.has(hash))
     if (lacking === undefined) return

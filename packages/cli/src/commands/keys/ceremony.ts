@@ -15,19 +15,16 @@ import { withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 
 const aboutCeremony = `
-Two people, Ana and Ben, each on a machine of their own. No network is needed; the file may go by mail:
+Several people contribute in turn, each on their own machine. No network is
+needed, so the file can be sent by email. A contribution takes some minutes.
 
-  ana$  cipherlog ceremony begin keys.ceremony --name ana
-  ben$  cipherlog ceremony contribute keys.ceremony --name ben      takes some minutes
-  ana$  cipherlog ceremony contribute keys.ceremony --name ana
-  ben$  cipherlog ceremony verify keys.ceremony                     everybody, with the complete file
-  ana$  cipherlog ceremony register keys.ceremony                   an operator's cluster then has counters
+Proofs can be forged only if every participant kept their secret. Each person
+therefore publishes the hashes of their contribution, and checks that
+\`cipherlog ceremony verify\` lists them. Anyone can run that at any time.
 
-Proofs can be forged only if everybody kept their secret. So each person publishes the hashes that they are shown, and finds them
-again in \`cipherlog ceremony verify keys.ceremony\`, which anybody can run, at any time.
-
-Your own hashes are kept in keys.ceremony.hashes, and a file in which your contribution was replaced is refused. Do not pass that
-record on, and do not work in a folder to which the others can write.
+Your own hashes are recorded in FILE.hashes, and a file in which your
+contribution was replaced is refused. Do not pass that record on, and do not
+work in a folder that the others can write to.
 `
 /** Time for a replica to apply the event that names the file. */
 const registeredMsMax = 15_000
@@ -44,12 +41,12 @@ interface ContributeOptions extends HashOptions {
 export function addCeremony(program: Command, io: Io): void {
   const ceremony = program
     .command('ceremony')
-    .description('make the proving keys that counters of a production cluster need')
+    .description('create the proving keys for production counters')
     .addHelpText('after', aboutCeremony)
 
   withName(ceremony.command('begin').description('begin a ceremony, and contribute first'))
-    .argument('<file>', 'a new file, which goes from one person to the next')
-    .option('--people <number>', 'how many contribute', integer(2, 32), 2)
+    .argument('<file>', 'a new file, which is passed from one person to the next')
+    .option('--people <number>', 'the number of participants', integer(2, 32), 2)
     .action(async (file: string, options: ContributeOptions & { readonly people: number }, command: Command) => {
       const context = contextOf(command, io)
       await requireWritable(file)
@@ -58,8 +55,8 @@ export function addCeremony(program: Command, io: Io): void {
       await contribute(context, file, first, new CeremonyRecord(file), options)
     })
 
-  withHash(withName(ceremony.command('contribute').description('add your secrets, which are forgotten at once')))
-    .argument('<file>', 'as you got it; it is replaced')
+  withHash(withName(ceremony.command('contribute').description('contribute fresh secrets, which are then discarded')))
+    .argument('<file>', 'the ceremony file, which is updated in place')
     .action(async (file: string, options: ContributeOptions, command: Command) => {
       const context = contextOf(command, io)
       const { ceremonyBytesMax } = await loadProver()
@@ -67,19 +64,19 @@ export function addCeremony(program: Command, io: Io): void {
     })
 
   withHash(ceremony.command('verify'))
-    .description('check a complete ceremony, and list what each person has added')
-    .argument('<file>')
+    .description('verify a complete ceremony, and list the contributions')
+    .argument('<file>', 'a complete ceremony')
     .action(async (file: string, options: HashOptions, command: Command) => {
       const context = contextOf(command, io)
       const { result } = await verified(context, file, options)
       context.output.result(result, tableOf(result))
       context.output.note(
-        `The ceremony is right. Its hash is ${toHex(result.sha256)}. The keys are safe if one of these people has forgotten their secret, and finds both of their hashes here.`,
+        `The ceremony is valid. Its hash is ${toHex(result.sha256)}. The keys are safe if at least one of these people has discarded their secret and finds both of their hashes here.`,
       )
     })
 
   withHash(ceremony.command('register'))
-    .description('have the cluster accept the keys for ever, and give them to its nodes; needs an operator')
+    .description('register the keys permanently and send them to the nodes; needs an operator')
     .argument('<file>', 'a complete ceremony')
     .action(async (file: string, options: HashOptions, command: Command) =>
       register(contextOf(command, io), file, options),
@@ -89,7 +86,7 @@ export function addCeremony(program: Command, io: Io): void {
 function withName(command: Command): Command {
   return command
     .requiredOption('--name <name>', 'your name, always written the same way; public')
-    .option('--entropy <file>', 'random bytes of your own, such as of dice, added to those of the system')
+    .option('--entropy <file>', 'additional randomness, such as dice rolls')
 }
 
 function withHash(command: Command): Command {
@@ -118,7 +115,7 @@ async function contribute(
       onProgress: progressOf(context),
       ownHashes: [...record.hashesOf(name), ...hash],
       save: async (next) => {
-        await record.note(prover.ceremonyState(next, circuits), name)
+        await record.add(prover.ceremonyState(next, circuits), name)
         await replaceContent(file, next)
       },
       ...(entropy === undefined ? {} : { entropy: await readBytes(entropy, 1_048_576) }),
@@ -127,7 +124,7 @@ async function contribute(
   const added = hashesOf(state, name).filter(([part]) => !before.some(([known]) => known === part))
   output.result({ file, ...state, added: Object.fromEntries(added) }, table(['part', 'hash'], added))
   output.note(
-    `Publish these hashes: they show for ever that you took part. Keep ${record.path}, and do not pass it on.`,
+    `Publish these hashes: they are lasting proof that you took part. Keep ${record.path}, and do not pass it on.`,
   )
   output.note(
     state.isComplete
@@ -163,8 +160,8 @@ async function register(context: Context, file: string, options: HashOptions): P
     if (other !== undefined) {
       throw new UsageError(
         registry.circuit(other.id)!.ceremony === undefined
-          ? 'This cluster has development keys, for ever. A ceremony is for a cluster of `cipherlog init --mode production`.'
-          : `This cluster accepts the keys of another ceremony for ${other.id}, for ever.`,
+          ? 'This cluster has development keys, which cannot be replaced. A ceremony is for a cluster of `cipherlog init --mode production`.'
+          : `This cluster accepts the keys of another ceremony for ${other.id}, and they cannot be replaced.`,
       )
     }
     const circuits = added.map((circuit) => ({ ...circuit, ceremony: sha256 }))

@@ -1,4 +1,6 @@
-/** `cipherlog keys rules`, `keys rotate-due`, `keys retire` and `keys destroy`: when a key is due to be replaced, and what becomes of old ones. */
+/**
+ * `cipherlog keys rotation-policy | rotate-due | retire | destroy`: when keys are rotated, and how old versions end.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { toHex } from '@cipherlog/core'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
@@ -11,22 +13,28 @@ import { exitCodeOf, exitCodes, UsageError } from '../../exit-codes.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 
 const aboutRules = `
-A key is due as soon as one of the limits is reached. Servers cannot replace it, because only a reader can make the next one. So let
-\`cipherlog keys rotate-due --watch\` run where an operator who is a reader has the keyring. \`cipherlog status\` warns when a key is due.
+A key is due for rotation as soon as it reaches one of the limits. Servers
+cannot rotate it, because only a reader can create the next version. Run
+\`cipherlog keys rotate-due --watch\` with the keyring of an operator who is also
+a reader. \`cipherlog status\` warns when a key is due.
 
-Each limit of --end-after… counts from the one of --rotate-after… with the same unit.
+Each --end-after limit counts from the --rotate-after limit with the same unit.
 `
 
 const aboutRetiring = `
-Readers open nothing more with a retired version, and keep its secret. So you see who still needs it: reads fail with
-ERR_KEY_MISSING, and \`--undo\` takes it back.
+Readers stop decrypting with a retired version, but keep its secret. This shows
+who still needs it: their reads fail with ERR_KEY_MISSING, and --undo reverses
+the retirement.
 `
 
 const aboutDestroying = `
-A version that is still needed is not destroyed. Neither is one whose secret is on the log, sealed to each reader, as in every
-keyset that somebody has joined: the readers' own keys open it for ever. It stays retired.
+A version that is still needed is not destroyed. Neither is a version whose
+secret is on the log, encrypted to each reader, as in every keyset that someone
+has joined: the readers' own keys can always decrypt it. Such a version stays
+retired.
 
-Backups from before \`keys rewrap\` need the old versions: what they hold cannot be read after a restore from one of them.
+Backups from before \`keys rewrap\` need the old versions. After a restore from
+such a backup, data under a destroyed version cannot be read.
 `
 
 interface RulesOptions {
@@ -40,27 +48,27 @@ interface RulesOptions {
 }
 
 const count = integer(1, Number.MAX_SAFE_INTEGER)
-/** Between two looks at the keys. */
-const lookMs = 60_000
+/** The interval between two checks of the keys. */
+const checkIntervalMs = 60_000
 
 export function addKeyLife(keys: Command, io: Io): void {
   addDestroy(keys, io)
   keys
     .command('rotation-policy')
     .alias('rules')
-    .description('say when the key of a keyset is due to be replaced')
-    .argument('<keyset>', 'as for `keys rotate`')
-    .option('--rotate-after <duration>', 'age at which it is due, such as 90d', parseDuration)
-    .option('--rotate-after-entries <count>', 'number of entries that are written under it', count)
-    .option('--rotate-after-bytes <size>', 'size of what is written under it, such as 10GB', parseSize)
+    .description('set when a keyset is due for rotation')
+    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .option('--rotate-after <duration>', 'rotate at this age, such as 90d', parseDuration)
+    .option('--rotate-after-entries <count>', 'rotate after this many entries', count)
+    .option('--rotate-after-bytes <size>', 'rotate after this much data, such as 10GB', parseSize)
     .option(
       '--end-after <duration>',
-      'time after that from which on it takes no more writes; else it goes on',
+      'refuse writes once rotation is overdue by this time; default: never',
       parseDuration,
     )
-    .option('--end-after-entries <count>', 'the same in further entries', count)
-    .option('--end-after-bytes <size>', 'the same in further bytes', parseSize)
-    .option('--none', 'no rules any more')
+    .option('--end-after-entries <count>', 'refuse writes once rotation is overdue by this many entries', count)
+    .option('--end-after-bytes <size>', 'refuse writes once rotation is overdue by this much data', parseSize)
+    .option('--none', 'remove the policy')
     .addHelpText('after', aboutRules)
     .action(async (text: string, options: RulesOptions, command: Command) => {
       const context = contextOf(command, io)
@@ -81,9 +89,9 @@ export function addKeyLife(keys: Command, io: Io): void {
 
   keys
     .command('rotate-due')
-    .description('replace every key that is due by its rules')
-    .option('--grace <duration>', 'how long commands under the old versions are still applied', '60s')
-    .option('--watch', 'go on, and replace each key when it is due, until Ctrl-C')
+    .description('rotate every key that is due under its policy')
+    .option('--grace <duration>', 'how long writes under the old versions are still accepted', '60s')
+    .option('--watch', 'keep running, and rotate each key when it is due, until Ctrl-C')
     .action(async ({ grace, watch = false }: { grace: string; watch?: boolean }, command: Command) => {
       const context = contextOf(command, io)
       const graceMs = parseDuration(grace)
@@ -92,10 +100,10 @@ export function addKeyLife(keys: Command, io: Io): void {
 
   keys
     .command('retire')
-    .description('let readers open nothing more with an old version')
-    .argument('<keyset>', 'as for `keys rotate`')
-    .argument('<epoch>', 'number of the version', integer(1, 0xffff_ffff))
-    .option('--undo', 'let them open with it again')
+    .description('stop readers from decrypting with an old version')
+    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
+    .option('--undo', 'let readers decrypt with it again')
     .addHelpText('after', aboutRetiring)
     .action(async (text: string, keyEpoch: number, { undo = false }: { undo?: boolean }, command: Command) => {
       const context = contextOf(command, io)
@@ -120,17 +128,19 @@ async function rotateDue(context: Context, graceMs: number): Promise<void> {
   const lines = done.rotated.map(({ keyset, keyEpoch }) => `Version ${keyEpoch} of ${toHex(keyset)} is active.`)
   context.output.result(done, lines.length === 0 ? 'No key was replaced.' : lines.join('\n'))
   for (const { keyset } of done.left) {
-    context.output.note(`${toHex(keyset)} is due, and has no reader here. Run this where one is.`)
+    context.output.note(
+      `${toHex(keyset)} is due, but this keyring is not one of its readers. Run this command with a reader's keyring.`,
+    )
   }
 }
 
-/** Looks without the lock of the folder, so that other commands can run there meanwhile. */
+/** Checks without locking the directory, so that other commands can run meanwhile. */
 function rotateWhenDue(context: Context, graceMs: number, signal: AbortSignal): Promise<void> {
   return withReadOnlyLog(context, async (log) => {
     const { keyAges } = await import('@cipherlog/client/operator')
-    /** Versions that are replaced, or cannot be from here. */
+    /** Versions that were rotated, or that this keyring cannot rotate. */
     const done = new Set<string>()
-    const look = async (): Promise<void> => {
+    const check = async (): Promise<void> => {
       const due = (await keyAges(log)).filter(({ isDue }) => isDue)
       const found = due.map(({ keyset, keyEpoch }) => `${toHex(keyset)} ${keyEpoch}`).filter((key) => !done.has(key))
       if (found.length === 0) return
@@ -140,12 +150,12 @@ function rotateWhenDue(context: Context, graceMs: number, signal: AbortSignal): 
     context.output.note('Each key is replaced when it is due, until Ctrl-C.')
     while (!signal.aborted) {
       try {
-        await look()
+        await check()
       } catch (error) {
         if (exitCodeOf(error) !== exitCodes.unavailable) throw error
-        context.output.note(`${(error as Error).message} The next look is in a minute.`)
+        context.output.note(`${(error as Error).message} The next check is in a minute.`)
       }
-      await sleep(lookMs, undefined, { signal }).catch(() => undefined)
+      await sleep(checkIntervalMs, undefined, { signal }).catch(() => undefined)
     }
   })
 }
@@ -153,20 +163,17 @@ function rotateWhenDue(context: Context, graceMs: number, signal: AbortSignal): 
 function addDestroy(keys: Command, io: Io): void {
   keys
     .command('destroy')
-    .description('remove the secret of a retired version for ever, here and as a word to all readers')
-    .argument('<keyset>', 'as for `keys rotate`')
-    .argument('<epoch>', 'number of the version', integer(1, 0xffff_ffff))
-    .option('--yes', 'without a question')
+    .description('delete a retired key from this keyring, and record that on the log')
+    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
+    .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', aboutDestroying)
     .action(async (text: string, keyEpoch: number, { yes = false }: { yes?: boolean }, command: Command) => {
       const context = contextOf(command, io)
       const { keysetNamed } = await import('../../arguments/keysets.ts')
       if (
         !yes &&
-        !(await confirm(
-          context,
-          `Destroy version ${keyEpoch}? Nobody can take that back, and older backups may need it.`,
-        ))
+        !(await confirm(context, `Destroy version ${keyEpoch}? This cannot be undone, and older backups may need it.`))
       ) {
         throw new UsageError('Nothing was destroyed. To do it without a question, add --yes.')
       }
@@ -190,7 +197,7 @@ function rulesText(rules: Omit<SetKeyRules, 'keyset'>): string {
       ...(bytes === undefined ? [] : [formatSize(bytes)]),
     ].join(' or ')
   const due = limits(rotateAfterMs, rotateAfterEntries, rotateAfterBytes)
-  if (due === '') return 'The key has no rules any more.'
+  if (due === '') return 'The keyset no longer has a rotation policy.'
   const end = limits(endAfterMs, endAfterEntries, endAfterBytes)
   return `Each version is due to be replaced after ${due}${end === '' ? '' : `, and takes no more writes ${end} later`}.`
 }

@@ -1,4 +1,4 @@
-/** `cipherlog keys`: keysets and their versions. */
+/** `cipherlog keys`: creates, lists and rotates keysets, and moves data to their active versions. */
 import type { Cipherlog, Rewrapped } from '@cipherlog/client'
 import type { KeyUse } from '@cipherlog/client/operator'
 import { equalBytes, toHex } from '@cipherlog/core'
@@ -19,12 +19,12 @@ import { progressBar } from '../../terminal/progress-bar.ts'
 const suiteNumbers = new Map(Object.entries(suiteNames).map(([number, name]) => [name, Number(number) as Suite]))
 
 export function addKeys(program: Command, io: Io): void {
-  const keys = program.command('keys').description('keysets, and the versions of their keys')
+  const keys = program.command('keys').description('create, rotate and retire encryption keys')
   keys
     .command('create')
-    .description('create a keyset whose reader is this keyring')
+    .description('create a keyset that this keyring can read')
     .requiredOption('--suite <suite>', [...suiteNumbers.keys()].join(', '))
-    .option('--label <text>', 'for people; public')
+    .option('--label <text>', 'a public label')
     .action(async ({ suite, label }: { suite: string; label?: string }, command: Command) => {
       const context = contextOf(command, io)
       const number = suiteNumbers.get(oneOf(suite, [...suiteNumbers.keys()], 'suite'))!
@@ -40,10 +40,10 @@ export function addKeys(program: Command, io: Io): void {
 
   keys
     .command('rotate')
-    .description('replace the key in use by a new version')
-    .argument('<keyset>', 'its id or the beginning of it, its label, or a namespace that it serves')
-    .option('--grace <duration>', 'how long commands under the old version are still applied', '60s')
-    .option('--without <reader>', 'remove a reader that has no client, by its key in `clients list`')
+    .description('create and activate a new key version')
+    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .option('--grace <duration>', 'how long writes under the old version are still accepted', '60s')
+    .option('--without <reader>', 'remove a reader that has no client, by the key that `clients list` shows')
     .action(async (name: string, { grace, without }: { grace: string; without?: string }, command: Command) => {
       const context = contextOf(command, io)
       const graceMs = parseDuration(grace)
@@ -55,16 +55,18 @@ export function addKeys(program: Command, io: Io): void {
         return { keyset, ...(await operator.rotateKey({ keyset, readers: [log.keyring], graceMs, ...members })) }
       })
       const until =
-        graceMs === 0 ? 'The old one ends at once.' : `The old one is applied for ${formatDuration(graceMs)} more.`
+        graceMs === 0
+          ? 'The old one ends at once.'
+          : `Writes under the old one are accepted for another ${formatDuration(graceMs)}.`
       context.output.result({ keyset, keyEpoch, graceMs, ...event }, `Version ${keyEpoch} is active. ${until}`)
     })
 
   keys
     .command('revoke')
-    .description('end a version that is compromised, at once; rotate afterwards')
-    .argument('<keyset>', 'as for `keys rotate`')
-    .argument('<epoch>', 'number of the version', integer(1, 0xffff_ffff))
-    .requiredOption('--reason <text>', 'public, and for ever')
+    .description('revoke a compromised version at once; rotate afterwards')
+    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
+    .requiredOption('--reason <text>', 'the reason, which is public and permanent')
     .action(async (name: string, epoch: number, { reason }: { reason: string }, command: Command) => {
       const context = contextOf(command, io)
       const { keysetNamed } = await import('../../arguments/keysets.ts')
@@ -97,14 +99,14 @@ export function addKeys(program: Command, io: Io): void {
         const [endings, useOf, ages] = [await graceEndings(log), await keyUses(log), await keyAges(log)]
         const writtenUnder = (keyset: Uint8Array, keyEpoch: number): KeyUse => {
           const use = useOf(keyset, keyEpoch)
-          // Replicas count what was written, and say nothing of an end by age.
+          // Replicas report usage, but not whether a version has ended by age.
           const age = ages.find((each) => equalBytes(each.keyset, keyset) && each.keyEpoch === keyEpoch)
           return { ...use, hasEnded: use.hasEnded || age?.hasEnded === true }
         }
         return registry.keysets().map((entry) => ({
           ...described(entry, (version) => ({
             ...stateOf(keyStateAt(version, batchRecord.logTime), endings(entry, version), batchRecord.logTime),
-            // Replicas say it for the version in use.
+            // Replicas report usage for the active version only.
             ...(version === activeVersionOf(entry) ? { written: writtenUnder(entry.id, version.keyEpoch) } : {}),
           })),
           namespaces: namespacesOf(registry, entry.id),
@@ -160,7 +162,7 @@ function described(
 
 /**
  * Latest log time at which the grace period of a replaced version ends; 0: it had none. A client that folds proven
- * events knows their order and not their times. But each event says until when it could be put on the log.
+ * events knows their order and not their times. But each event has a deadline for being appended.
  */
 async function graceEndings({
   view,
@@ -207,10 +209,10 @@ interface RekeyOptions {
 export function addRekey(keys: Command, io: Io): void {
   keys
     .command('rekey')
-    .description('move sums to the key in use, without opening them; can be stopped and run again')
-    .argument('<keyset>', 'as for `keys rotate`')
-    .option('--out <file>', 'of vectors: write key-switching keys for another reader, and move nothing')
-    .option('--with <file>', 'of vectors: the key-switching keys that another reader has made')
+    .description('move sums to the active version without decrypting them; can be resumed')
+    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .option('--out <file>', 'vectors: write key-switching keys for another reader, and move nothing')
+    .option('--with <file>', 'vectors: use the key-switching keys that another reader wrote')
     .action(async (name: string, options: RekeyOptions, command: Command) => {
       const context = contextOf(command, io)
       const { out, with: file } = options
@@ -242,18 +244,19 @@ export function addRekey(keys: Command, io: Io): void {
     })
 }
 
-const about = `
-Those who read before keep what they have copied. From then on replicas give them no key to older values.
-Another reader confirms it by the same command, so that nobody can put a wrong key in the place of an old one. If it is
+const aboutRewrapping = `
+Former readers keep what they have copied, but replicas no longer give them keys
+to older values. A second reader confirms the result by running the same
+command, so that nobody can substitute a wrong key. If the command is
 interrupted, run it again.
 `
 
 export function addRewrapKeys(keys: Command, io: Io): void {
   keys
     .command('rewrap')
-    .description('encrypt the keys of older values for the present readers, and for nobody else')
-    .argument('<keyset>', 'as for `keys rotate`')
-    .addHelpText('after', about)
+    .description('re-encrypt the keys of older values for the current readers only')
+    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .addHelpText('after', aboutRewrapping)
     .action(async (name: string, _options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const { keysetNamed } = await import('../../arguments/keysets.ts')
@@ -289,14 +292,16 @@ export function rewrappedText({ keyEpoch, done, unconfirmed, lacking, faulty, da
 }
 
 const aboutNames = `
-Who has the present key recognises names that he knows or guesses. From now on he recognises no name that is written, and no later
-change of an older one. Programs go on by themselves. Keep the rest secret by other means: docs/operating/keys.md "Names".
+Anyone who has the current name key can recognise names that they know or guess.
+After the rotation they cannot recognise new writes, including changes to
+existing names. Applications pick up the new key by themselves. See "Names" in
+docs/operating/keys.md for what stays visible.
 `
 
 export function addRotateNames(keys: Command, io: Io): void {
   keys
     .command('rotate-names')
-    .description('hide names under a new key, because somebody has left who had the present one')
+    .description('rotate the key that blinds names, after one of its holders has left')
     .addHelpText('after', aboutNames)
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)
@@ -311,7 +316,7 @@ export function addRotateNames(keys: Command, io: Io): void {
       for (const id of withoutKey) {
         const who = clients.find((client) => equalBytes(client.id, id))?.label ?? toHex(id)
         context.output.note(
-          `${who} may lack it: \`cipherlog keys share\`, or \`cipherlog join\` and \`clients add\` again.`,
+          `${who} may lack the new key. Run \`cipherlog keys share\`, or repeat \`cipherlog join\` and \`clients add\`.`,
         )
       }
     })

@@ -1,7 +1,4 @@
-/**
- * `cipherlog operators`: who may sign key events, how others take their place, and how operators sign on different
- * machines.
- */
+/** `cipherlog operators`: changes who may sign key events, and collects signatures from several machines. */
 import type { Keyring } from '@cipherlog/client'
 import type { NewOperatorsOptions } from '@cipherlog/client/operator'
 import { equalBytes, toHex } from '@cipherlog/core'
@@ -19,15 +16,21 @@ import { lockFile, withGuest, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 
 const aboutChanging = `
-  1. The new operator:  cipherlog operators key                           prints a line, which holds no secret
+To add an operator:
+
+  1. The new operator:  cipherlog operators key   (prints a line without secrets)
   2. You:               cipherlog operators change --add LINE --threshold 2
 
-If several operators must sign, add --request FILE. Each of them runs \`cipherlog operators sign FILE\` on the machine that
-has the key, also without a network. Then anybody runs \`cipherlog operators submit FILE\`, with all copies of the file.
+If several operators must sign, add --request FILE. Each of them runs
+\`cipherlog operators sign FILE\` on the machine that has their key, which needs
+no network. Then anyone runs \`cipherlog operators submit\` with all copies of the
+file.
 `
 const aboutRecovery = `
-Holders of recovery keys run this when the operators have lost theirs. The first time it announces the new operators. Run the
-same command again when the delay is over. Until then the present operators can refuse: \`cipherlog operators refuse\`.
+Holders of recovery keys run this when the operators have lost their keys. The
+first run announces the new operators. Run the same command again after the
+recovery delay. Until then, the current operators can veto the change with
+\`cipherlog operators refuse\`.
 `
 
 interface ChangeOptions {
@@ -40,7 +43,7 @@ interface ChangeOptions {
 }
 
 export function addOperators(program: Command, io: Io): void {
-  const operators = program.command('operators').description('who signs key events, and who can replace them')
+  const operators = program.command('operators').description('manage the operators who sign administrative changes')
 
   operators
     .command('list')
@@ -49,7 +52,7 @@ export function addOperators(program: Command, io: Io): void {
 
   operators
     .command('key')
-    .description('make a key with which you can become an operator, or hold a key of the recovery set')
+    .description('create a key for becoming an operator or a recovery key holder')
     .action(async (_options: unknown, command: Command) => {
       const context = contextOf(command, io)
       const { requestToOperate } = await import('@cipherlog/client/operator')
@@ -62,8 +65,8 @@ export function addOperators(program: Command, io: Io): void {
       context.output.note('Send this line to an operator. It holds no secret; the key is in your keyring.')
     })
 
-  withChange(operators.command('change').description('replace operators, or say how many of them must sign'))
-    .option('--recovery-key <line>', 'a key that can replace lost operators, as `operators key` prints it', collect, [])
+  withChange(operators.command('change').description('add or remove operators, or set how many must sign'))
+    .option('--recovery-key <line>', 'a recovery key, as `operators key` prints it; may be repeated', collect, [])
     .option('--recovery-threshold <number>', 'how many recovery keys must sign; default: all', integer(1, 16))
     .option('--recovery-delay <duration>', 'how long operators can refuse a recovery', '7d')
     .addHelpText('after', aboutChanging)
@@ -89,32 +92,32 @@ export function addOperators(program: Command, io: Io): void {
         { ...event, announcedUntil: until },
         until === undefined
           ? `The new operators sign from leaf ${event.leaf} on.`
-          : `The new operators are announced. Run the same command again after ${until}, unless the present ones refuse.`,
+          : `The new operators are announced. Run the same command again after ${until}, unless the current ones refuse.`,
       )
     })
 
   operators
     .command('refuse')
-    .description('refuse the operators whom the recovery set has announced')
-    .requiredOption('--reason <text>', 'public, and for ever')
+    .description('veto a recovery that has been announced')
+    .requiredOption('--reason <text>', 'the reason, which is public and permanent')
     .action(async ({ reason }: { readonly reason: string }, command: Command) => {
       const context = contextOf(command, io)
       const event = await withOperator(context, (operator) => operator.refuseOperators(reason))
-      context.output.result(event, 'Refused. The present operators stay.')
+      context.output.result(event, 'Refused. The current operators stay.')
     })
 
   operators
     .command('sign')
-    .description('look at what is to be signed, and add the signatures of your keys; needs no network')
-    .argument('<file>', 'as a command with --request wrote it')
-    .option('--yes', 'sign without a question')
+    .description('review a request and sign it; works offline')
+    .argument('<file>', 'the file that a command with --request wrote')
+    .option('--yes', 'do not ask for confirmation')
     .action(async (file: string, { yes = false }: { readonly yes?: boolean }, command: Command) =>
       sign(contextOf(command, io), file, yes),
     )
 
   operators
     .command('submit')
-    .description('send what enough operators have signed')
+    .description('submit a request that enough operators have signed')
     .argument('<file...>', 'the request, with all copies that operators have signed')
     .action(async (files: readonly string[], _options: unknown, command: Command) => {
       const context = contextOf(command, io)
@@ -122,7 +125,7 @@ export function addOperators(program: Command, io: Io): void {
       const events = await withOperator(context, (operator) => operator.submitSigned(requests))
       const [last] = events.slice(-1)
       const count = events.length === 1 ? '1 event' : `${events.length} events`
-      context.output.result({ events }, `Done: ${count}, in force from leaf ${last!.leaf} on.`)
+      context.output.result({ events }, `Done: ${count}, effective from leaf ${last!.leaf} on.`)
     })
 }
 
@@ -132,7 +135,7 @@ function withChange(command: Command): Command {
   return command
     .option('--add <line>', 'a new operator, as `operators key` prints it; may be repeated', collect, [])
     .option('--remove <key>', 'an operator who leaves, by the key in `operators list`; may be repeated', collect, [])
-    .option('--threshold <number>', 'how many operators must sign; default: as now', integer(1, 16))
+    .option('--threshold <number>', 'how many operators must sign; default: unchanged', integer(1, 16))
 }
 
 function changeOf(options: ChangeOptions): NewOperatorsOptions {

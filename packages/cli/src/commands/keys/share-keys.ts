@@ -9,20 +9,21 @@ import { readPassphrase } from '../../terminal/passphrase.ts'
 import { lockFile, withLog } from '../../session.ts'
 
 const aboutSharing = `
-\`namespaces list\` shows keysets. The client gets the keys of all versions that there are, and keeps them: nobody can take
-them back. After \`keys rotate\` share the new version too, or leave out who shall not read on. \`clients add --read\` gives a client old and new
-versions for good.
+The client gets the keys of all existing versions, and they cannot be taken
+back. It does not get later versions, so share again after each \`keys rotate\`.
+To give a client both existing and future versions, use \`clients add --read\`
+instead.
 `
 
 export function addShareKeys(keys: Command, io: Io): void {
   keys
     .command('share')
-    .description('let a client open what is sealed for a keyset')
-    .argument('<keyset>', 'as for `keys rotate`')
-    .argument('<folder>', 'of the client, as `clients add --out` made it')
+    .description("copy the existing keys of a keyset to a client's folder")
+    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<folder>', "the client's folder, which `clients add --out` created")
     .option(
       '--new-passphrase-file <file>',
-      "passphrase of the client's keyring; else CIPHERLOG_NEW_PASSPHRASE, else you are asked",
+      "read the passphrase of the client's keyring from this file; default: $CIPHERLOG_NEW_PASSPHRASE, or a prompt",
     )
     .addHelpText('after', aboutSharing)
     .action(async (text: string, folder: string, { newPassphraseFile }: ShareOptions, command: Command) => {
@@ -73,7 +74,7 @@ async function share(
   await withLock(lockFile({ ...context, directory }), async () => {
     const keyring = await openKeyringFile(keyringFile, { passphrase })
     if (keyring.of('client', cluster).length === 0) {
-      throw new UsageError(`The client in ${directory} is none of this cluster.`)
+      throw new UsageError(`The client in ${directory} does not belong to this cluster.`)
     }
     for (const version of versions) keyring.add({ type: 'keyVersion', cluster, keyset, ...version })
     for (const nameKey of nameKeys) keyring.add(nameKey)
