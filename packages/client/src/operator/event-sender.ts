@@ -64,6 +64,7 @@ export class EventSender {
    */
   async within<T>(options: CallOptions, work: (events: EventSender) => Promise<T>): Promise<T> {
     const events = new EventSender(this.log, this.#signers)
+    events.#draft = this.#draft
     try {
       return await withDeadline(this.log.clock, options, (limits) => {
         events.#ended = limits?.signal

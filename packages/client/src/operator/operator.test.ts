@@ -6,7 +6,7 @@ import { nodeKeysOf } from '@cipherlog/testkit/paper-keys'
 import { roles, suites } from '@cipherlog/format'
 import { type Connection } from '../transport/connection.ts'
 import { Keyring } from '../keys/keyring.ts'
-import { TestLog } from '../fixtures/test-log.fixture.ts'
+import { testGenesis, TestLog } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { EventOutcomeUnknownError } from './event-outcome.ts'
 import { createGenesis } from './genesis.ts'
@@ -64,6 +64,16 @@ describe('Operator', () => {
       message: expect.stringMatching(/must sign, and this keyring has 0 of them\. .*`--request FILE`/) as string,
     })
     expect(testLog.proposals(1)).toEqual([])
+  })
+
+  test.each<[string, (operator: Operator) => Promise<unknown>]>([
+    ['a call with several steps', (operator) => operator.replaceNameKey()],
+    ['a call with a deadline', (operator) => operator.addClient({ grants: [], timeoutMs: 60_000 })],
+  ])('a draft of %s sends nothing, although the operator has the keys', async (_, call) => {
+    const { testLog, operator } = await testWorld(await testGenesis({ rulesVersion: 3 }))
+    const { number } = testLog.ledger.registry.head
+    expect(await operator.draft(call)).toEqual(expect.any(String))
+    expect(testLog.ledger.registry.head.number).toBe(number)
   })
 
   test('operator keys are taken from the keyring', async () => {
