@@ -136,4 +136,10 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     { op: 'groupsOn' },
     eraseSubject,
   ),
+  'a read at the position of an erased value gives the value before it': onOneNode(
+    put('admin', 'people'),
+    put('admin', 'people', ofAda),
+    eraseSubject,
+    { op: 'at', by: 'admin', version: 0, moment: 0 },
+  ),
 }

@@ -183,6 +183,8 @@ export interface HistoryQuery extends KnownLeaves {
   /** 1 to {@link valuesMax}. */
   readonly max: number
   readonly linearizable: boolean
+  /** Also returns the commands whose values were erased or dropped by retention, with an empty ciphertext. */
+  readonly withErased?: boolean | undefined
 }
 
 export interface KeyHistory {

@@ -63,7 +63,7 @@ export async function* versionsOf(
     throw new RangeError('limit must be a number of versions, 1 or above')
   }
   let left = limit
-  for await (const found of commandsOf(context, scope, name, until, limit)) {
+  for await (const found of commandsOf(context, scope, name, until, { max: limit })) {
     const { head, logTime } = found.put
     const op = head.op as Version['op']
     const facts = { ...factsOf(found.put), op, logTime }
@@ -83,15 +83,16 @@ export async function* versionsOf(
   }
 }
 
-/** The value that a name had at a position; undefined if it had none. */
+/** The value that a name had at a position; undefined if it had none, or if that value was erased. */
 export async function valueAt(
   context: ReadContext,
   scope: ListScope,
   name: string,
   position: string,
 ): Promise<Read | undefined> {
-  for await (const found of commandsOf(context, scope, name, position, 1)) {
-    if (found.put.head.op === 'delete') return undefined
+  for await (const found of commandsOf(context, scope, name, position, { max: 1, withErased: true })) {
+    // The value before an erased one was no longer the value of the name.
+    if (found.put.head.op === 'delete' || found.put.ciphertext.length === 0) return undefined
     const content = await openVersion(scope, found)
     if (content === undefined) return undefined
     const read = readFrom(found.put, content)
@@ -100,6 +101,8 @@ export async function valueAt(
   }
   return undefined
 }
+
+type Wanted = Pick<HistoryQuery, 'max' | 'withErased'>
 
 interface FoundCommand {
   /** The reader of the log that has the key. */
@@ -130,13 +133,15 @@ async function* commandsOf(
   scope: ListScope,
   name: string,
   until: string | undefined,
-  limit: number,
+  { max, withErased }: Wanted,
 ): AsyncGenerator<FoundCommand> {
   const { reader } = context
   await findNamespace(context.view, scope.namespace, 'kv')
   const forms = reader.hasOlderForms(scope) ? readableForms(name) : [composed(name)]
   const { searches, heads } = await reader.underNameKey(scope.namespace, async () => {
-    const searches = forms.map((form) => searchAll(context, scope, form, until, Math.min(limit, valuesMax)))
+    const searches = forms.map((form) =>
+      searchAll(context, scope, form, until, { max: Math.min(max, valuesMax), withErased }),
+    )
     return { searches, heads: await Promise.all(searches.map((each) => each.next())) }
   })
   for (;;) {
@@ -156,11 +161,11 @@ async function* searchAll(
   scope: ListScope,
   name: string,
   until: string | undefined,
-  max: number,
+  { max, withErased }: Wanted,
 ): AsyncGenerator<FoundCommand, undefined> {
   let isLater = false
   for (const { key } of context.reader.names.keysOf(scope, name)) {
-    const query = { namespace: scope.namespace, key, max, linearizable: true }
+    const query = { namespace: scope.namespace, key, max, withErased, linearizable: true }
     for await (const found of searchUntil(context, name, query, isLater ? undefined : until)) {
       isLater = true
       yield found
@@ -235,7 +240,10 @@ async function readPage(reader: Reader, name: string, query: HistoryQuery, until
     }
     const found: FoundCommand[] = []
     for (const command of answer.values) {
-      const put = await reader.prove(connection, namespace, command, ['put', 'delete'])
+      const isErased = query.withErased === true && command.ciphertext.length === 0
+      const put = await (isErased
+        ? reader.proveErased(connection, namespace, command)
+        : reader.prove(connection, namespace, command, ['put', 'delete']))
       if (!equalBytes(put.head.key!, key)) throw anotherCommand()
       const at = { generation: view.logAt(put.origin)!.generation, leaf: put.leaf, command: put.command }
       found.push({ reader, name, at, put })

@@ -308,6 +308,14 @@ export class Reader {
     return { ...proven, ciphertext: bodyOf(ciphertext, proven.head.ciphertext.sha256) }
   }
 
+  /** As {@link Reader.prove}, for a command that comes without its ciphertext because that was erased. */
+  async proveErased(connection: Connection, namespace: string, command: ProvenCommand): Promise<ProvenPut> {
+    return {
+      ...(await this.#proveHead(connection, namespace, command, ['put', 'delete'])),
+      ciphertext: command.ciphertext,
+    }
+  }
+
   async #proveNewest(connection: Connection, namespace: string, command: ProvenCommand): Promise<ProvenPut> {
     const { ciphertext } = command
     if (ciphertext.length > 0) return this.prove(connection, namespace, command)

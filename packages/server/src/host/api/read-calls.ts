@@ -158,7 +158,7 @@ export async function listValues(
 }
 
 export async function getHistory(
-  { namespace, key, before, max, linearizable, reader, knownLeaves }: RequestOf<'getHistory'>,
+  { namespace, key, before, max, linearizable, reader, knownLeaves, withErased }: RequestOf<'getHistory'>,
   node: NodeApi,
   bytesMax: number,
 ): Promise<ResponseOf<'getHistory'>> {
@@ -180,6 +180,7 @@ export async function getHistory(
     linearizable,
     reader: readerOf(reader),
     knownLeaves,
+    withErased,
     bytesMax,
   })
   return create(GetHistoryResponseSchema, {

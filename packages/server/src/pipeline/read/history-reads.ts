@@ -41,7 +41,7 @@ export class HistoryReads {
     this.#options = options
   }
 
-  async history({ reader, bytesMax, knownLeaves, ...query }: HistoryRequest): Promise<KeyHistory> {
+  async history({ reader, bytesMax, knownLeaves, withErased = false, ...query }: HistoryRequest): Promise<KeyHistory> {
     const { ledger, clock, permission } = this.#options
     const { before, ...asked } = query
     await permission.admit(reader, { call: readCalls.history, ...asked, ...before })
@@ -49,7 +49,7 @@ export class HistoryReads {
     const deadline = clock.monotonic() + searchMsMax
     const found: ProvenCommand[] = []
     let bytesLeft = bytesMax
-    const search = this.#search(query, new Set(knownLeaves))
+    const search = this.#search(query, new Set(knownLeaves), withErased)
     for await (const { command, next } of search) {
       if (command !== undefined) {
         const { record, signed } = command.leaf
@@ -74,6 +74,7 @@ export class HistoryReads {
   async *#search(
     { namespace, key, before }: Pick<HistoryRequest, 'namespace' | 'key' | 'before'>,
     known: ReadonlySet<number>,
+    withErased: boolean,
   ): AsyncGenerator<{ readonly command?: ProvenCommand; readonly next: CommandPosition }> {
     const { ledger, leaves, semaphore } = this.#options
     const wanted = encodedKey(key)
@@ -94,11 +95,12 @@ export class HistoryReads {
         const end = index === next.leaf ? next.command : Infinity
         const leaf = await leaves.read(tree, index)
         let proven: ProvenLeaf | undefined
-        for (const command of commandsOf(ledger, leaf, namespace, key)) {
-          if (command >= end) continue
+        for (const { command, isErased } of commandsOf(ledger, leaf, namespace, key)) {
+          if (command >= end || (isErased && !withErased)) continue
           proven ??= await leaves.prove(tree, leaf, generation === ledger.generation && known.has(index))
           next = { generation, leaf: index, command }
-          yield { command: { leaf: proven, command, ciphertext: leaves.ciphertext(leaf, command) }, next }
+          const ciphertext = isErased ? new Uint8Array(0) : leaves.ciphertext(leaf, command)
+          yield { command: { leaf: proven, command, ciphertext }, next }
         }
       }
       next = { generation, leaf: pack * packLeaves, command: 0 }
@@ -140,15 +142,13 @@ function encodedKey(key: Uint8Array): Uint8Array {
   return writer.finish()
 }
 
-/**
- * Applied commands of a leaf that wrote the key, the last first. Those that were erased or have expired are left out.
- */
+/** The applied commands of a leaf that wrote the key, the last first. A value that retention has dropped counts as erased. */
 function commandsOf(
   ledger: Pick<Ledger, 'erasures' | 'retention'>,
   leaf: ValueLeaf,
   namespace: string,
   key: Uint8Array,
-): number[] {
+): { readonly command: number; readonly isErased: boolean }[] {
   const { index, record, signed } = leaf
   const { verdicts: results = [] } = decode(leafRecord, record)
   const bundle = decode(commandBundle, decode(signedCommandBundle, signed)[0])
@@ -161,10 +161,13 @@ function commandsOf(
       head.key !== undefined &&
       equalBytes(head.key, key) &&
       results[command] === verdicts.applied &&
-      head.ciphertext !== undefined &&
-      !erased.includes(command) &&
-      !(leaf.isGone(command) && ledger.retention.mayLack(index, bundle, command))
+      head.ciphertext !== undefined
     )
   }
-  return [...heads.keys()].filter(isWanted).reverse()
+  const isErased = (command: number): boolean =>
+    erased.includes(command) || (leaf.isGone(command) && ledger.retention.mayLack(index, bundle, command))
+  return [...heads.keys()]
+    .filter(isWanted)
+    .reverse()
+    .map((command) => ({ command, isErased: isErased(command) }))
 }
