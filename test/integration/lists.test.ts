@@ -94,6 +94,19 @@ test('the command line lists ranges of an ordered namespace, and shows what was 
   }
 })
 
+test('the command line takes the short position that it prints, and explains what it refuses', async () => {
+  const { lines } = await run('put', 'cities', 'Sion', '1', '--if-absent')
+  const [, position] = /^applied at (\d+\.\d+)$/.exec(lines[0]!)!
+  expect((await run('put', 'cities', 'Sion', '2', '--if-position', position!)).code).toBe(0)
+  expect((await run('delete', 'cities', 'Sion', '--if-position', position!)).code).toBe(3)
+  const later = await run('log', '--namespace', 'cities', '--after', position!, '--limit', '1')
+  expect(later.lines).toEqual([expect.stringMatching(/ {2}\d+\.\d+ {2}.*Sion = 2$/)])
+  expect((await run('put', 'cities', 'Sion', '3', '--if-absent')).err).toContain('Sion already exists in cities')
+  expect((await run('append', 'cities', '1')).err).toContain(
+    'is a kv, not a log. Read it with `cipherlog get cities NAME`',
+  )
+})
+
 longTest('sums are listed by name after all replicas have restarted, and the trail passes an audit', async () => {
   for (const machine of ['counter', 'vector']) {
     const vector = machine === 'vector' ? ['--length', '2', '--max-abs', '100', '--max-count', '9'] : []

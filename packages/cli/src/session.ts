@@ -69,11 +69,11 @@ export function withOperator<T>(
 export async function withReadOnlyLog<T>(
   context: Context,
   use: (log: Cipherlog) => Promise<T>,
-  options: Pick<ConnectAsOptions, 'registryMaxAgeMs'> = {},
+  { registryMaxAgeMs }: Pick<ConnectAsOptions, 'registryMaxAgeMs'> = {},
 ): Promise<T> {
   const profile = await readProfile(context.directory)
   const { connectAs } = await import('./cluster/connect.ts')
-  return using(await connectAs(profile, await context.passphrase(), { ...options, readOnly: true }), use)
+  return using(await connectAs(profile, await context.passphrase(), { registryMaxAgeMs, readOnly: true }), use)
 }
 
 /** For commands that must connect although nothing is being published. */

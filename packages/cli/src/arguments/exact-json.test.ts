@@ -67,7 +67,7 @@ test('parseExactJson() counts lines and columns from where the text begins', () 
 test('parseExactJson() tells equal names of one object from those of others', () => {
   const text = '[{"a":{"a":1},"b":[{"a":2}]},{"a":3}]'
   expect(parseExactJson(text)).toEqual(JSON.parse(text))
-  expect(() => parseExactJson('{"a":{"b":1},"\\u0061":2}')).toThrow('column 14: the name "a" stands twice')
+  expect(() => parseExactJson('{"a":{"b":1},"\\u0061":2}')).toThrow('column 14: the name "a" appears twice')
 })
 
 test('nesting beyond what can be sealed is refused, however deep it is', () => {

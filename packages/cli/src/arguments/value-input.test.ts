@@ -81,7 +81,7 @@ describe('readValue() refuses what would not come back as it was written', () =>
       'order',
       '{"id": 7, "at": {"id": 1}, "id": 8}',
       {},
-      'ERR_USAGE: order, line 1, column 28: the name "id" stands twice in one object, and one would be lost.',
+      'ERR_USAGE: order, line 1, column 28: the name "id" appears twice in one object, and one would be lost.',
     ],
     [
       'rates',

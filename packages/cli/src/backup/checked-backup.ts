@@ -46,13 +46,13 @@ export interface CheckedOptions {
  * @throws as `fetch` and {@link checkBackup}.
  */
 export async function checkedBackup(options: CheckedOptions): Promise<FetchedBackup & { readonly checked: Checked }> {
-  const { to, earlier, recipients } = options
+  const { to, earlier, recipients, fetch, onProgress } = options
   if (recipients.length === 0) return fetchUntilUsable(options)
   // This command has no key that opens the backup, and its folder may be on storage that must not see plain files.
   const scratch = await scratchFor(options.target)
   try {
     const plain = join(scratch, 'plain')
-    const made = await fetchUntilUsable({ ...options, to: plain, earlier: [] })
+    const made = await fetchUntilUsable({ to: plain, earlier: [], fetch, onProgress })
     return { ...made, newFiles: await encryptBackup(plain, { to, earlier, recipients }) }
   } finally {
     await rm(scratch, { recursive: true, force: true })
@@ -70,7 +70,7 @@ async function scratchFor(target: string): Promise<string> {
   return mkdtemp(join(tmpdir(), prefix))
 }
 
-async function fetchUntilUsable({ to, earlier, fetch, onProgress }: CheckedOptions) {
+async function fetchUntilUsable({ to, earlier, fetch, onProgress }: Omit<CheckedOptions, 'target' | 'recipients'>) {
   const last = `${to}.last`
   try {
     for (let attempt = 0, reused = earlier; ; attempt++) {

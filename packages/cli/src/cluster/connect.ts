@@ -12,7 +12,7 @@ export interface ConnectAsOptions {
   /** Writes neither keyring nor memory. Otherwise only one process at a time may use a profile. */
   readonly readOnly?: boolean
   /** As in the SDK. */
-  readonly registryMaxAgeMs?: number
+  readonly registryMaxAgeMs?: number | undefined
 }
 
 /**

@@ -22,8 +22,8 @@ test('a record of a log stays whole, and has the key of its fields', async () =>
   const text = '{"id":9007199254740993,"at":"x"}\n{"id":"007","at":"x"}'
   const records = await planned(text, { keyField: ['id', 'at'] }, 'events.jsonl')
   expect(records).toMatchObject([
-    { number: 1, place: 'line 1', value: { id: 2n ** 53n + 1n, at: 'x' }, key: '["9007199254740993","x"]' },
-    { number: 2, place: 'line 2', value: { id: '007', at: 'x' }, key: '["007","x"]' },
+    { number: 1, location: 'line 1', value: { id: 2n ** 53n + 1n, at: 'x' }, key: '["9007199254740993","x"]' },
+    { number: 2, location: 'line 2', value: { id: '007', at: 'x' }, key: '["007","x"]' },
   ])
 })
 

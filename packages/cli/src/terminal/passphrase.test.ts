@@ -54,7 +54,7 @@ describe('readPassphrase()', () => {
     await expect.poll(() => io.err()).toContain('again')
     stdin.write('secret\n')
     expect(await asked).toBe('secret')
-    expect(io.err()).toBe('New: \nRepeat the passphrase: \n')
+    expect(io.err()).toBe('New: \nEnter the passphrase again: \n')
   })
 
   test('gives up when the terminal is closed', async () => {

@@ -29,7 +29,7 @@ export async function readPassphrase(
   if (stdin.isTTY !== true) {
     throw refused(`The keyring needs a passphrase: set ${source.variable} or give ${source.option}.`)
   }
-  const questions = options.confirm ? [options.question, 'Repeat the passphrase: '] : [options.question]
+  const questions = options.confirm ? [options.question, 'Enter the passphrase again: '] : [options.question]
   const [passphrase, again] = await ask(source, questions)
   if (options.confirm && again !== passphrase) throw refused('The two passphrases differ. Run the command again.')
   return notEmpty(passphrase!)

@@ -32,9 +32,9 @@ export interface NodeProcess {
 
 export interface NodeProcessOptions {
   /** The process continues when this one ends, and does not get the terminal's Ctrl-C. */
-  readonly detached?: boolean
+  readonly detached?: boolean | undefined
   /** A program that becomes the node, and its arguments. Use it for a namespace, a limit or another user. */
-  readonly startWith?: (node: NodeFiles) => readonly string[]
+  readonly startWith?: ((node: NodeFiles) => readonly string[]) | undefined
   /** Called at once with the process id, long before the node serves. */
   readonly onSpawn?: (pid: number) => void
 }

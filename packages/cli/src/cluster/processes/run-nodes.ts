@@ -56,14 +56,14 @@ export async function stopNodes(processes: readonly NodeProcess[]): Promise<void
 }
 
 /** The process id is recorded before the node serves, so that it can be stopped even if this command is interrupted. */
-async function startWithPidFile(node: NodeFiles, options: NodeProcessOptions): Promise<NodeProcess> {
+async function startWithPidFile(node: NodeFiles, { detached, startWith }: NodeProcessOptions): Promise<NodeProcess> {
   let hasPidFile = false
   const onSpawn = (pid: number) => {
     writePid(node, pid)
     hasPidFile = true
   }
   try {
-    return await startNodeProcess(node, { ...options, onSpawn })
+    return await startNodeProcess(node, { detached, startWith, onSpawn })
   } catch (error) {
     if (hasPidFile) await forgetEnded(node)
     throw error

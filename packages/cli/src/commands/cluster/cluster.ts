@@ -4,7 +4,6 @@ import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import type { ClusterAdmin, ClusterStatus } from '../../cluster/members/admin.ts'
 import type { NewMember } from '../../cluster/members/change-members.ts'
-import type { HostOptions } from '../../cluster/members/host-members.ts'
 import type { AddedNode } from '../../cluster/members/local-members.ts'
 import type { NodeAddress } from '../../cluster/node-files.ts'
 import { readStatus, type ReplicaRow } from '../../cluster/members/replica-rows.ts'
@@ -52,7 +51,7 @@ export function addCluster(program: Command, io: Io): void {
     .description('add a replica on this machine or on another host')
     .action(async (options: RemoteOptions, command: Command) => {
       const context = contextOf(command, io)
-      if (options.host !== undefined) return fromHost(context, { ...options, host: options.host })
+      if (options.host !== undefined) return fromHost(context, options.host, options)
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
         const { addLocal, addRemote } = await import('../../cluster/members/local-members.ts')
@@ -68,7 +67,7 @@ export function addCluster(program: Command, io: Io): void {
     .action(async (replica: string, options: RemoteOptions, command: Command) => {
       const context = contextOf(command, io)
       if (options.host !== undefined) {
-        return fromHost(context, { ...options, host: options.host, instead: await peerIdNamed(context, replica) })
+        return fromHost(context, options.host, options, await peerIdNamed(context, replica))
       }
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
@@ -115,22 +114,27 @@ export function addCluster(program: Command, io: Io): void {
 }
 
 /** Adds or replaces a replica on a host of its own: the first call makes its folder, the second one brings it in. */
-async function fromHost(context: Context, options: HostOptions): Promise<void> {
-  await requireHosts([{ name: options.host }], undefined)
+async function fromHost(
+  context: Context,
+  host: string,
+  { basePort, backup, forGroups }: RemoteOptions,
+  instead?: string,
+): Promise<void> {
+  await requireHosts([{ name: host }], undefined)
   const { output, directory } = context
   const node = await changeCluster(context, async (log, admin, progress) => {
     const { bringInFromHost } = await import('../../cluster/members/host-members.ts')
-    return bringInFromHost(directory, log, admin, options, progress)
+    return bringInFromHost(directory, log, admin, { host, basePort, backup, forGroups, instead }, progress)
   })
   if (!('folder' in node)) {
-    const replaced = options.instead === undefined ? '' : ` in the place of ${options.instead}`
+    const replaced = instead === undefined ? '' : ` in the place of ${instead}`
     output.result(node, `${described(node)} ${partOf(node)}${replaced}.`)
     return
   }
-  const steps = movingSteps(node.folder, options.host)
+  const steps = movingSteps(node.folder, host)
   output.result(
     node,
-    [`Made a replica for ${options.host}. Move it there, start it, and repeat this command:`, '', ...steps].join('\n'),
+    [`Made a replica for ${host}. Move it there, start it, and repeat this command:`, '', ...steps].join('\n'),
   )
 }
 

@@ -20,13 +20,11 @@ export interface InitOptions {
   readonly token?: string
   /** Default: the newest. */
   readonly rules?: number
-  /** Hosts of the replicas, one for each; absent: this machine. */
-  readonly hosts?: readonly Host[]
   /** File with outside witnesses. */
   readonly witnesses?: string
 }
 
-interface InitArguments extends Omit<InitOptions, 'hosts'> {
+interface InitArguments extends InitOptions {
   readonly host?: readonly string[]
   readonly hosts?: string
 }
@@ -74,7 +72,7 @@ export function addInit(program: Command, io: Io): void {
       if (host !== undefined && list !== undefined) throw new UsageError('Give --host or --hosts, not both.')
       const hosts = list === undefined ? host?.map((name) => ({ name })) : await parseHosts(list)
       if (hosts !== undefined) {
-        await initOnHosts(context, { ...options, hosts }, command.getOptionValueSource('nodes') === 'cli')
+        await initOnHosts(context, options, hosts, command.getOptionValueSource('nodes') === 'cli')
         return
       }
       const profile = await initCluster(context, options)
@@ -89,13 +87,13 @@ export function addInit(program: Command, io: Io): void {
 /** Creates a cluster on other hosts, and says how to move the nodes there. */
 async function initOnHosts(
   context: Context,
-  options: InitOptions & { readonly hosts: readonly Host[] },
+  options: InitOptions,
+  hosts: readonly Host[],
   nodesGiven: boolean,
 ): Promise<void> {
-  const { hosts, basePort } = options
   await requireHosts(hosts, nodesGiven ? options.nodes : undefined)
-  if (basePort === 0) throw new UsageError('Free ports cannot be chosen on other hosts. Give --base-port.')
-  const profile = await initCluster(context, { ...options, nodes: hosts.length })
+  if (options.basePort === 0) throw new UsageError('Free ports cannot be chosen on other hosts. Give --base-port.')
+  const profile = await initCluster(context, options, hosts)
   const targets = hosts.map(({ name, zone }, i) => ({
     host: name,
     folder: hostDirectory(context.directory, i + 1),
@@ -133,8 +131,11 @@ export function movingSteps(folder: string, host: string): string[] {
   ]
 }
 
-/** Creates the cluster and prints the facts that its owner should know. */
-export async function initCluster(context: Context, options: InitOptions): Promise<Profile> {
+/**
+ * Creates the cluster and prints the facts that its owner should know.
+ * @param hosts - one for each replica; default: this machine.
+ */
+export async function initCluster(context: Context, options: InitOptions, hosts?: readonly Host[]): Promise<Profile> {
   const mode = oneOf(options.mode, modeNames, 'mode')
   const { isClusterName } = await import('@cipherlog/merkle/verify')
   if (!isClusterName(options.name)) {
@@ -142,7 +143,7 @@ export async function initCluster(context: Context, options: InitOptions): Promi
       `${JSON.stringify(options.name)} is not a name such as example.com/ledger: lower case, digits, dots, dashes, slashes.`,
     )
   }
-  const { name, nodes, basePort, rules } = options
+  const { name, basePort, rules } = options
   const { rulesVersionMax } = await import('@cipherlog/registry')
   if (rules !== undefined && rules > rulesVersionMax)
     throw new UsageError(`This version knows rules 1 to ${rulesVersionMax}.`)
@@ -150,13 +151,13 @@ export async function initCluster(context: Context, options: InitOptions): Promi
   const { createCluster } = await import('../../cluster/create-cluster.ts')
   const profile = await createCluster(context.directory, {
     name,
-    nodes,
+    nodes: hosts?.length ?? options.nodes,
     passphrase,
     mode,
     basePort,
     token: options.token,
     ...(rules === undefined ? {} : { rulesVersion: rules }),
-    ...(options.hosts === undefined ? {} : { hosts: options.hosts }),
+    ...(hosts === undefined ? {} : { hosts }),
   })
   const { output } = context
   if (mode === 'development') {

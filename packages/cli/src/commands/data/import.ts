@@ -109,8 +109,8 @@ export function addImport(program: Command, io: Io): void {
 }
 
 /** @throws UsageError if options exclude each other. */
-function planOf({ sumBy, cellField, ...options }: ImportOptions): ImportPlan {
-  const { nameField, amountField, keyField, decimals } = options
+function planOf(options: ImportOptions): ImportPlan {
+  const { nameField, amountField, keyField, decimals, sumBy, cellField } = options
   if (nameField !== undefined && amountField !== undefined)
     throw new UsageError('--name-field is for a kv, and --amount-field for a counter. Give one of them.')
   checkSubjectPlan(options)
@@ -134,7 +134,22 @@ function planOf({ sumBy, cellField, ...options }: ImportOptions): ImportPlan {
       '--key-field tells records apart, and --sum-by writes only their sums. Name the import instead: --idempotency-key 2026-11.',
     )
   }
-  return { ...options, cellField: sumBy ?? cellField, isSummed: sumBy !== undefined }
+  const { format, separator, partition, subject, subjectField, dropSubjects, round } = options
+  return {
+    format,
+    separator,
+    keyField,
+    nameField,
+    partition,
+    subject,
+    subjectField,
+    dropSubjects,
+    amountField,
+    decimals,
+    round,
+    cellField: sumBy ?? cellField,
+    isSummed: sumBy !== undefined,
+  }
 }
 
 const machineOf = ({ nameField, amountField }: ImportPlan): 'kv' | 'counter' | 'log' =>

@@ -150,15 +150,16 @@ async function* sumsOf(
   log: Cipherlog,
   namespace: string,
   machine: 'counter' | 'vector',
-  { namesOnly, ...options }: CellListOptions & { readonly namesOnly: boolean | undefined },
+  { prefix, limit, after, onProblem, namesOnly }: CellListOptions & { readonly namesOnly: boolean | undefined },
 ): AsyncGenerator<Entry> {
   const textOf = ({ name, unnamed }: { readonly name: string; readonly unnamed?: true }): string =>
     unnamed ? `(unnamed) ${name}` : name === '' ? `(${namespace} itself)` : onOneLine(name)
   if (namesOnly) {
-    for await (const entry of log[machine](namespace).list(options)) yield { entry, text: textOf(entry) }
+    for await (const entry of log[machine](namespace).list({ prefix, limit, after, onProblem }))
+      yield { entry, text: textOf(entry) }
     return
   }
-  const all = { ...options, values: true } as const
+  const all = { prefix, limit, after, onProblem, values: true } as const
   if (machine === 'counter') {
     for await (const { value: sum, ...entry } of log.counter(namespace).list(all)) {
       yield { entry: { ...entry, sum }, text: `${textOf(entry)} = ${sum}` }

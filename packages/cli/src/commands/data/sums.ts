@@ -48,9 +48,7 @@ export function addSums(program: Command, io: Io): void {
     .option('--cell <name>', 'the cell to read')
     .action(async (namespace: string, { cell }: CellOptions, command: Command) => {
       const context = contextOf(command, io)
-      const reading = await withLog(context, (log) =>
-        readSum(log, namespace, cell === undefined ? {} : { cell }, context.output),
-      )
+      const reading = await withLog(context, (log) => readSum(log, namespace, cell, context.output))
       if (reading === undefined) {
         const what = cell === undefined ? `${namespace} without a cell` : `the cell ${cell} of ${namespace}`
         throw new CipherlogError(
@@ -66,10 +64,11 @@ export function addSums(program: Command, io: Io): void {
     })
 }
 
-async function readSum(log: Cipherlog, namespace: string, options: { readonly cell?: string }, output: Output) {
+async function readSum(log: Cipherlog, namespace: string, cell: string | undefined, output: Output) {
+  const named = cell === undefined ? {} : { cell }
   const definition = log.view.current.registry.namespace(namespace)
   if (definition?.machine === 'vector') {
-    const reading = await log.vector(namespace).read(options)
+    const reading = await log.vector(namespace).read(named)
     if (reading === undefined) return undefined
     const { values, ...rest } = reading
     return { sum: values, ...rest }
@@ -83,7 +82,7 @@ async function readSum(log: Cipherlog, namespace: string, options: { readonly ce
   }
   const onProgress = (share: number): void =>
     output.progress(`Searching ${progressBar(Math.round(share * 100), 100, 0)} %`)
-  const reading = await log.counter(namespace).read({ ...options, onProgress })
+  const reading = await log.counter(namespace).read({ ...named, onProgress })
   if (reading === undefined) return undefined
   const { value, ...rest } = reading
   return { sum: value, ...rest }

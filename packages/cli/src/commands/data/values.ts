@@ -16,7 +16,7 @@ import { addLists } from './list.ts'
 import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 import { keyOf, withIdempotencyKey, write, type WriteOptions } from './write-receipt.ts'
 import { runImport } from '../../import/import-run.ts'
-import { readRecords, type RecordForm } from '../../import/record-lines.ts'
+import { readRecords } from '../../import/record-lines.ts'
 import { checkSubjectPlan } from '../../import/record-subject.ts'
 
 interface ValueOptions extends WriteOptions, ValueForm {
@@ -64,7 +64,9 @@ export function addValues(program: Command, io: Io): void {
       }
       await write(context, options, async (log) =>
         kvOf(log, namespace, options).put(name, given.value, await withLongPosition(log, putOptions)),
-      )
+      ).catch((error: unknown) => {
+        throw options.ifAbsent === true ? asAlreadyExists(error, name, namespace) : error
+      })
       context.output.note(given.taken)
     })
 
@@ -90,7 +92,7 @@ export function addValues(program: Command, io: Io): void {
           throw new UsageError(
             '--idempotency-key identifies a single record. With --lines, name the field that identifies each one: --key-field id.',
           )
-        await appendLines(context, namespace, { ...options, lines })
+        await appendLines(context, namespace, lines, options)
         return
       }
       if (value === undefined) throw new UsageError('Give a value, or --lines with a file. See --help.')
@@ -153,6 +155,13 @@ export function addValues(program: Command, io: Io): void {
   addLists(program, io)
 }
 
+/** The log has one verdict for every failed condition. Only the caller knows that the condition was `--if-absent`. */
+function asAlreadyExists(cause: unknown, name: string, namespace: string): unknown {
+  if (!(cause instanceof CipherlogError) || cause.code !== 'ERR_REJECTED_CHANGED') return cause
+  const message = `${name} already exists in ${namespace}, so nothing was written. Leave out --if-absent to replace its value.`
+  return new CipherlogError(cause.code, message, { cause, details: cause.details })
+}
+
 function withIfPosition(command: Command): Command {
   return withPartition(command).option(
     '--if-position <position>',
@@ -196,19 +205,13 @@ function provenance({ position, client, treeSize }: Read): string {
   return `Written at ${shortPosition(position)} by ${toHex(client)}, proven by a checkpoint of ${treeSize} leaves.`
 }
 
-export interface LinesOptions extends RecordForm {
-  /** A file, or `-` for standard input. */
-  readonly lines: string
-  /** The first line to take. */
-  readonly fromLine?: number
-}
-
-export async function appendLines(context: Context, namespace: string, options: LinesOptions): Promise<void> {
+/** `append --lines`. @param source - a file, or `-` for standard input. */
+async function appendLines(context: Context, namespace: string, source: string, options: AppendOptions): Promise<void> {
   const { output } = context
   checkSubjectPlan(options)
   let isJson = false
   const { written, duplicates, last } = await runImport(context, {
-    ...{ namespace, source: options.lines, unit: 'line', first: options.fromLine },
+    ...{ namespace, source, unit: 'line', first: options.fromLine },
     read: (chunks, name) => readRecords(chunks, name, options),
     write: (log, record, keyed) => {
       isJson = record.isJson

@@ -27,8 +27,8 @@ const placement = create(GetPlacementResponseSchema, {
 test('`cluster groups explain` says what is done and what is not, with ids that people can read', () => {
   const text = explained(placement)
   expect(text.split('\n').slice(0, 4)).toEqual([
-    'node      zone  load  groups  leads  free     last heard of',
-    '────────  ────  ────  ──────  ─────  ───────  ─────────────',
+    'node      zone  load  groups  leads  free     last contact',
+    '────────  ────  ────  ──────  ─────  ───────  ────────────',
     'aaaaaaaa  Bern  81 %  2       2      12.3 GB  2s ago',
     'bbbbbbbb  Chur  20 %  2       0      1.0 GB   65s ago',
   ])

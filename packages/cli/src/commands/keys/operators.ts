@@ -36,7 +36,7 @@ recovery delay. Until then, the current operators can veto the change with
 interface ChangeOptions {
   readonly add: readonly string[]
   readonly remove: readonly string[]
-  readonly threshold?: number
+  readonly threshold?: number | undefined
   readonly recoveryKey: readonly string[]
   readonly recoveryThreshold?: number
   readonly recoveryDelay: string
@@ -79,9 +79,9 @@ export function addOperators(program: Command, io: Io): void {
 
   withChange(operators.command('recover').description('replace operators who have lost their keys'))
     .addHelpText('after', aboutRecovery)
-    .action(async (options: ChangeOptions, command: Command) => {
+    .action(async ({ add, remove, threshold }: ChangeOptions, command: Command) => {
       const context = contextOf(command, io)
-      const change = changeOf({ ...options, recoveryKey: [], recoveryDelay: '7d' })
+      const change = changeOf({ add, remove, threshold, recoveryKey: [], recoveryDelay: '7d' })
       const { event, announcedUntil } = await withOperator(
         context,
         (operator) => operator.recoverOperators(change),
