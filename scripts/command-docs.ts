@@ -4,7 +4,6 @@ import type { Command } from 'commander'
 import { examples } from '../packages/cli/src/help/examples.ts'
 import { groupsOf, pathOf, sentenceOf, visibleTree } from '../packages/cli/src/help/format-help.ts'
 import { createProgram } from '../packages/cli/src/program.ts'
-import { testIo } from '../packages/cli/src/streams.fixture.ts'
 
 export const commandsFile = new URL('../docs/reference/commands.md', import.meta.url)
 
@@ -66,7 +65,8 @@ function section(command: Command): string[] {
 }
 
 export function commandsPage(): string {
-  const program = createProgram(testIo())
+  const { stdin, stdout, stderr } = process
+  const program = createProgram({ stdin, stdout, stderr, env: {}, stopSignal: () => new AbortController().signal })
   const groups = groupsOf(program).map(([title, members]) => [title, subcommandsAmong(members)] as const)
   const blocks = [
     '# Commands',
