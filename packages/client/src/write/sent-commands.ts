@@ -2,7 +2,14 @@
  * Commands that were sent and got no answer (docs/reference/formats/sent-command.md). Their bytes can be sent again for as long
  * as their session lasts: by this handle, after it was closed, or by another process. They are applied once.
  */
-import { CipherlogError, decode, encode, errorCode, ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'
+import {
+  decode,
+  encode,
+  errorCode,
+  ProposalOutcomeUnknownError,
+  RefusedError,
+  type CipherlogError,
+} from '@cipherlog/core'
 import { entryKinds, sentCommand, sentCommandBytesMax, type CommandBundle } from '@cipherlog/format'
 import { checkOptions } from '../model/arguments.ts'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
