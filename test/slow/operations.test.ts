@@ -99,11 +99,11 @@ test('Damaged disks: a node in doubt asks the others before it takes part', asyn
   const [fsck, up, status, again] = commandsOf('disks.md', 'Repair a damaged disk', 1)
   await shell('cipherlog down --node 3')
   await loseEnd(await node(3))
-  expect((await run(fsck!)).out).toContain('IN DOUBT')
+  expect((await run(fsck!)).out).toContain('NEEDS RECOVERY')
   await shell(up!)
   expect(await shell(status!)).toMatch(/voter/)
   await healed()
-  expect((await run(again!)).out).not.toContain('IN DOUBT')
+  expect((await run(again!)).out).not.toContain('NEEDS RECOVERY')
   await shell('cipherlog up --detach')
 })
 

@@ -1,4 +1,4 @@
-/** Turns the records of a source into records of a log, names with values, or amounts in cells. */
+/** Converts the records of a source into records of a log, names with values, or amounts in cells. */
 import type { SubjectOptions, Value } from '@cipherlog/client'
 import { utf8 } from '@cipherlog/core'
 import { UsageError } from '../exit-codes.ts'

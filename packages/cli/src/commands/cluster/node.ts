@@ -61,7 +61,7 @@ function showProgress(output: Output) {
 export function formatFsck({ identity, wal, problems, groups: others, ...ofRoot }: FsckReport): string {
   const logs = wal?.groups.map(
     ({ group, firstIndex, lastIndex, term, holes, doubt }) =>
-      `log       group ${group}: entries ${firstIndex} to ${lastIndex}, term ${term}, ${holes.length} damaged${doubt === undefined ? '' : ', IN DOUBT'}`,
+      `log       group ${group}: entries ${firstIndex} to ${lastIndex}, term ${term}, ${holes.length} damaged${doubt === undefined ? '' : ', NEEDS RECOVERY'}`,
   )
   const rows = problems.map(({ store, group, path, offset, problem, remedy }) => [
     store,
