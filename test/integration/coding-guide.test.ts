@@ -14,7 +14,7 @@ import { root } from '../../scripts/pack/entries.ts'
 import { codeBlocksOf, linkPackage, outputPattern } from '../support/manual.ts'
 import { passphrase, startProcesses, type ProcessCluster } from './processes.ts'
 
-const pages = ['connect', 'values', 'lists', 'sums', 'watch', 'errors', 'erasure', 'readers', 'receipts', 'testing']
+const pages = ['connect', 'values', 'lists', 'sums', 'watch', 'failures', 'erasure', 'readers', 'receipts', 'testing']
 
 const workingDirectory = process.cwd()
 let cluster: ProcessCluster
