@@ -142,4 +142,13 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     eraseSubject,
     { op: 'at', by: 'admin', version: 0, moment: 0 },
   ),
+  'a snapshot of the root log keeps a body that comes after those of an earlier erasure': onOneNode(
+    put('admin', 'people', ofAda),
+    eraseSubject,
+    put('admin', 'sorted'),
+    { op: 'groupsOn' },
+    split('notes'),
+    { op: 'rekey' },
+    { op: 'erase', by: 'admin', namespace: 'sorted', name: 'ada' },
+  ),
 }

@@ -83,7 +83,7 @@ export class EarlierLogs {
    * @returns whether the bodies are gone from every node. If not, call it again.
    */
   async forget(erasures: EarlierErasures): Promise<boolean> {
-    const last = new Map(erasures.packs.map(({ generation, bodies }) => [generation, bodies.at(-1)!.leaf]))
+    const last = new Map(erasures.packs.map(({ generation, bodies }) => [generation, lastLeafOf(bodies)]))
     let isDone = this.#areGoneElsewhere(erasures)
     for (const [generation, leaf] of last) if (!(await this.#isForgotten(erasures.by, generation, leaf))) isDone = false
     if (isDone) for (const pack of erasures.packs) this.#gone.delete(nameOf(erasures, pack))
@@ -174,12 +174,12 @@ export class EarlierLogs {
         const agreed = left.flatMap((each) => agreedOf(each, [...order.named.values()], members.quorum))
         if (agreed.length > 0) await trail.erase(agreed)
         if (countOf(agreed) < countOf(left)) return
-        if (!(await this.#isForgotten(by, generation, bodies.at(-1)!.leaf))) return
+        if (!(await this.#isForgotten(by, generation, lastLeafOf(bodies)))) return
         this.#orders.delete(name)
       } finally {
         order.isBusy = false
       }
-    } else if (!(await this.#isForgotten(by, generation, bodies.at(-1)!.leaf))) return
+    } else if (!(await this.#isForgotten(by, generation, lastLeafOf(bodies)))) return
     send(from, { type: 'bodiesGone', by, erasure, generation, leaf })
   }
 }
@@ -191,6 +191,9 @@ interface NamedPack {
   readonly generation: number
   readonly bodies: readonly { readonly leaf: number }[]
 }
+
+/** The bodies of a pack are in the order in which they were found, not in that of their leaves. */
+const lastLeafOf = (bodies: readonly ErasedBodies[]): number => Math.max(...bodies.map(({ leaf }) => leaf))
 
 const countOf = (bodies: readonly ErasedBodies[]): number =>
   bodies.reduce((sum, { commands }) => sum + commands.length, 0)
