@@ -87,7 +87,10 @@ test('Damaged disks: an entry that is lost comes from the others', async () => {
   await shell(down!)
   await flipBit((await entriesOnDisk(await node(2))).at(-1)!)
   const found = await run(fsck!)
-  expect([found.code, found.err]).toEqual([1, expect.stringContaining('The disk has 1 damaged place. Start it')])
+  expect([found.code, found.err]).toEqual([
+    1,
+    expect.stringContaining('The disk has 1 damaged place. Start the node: it repairs itself'),
+  ])
   expect(found.out).toMatch(/wal +\d+\.wal +\d+ +start it +the payload of entry \d+ is damaged or missing/)
   await shell(up!)
   await healed()
