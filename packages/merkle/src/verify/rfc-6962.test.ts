@@ -102,7 +102,7 @@ describe('RFC 6962 §2.1', () => {
     expect(recursivePath(leafIndex, leaves.slice(0, treeSize)).map(toHex)).toEqual(proof)
     const claim = { leafIndex, treeSize, leafHash: leaves[leafIndex]!, proof: proof.map(fromHex) }
     verifyInclusion({ ...claim, rootHash: roots[treeSize]! })
-    expect(() => verifyInclusion({ ...claim, rootHash: roots[0]! })).toThrow('another root')
+    expect(() => verifyInclusion({ ...claim, rootHash: roots[0]! })).toThrow("does not lead to the checkpoint's root")
   })
 
   test.each(consistencyProofs)('§2.1.2 consistency of $size1 with $size2', ({ size1, size2, proof }) => {

@@ -101,7 +101,9 @@ export async function logTail(node: NodeFiles, lines = 3): Promise<string[]> {
 }
 
 /** @deprecated Use {@link logTail}. */
-export const lastWords = logTail
+export function lastWords(node: NodeFiles, lines?: number): Promise<string[]> {
+  return logTail(node, lines)
+}
 
 /** A node reads its settings from its file. It must not get a person's passphrase. */
 function nodeEnvironment(): NodeJS.ProcessEnv {
