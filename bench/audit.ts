@@ -1,4 +1,4 @@
-/** How long an audit of a trail takes as the trail grows, against hashing the bytes of its files once. */
+/** How long an audit of a trail takes as the trail grows, compared with hashing the bytes of its files once. */
 import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { readdir } from 'node:fs/promises'
@@ -17,7 +17,7 @@ export const audit: Bench = {
   about: 'time of an audit as the trail grows, against hashing its bytes',
   async run({ folder, scope, quick, rounds, say }) {
     say('starting a node')
-    // A trail is the same, however many keep it.
+    // The trail is the same for any number of replicas.
     const cluster = await SealedCluster.create(join(folder, 'sealed'), { scope, quick }, { replicas: 1 })
     const trail = cluster.nodes[0]!.trailDirectory
     const rows: Cell[][] = []

@@ -1,24 +1,27 @@
-/** What a bench is: it measures, round by round, and answers with tables. */
+/** The interface of a bench: it measures in rounds, and returns tables. */
 import { type Table } from './report.ts'
 
 export interface Bench {
   readonly name: string
-  /** One line for people who choose. */
+  /** One line for the list of benches. */
   readonly about: string
-  /** What else can be chosen for it, besides what all benches take. */
+  /** The options that it takes besides those of all benches. */
   readonly takes?: readonly (keyof Choices)[]
   /** Names of rows that `--only` chooses from. */
   readonly rows?: readonly string[]
   run(context: BenchContext): Promise<Table[]>
 }
 
-/** Each is an option of the same name. */
+/** Each field is a command-line option of the same name. */
 export interface Choices {
-  /** Concurrent callers, each of whom waits for its answer. */
+  /** Concurrent callers, each of which waits for its answer. */
   readonly callers?: number
   /** Commands that a log is filled with. */
   readonly entries?: number
-  /** Logs that have equal parts of the names: a power of two up to 256. Default: the cluster has one log. */
+  /**
+   * The number of logs, each with an equal share of the names: a power of two up to 256. Default: the cluster has one
+   * log.
+   */
   readonly groups?: number
   /** Signing keys that share the callers evenly. */
   readonly identities?: number
@@ -31,31 +34,31 @@ export interface Choices {
 export interface BenchContext {
   /** How often everything is measured; systems that are compared take turns within a round. */
   readonly rounds: number
-  /** Only to see that it works: few commands, figures that mean nothing. */
+  /** A smoke run with few commands. Its figures mean nothing. */
   readonly quick: boolean
   readonly choices: Choices
   /** A folder of its own, removed afterwards. */
   readonly folder: string
-  /** Whatever is started is deferred here, so that it ends when the bench fails or is interrupted too. */
+  /** Holds everything that the bench starts, so that it also ends if the bench fails or is interrupted. */
   readonly scope: AsyncDisposableStack
-  /** Where the bench stands. */
+  /** Reports progress. */
   say(text: string): void
 }
 
-/** What a bench needs is not on this machine; the message says how to get it. No failure of the bench. */
+/** This machine lacks something that a bench needs, and the message says how to get it. It is not a failure. */
 export class SkippedError extends Error {
   override readonly name = 'SkippedError'
 }
 
-/** Runs in an order that turns around with each round, so that neither side always goes first. */
+/** Runs the sides in an order that reverses with each round, so that neither always goes first. */
 export async function inTurns(round: number, sides: readonly (() => Promise<void>)[]): Promise<void> {
   for (const side of round % 2 === 0 ? sides : sides.toReversed()) await side()
 }
 
-/** Nodes of a part end with it, so that the next has the machine to itself. */
+/** Runs a part and then stops its nodes, so that the next part has the machine to itself. */
 export async function alone<T>(context: BenchContext, part: (own: BenchContext) => Promise<T>): Promise<T> {
   await using scope = new AsyncDisposableStack()
-  // When the bench is interrupted, the outer scope is what ends.
+  // An interruption disposes only the outer scope.
   context.scope.defer(() => scope.disposeAsync())
   return await part({ ...context, scope })
 }

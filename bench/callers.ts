@@ -1,4 +1,4 @@
-/** Callers in one client that put without a rest, and how long each put took. */
+/** Callers in one client that put continuously, and how long each put took. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { systemRandom } from '@cipherlog/core'
 import { valueBytes } from './load.ts'
@@ -7,7 +7,7 @@ import { namespace, type SealedCluster } from './sealed.ts'
 const pollMs = 10
 
 export class Callers {
-  /** Start of the put that each waits for. */
+  /** The start time of each caller's pending put. */
   readonly #waiting: number[]
   #done: { readonly end: number; readonly ms: number }[] = []
   #ending = false
@@ -32,7 +32,7 @@ export class Callers {
     )
   }
 
-  /** Once no put waits any more that was begun before now: the longest of those that ended after `from`. */
+  /** Waits for all puts that have begun so far, and returns the longest duration of those that ended after `from`. */
   async longestSince(from: number): Promise<number> {
     const now = performance.now()
     while (this.#waiting.some((start) => start < now)) {
@@ -44,7 +44,7 @@ export class Callers {
     return Math.max(...times)
   }
 
-  /** No put is begun any more. */
+  /** Starts no more puts. */
   stop(): void {
     this.#ending = true
   }

@@ -1,6 +1,6 @@
 /**
- * Puts of one client whose replica does nothing but answer, in this process: what is left is the client's own work. Its
- * parent (client.ts) asks for one window after another.
+ * Puts of one client whose replica does nothing but answer, in this process: only the client's own work is measured.
+ * Its parent (client.ts) asks for one window after another.
  */
 import { encode, systemRandom } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
@@ -19,7 +19,7 @@ const value = systemRandom.bytes(valueBytes)
 let puts = 0
 /** Names of one length, so that all bodies have the same. */
 const put = () => log.kv('orders').put(`name-${String(puts++).padStart(10, '0')}`, value)
-// The log itself applies the first two: with the first one comes the envelope, and the second one is alone.
+// The real log applies the first two puts: the first carries the envelope, and the second has none.
 await put()
 await put()
 const bodyBytes = testLog.proposals(entryKinds.commandBundle).at(-1)!.body.length
@@ -30,7 +30,7 @@ const connection = log.replicas.connection(log.replicas.preferred)
 const propose = connection.propose
 connection.propose = async (proposal) => {
   if (proposal.kind !== entryKinds.commandBundle) return propose(proposal)
-  // As from a network: never in the same turn.
+  // As over a network, the answer never comes in the same tick of the event loop.
   await new Promise((resolve) => setImmediate(resolve))
   const start = performance.now()
   const answer = answerTo(proposal)

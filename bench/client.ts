@@ -1,4 +1,6 @@
-/** What a put costs the process of its client, by concurrent callers: sealed natively, and sealed in JavaScript. */
+/**
+ * The cost of a put in the client's process, by number of concurrent callers, with native and with JavaScript sealing.
+ */
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
@@ -6,7 +8,7 @@ import { inTurns, type Bench } from './bench.ts'
 import { valueBytes } from './load.ts'
 import { measured, ratio, type Cell } from './report.ts'
 
-/** What a process with a client (client-load.ts) is asked for. */
+/** A request to the client process (client-load.ts). */
 export interface ClientWindow {
   readonly callers: number
   readonly ms: number
@@ -24,7 +26,7 @@ export const client: Bench = {
     const file = './client-load.ts'
     const sides = [await startClient(scope, file), await startClient(scope, file, [], { CIPHERLOG_NATIVE: 'off' })]
     const levels = quick ? [16] : [1, 16, 256, 1024]
-    // Young processes spend half their time on compiling.
+    // Warms up, because a new process spends half its time compiling.
     for (const callers of levels) for (const side of sides) await side({ callers, ms: quick ? 50 : 2_000 })
     const rows: Cell[][] = []
     for (const callers of levels) {
@@ -50,7 +52,7 @@ export const client: Bench = {
   },
 }
 
-/** Whoever owns `scope` ends the process. */
+/** The process ends with `scope`. */
 export async function startClient(
   scope: AsyncDisposableStack,
   file: string,
@@ -61,7 +63,7 @@ export async function startClient(
   const ended = once(child, 'exit').then(([code]) => {
     throw new Error(`the client ended with ${code}; its output says why`)
   })
-  // Heard where an answer is awaited.
+  // The error is reported where an answer is awaited.
   ended.catch(() => undefined)
   scope.defer(async () => {
     if (child.connected) child.disconnect()

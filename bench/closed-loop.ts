@@ -1,19 +1,19 @@
-/** A load of so many callers, each of whom waits for its answer before it asks again. It ends by itself. */
+/** A load of a fixed number of callers, each of which waits for its answer before it calls again. It ends by itself. */
 import { percentile } from './bench.ts'
 
 export interface Load {
   readonly callers: number
   /** No call starts after this time. */
   readonly ms: number
-  /** Nor after so many. */
+  /** No call starts after this many calls. */
   readonly callsMax: number
   /** Calls that end before this time are made, but not measured; default 0. */
   readonly warmUpMs?: number
 }
 
-/** Of the calls in one window. */
+/** The figures of the calls in one window. */
 export interface CallFigures {
-  /** All of them, those of the warm-up too. */
+  /** All calls, including those of the warm-up. */
   readonly calls: number
   readonly callsPerSecond: number
   readonly p50Ms: number

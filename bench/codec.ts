@@ -1,6 +1,6 @@
 /**
- * What a command costs in our codec and in cbor2 (deterministic options, generic maps, no checks against the
- * format): encode and decode of a bundle of 256 heads, and of one.
+ * The cost of a command in our codec and in cbor2 (deterministic options, generic maps, no checks against the format):
+ * encode and decode of a bundle of 256 heads, and of one.
  */
 import { cdeDecodeOptions, cdeEncodeOptions, decode as cbor2Decode, encode as cbor2Encode } from 'cbor2'
 import { decode, encode, equalBytes, type Codec } from '@cipherlog/core'
@@ -84,7 +84,7 @@ async function measureBundle(heads: number, { rounds, quick, say }: BenchContext
   return rows
 }
 
-/** How many calls take at least so long; warms up on the way. */
+/** The number of calls that take at least `ms`. Finding it also warms the code up. */
 function callsFor(ms: number, run: () => unknown): number {
   let calls = 1
   while (millisecondsOf(run, calls) < ms) calls *= 2

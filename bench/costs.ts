@@ -1,4 +1,7 @@
-/** What it costs against plain, as a whole: a summary for the README, and the tables of docs/reference/performance.md. */
+/**
+ * The total cost compared with the plain baseline: a summary for the README, and the tables of
+ * docs/reference/performance.md.
+ */
 import { type Bench, type BenchContext } from './bench.ts'
 import { loadTables, measureLoad, metrics, sidesOf, valueBytes, type LoadFigures } from './load.ts'
 import { both, measureProofs, proofTables, type ProofFigures } from './proofs.ts'
@@ -22,7 +25,7 @@ export const costs: Bench = {
   },
 }
 
-/** Ends what one part started before the next begins. */
+/** Stops everything that one part started before the next begins. */
 async function inScope<T>(context: BenchContext, part: (context: BenchContext) => Promise<T>): Promise<T> {
   await using scope = new AsyncDisposableStack()
   context.scope.defer(() => scope.disposeAsync())

@@ -1,4 +1,4 @@
-/** What processes use, all their threads included: CPU time, memory, disk. Linux only. */
+/** The CPU time, memory and disk use of processes, including all their threads. Linux only. */
 import { readdir, readFile } from 'node:fs/promises'
 
 /** Linux counts in hundredths of a second towards user space, whatever its own clock does (proc_pid_stat(5)). */
@@ -10,7 +10,7 @@ export async function cpuSecondsOf(pids: readonly number[]): Promise<number> {
   return each.reduce((sum, seconds) => sum + seconds, 0)
 }
 
-/** Seconds of CPU by name of thread; those of the same name in one sum. The main thread is `main`. */
+/** Seconds of CPU by thread name, summed over threads of the same name. The main thread is `main`. */
 export async function cpuSecondsByThread(pid: number): Promise<Map<string, number>> {
   const sums = new Map<string, number>()
   for (const thread of await readdir(`/proc/${pid}/task`)) {
@@ -27,7 +27,7 @@ async function cpuSecondsOfOne(pid: number): Promise<number> {
 }
 
 function secondsIn(stat: string): number {
-  // The second field, the name, may hold anything, so fields are counted behind its closing bracket.
+  // The second field, the name, may hold anything, so fields are counted after its closing bracket.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   const [utime, stime] = [Number(fields[11]), Number(fields[12])]
   return (utime + stime) / ticksPerSecond

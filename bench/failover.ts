@@ -10,17 +10,17 @@ import { Callers } from './callers.ts'
 import { measured, type Cell } from './report.ts'
 import { SealedCluster } from './sealed.ts'
 
-/** So that five rounds are thirty. */
+/** Five rounds then make thirty kills. */
 const killsPerRound = 6
-/** Longer than this is no failover but a fault. */
+/** A longer recovery counts as a fault. */
 const recoveryMsMax = 60_000
 const pollMs = 10
 
 /** Milliseconds. */
 interface Failover {
-  /** From the kill to the moment at which another node leads, by its log. */
+  /** From the kill to the moment at which another node leads, according to its log. */
   readonly leaderless: number
-  /** The longest time that a put took which was waiting then, or came before there was a leader. */
+  /** The longest duration of a put that was pending at the kill, or began before there was a leader. */
   readonly stall: number
 }
 
@@ -38,7 +38,7 @@ export const failover: Bench = {
     const all: Failover[] = []
     while (all.length < kills) {
       const leader = await settledLeader(cluster)
-      // Anywhere between two heartbeats.
+      // The kill may come at any point between two heartbeats.
       await sleep(Math.random() * (quick ? 100 : 1_000))
       all.push(await killLeader(cluster, leader, callersOf))
       const { leaderless, stall } = all.at(-1)!
@@ -95,7 +95,7 @@ function electionsIn(log: string): number[] {
   })
 }
 
-/** Waits until all nodes follow one leader and have applied what it has. @returns which it is. */
+/** Waits until all nodes follow one leader and have applied its entries. @returns the number of the leader. */
 async function settledLeader({ log }: SealedCluster): Promise<number> {
   const deadline = performance.now() + recoveryMsMax
   while (performance.now() < deadline) {

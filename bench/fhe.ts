@@ -1,6 +1,6 @@
 /**
- * Vectors (BFV) added to a sum by the whole system, per second, against what a node must do for each in any case: gate,
- * load and add in one thread.
+ * Vectors (BFV) added to a sum by the whole system, per second, compared with the minimum that a node must do for each:
+ * gate, load and add in one thread.
  *
  * Contributions are encrypted before the clock starts and sent again and again, each time as a new command: BFV
  * ciphertexts are bound to no command, so the nodes have the same work with them, and the client has little.
@@ -38,7 +38,7 @@ export const fhe: Bench = {
     const others = await Promise.all(Array.from({ length: sessions - 1 }, () => cluster.connect()))
     for (const other of others) scope.defer(() => other.close())
     const writers = [log, ...others]
-    // In turn: of one client, they would open the same session at the same time.
+    // One after the other, because handles of one client would otherwise open the same session at the same time.
     for (const { lowLevel } of writers) await lowLevel.proposeBundle(await lowLevel.sealBundle(contribute()))
     const figures = { system: [] as number[], floor: [] as number[], cpu: [] as number[] }
 
@@ -56,7 +56,7 @@ export const fhe: Bench = {
           return count
         }),
       )
-      // Sums are made behind the answers; a receipt covers them.
+      // Sums are computed after the answers are sent. A receipt waits for them.
       await (await log.vector(vectors).add([1])).receipt()
       const count = counts.reduce((sum, each) => sum + each, 1)
       figures.system.push((count * 1_000) / (performance.now() - start))
@@ -100,7 +100,9 @@ export const fhe: Bench = {
   },
 }
 
-/** Makes the namespace; each call of what comes back is a bundle of new commands over ciphertexts made here. */
+/**
+ * Creates the namespace. The returned function makes a bundle of new commands from ciphertexts that are encrypted here.
+ */
 async function contributions(log: Cipherlog): Promise<() => Parameters<Cipherlog['lowLevel']['sealBundle']>[0]> {
   const operator = new Operator(log)
   const { keyset } = await operator.createKeyset({ suite, readers: [log.keyring] })

@@ -2,7 +2,10 @@
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 
-/** Bytes of all files below `folder` by what `groupOf` says of their path there; undefined: not counted. */
+/**
+ * Bytes of all files below `folder`, grouped by `groupOf` of their relative path. Files without a group are not
+ * counted.
+ */
 export async function bytesBelow(
   folder: string,
   groupOf: (path: string) => string | undefined,
@@ -19,7 +22,7 @@ export async function bytesBelow(
   return sums
 }
 
-/** Bytes of a file that was given its full size before it was written: without the zeros behind what was. */
+/** The bytes that were written to a preallocated file, without its trailing zeros. */
 export async function writtenBytes(path: string): Promise<number> {
   return (await readFile(path)).findLastIndex((byte) => byte !== 0) + 1
 }

@@ -1,6 +1,6 @@
 /**
- * Many writers in one process: clients with keys, sessions and content keys of their own, for measuring what a log
- * makes of signatures by many hands.
+ * Many writers in one process: clients with keys, sessions and content keys of their own, to measure the cost of
+ * signatures by many different keys.
  */
 import { Cipherlog, Keyring, type Identity } from '@cipherlog/client'
 import { systemRandom } from '@cipherlog/core'
@@ -9,7 +9,7 @@ import { roles, type Grant, type KeyOperation, type TrustPolicy } from '@cipherl
 import { possessionOf } from '@cipherlog/registry'
 import { submitKeyEvents } from './key-events.ts'
 
-/** A first put takes a session opening and an envelope: so many identities do it at a time. */
+/** A first put takes a session opening and an envelope. This many identities do it at a time. */
 const openedAtOnce = 64
 
 /** Writers besides `log`'s own, which is the first: `count` handles, all registered and with an open session. */

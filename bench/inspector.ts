@@ -5,7 +5,7 @@
 import { readFile } from 'node:fs/promises'
 import { Session } from 'node:inspector/promises'
 
-/** As V8 writes it; what a `.cpuprofile` file holds. */
+/** A profile as V8 writes it to a `.cpuprofile` file. */
 export interface CpuProfile {
   readonly nodes: readonly {
     readonly id: number
@@ -19,7 +19,7 @@ export interface CpuProfile {
 
 export interface CallFrame {
   readonly functionName: string
-  /** Empty for what is not JavaScript. */
+  /** Empty for code that is not JavaScript. */
   readonly url: string
   /** From 0. */
   readonly lineNumber: number
@@ -32,7 +32,7 @@ type Post = (method: string, params?: object) => Promise<unknown>
 
 const sampleMicros = 500
 
-/** Starts a node that listens for its inspector, on a port of its choice that stands in its log. */
+/** Starts a node that listens for its inspector, on a port of its choice that it prints to its log. */
 export const startInspected = ['env', 'NODE_OPTIONS=--inspect=127.0.0.1:0'] as const
 
 /** Begins a profile of this process. */
@@ -47,7 +47,7 @@ export async function profileSelf(): Promise<EndProfile> {
   }
 }
 
-/** Begins a profile of a process whose log this is, and which was started with {@link startInspected}. */
+/** Begins a profile of the process that writes `logFile`. It must have been started with {@link startInspected}. */
 export async function profileProcess(logFile: string, scope: AsyncDisposableStack): Promise<EndProfile> {
   const address = [...(await readFile(logFile, 'utf8')).matchAll(/^Debugger listening on (ws:\S+)$/gm)].at(-1)?.[1]
   if (address === undefined) throw new Error(`${logFile} names no inspector`)

@@ -1,4 +1,4 @@
-/** Many changes to the registry at once: one after another, with a proof each, a thousand would take minutes. */
+/** Makes many changes to the registry at once. One by one, with a proof each, a thousand would take minutes. */
 import { type Cipherlog } from '@cipherlog/client'
 import { entryKinds, type KeyOperation } from '@cipherlog/format'
 import { buildKeyEvent, positionAfter, signKeyEvent, type ChainPosition } from '@cipherlog/registry'
@@ -6,9 +6,8 @@ import { buildKeyEvent, positionAfter, signKeyEvent, type ChainPosition } from '
 const eventMsMax = 600_000
 
 /**
- * A key event for each operation, signed as one chain in one sitting and proposed one after another; proven once at the
- * end.
- * @param namespace - a kv namespace that is there already: a put there comes after all events.
+ * A key event for each operation, signed as one chain at once and proposed one after another; proven once at the end.
+ * @param namespace - an existing kv namespace, for a put that follows all events.
  */
 export async function submitKeyEvents(
   log: Cipherlog,

@@ -1,6 +1,6 @@
 /**
- * What sealed puts cost to run, against plain ones: CPU, throughput and latency at several numbers of concurrent
- * puts. Both systems stay up all the time, three server processes each, and take turns within a round.
+ * The running cost of sealed puts compared with plain ones: CPU, throughput and latency at several numbers of
+ * concurrent puts. Both systems stay up all the time, three server processes each, and take turns within a round.
  */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -19,11 +19,11 @@ interface Side {
   readonly pids: readonly number[]
   /** Resolves with the number of the bundle or group that the put went in. */
   put(name: string, value: Uint8Array): Promise<number>
-  /** Resolves once nothing of what was put is left to do. */
+  /** Resolves once the servers have finished all work for the puts so far. */
   settle(): Promise<void>
 }
 
-/** What one side did in one round; times of CPU are per put. */
+/** The figures of one side in one round. CPU times are per put. */
 interface Window {
   readonly putsPerSecond: number
   readonly p50Ms: number
@@ -64,7 +64,7 @@ export const load: Bench = {
   run: async (context) => loadTables(await measureLoad(context)),
 }
 
-/** Numbers of concurrent puts; in bundles, as many commands. */
+/** The numbers of concurrent puts, which are also the numbers of commands in a bundle. */
 export const levelsOf = ({ quick }: BenchContext): readonly number[] => (quick ? [16] : [1, 16, 256])
 
 export async function measureLoad(context: BenchContext): Promise<LoadFigures> {
@@ -128,7 +128,7 @@ async function measure(
   const { calls, callsPerSecond, p50Ms, p99Ms, answers } = await closedLoop({ callers, ms, callsMax }, (n) =>
     side.put(`${prefix}-${n}`, values[n % values.length]!),
   )
-  // What servers do behind their answers counts too.
+  // The work that servers do after they have answered counts too.
   await side.settle()
   const microsPerPut = (cpuSeconds: number): number => (cpuSeconds * 1e6) / calls
   return {

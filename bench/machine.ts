@@ -12,18 +12,18 @@ export interface Machine {
   readonly memoryGb: number
   readonly system: string
   readonly node: string
-  /** Of the folder that the bench wrote to. */
+  /** The file system of the folder that the bench wrote to. */
   readonly filesystem: string
   /** Median of appending 4 KiB and syncing it. */
   readonly fdatasyncMs: number
-  /** Of the last minute, when the bench began. */
+  /** The load average of the minute before the bench began. */
   readonly load: number
   readonly loadAfter: number
   /** Commit of the checkout, `+` if files differ from it. */
   readonly revision: string
 }
 
-/** Everything but the load afterwards. */
+/** Describes everything except the load after the bench. */
 export async function describeMachine(folder: string): Promise<Omit<Machine, 'loadAfter'>> {
   const load = loadavg()[0]!
   return {
@@ -88,7 +88,7 @@ async function revision(): Promise<string> {
     const commit = await git('rev-parse', '--short', 'HEAD')
     return (await git('status', '--porcelain', '--untracked-files=no')) === '' ? commit : `${commit}+`
   } catch (error) {
-    // No git, or no checkout: a number for 128 and the like, text for ENOENT.
+    // Git or the checkout is missing. The code is an exit code such as 128, or the text ENOENT.
     if ((error as { code?: unknown }).code === undefined) throw error
     return 'unknown'
   }

@@ -1,11 +1,11 @@
-/** What a node counts about itself, as Prometheus would fetch it. */
+/** Fetches the metrics of a node, as Prometheus would. */
 import { get } from 'node:https'
 import { text } from 'node:stream/consumers'
 
 /** @param endpoint - `https://host:port` */
 export function metricsPage(endpoint: string): Promise<string> {
   return new Promise((resolve, reject) => {
-    // Nodes of a bench have certificates of their own, and nothing here is believed but figures.
+    // The nodes of a bench have self-signed certificates, and only figures are read here.
     const request = get(`${endpoint}/metrics`, { rejectUnauthorized: false }, (response) => {
       text(response).then(resolve, reject)
     })

@@ -1,7 +1,7 @@
 /**
- * What is sent to a plain replica, and appended to its file as it is: u32 bytes of the records, then the records:
- * u16 bytes of the name, u32 bytes of the value, name, value. Numbers are big-endian. A frame without records asks for
- * an answer once the database has everything.
+ * The frame that is sent to a plain replica, and appended to its file as it is: u32 bytes of the records, then the
+ * records: u16 bytes of the name, u32 bytes of the value, name, value. Numbers are big-endian. A frame without records
+ * asks for an answer once the database has everything.
  */
 export interface PlainRecord {
   readonly name: Uint8Array

@@ -1,6 +1,6 @@
 /**
- * One process of the plain floor (plain.ts): appends frames to `log` and syncs it, all that wait at once; answers with
- * one byte a frame; then puts the records into the LevelDB database `db`, unsynced, one write at a time. It tells
+ * One process of the plain baseline (plain.ts): appends frames to `log` and syncs it, all that wait at once; answers
+ * with one byte a frame; then puts the records into the LevelDB database `db`, unsynced, one write at a time. It tells
  * its parent the port, and ends with the connection or with its parent.
  */
 import fs from 'node:fs'

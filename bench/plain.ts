@@ -1,11 +1,11 @@
 /**
- * *Plain*: the floor that sealed puts are compared with. Three processes (plain-replica.ts), each with one log file
- * and one LevelDB database; this process sends the same names and values to all three over loopback TCP, in groups
- * as large as there are puts waiting, and a put is done when two of three have appended its group and synced the file
- * with fdatasync. The databases are written behind that, as those of replicas are.
+ * *Plain*: the baseline that sealed puts are compared with. Three processes (plain-replica.ts), each with one log file
+ * and one LevelDB database; this process sends the same names and values to all three over loopback TCP, in groups as
+ * large as there are puts waiting, and a put is done when two of three have appended its group and synced the file with
+ * fdatasync. The databases are written afterwards, as those of replicas are.
  *
- * What it leaves out is what is measured: no encryption, signature, TLS, session or grant, no leader and no
- * election, no tree, no checkpoint, no proof of anything.
+ * The benches measure the cost of everything that it leaves out: no encryption, signature, TLS, session or grant, no
+ * leader and no election, no tree, no checkpoint, no proof of anything.
  */
 import { fork, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
@@ -25,7 +25,7 @@ interface Waiting extends PlainRecord {
   readonly reject: (error: Error) => void
 }
 
-/** A frame on its way: how many replicas have answered, and who wants to know. */
+/** A frame in flight: the number of replicas that have answered, and the puts that wait for it. */
 interface Sent {
   answers: number
   readonly enough: number
@@ -37,7 +37,7 @@ export class PlainPeers {
   readonly directories: readonly string[]
   readonly #children: readonly ChildProcess[]
   readonly #sockets: readonly Socket[]
-  /** Frames by number; a replica answers in order, so it needs to name none. */
+  /** Frames by number. A replica answers in order, so its answers carry no number. */
   readonly #sent = new Map<number, Sent>()
   #frames = 0
   #bytesSent = 0
@@ -53,7 +53,7 @@ export class PlainPeers {
     for (const socket of sockets) this.#listen(socket)
   }
 
-  /** Starts the processes. Whoever owns `scope` stops them. */
+  /** Starts the processes. They stop when `scope` is disposed. */
   static async create(directory: string, scope: AsyncDisposableStack): Promise<PlainPeers> {
     const directories = Array.from({ length: replicas }, (_, i) => join(directory, String(i + 1)))
     const file = fileURLToPath(new URL('./plain-replica.ts', import.meta.url))
@@ -76,19 +76,19 @@ export class PlainPeers {
     return this.#children.map(({ pid }) => pid!)
   }
 
-  /** To each replica, so far. */
+  /** Bytes sent to each replica so far. */
   get bytesSent(): number {
     return this.#bytesSent
   }
 
-  /** Resolves once two of three files have it for good, with the number of its group. */
+  /** Resolves with the number of its group, once the put is durable in two of three files. */
   put(name: string, value: Uint8Array): Promise<number> {
     if (this.#failure !== undefined) return Promise.reject(this.#failure)
     return new Promise((resolve, reject) => {
       this.#waiting.push({ name: utf8(name), value, resolve, reject })
       if (this.#flushing) return
       this.#flushing = true
-      // Whatever is put in the same turn goes into the same group.
+      // All puts of one tick of the event loop go into the same group.
       setImmediate(() => this.#flush())
     })
   }

@@ -1,4 +1,6 @@
-/** CPU profiles of all nodes of a cluster and of the client while there is load, and who used how much in them. */
+/**
+ * CPU profiles of all nodes of a cluster and of the client while there is load, and the CPU time that each thread used.
+ */
 import { relative, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { cpuSecondsByThread } from './cpu.ts'
@@ -50,8 +52,8 @@ export async function namesOfNodes({ log, nodes }: SealedCluster): Promise<strin
 const idle = '(idle)'
 
 /**
- * Shares of a profile's busy time, by what `labelOf` says of the function that ran; where it says nothing, its
- * callers are asked, the nearest first.
+ * Shares of a profile's busy time, by the label of the function that ran. A function without a label counts for its
+ * nearest caller that has one.
  */
 export function sharesOf(
   { nodes, samples = [], timeDeltas = [] }: CpuProfile,
@@ -82,7 +84,7 @@ export function sharesOf(
 
 const root = resolve(import.meta.dirname, '..')
 
-/** From the repository's root; `node:…` for what Node brings, empty for what is not JavaScript. */
+/** The path from the repository's root; `node:…` for Node's own modules, and empty for code that is not JavaScript. */
 function pathOf({ url }: CallFrame): string {
   return url.startsWith('file:') ? relative(root, fileURLToPath(url)) : url
 }

@@ -1,4 +1,6 @@
-/** What private sums cost: a proven amount (ElGamal and Groth16) and a vector (BFV), on the client and on a server. */
+/**
+ * The cost of private sums: a proven amount (ElGamal and Groth16) and a vector (BFV), on the client and on a server.
+ */
 import { systemRandom } from '@cipherlog/core'
 import { addElgamal } from '@cipherlog/crypto/evaluate/elgamal'
 import { bfvSuites, inspectBfvCiphertext, loadBfvEvaluator } from '@cipherlog/crypto/evaluate/bfv'
@@ -21,7 +23,7 @@ export const proofs: Bench = {
   run: async (context) => proofTables(await measureProofs(context)),
 }
 
-/** What one contribution costs, milliseconds, in each round. */
+/** The cost of one contribution in each round, in milliseconds. */
 export interface ProofFigures {
   readonly amount: {
     readonly prove: readonly Cost[]
@@ -91,7 +93,7 @@ async function measureAmounts({ rounds, quick, scope, say }: BenchContext): Prom
     figures.statement.push(await costOf(amounts.length, () => amounts.forEach((amount) => circuit.statement(amount))))
     figures.add.push(await costOf(amounts.length, addAll))
     for (const { batch, costs } of figures.verify) {
-      // Several small batches, so that the clock's grain does not matter.
+      // Several small batches, so that the clock's resolution does not matter.
       const times = Math.max(1, Math.floor(amounts.length / 4 / batch))
       const verifyAll = async (): Promise<void> => {
         for (let n = 0; n < times; n++) await verify(batch)

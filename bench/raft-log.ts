@@ -1,4 +1,4 @@
-/** What a long log costs the consensus core: built, compacted, and read again at a start. */
+/** The cost of a long log in the consensus core: building it, compacting it, and reading it at a start. */
 import { confStateOf, type EntryRef, Raft, type RaftConfig } from '@cipherlog/raft'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -87,7 +87,7 @@ function measureLog(count: number): LogFigures {
   return { appendUs, bytesPerEntry, compactMs, startMs }
 }
 
-/** What is still referred to. */
+/** The memory that is still reachable. */
 function usedBytes(): number {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void

@@ -1,7 +1,7 @@
 /**
- * Sums that move to a new key, by the whole system: SDK and one node in this process, with a real disk and sockets. Beside it
- * stand the library calls that nobody could do without: for each amount one multiplication and one addition of noble, for
- * each vector one key switch of SEAL.
+ * Sums that move to a new key, by the whole system: SDK and one node in this process, with a real disk and sockets. The
+ * baseline is the library calls that any implementation needs: for each amount one multiplication and one addition of
+ * noble, for each vector one key switch of SEAL.
  *
  * Proofs of amounts are made with a known trapdoor, because a thousand real ones take minutes and are not measured here.
  */
@@ -61,7 +61,7 @@ export const rekey: Bench = {
   },
 }
 
-/** Of all threads, because a busy machine makes each wait for another time. */
+/** The CPU time of all threads. Elapsed time would vary with the load of the machine. */
 async function secondsOf(work: () => Promise<void> | void): Promise<number> {
   const begun = ownCpuSeconds()
   await work()

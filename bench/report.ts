@@ -5,7 +5,7 @@ import { percentile } from './bench.ts'
 /** One quantity: its value in each round, in rounds' order; a single value if it is the same every time. */
 export interface Measured {
   readonly values: readonly number[]
-  /** Printed behind the number, such as `×`. */
+  /** Printed after the number, such as `×`. */
   readonly suffix?: string
 }
 
@@ -16,7 +16,7 @@ export interface Table {
   readonly title: string
   readonly columns: readonly string[]
   readonly rows: readonly (readonly Cell[])[]
-  /** What a reader must know to take the figures rightly. */
+  /** Notes that a reader needs to interpret the figures. */
   readonly notes: readonly string[]
 }
 
@@ -33,7 +33,7 @@ export function measured(values: readonly number[]): Measured {
   return { values }
 }
 
-/** Ratios of two quantities, round by round: what both shared in a round cancels out. */
+/** Ratios of two quantities, round by round: noise that affects both in a round cancels out. */
 export function ratio(a: Measured, b: Measured): Measured {
   if (a.values.length !== b.values.length) throw new RangeError('a ratio needs the same rounds of both sides')
   return { values: a.values.map((value, round) => value / b.values[round]!), suffix: '×' }
@@ -71,7 +71,7 @@ function cellText(cell: Cell): string {
   return low === high ? `${middle}${suffix}` : `${middle}${suffix} (${low}–${high})`
 }
 
-/** Three digits that count. */
+/** Three significant digits. */
 export function short(value: number): string {
   if (!Number.isFinite(value)) return String(value)
   const size = Math.abs(value)

@@ -3,7 +3,7 @@
  *
  *     npm run bench -- <name> [--rounds N] [--json] [--quick]
  *
- * Some benches take a choice of their own as well, which the list of benches names: `--callers 64`.
+ * Some benches take options of their own as well, which the list of benches names: `--callers 64`.
  *
  * The tables go to stdout as Markdown, to be pasted. With --json, stdout gets one JSON document instead, and the
  * tables go to stderr with the progress: `npm run --silent bench -- costs --json > costs.json`.
@@ -102,7 +102,7 @@ function isCount(value: number, max: number): boolean {
   return Number.isInteger(value) && value >= 1 && value <= max
 }
 
-/** Whether the bench knows what was chosen, and it makes sense. */
+/** Whether the bench takes the chosen options, and their values are valid. */
 function fits(chosen: Choices, { takes = [], rows }: Bench): boolean {
   const { callers = 1, entries = 1, groups: logs = 1, identities = 1, only = [] } = chosen
   return (
@@ -135,7 +135,7 @@ async function runBench(chosen: Bench): Promise<void> {
     if (options.json) process.stderr.write(tables)
   } catch (error) {
     if (error instanceof SkippedError) process.stderr.write(`Skipped: ${error.message}\n`)
-    // What was interrupted fails somewhere; that is no news.
+    // An interrupted bench is expected to fail somewhere.
     else if (!interrupted) throw error
   } finally {
     await scope.disposeAsync()

@@ -1,4 +1,4 @@
-/** What a growing log costs: rate, CPU and memory while it takes commands, and the start of a node that has them. */
+/** The cost of a growing log: rate, CPU and memory while it takes commands, and the start of a node that has them. */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { systemRandom } from '@cipherlog/core'
@@ -11,7 +11,7 @@ import { measured, type Cell, type Table } from './report.ts'
 import { namespace, SealedCluster } from './sealed.ts'
 
 const parts = 5
-/** As many as a bundle takes: the callers of one ask again together. */
+/** The most commands that a bundle holds. The callers of one bundle make their next calls together. */
 const callers = 256
 /** A node that takes longer than this to catch up is not catching up. */
 const appliedMsMax = 600_000
@@ -20,7 +20,7 @@ const pollMs = 10
 /** Milliseconds from the start of the process. */
 interface Restart {
   readonly serving: number
-  /** Everything that was committed when it was stopped. */
+  /** Time until it has applied everything that was committed when it was stopped. */
   readonly applied: number
 }
 
@@ -50,14 +50,14 @@ async function write({ log, pids }: SealedCluster, from: number, to: number): Pr
     newest = await kv.put(`entry-${from + n}`, value)
     return newest.leaf
   })
-  // What nodes do behind their answers counts too.
+  // The work that nodes do after they have answered counts too.
   await newest!.receipt()
   const micros = (((await cpuSecondsOf(pids)) - cpu) * 1e6) / answers.length
   const memory = await Promise.all(pids.map(residentMegabytes))
   return [callsPerSecond, answers.length / new Set(answers).size, micros, ...memory].map((each) => measured([each]))
 }
 
-/** Stops a node in order and starts it again, once for each round. */
+/** Stops a node gracefully and starts it again, once for each round. */
 async function restartFollower(cluster: SealedCluster, { rounds, say }: BenchContext): Promise<Restart[]> {
   const restarts: Restart[] = []
   for (let round = 0; round < rounds; round++) {

@@ -15,12 +15,12 @@ import { measureEntries } from './scale-entries.ts'
 import { namespace, SealedCluster } from './sealed.ts'
 
 const callersMax = 256
-/** Of values under way at a time; as much as a bundle takes. */
+/** Bytes of values in flight at a time: as much as a bundle holds. */
 const bytesAtOnceMax = 8 * 1_048_576
-/** Of values in a window: each is written several times by every node, and a log keeps them all. */
+/** Bytes of values in a window. Each is written several times by every node, and a log keeps them all. */
 const windowBytesMax = 32 * 1_048_576
 
-/** One size of what a table is about. */
+/** One row of a table: one size of the quantity that it varies. */
 interface Step {
   readonly title: string
   readonly cluster: SealedCluster
@@ -85,7 +85,7 @@ async function namespaceSteps(cluster: SealedCluster, { quick, say }: BenchConte
   const operations = names.map((name) => ({ type: 'createNamespace', ...definition, name }) as const)
   await submitKeyEvents(log, namespace, operations)
   const all = names.map((name) => log.kv(name))
-  // Puts the envelope of a content key for each on the log.
+  // Puts the envelope of each writer's content key on the log.
   await Promise.all(all.map((kv) => kv.put('first', null)))
   return counts.map((count) => stepOf(count, cluster, all))
 }
@@ -169,9 +169,9 @@ const callersOf = (step: Step): number => Math.min(callersMax, bytesAtOnceMax / 
 
 async function measure(step: Step, prefix: string, ms: number): Promise<Window> {
   const { cluster, writers } = step
-  // Nobody sees that it is all zeros: it is sealed.
+  // The value is sealed, so it does not matter that it is all zeros.
   const value = new Uint8Array(step.valueBytes)
-  // Young enough for the whole window: nobody proves the registry in the middle of it.
+  // Refreshes the registry now, so that it need not be proven again during the window.
   await cluster.log.view.refresh()
   const before = await cpuSecondsOf(cluster.pids)
   let newest: Done | undefined
@@ -179,7 +179,7 @@ async function measure(step: Step, prefix: string, ms: number): Promise<Window> 
   const { calls, callsPerSecond, p50Ms, p99Ms } = await closedLoop(load, async (n) => {
     newest = await writers[n % writers.length]!.put(`${prefix}-${n}`, value)
   })
-  // What nodes do behind their answers counts too.
+  // The work that nodes do after they have answered counts too.
   await newest!.receipt()
   const nodeMicros = (((await cpuSecondsOf(cluster.pids)) - before) * 1e6) / calls
   return { callsPerSecond, p50Ms, p99Ms, nodeMicros }

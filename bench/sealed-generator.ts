@@ -1,21 +1,24 @@
-/** The load on a sealed cluster, as the bench sees it: a process (sealed-load.ts) that is told window after window. */
+/**
+ * The load on a sealed cluster, as the bench sees it: a process (sealed-load.ts) that is asked for one window after
+ * another.
+ */
 import { fork, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
 import { type CallFigures } from './closed-loop.ts'
 import { type SealedCluster } from './sealed.ts'
 
-/** Not an argument: those can be read by everybody on the machine. */
+/** An environment variable, because every user of the machine can read arguments. */
 export const passphraseVariable = 'BENCH_PASSPHRASE'
 
 export interface SealedWindow {
   /** Proposers share them evenly. */
   readonly identities: number
-  /** Calls at a time. */
+  /** The number of concurrent calls. */
   readonly proposers: number
   /** A call ends with a verified receipt, not with the answer. */
   readonly receipts: boolean
-  /** Of the names, which are all different. */
+  /** The prefix of the names, which are all different. */
   readonly prefix: string
   readonly warmUpMs: number
   readonly windowMs: number
@@ -32,11 +35,11 @@ export class SealedGenerator {
     this.#ended = once(child, 'exit').then(([code]) => {
       throw new Error(`the load on the sealed cluster ended with ${code}; its output says why`)
     })
-    // Heard where an answer is awaited.
+    // The error is reported where an answer is awaited.
     this.#ended.catch(() => undefined)
   }
 
-  /** Connects to a running cluster. Whoever owns `scope` ends the process. */
+  /** Connects to a running cluster. The process ends with `scope`. */
   static async create(cluster: SealedCluster, scope: AsyncDisposableStack): Promise<SealedGenerator> {
     const file = fileURLToPath(new URL('./sealed-load.ts', import.meta.url))
     const env = { ...process.env, [passphraseVariable]: cluster.passphrase }

@@ -1,5 +1,5 @@
 /**
- * Load on the sealed cluster, in a process of its own so that whoever measures takes no part of it. Its parent
+ * Load on the sealed cluster, in a process of its own so that it does not share one with the measuring code. Its parent
  * (sealed-generator.ts) names a cluster, then one window after another, and gets the figures of each.
  */
 import { connectAs, readProfile, readTrustPolicy } from '@cipherlog/cli/cluster'
@@ -56,7 +56,7 @@ async function measureReads({ proposers, reads, warmUpMs, windowMs }: SealedWind
     if (reads === 'get' && (await kv.get(`stored-${(n * 7919) % stored}`)) === undefined) {
       throw new Error('a value is not stored')
     }
-    // From any place on: names are hidden, and their order is that of hashes.
+    // Starts at a random key, because names are blinded and ordered by their hashes.
     if (reads === 'list') await kv.page({ after: toHex(systemRandom.bytes(2)), limit: valuesPerList })
   }
   const { answers: _, ...figures } = await closedLoop(load, read)
@@ -66,7 +66,7 @@ async function measureReads({ proposers, reads, warmUpMs, windowMs }: SealedWind
 async function measure(window: SealedWindow): Promise<CallFigures> {
   const { proposers, receipts, prefix, warmUpMs, windowMs } = window
   const writers = (await identities.take(window.identities)).map((each) => each.kv(namespace))
-  // Young enough for the whole window: nobody proves the registry in the middle of it.
+  // Refreshes the registry now, so that it need not be proven again during the window.
   await log.view.refresh()
   let newest: Done | undefined
   const load = { callers: proposers, ms: warmUpMs + windowMs, warmUpMs, callsMax }
@@ -74,7 +74,7 @@ async function measure(window: SealedWindow): Promise<CallFigures> {
     newest = await writers[caller % writers.length]!.put(`${prefix}-${n}`, values[n % values.length]!)
     if (receipts) await newest.receipt()
   })
-  // What servers do behind their answers counts too.
+  // The work that servers do after they have answered counts too.
   await newest?.receipt()
   return figures
 }

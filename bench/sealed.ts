@@ -32,10 +32,10 @@ export class SealedCluster {
   readonly nodes: readonly NodeFiles[]
   readonly trustPolicy: TrustPolicy
   readonly profile: Profile
-  /** Of the profile's keyring. */
+  /** The passphrase of the profile's keyring. */
   readonly passphrase: string
   readonly #options: SealedOptions
-  /** Kept from the moment they are being started, so that no node outlives an interruption. */
+  /** Set as soon as the nodes begin to start, so that no node outlives an interruption. */
   #nodes: Promise<NodeProcess[]> | undefined
   #pids: readonly number[] = []
   #log: Cipherlog | undefined
@@ -52,7 +52,7 @@ export class SealedCluster {
     this.#options = more.options
   }
 
-  /** A running cluster with a kv namespace in which one value was put. Whoever owns `scope` stops it. */
+  /** A running cluster with a kv namespace in which one value was put. It stops when `scope` is disposed. */
   static async create(
     directory: string,
     { scope, quick }: Pick<BenchContext, 'scope' | 'quick'>,
@@ -96,17 +96,17 @@ export class SealedCluster {
     return this.#log
   }
 
-  /** One more connection of the same client, with sessions of its own. Whoever asks closes it. */
+  /** One more connection of the same client, with sessions of its own. The caller closes it. */
   connect(): Promise<Cipherlog> {
     return connectAs(this.profile, this.passphrase, { memory: inMemory() })
   }
 
-  /** Ends one node as a crash would; from 0, in the order of the nodes. */
+  /** Ends one node as a crash would. Nodes are numbered from 0. */
   async kill(node: number): Promise<void> {
     await (await this.#running())[node]!.kill()
   }
 
-  /** Asks one node to stop and waits; from 0, in the order of the nodes. */
+  /** Asks one node to stop and waits. Nodes are numbered from 0. */
   async stopNode(node: number): Promise<void> {
     await (await this.#running())[node]!.stop()
   }
@@ -126,7 +126,7 @@ export class SealedCluster {
   async stop(): Promise<void> {
     await this.#log?.close()
     this.#log = undefined
-    // Nodes that could not be started were stopped by who tried.
+    // If the nodes could not be started, the failed start has already stopped them.
     const running = (await this.#nodes?.catch(() => undefined)) ?? []
     this.#nodes = undefined
     await stopNodes(running)

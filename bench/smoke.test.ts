@@ -1,4 +1,4 @@
-/** Every bench runs to its end, ends what it started, and says what it measured. No figure is looked at. */
+/** Every bench runs to its end, stops everything that it started, and prints its tables. No figure is checked. */
 import { execFile } from 'node:child_process'
 import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -41,7 +41,7 @@ async function run(args: readonly string[], cwd?: string): Promise<{ stdout: str
   return { ...output, rest: await readdir(temporary) }
 }
 
-/** Runs a bench for a moment and looks at all it says, but at no figure. */
+/** Runs a bench briefly and checks all of its output except the figures. */
 async function smoke(name: string, tableCount: number, choices: readonly string[], cwd?: string): Promise<void> {
   const { stdout, stderr, rest } = await run([name, '--quick', '--json', ...choices], cwd)
   const report = JSON.parse(stdout) as JsonReport
@@ -56,7 +56,7 @@ async function smoke(name: string, tableCount: number, choices: readonly string[
   expect(rest).toEqual([])
 }
 
-// Several at a time: they spend half of theirs waiting for nodes.
+// Several run at a time, because they spend half of their time waiting for nodes.
 describe.concurrent('a quick run', () => {
   const benches: [name: string, tableCount: number, ...choices: string[]][] = [['codec', 1]]
   const longBenches: typeof benches = [

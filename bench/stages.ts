@@ -26,7 +26,7 @@ const stages = [
 ] as const
 const fractions = [0.5, 0.9, 0.99]
 
-/** Whose CPU it is: the first that fits, for the function that ran or for its nearest caller. */
+/** Attributes CPU time to the first part that matches the function that ran, or else its nearest caller. */
 const parts: readonly (readonly [part: string, files: RegExp])[] = [
   ['crypto', /^(packages\/(crypto|proof)\/|node:internal\/crypto|node_modules\/(@noble|mcl-wasm|node-seal))/],
   ['codec', /^packages\/(format\/|core\/src\/(cbor|codec))/],
@@ -41,7 +41,7 @@ const parts: readonly (readonly [part: string, files: RegExp])[] = [
   ['SDK', /^packages\/client\//],
 ]
 const collector = 'garbage collection, main thread'
-/** By name of thread: what `main` does stands in the profile. */
+/** Parts by thread name. The profile has the details of `main`. */
 const threadParts = [
   ['V8Worker', 'threads of V8: garbage collection, compiling'],
   ['libuv-worker', 'threads of libuv: files, databases'],
@@ -69,7 +69,7 @@ export const stagesBench: Bench = {
       const load = await closedLoop({ callers, ms, callsMax: Infinity }, (n, caller) =>
         namespaces[caller % identities]!.put(`name-${n}`, value),
       )
-      // Published, so that it has been through every stage everywhere.
+      // Waits until the last put is published, so that it has passed every stage on every node.
       await load.answers.at(-1)!.receipt()
       return load
     }
@@ -79,7 +79,7 @@ export const stagesBench: Bench = {
     const times: Histograms[][] = []
     const clients: number[] = []
     const profiles: { readonly puts: number; readonly processes: readonly ProfiledProcess[] }[] = []
-    // A profile costs time itself, so that stages are timed without one.
+    // A profile costs time itself, so stages are timed without one.
     const timed = async (): Promise<void> => {
       const before = await scrapeAll(cluster)
       clients.push((await put()).p50Ms)
@@ -131,7 +131,7 @@ function since(before: Histograms, after: Histograms): Histograms {
   )
 }
 
-/** Milliseconds, evenly spread within a bucket, as Prometheus has it; undefined if nothing was counted. */
+/** Milliseconds, interpolated within a bucket as Prometheus does; undefined if nothing was counted. */
 function quantileMs(buckets: ReadonlyMap<number, number> | undefined, fraction: number): number | undefined {
   const total = buckets?.get(Infinity) ?? 0
   if (buckets === undefined || total === 0) return undefined

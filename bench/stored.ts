@@ -1,10 +1,9 @@
 /**
- * What a command leaves behind: bytes sent, and bytes on each replica's disk, at several sizes of bundles, against
- * plain; and how long an audit of it takes.
+ * The size of a command: bytes sent, and bytes on each replica's disk, at several sizes of bundles, against plain; and
+ * how long an audit of it takes.
  *
- * Files are measured while nothing runs, once before and once after so many commands; databases after a full
- * compaction, so that how far LevelDB happened to be does not matter; segments of the log without the room that they
- * were given in advance.
+ * Files are measured while nothing runs, once before and once after a fixed number of commands; databases after a full
+ * compaction, so that LevelDB's own progress does not matter; segments of the log without their preallocated space.
  */
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -79,7 +78,7 @@ async function measureSize(
   const { say, rounds, quick } = context
   const folder = join(context.folder, `bundles-of-${bundle}`)
   await using scope = new AsyncDisposableStack()
-  // When the bench is interrupted, the outer scope is what ends.
+  // An interruption disposes only the outer scope.
   context.scope.defer(() => scope.disposeAsync())
   scope.defer(() => rm(folder, { recursive: true, force: true }))
 
@@ -138,7 +137,7 @@ export async function writeBundles(
     signed += bundle.signed.length
     body += bundle.body.length
   }
-  // Published, so that all of it is in the trail.
+  // Waits for publication, so that all commands are in the trail.
   await (await log.kv(namespace).put('last', null)).receipt()
   return { signed: signed / commands, body: body / commands }
 }

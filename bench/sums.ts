@@ -1,6 +1,6 @@
 /**
- * What it takes to open a sum: random ones below each bound, by the search that readers use. The first round has the
- * tables made or loaded.
+ * The time to open a sum: random sums below each bound, by the search that readers use. The first round includes making
+ * or loading the tables.
  */
 import { babyjubjub } from '@noble/curves/misc.js'
 import { bytesToBigint, systemRandom } from '@cipherlog/core'

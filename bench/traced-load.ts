@@ -1,6 +1,6 @@
 /**
- * Puts on three nodes, with client and nodes in this process, so that its CPU time has all that a put costs. Its parent (traces.ts)
- * asks for one window after another.
+ * Puts on three nodes, with client and nodes in this process, so that its CPU time covers the whole cost of a put. Its
+ * parent (traces.ts) asks for one window after another.
  */
 import {
   BatchSpanProcessor,
@@ -27,7 +27,7 @@ if (process.argv[2] === withTraces) {
     shouldSample: (context, traceId) => new TraceIdRatioBasedSampler(tracedShare).shouldSample(context, traceId),
     toString: () => 'the share that the parent asks for',
   }
-  // What a real exporter costs depends on where it sends its spans.
+  // Drops the spans, because the cost of a real exporter depends on where it sends them.
   const exporter: SpanExporter = { export: (_spans, done) => done({ code: 0 }), shutdown: () => Promise.resolve() }
   const spanProcessors = [new BatchSpanProcessor(exporter)]
   new NodeTracerProvider({ sampler: new ParentBasedSampler({ root: sampler }), spanProcessors }).register()

@@ -1,4 +1,4 @@
-/** What a put costs if OpenTelemetry records some of the traces, all, or none, against a process without it. */
+/** The cost of a put if OpenTelemetry records some of the traces, all, or none, against a process without it. */
 import { inTurns, type Bench } from './bench.ts'
 import { startClient } from './client.ts'
 import { valueBytes } from './load.ts'
@@ -19,7 +19,7 @@ export const traces: Bench = {
     ]
     const load = { callers: 64, ms: quick ? 50 : 2_000 }
     const sides = [() => plain(load), ...shares.map((tracedShare) => () => traced({ ...load, tracedShare }))]
-    // Young processes spend half their time on compiling.
+    // Warms up, because a new process spends half its time compiling.
     for (const side of [...sides, sides[0]!, sides[0]!]) await side()
     const times: number[][] = sides.map(() => [])
     for (let round = 0; round < rounds; round++) {

@@ -1,6 +1,6 @@
 /**
- * Appends through the write-ahead log, in groups of several sizes, against the floor: the same payload bytes written with one
- * `writev` and synced with one `fdatasync`, to a file whose length was set before, as the log does it.
+ * Appends through the write-ahead log, in groups of several sizes, against a baseline: the same payload bytes written
+ * with one `writev` and synced with one `fdatasync`, to a file whose length was set before, as the log does it.
  */
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -1,7 +1,7 @@
 /**
- * A year of writes in fast motion, on one replica with its data in memory: what stays of them if a namespace keeps only the
- * newest value of each name, and whether a write costs more at the end of the year. The floor is the same replica with the same
- * writes and a namespace that keeps everything.
+ * A year of writes in fast motion, on one replica with its data in memory: how much of them stays if a namespace keeps
+ * only the newest value of each name, and whether a write costs more at the end of the year. The baseline is the same
+ * replica with the same writes and a namespace that keeps everything.
  */
 import { sleep, systemClock } from '@cipherlog/core'
 import { TestCluster, Writer } from '../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
@@ -19,7 +19,7 @@ const logBytesMax = 1024 * 1024
 interface Month {
   /** CPU time for a write in ms, with the work in the background. */
   readonly cpuMs: number
-  /** Of values in the trail. */
+  /** Bytes of values in the trail. */
   readonly trailBytes: number
   readonly logBytes: number
 }
@@ -65,7 +65,7 @@ async function live({ quick, scope, say }: BenchContext, forgets: boolean): Prom
       await replica.propose({ ...bundle, receipt: false })
       node.laterMs += Math.ceil(monthMs / writes)
       node.recordsLaterMs += Math.ceil(monthMs / writes)
-      // The work between writes goes on too, and the next month finds it done.
+      // Lets background work run between writes, so that it is done before the next month.
       if (i % 25 === 0) await sleep(systemClock, 5)
     }
     const { user, system } = process.cpuUsage(before)

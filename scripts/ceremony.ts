@@ -3,7 +3,7 @@
  * The DEVELOPMENT ceremony: compiles the circuits, makes powers of tau and proving keys with one contribution from
  * this machine's randomness and one fixed "beacon", and writes circuits/artifacts and circuits/manifest.json.
  *
- * Whoever runs it could keep the randomness and forge proofs, so the manifest says `development`, and a genesis
+ * The person who runs it could keep the randomness and forge proofs, so the manifest says `development`, and a genesis
  * of mode `production` refuses these keys. Run it only after a change of a circuit: every run makes new keys.
  *
  *     node scripts/ceremony.ts [--new-powers-of-tau]     seconds; two minutes with new powers of tau
@@ -103,7 +103,7 @@ async function manifestFile(path: string): Promise<{ path: string; sha256: strin
   return { path, sha256: createHash('sha256').update(bytes).digest('hex') }
 }
 
-/** What a step of snarkjs writes; kept off the disk, where it would leave file handles open. */
+/** Returns the output of a step of snarkjs. It stays in memory, because snarkjs would leave file handles open. */
 async function inMemory(write: (to: MemoryFile) => Promise<unknown>): Promise<Uint8Array> {
   const to: MemoryFile = { type: 'mem' }
   await write(to)

@@ -30,7 +30,7 @@ const handWritten: readonly (IndexEntry & { readonly files: readonly string[] })
 export const handWrittenPages: readonly string[] = handWritten.map(({ page }) => page)
 const handWrittenFiles = new Set(handWritten.flatMap(({ files }) => files))
 
-/** Where generated pages stand. */
+/** The folder of the generated pages. */
 export const pagesFolder = new URL('../docs/reference/formats/', import.meta.url)
 
 const comments = new Map(formatFiles.map((file) => [file, docCommentsOf(file, formatSource(file))]))
@@ -78,7 +78,7 @@ ${rows.join('\n')}
 `
 }
 
-/** The mutations of one vector say it all: that of the format the page is named after, else of the first one. */
+/** The sample whose mutations a page shows: that of the format that the page is named after, or else the first one. */
 function mainSample(file: string, entries: readonly CatalogEntry[]): Sample {
   const main = entries.find(({ codec }) => ruleNameOf(codec) === file) ?? entries[0]!
   return samplesOf(main)[0]!

@@ -5,7 +5,7 @@ export const dashboardFile = new URL('../deploy/grafana-dashboard.json', import.
 
 interface Panel {
   readonly title: string
-  /** What to make of it. */
+  /** How to interpret the panel. */
   readonly description?: string
   readonly kind?: 'timeseries' | 'state-timeline' | 'table'
   readonly unit?: string

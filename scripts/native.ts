@@ -1,7 +1,7 @@
 /**
- * Builds what is written in C, on Linux: `npm run native`. The native twin of sealing takes gcc, the search for sums
- * clang and lld. A change to their sources needs this, because the binaries are part of the repository and of the
- * package. The same compiler gives the same bytes.
+ * Builds the C sources, on Linux: `npm run native`. Native sealing needs gcc, and the search for sums needs clang and
+ * lld. A change to their sources needs this, because the binaries are part of the repository and of the package. The
+ * same compiler gives the same bytes.
  */
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -25,7 +25,7 @@ execFileSync(
     ...['-fstack-protector-strong', '-D_FORTIFY_SOURCE=2', `-DSOURCE_SHA256="${hashOf(source)}"`],
     // A missing function is found when the binary is loaded, not when a value is sealed.
     ...['-Wl,-z,now', '-Wl,-z,relro', '-Wl,-z,noexecstack'],
-    // Nothing of this machine in it.
+    // Keeps details of the build machine out of the binary.
     ...['-s', '-fno-ident', '-Wl,--build-id=none', '-I', join(node, 'include/node')],
     ...['-o', binary, source],
   ],

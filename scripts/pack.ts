@@ -2,7 +2,7 @@
  * Makes the packages for applications. npm runs this:
  *
  * - `prepare` after `npm ci` in a checkout, where `import 'cipherlog'` then leads to the sources; and before it packs,
- *   be it for `npm pack` or for who installs from a git URL;
+ *   either for `npm pack` or for an installation from a git URL;
  * - `prover` before it packs `@cipherlog/prover`;
  * - `postpack` after `npm pack`: packs the prover too, and leaves the checkout as it was.
  *
@@ -17,7 +17,7 @@ const [step] = process.argv.slice(2)
 // npm names the folder that it packs, and none when it only installs.
 const packing = isAbsolute(process.env['npm_package_resolved'] ?? '')
 
-// With a bundler, which an installation of the prover alone does not have.
+// Imported late, because it needs a bundler, which an installation of the prover alone does not have.
 const buildPage = async () => (await import('./pack/page.ts')).buildPage()
 
 if (step === 'prepare') {
@@ -27,7 +27,7 @@ if (step === 'prepare') {
 else if (step === 'prover') await (packing ? buildProver() : undefined)
 else if (step === 'postpack') {
   await writeSourceEntries()
-  // Beside the other one. npm hands its own options on in the environment.
+  // The prover's tarball goes beside the main one. npm passes its own options on in the environment.
   const { npm_config_pack_destination: destination = root } = process.env
   execFileSync('npm', ['pack', proverPackage, '--pack-destination', destination], { cwd: root, stdio: 'inherit' })
 } else throw new Error(`Usage: node scripts/pack.ts prepare|page|prover|postpack, not ${step}`)

@@ -13,7 +13,7 @@ import { createKv, startProcesses } from '../test/integration/processes.ts'
 const picture = fileURLToPath(new URL('../docs/figures/page.png', import.meta.url))
 const basePort = Number(process.argv[2] ?? 7101)
 const writingMs = 60_000
-/** Until a busy machine has fast disks again. */
+/** Time for the disks of a busy machine to become fast again. */
 const healthyMsMax = 600_000
 
 const cluster = await startProcesses({
@@ -25,7 +25,7 @@ try {
   const orders = cluster.log.kv('orders')
   let isWriting = true
   const writing = (async () => {
-    // More and less, as customers come.
+    // The rate of writes varies, as with real customers.
     for (let n = 0; isWriting; n++) {
       await orders.put(`order-${n}`, { total: n })
       await sleep(30 + 25 * Math.sin(n / 60))

@@ -1,6 +1,6 @@
 /**
  * Writes docs/figures/placement.html, which shows for each choice of nodes how much moves and how even the load is:
- * `npm run placement-page`. The page stands alone, and needs no script.
+ * `npm run placement-page`. The page is self-contained, and needs no script.
  */
 import { writeFileSync } from 'node:fs'
 import { groups, measure, members, type Measured } from './placement-page/measure.ts'
@@ -26,7 +26,7 @@ function columns({ name, loads }: Measured): string {
 <span>from −${least}\u00a0% to +${most}\u00a0%</span>`
 }
 
-/** A bar for what moves, with a mark at the least that has to. */
+/** A bar for the share that moves, with a mark at the necessary minimum. */
 const bar = (share: number, least: number): string =>
   `<div class="bar${share > 2 * least ? ' much' : ''}"><i style="width:${(share * 100).toFixed(1)}%"></i><b style="left:${(least * 100).toFixed(1)}%"></b></div>
 <span><strong>${percent(share)}</strong> moves</span>`

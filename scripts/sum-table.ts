@@ -3,8 +3,8 @@
  *
  *     node scripts/sum-table.ts FOLDER SECONDS
  *
- * walks for so long on one core of a Linux machine with clang, and writes the table from all walks that are in the folder
- * by then. Run again with the same folder, it adds to them. Twice the walks halve the time of a search.
+ * walks for SECONDS on one core of a Linux machine with clang, and writes the table from all walks that are in the
+ * folder by then. Run again with the same folder, it adds to them. Twice the walks halve the time of a search.
  */
 import { execFileSync } from 'node:child_process'
 import { appendFileSync, existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
@@ -37,13 +37,13 @@ execFileSync('clang', ['-std=gnu11', '-O3', '-march=native', '-o', program!, sou
 execFileSync('nice', ['-n', '19', program!, starts!, walks!, seconds!], { stdio: 'inherit' })
 writeTable(readFileSync(walks!))
 
-/** Starts all over the reach, evenly however many of them are used: multiples of the golden ratio. */
+/** Spreads the starts evenly over the search range, however many of them are used, as multiples of the golden ratio. */
 function writeStarts(file: string): void {
   const unfinished = `${file}.unfinished`
   const parts = new ArrayBuffer(partCount * stepBytes)
   writeParts(parts, 0)
   writeFileSync(unfinished, new Uint8Array(parts))
-  // Walks leave the reach on both sides. Some come in from outside.
+  // Walks leave the search range on both sides, and some enter it from outside.
   const end = reach + 2n ** 48n
   const stride = ((end * 618_033_988_749_894_848n) / 10n ** 18n) | 1n
   const [forward, back] = [timesG(stride), timesG(stride - end)]

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import * as Plot from '@observablehq/plot'
 import { parseHTML } from 'linkedom'
 
-/** Medians of one row, or of etcd beside it. */
+/** The medians of one row, or of the etcd run that it is compared with. */
 export interface PlottedFigures {
   readonly putsPerSecond: number
   readonly p50Ms: number
@@ -23,16 +23,16 @@ interface Point {
   readonly line: string
   readonly proposers: number
   readonly value: number
-  /** Which of several plots. */
+  /** The plot that shows this row, if there are several. */
   readonly panel: string
 }
 
-/** Told apart on both backgrounds, and without colour vision too. */
+/** Distinguishable on both backgrounds, and without colour vision. */
 const colours = ['#d9730d', '#2f81d6', '#1a9e77', '#b35fc4']
 const [width, height] = [760, 400]
-/** On average, at the size of the legend. */
+/** The average width of a letter in the legend. */
 const letterWidth = 6.4
-/** The plot has a background of its own: a page's theme is not always that of the system, which is what an image sees. */
+/** The plot has a background of its own, because an image sees the system's theme, which may differ from the page's. */
 const themes = `
   svg { color: #1f2328; } .background { fill: #ffffff; }
   @media (prefers-color-scheme: dark) { svg { color: #d1d7e0; } .background { fill: #161b22; } }
@@ -74,7 +74,7 @@ const keys = (count: number): string => (count === 1 ? 'one signing key' : `${de
 
 function draw(all: readonly Point[], title: string): string {
   const { document } = parseHTML('<html></html>')
-  // etcd has one figure for each number of proposers, however many rows it stands beside.
+  // etcd has one figure for each number of proposers, however many rows it is compared with.
   const points = [...new Map(all.map((point) => [`${point.line} ${point.proposers} ${point.panel}`, point])).values()]
   const lines = [...new Set(points.map(({ line }) => line))]
   const panels = [...new Set(points.map(({ panel }) => panel))]
@@ -104,7 +104,7 @@ function draw(all: readonly Point[], title: string): string {
     fx: { domain: panels, label: null, padding: 0.04 },
     marks: [
       Plot.gridY(ticks),
-      // Left to itself, a logarithmic axis leaves out some of the numbers.
+      // By default, a logarithmic axis leaves out some of the numbers.
       Plot.axisY(ticks, { text: decimal, ...(panels.length > 1 ? { fx: () => panels[0] } : {}) }),
       Plot.line(points, { ...place, z: 'line', stroke: colourOf, strokeWidth: 2.2 }),
       Plot.dot(points, { ...place, fill: colourOf, r: 3.5 }),
@@ -121,7 +121,7 @@ function ticksAround(values: readonly number[]): number[] {
   return ticks.slice(from, to + 1)
 }
 
-/** With a background, a title and a legend of its own, since that of Plot is HTML. */
+/** Adds a background, a title and a legend. Plot's own legend is HTML. */
 function toFile(plot: string, title: string, lines: readonly string[]): string {
   let x = 16
   const legend = lines.map((line, i) => {

@@ -1,6 +1,6 @@
 /**
- * What the sealed cluster is compared with: `etcd` processes with default settings on this machine, and the load on
- * them by etcd's own Go client (etcd-load/main.go). Both come from the system's packages.
+ * The baseline for the sealed cluster: `etcd` processes with default settings on this machine, and the load on them by
+ * etcd's own Go client (etcd-load/main.go). Both come from the system's packages.
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
@@ -18,20 +18,20 @@ import { type CallFigures } from '../closed-loop.ts'
 const goPath = '/usr/share/gocode'
 const upMsMax = 30_000
 const pollMs = 50
-/** Nothing is to be refused for being full. */
+/** Large enough that etcd refuses no write for lack of space. */
 const databaseBytesMax = 8 * 2 ** 30
 /** Values in a page of a list, on both sides. */
 export const valuesPerList = 256
-/** What was put reaches the database at most 100 ms later, and its CPU counts too. */
+/** A put reaches the database at most 100 ms later, and its CPU counts too. */
 const settleMs = 150
 
 export interface EtcdWindow {
-  /** Calls at a time. */
+  /** The number of concurrent calls. */
   readonly proposers: number
-  /** Several go into one Txn. */
+  /** Several puts go into one Txn. */
   readonly putsPerCall: number
   readonly valueBytes: number
-  /** Of the names, which are all different. */
+  /** The prefix of the names, which are all different. */
   readonly prefix: string
   readonly warmUpMs: number
   readonly windowMs: number
@@ -89,7 +89,7 @@ export class EtcdServers {
   }
 
   /**
-   * A running cluster. Whoever owns `scope` stops it.
+   * A running cluster. It stops when `scope` is disposed.
    * @param options.tls - between servers and towards clients, with certificates that etcd makes for itself.
    */
   static async create(
@@ -175,7 +175,10 @@ export class EtcdServers {
     return (await promisify(execFile)(this.#loadProgram, words)).stdout
   }
 
-  /** Whom the load goes to, as that of sealed puts does: spread over all servers, etcd takes up to a third fewer. */
+  /**
+   * The leader, which gets the load, as in the sealed cluster. Spreading it over all servers makes etcd up to a third
+   * slower.
+   */
   async #leader(): Promise<string> {
     for (const { client, metrics } of this.#servers) {
       const text = await (await fetch(`${metrics}/metrics`)).text()

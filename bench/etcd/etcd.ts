@@ -1,6 +1,7 @@
 /**
- * Sealed puts and reads against etcd's plain ones: rate, latency and CPU at several numbers of concurrent callers, who
- * share one signing key or have many. Both systems stay up all the time, three server processes each, and take turns.
+ * Sealed puts and reads against etcd's plain ones: rate, latency and CPU at several numbers of concurrent callers,
+ * which share one signing key or have many. Both systems stay up all the time, three server processes each, and take
+ * turns.
  */
 import { join } from 'node:path'
 import { inTurns, type Bench, type BenchContext } from '../bench.ts'
@@ -13,10 +14,10 @@ import { measured, median, ratio, short, type Cell, type Measured, type Table } 
 import { SealedGenerator } from '../sealed-generator.ts'
 import { SealedCluster } from '../sealed.ts'
 
-/** etcd takes at most so many in a Txn, unless it is told otherwise. */
+/** By default, etcd takes at most this many operations in a Txn. */
 const txnPuts = 128
 
-/** Both sides are under load for so long before the first window: a put costs young processes twice as much. */
+/** Both sides run under load for this long before the first window, because a put costs a new process twice as much. */
 const youngMs = 30_000
 
 /** Values that are there to be read. */
@@ -24,9 +25,9 @@ const stored = 10_000
 
 type Reads = 'get' | 'list'
 
-/** Something that is held against etcd's plain puts or reads, as many at a time. */
+/** A workload that is compared with etcd's plain puts or reads at the same concurrency. */
 interface Row {
-  /** As `--only` has it. */
+  /** The name for `--only`. */
   readonly name: string
   readonly title: string
   /** Puts or reads under way at a time. */
@@ -81,7 +82,7 @@ const readRows: readonly Row[] = [
 const rows = [...sealedRows, ...otherRows, ...readRows]
 const quickRows = ['1/1', '64/64', 'txn-256', 'receipts', 'get-16', 'list']
 
-/** What one side did in one round. */
+/** The figures of one side in one round. */
 interface Window extends Omit<CallFigures, 'calls' | 'callsPerSecond'> {
   /** Puts, or values that were read. */
   readonly perSecond: number
@@ -155,7 +156,7 @@ async function measureRows(context: BenchContext): Promise<Compared[]> {
   })
 }
 
-/** What a row is compared with. */
+/** The etcd workload that a row is compared with. */
 const plain = ({ atOnce, reads }: Row): Row => ({
   name: `etcd-${reads ?? 'put'}-${atOnce}`,
   title: 'etcd',
@@ -164,7 +165,7 @@ const plain = ({ atOnce, reads }: Row): Row => ({
   how: { system: 'etcd', putsPerCall: 1, tls: false },
 })
 
-/** Starts what the rows need. @returns what measures one window of a row. */
+/** Starts the systems that the rows need. @returns a function that measures one window of a row. */
 async function startBoth(
   context: BenchContext,
   chosen: readonly Row[],

@@ -12,11 +12,11 @@ import { namespace, SealedCluster } from '../sealed.ts'
 
 /** The middle of all hashes. */
 const middle = 128
-/** As many as a bundle takes. */
+/** The most commands that a bundle holds. */
 const fillers = 256
 /** A window without a change. */
 const usualMs = 5_000
-/** Until nobody waits any more because of a change. */
+/** Time after a change in which all writers that it delayed get their answers. */
 const afterMs = 2_000
 
 export async function measureChanges(context: BenchContext): Promise<Table> {

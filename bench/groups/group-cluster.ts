@@ -16,8 +16,8 @@ export async function servingGroups({ log }: SealedCluster): Promise<GroupInfo[]
 }
 
 /**
- * Lets the cluster have groups, and splits them until there are `count`, a power of two up to 256. Names are hashes, so
- * each gets as many.
+ * Enables groups, and splits them until there are `count`, a power of two up to 256. Names are hashes, so each group
+ * gets an equal share.
  */
 export async function haveGroups(cluster: SealedCluster, count: number): Promise<void> {
   const { log } = cluster
@@ -32,12 +32,12 @@ export async function haveGroups(cluster: SealedCluster, count: number): Promise
   }
 }
 
-/** The first name whose hash begins with a byte. The version of the name key stands before the hash. */
+/** The first name whose hash begins with a byte. The version of the name key precedes the hash. */
 export function placeAt({ log }: SealedCluster, byte: number): Uint8Array {
   return routingKeyOf(namespace, Uint8Array.of(log.keyring.nameKey(log.cluster)!.version, byte))
 }
 
-/** Resolves once the directory has all halves. Nothing happens at a place where a group begins already. */
+/** Resolves once the directory has all halves. A routing key at which a group already begins is skipped. */
 export async function splitAt(cluster: SealedCluster, places: readonly Uint8Array[]): Promise<void> {
   const groups = await servingGroups(cluster)
   const admin = await openAdmin(cluster.profile.directory, cluster.log)
@@ -53,7 +53,7 @@ export async function splitAt(cluster: SealedCluster, places: readonly Uint8Arra
   await untilServing(cluster, (now) => places.every((place) => now.some(({ from }) => equalBytes(from, place))))
 }
 
-/** Merges two groups that are all there are. Resolves once the new one has a leader. */
+/** Merges the cluster's only two groups. Resolves once the new one has a leader. */
 export async function mergeAll(cluster: SealedCluster): Promise<void> {
   const [left, right] = await servingGroups(cluster)
   const admin = await openAdmin(cluster.profile.directory, cluster.log)

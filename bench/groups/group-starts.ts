@@ -1,4 +1,4 @@
-/** What a new client and a node that starts again take in a cluster with many logs, and in one with one log. */
+/** How long a new client and a restarted node take to start, in a cluster with many logs and in one with one log. */
 import { join } from 'node:path'
 import { systemRandom } from '@cipherlog/core'
 import { type BenchContext } from '../bench.ts'
@@ -34,7 +34,7 @@ export async function measureStarts(context: BenchContext): Promise<Table> {
     say(`starts: round ${round} of ${rounds}`)
     for (const { cluster, starts } of sides) {
       await startClient(cluster, starts)
-      // Not always the leader.
+      // Rotates, so that it is not always the leader.
       const node = round % cluster.nodes.length
       await cluster.stopNode(node)
       const from = performance.now()

@@ -1,4 +1,6 @@
-/** What many logs cost on the same nodes: puts, groups that sleep, pauses when they are split and merged, and starts. */
+/**
+ * The cost of many logs on the same nodes: puts, groups that sleep, pauses when they are split and merged, and starts.
+ */
 import { join } from 'node:path'
 import { systemRandom } from '@cipherlog/core'
 import { type Done } from '@cipherlog/client'
@@ -92,14 +94,14 @@ async function measure(cluster: SealedCluster, callers: number, prefix: string, 
   const { log, pids } = cluster
   const kv = log.kv(namespace)
   const value = systemRandom.bytes(valueBytes)
-  // Young enough for the whole window: nobody proves the registry in the middle of it.
+  // Refreshes the registry now, so that it need not be proven again during the window.
   await log.view.refresh()
   const before = { nodes: await cpuSecondsOf(pids), client: ownCpuSeconds() }
   let newest: Done | undefined
   const figures = await closedLoop({ callers, ms, callsMax: Infinity }, async (n) => {
     newest = await kv.put(`${prefix}-${n}`, value)
   })
-  // What nodes do behind their answers counts too.
+  // The work that nodes do after they have answered counts too.
   await newest!.receipt()
   const { calls, callsPerSecond, p50Ms, p99Ms } = figures
   const nodes = (await cpuSecondsOf(pids)) - before.nodes

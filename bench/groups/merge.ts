@@ -1,6 +1,7 @@
 /**
- * How long a node needs to begin the successor of two groups: `node bench/groups/merge.ts [values]`. Meanwhile nobody serves the
- * range of the right one. The states are those of real logs, with more values, which expire, and as many idempotency keys.
+ * How long a node needs to begin the successor of two groups: `node bench/groups/merge.ts [values]`. Meanwhile the
+ * range of the right group is not served. The states are those of real logs, with more values, which expire, and as
+ * many idempotency keys.
  */
 import { randomFillSync } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'

@@ -1,4 +1,4 @@
-/** How long the placement driver thinks: 100 nodes and 1,000 groups, as the simulator leaves them. */
+/** How long the placement driver takes to plan: 100 nodes and 1,000 groups, as the simulator leaves them. */
 import { Simulator } from '../../packages/placement/src/driver/simulator.fixture.ts'
 import { plan } from '../../packages/placement/src/driver/plan.ts'
 import { type ClusterView, type NodeView } from '../../packages/placement/src/driver/view.ts'
@@ -10,7 +10,7 @@ export const placement: Bench = {
   about: 'one plan of the placement driver for 100 nodes and 1,000 groups',
   run: async ({ rounds, quick }) => {
     const simulator = new Simulator(1, { nodes: 100, groups: 1000, zones: 3 })
-    // It comes to rest first.
+    // Lets the placement converge first.
     for (let i = 0; i < (quick ? 10 : 400); i++) simulator.step()
     const view = simulator.view()
     const [first] = view.nodes

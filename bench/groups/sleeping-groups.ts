@@ -1,4 +1,4 @@
-/** What groups cost while nobody writes. The same nodes without them are idle at the same time. */
+/** The cost of idle groups. For comparison, the same nodes without groups are idle at the same time. */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type BenchContext } from '../bench.ts'
@@ -8,12 +8,12 @@ import { metricsPage } from '../metrics-page.ts'
 import { measured, type Cell, type Measured, type Table } from '../report.ts'
 import { SealedCluster } from '../sealed.ts'
 
-/** Longer than the interval of whatever is done once a minute. */
+/** Longer than the interval of tasks that run once a minute. */
 const windowMs = 70_000
-/** Until a split is recorded everywhere, and the state of its halves is written. */
+/** Time until a split is recorded everywhere, and the state of its halves is written. */
 const settleMs = 10_000
 
-/** Of all nodes of a cluster. */
+/** The totals of all nodes of a cluster. */
 interface Idle {
   readonly cpuMs: number
   readonly megabytes: number

@@ -24,7 +24,7 @@ const left = 64
 const right = 150
 const top = 34
 const bottom = 44
-/** Told apart without colour vision too (Okabe and Ito). */
+/** Distinguishable without colour vision (Okabe and Ito). */
 const colours = ['#000000', '#e69f00', '#56b4e9', '#009e73', '#d55e00', '#cc79a7']
 const dashes = ['', '7 3', '2 3', '9 3 2 3', '4 2', '1 2']
 

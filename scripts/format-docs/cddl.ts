@@ -1,4 +1,4 @@
-/** CDDL (RFC 8610) of codecs. Every rule that a page needs stands on the page, so that each is complete by itself. */
+/** CDDL (RFC 8610) of codecs. Every rule that a page needs is on the page, so that each is complete by itself. */
 import { type Codec } from '@cipherlog/core'
 import { entryOf, isCompound } from '../../test/conformance/formats/catalog.ts'
 import { type DocComments } from './doc-comments.ts'

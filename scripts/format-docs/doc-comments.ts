@@ -22,7 +22,7 @@ function textOf(comment: string): string {
     .replace(/\{@link (\S+?)(?:\.finish)?\}/g, '`$1`')
 }
 
-/** Texts of the doc comments that stand at a position. */
+/** Texts of the doc comments at a position. */
 function docCommentsBefore(source: ts.SourceFile, position: number): string[] {
   const text = source.getFullText()
   return (ts.getLeadingCommentRanges(text, position) ?? [])

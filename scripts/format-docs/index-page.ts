@@ -2,7 +2,7 @@
 import { labels } from '@cipherlog/crypto/hash'
 import { entryKinds, leafKinds, roles, suiteNames, suites, verdicts } from '@cipherlog/format'
 
-/** What each label is put in front of, in the order of the table. */
+/** The data that each label prefixes, in the order of the table. */
 const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, covers: string]>> = {
   keyEvent: ['signature, operator or recovery key', 'key event bytes'],
   groupStart: ['signature, operator key', 'group start bytes'],

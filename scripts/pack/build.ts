@@ -1,6 +1,6 @@
 /**
- * What is in the packages: `cipherlog`, built into `dist` of this repository, and `@cipherlog/prover`, which has another
- * licence and stands in a folder of its own.
+ * Builds the packages: `cipherlog`, built into `dist` of this repository, and `@cipherlog/prover`, which has another
+ * licence and is in a folder of its own.
  */
 import { cp, glob, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -31,7 +31,7 @@ async function sourcesOf(pattern: string): Promise<string[]> {
   return files
 }
 
-/** Copies files, from the root of the repository to the same place below `out`. */
+/** Copies files, from the root of the repository to the same path below `out`. */
 async function copy(files: readonly string[], out: string): Promise<void> {
   for (const file of files) {
     await mkdir(dirname(join(out, file)), { recursive: true })
@@ -52,11 +52,12 @@ export async function buildMain(): Promise<void> {
   // The page is one bundle.
   const own = all.filter((file) => !/^packages\/(?:prover|testkit|web)\//.test(file))
   emit([...own, ...publicEntries.map(({ source }) => source)], dist, (specifier, from) =>
-    // Another package, which need not be there.
+    // The prover is a separate package, which may not be installed.
     specifier === '@cipherlog/prover' ? specifier : relativeImport(specifier, from),
   )
 
-  // What programs find beside their sources: versions, and which implementation `#sha256` and its like stand for.
+  // Manifests that programs read beside their sources: versions, and which implementation `#sha256` and its like stand
+  // for.
   for (const name of ['cli', 'crypto', 'server']) {
     const { version, imports } = await readJson<Manifest>(`packages/${name}/package.json`)
     const built = imports && (JSON.parse(JSON.stringify(imports).replaceAll('.ts"', '.js"')) as Manifest['imports'])

@@ -8,16 +8,16 @@ import { join, relative } from 'node:path'
 import type TS from 'typescript'
 import { pathTo, root } from './entries.ts'
 
-// Of the folder that npm packs: who installs the prover from a git URL gets no other one.
+// Loaded from the folder that npm packs, because an installation of the prover from a git URL has no other copy.
 const ts = createRequire(join(process.cwd(), 'package.json'))('typescript') as typeof TS
 
-/** Where an import of one of our packages leads: a specifier, given the file that has it. */
+/** Maps an import of one of our packages to a new specifier, given the importing file. */
 export type ImportOf = (specifier: string, from: string) => string
 
 /**
  * Compiles these files and no others. Types are checked elsewhere (`npm run typecheck`).
  * @param files - sources, from the root of the repository
- * @param out - gets them at the same place
+ * @param out - receives them under the same paths
  */
 export function emit(files: readonly string[], out: string, importOf: ImportOf): void {
   const { config } = ts.readConfigFile(join(root, 'tsconfig.json'), (path) => ts.sys.readFile(path))
@@ -99,15 +99,15 @@ function loadsModule(called: TS.Expression): boolean {
   return ts.isPropertyAccessExpression(called) && called.name.text === 'resolve' && ts.isMetaProperty(called.expression)
 }
 
-/** Node's types are not there by themselves: TypeScript 6 takes none that nobody names. */
+/** References Node's types, because TypeScript 6 loads only those that are named. */
 function withNodeTypes(text: string): string {
   const uses = /\b(?:from|import\() ?['"]node:|\b(?:Buffer|NodeJS)\b/.test(text)
   return uses ? `/// <reference types="node" />\n${text}` : text
 }
 
 /**
- * An old Node refuses a program that imports by name what its own modules lack, before the first line has run: also the
- * line that says which Node is needed. So these names are looked up when the file runs.
+ * An old Node refuses a program that imports by name what its own modules lack, before any line has run, even the one
+ * that says which Node is needed. So these names are looked up when the file runs.
  */
 function withoutYoungImports(text: string): string {
   const imports = /^import \{([^}]*\b(?:crc32|hash|styleText)\b[^}]*)\} from 'node:(\w+)';$/gm

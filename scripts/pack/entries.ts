@@ -1,5 +1,5 @@
 /**
- * What applications import and run of the package `cipherlog`, and the small files in `dist` behind each name.
+ * The imports and commands of the package `cipherlog`, and the small files in `dist` behind each name.
  *
  * In a checkout those files lead to the sources, so that nothing there is ever stale; in a package, to what was built.
  */
@@ -7,7 +7,7 @@ import { cp, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 
 export const root: string = join(import.meta.dirname, '../..')
-/** What `files`, `exports` and `bin` in package.json name. */
+/** The folder that `files`, `exports` and `bin` in package.json name. */
 export const dist: string = join(root, 'dist')
 
 export interface Entry {
@@ -17,7 +17,7 @@ export interface Entry {
   readonly source: string
 }
 
-/** For applications. What they offer is in docs/reference/api. */
+/** The entries for applications, which docs/reference/api describes. */
 export const publicEntries: readonly Entry[] = [
   { name: '.', source: 'packages/client/src/index.ts' },
   { name: './merging', source: 'packages/client/src/merging/index.ts' },
@@ -29,7 +29,7 @@ export const publicEntries: readonly Entry[] = [
   { name: './testing', source: 'packages/testkit/src/cluster.ts' },
 ]
 
-/** For `@cipherlog/prover`, which shares errors and checks with this package, and for nobody else. */
+/** For `@cipherlog/prover`, which shares errors and checks with this package, only. */
 export const proverEntries: readonly Entry[] = [
   { name: './internal/core', source: 'packages/core/src/index.ts' },
   { name: './internal/proof', source: 'packages/proof/src/index.ts' },
@@ -49,7 +49,7 @@ const commands = [
 /** File of an entry in `dist`, without its ending. */
 export const fileOf = ({ name }: Entry): string => (name === '.' ? 'index' : name.slice(2))
 
-/** As package.json has them; a test compares. */
+/** The entries as package.json must have them. A test compares the two. */
 export function manifestEntries(): { exports: Record<string, unknown>; bin: Record<string, string> } {
   const exports = [...publicEntries, ...proverEntries].map((entry): [string, unknown] => [
     entry.name,
@@ -71,7 +71,7 @@ export async function writeBuiltEntries(): Promise<void> {
   await cp(join(import.meta.dirname, 'node-version.js'), join(dist, 'node-version.js'))
   for (const entry of [...publicEntries, ...proverEntries]) {
     const file = join(dist, `${fileOf(entry)}.js`)
-    // First of all, so that an old Node says what it lacks.
+    // Imported first, so that an old Node reports which version is needed.
     await writeFile(file, `import '${pathTo(file, join(dist, 'node-version.js'))}'\n${await readFile(file, 'utf8')}`)
   }
 }
@@ -92,7 +92,7 @@ async function writeEntries(base: string, targetOf: (source: string) => string):
   }
 }
 
-/** How one file imports another. */
+/** The relative path by which one file imports another. */
 export function pathTo(from: string, to: string): string {
   const path = relative(dirname(from), to).replaceAll('\\', '/')
   return path.startsWith('.') ? path : `./${path}`

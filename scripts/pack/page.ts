@@ -33,7 +33,7 @@ const sealInside: Plugin = {
   name: 'seal-inside',
   resolveId(name) {
     if (name === 'node-seal/allows') return `\0${name}`
-    // It asks for this one under Node only.
+    // The library imports this module only under Node.
     return name === 'module' ? { id: name, external: true } : null
   },
   async load(id) {
@@ -52,7 +52,7 @@ async function bundle(source: string): Promise<string> {
     input: join(folder, source),
     platform: 'browser',
     plugins: [sealInside],
-    // Scripts of this kind have no address.
+    // A script from a Blob has no URL.
     transform: { define: { 'import.meta': '{}' } },
   })
   const { output } = await bundle.generate({ format: 'iife', minify: true, codeSplitting: false })
@@ -63,7 +63,7 @@ async function bundle(source: string): Promise<string> {
 type Files = Readonly<Record<'index.html' | 'icon.svg' | 'page.css' | 'page.js' | 'audit-worker.js', string>>
 
 function inOneFile(files: Files): string {
-  // HTML would end or nest the element there. All of these stand in strings and patterns.
+  // HTML would end or nest the element there. All of these occur only in strings and patterns.
   const script = (name: 'page.js' | 'audit-worker.js') => files[name].replaceAll(/<(?=\/script|script|!--)/gi, '\\x3c')
   const [page, worker, style] = [script('page.js'), script('audit-worker.js'), files['page.css']]
   const hash = (text: string) => `'sha256-${createHash('sha256').update(text).digest('base64')}'`

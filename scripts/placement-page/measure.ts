@@ -17,7 +17,7 @@ export interface Measured {
   readonly otherGoes: number
 }
 
-/** As in a hash table: it shows what the others avoid. */
+/** The remainder of a hash, as in a hash table. It shows the movement that the other choices avoid. */
 const remainder: Choice = (nodes) => (key) => {
   const first = Number(splitMix64(fnv1a64(key)) % BigInt(nodes.length))
   return [...nodes.slice(first), ...nodes.slice(0, first)]

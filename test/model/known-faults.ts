@@ -1,4 +1,4 @@
-/** Short scenarios of faults that the model test has found, by what went wrong in each. */
+/** Short scenarios of faults that the model test has found, named by the symptom. */
 import type { Scenario, Step } from './scenario.ts'
 
 const put = (by: string, namespace: string, more: object = {}): Step => ({

@@ -1,6 +1,6 @@
 /**
- * What the documentation promises, as plain lists and maps. The model imports nothing, and it knows nothing of groups, keys,
- * nodes or failures: none of them may change what an application reads.
+ * The guarantees of the documentation, as plain lists and maps. The model imports nothing, and it knows nothing of
+ * groups, keys, nodes or failures: none of them may change what an application reads.
  *
  * Time is counted in whole hours, and passes only in {@link Model.wait}.
  */

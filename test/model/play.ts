@@ -17,22 +17,25 @@ export interface Failure {
   readonly at: string
   /** Number of the steps that had begun. */
   readonly steps: number
-  /** The same for failures of one kind, so that shrinking keeps to it. */
+  /** Equal for failures of one kind, so that shrinking keeps the same failure. */
   readonly kind: string
   readonly message: string
 }
 
 export interface PlayOptions {
-  /** Names of final checks to leave out, in order to look behind a known fault. */
+  /** Names of final checks to leave out, in order to look past a known fault. */
   readonly without: readonly string[]
   /** Prints each step and the logs of nodes on virtual time, and keeps the files of the run. */
   readonly verbose: boolean
 }
 
-/** A step that takes longer hangs. */
+/** A step that takes longer counts as hanging. */
 const stepMsMax = 12 * 60_000
 
-/** @returns nothing if everything held. A read or a final check that fails changes nothing, so the run goes on after it. */
+/**
+ * @returns nothing if everything held. A read or a final check that fails changes nothing, so the run continues after
+ * it.
+ */
 export async function play(host: Host, scratch: string, scenario: Scenario, options: PlayOptions): Promise<Failure[]> {
   const folder = mkdtempSync(join(scratch, 'run-'))
   const { promise: failed, reject: fail } = Promise.withResolvers<never>()

@@ -25,7 +25,7 @@ const runs =
   values.scenario !== undefined
     ? [JSON.parse(values.scenario) as Scenario]
     : (values.seed?.map(Number) ?? Array.from({ length: Number(values.seeds) }, (_, i) => Number(values.first) + i))
-/** Runs of one process. A new process pays for its start, and an old one has grown. */
+/** Runs per process. A new process is slow to start, and an old one uses more memory. */
 const batchSize = Math.min(100, Math.ceil(runs.length / Number(values.jobs)))
 const waiting: (number | Scenario)[] = [...runs]
 let [passed, failed] = [0, 0]

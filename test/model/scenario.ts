@@ -6,7 +6,7 @@ import { type Shape } from './world/cluster.ts'
 
 export interface Step {
   readonly op: string
-  /** A change of the cluster goes on while the next call of an application is made. */
+  /** A change of the cluster is still running while the next call of an application is made. */
   readonly overlaps?: boolean
   readonly [argument: string]: unknown
 }

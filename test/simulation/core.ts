@@ -32,13 +32,13 @@ function run(seed: number): SeedResult {
   }
 }
 
-/** What happens in a seed up to its failure: nobody keeps it while all goes well. */
+/** Runs a seed again to record its trace up to the failure. Normal runs record none. */
 function traceOf(seed: number): string[] {
   const lines: string[] = []
   try {
     runRaftSeed(seed, scale, { trace: (line) => lines.push(line) })
   } catch {
-    // The failure whose trace this is.
+    // This is the failure that is being traced.
   }
   return lines
 }

@@ -18,7 +18,7 @@ async function explore(bounds: Bounds, mutant?: string): Promise<Exploration> {
   const args = [...hook, join(import.meta.dirname, 'explore.ts'), ...options, '--json']
   const env = { ...process.env, CIPHERLOG_MUTANT: mutant }
   const done = promisify(execFile)(process.execPath, args, { env, maxBuffer: 1 << 26 })
-  // A violation is an exit code of 1, and a report all the same.
+  // A violation gives exit code 1, but the report is still printed.
   const { stdout, stderr } = await done.catch((error: unknown) => error as { stdout: string; stderr: string })
   if (!stdout.startsWith('{')) throw new Error(`the exploration made no report: ${stderr}`)
   return JSON.parse(stdout) as Exploration
@@ -59,7 +59,7 @@ describe('the exploration notices', { timeout: 400_000 }, () => {
       /Leader Completeness|Durability: entry 1 is committed and on 1 disks/,
     ],
     ['truncate-by-early-append', { terms: 2, entries: 2, crashes: 1, disk: 'sync' }, /Durability/],
-    // How this one was found: a leader of one term twice gives out its indexes twice.
+    // The exploration found this bug: a node that leads twice in one term assigns its indexes twice.
     [
       'lead-before-own-vote-is-durable',
       { terms: 1, entries: 2, crashes: 1, disk: 'async' },

@@ -1,6 +1,6 @@
 /**
- * Known bugs of clusters with many logs: each takes out one rule that looks as if one could do without it. The whole-system
- * simulator must notice, with `--many-logs`; see mutants.ts.
+ * Known bugs of clusters with many logs: each removes one rule that looks unnecessary. The whole-system simulator must
+ * notice, with `--many-logs`; see mutants.ts.
  */
 import { type Mutant } from './mutants.ts'
 
@@ -22,7 +22,7 @@ export const groupsMutants: readonly Mutant[] = [
     ],
     caughtBy: 'many logs',
     seeds: 3,
-    // A client may notice first that what it wrote there is not in the successor.
+    // A client may notice first that its writes are not in the successor.
     says: /accepted a bundle after its successors had begun|answered a read after its successors|Not linearizable/,
   },
   {
@@ -38,7 +38,7 @@ export const groupsMutants: readonly Mutant[] = [
     ],
     caughtBy: 'many logs',
     seeds: 3,
-    // The root log records no end with leaves behind it, so the successors never serve.
+    // The root log does not record an end that further leaves follow, so the successors never serve.
     says: /Liveness|answered a read after its successors had begun|Not linearizable/,
   },
   {

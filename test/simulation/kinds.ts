@@ -1,4 +1,4 @@
-/** What must have happened in a set of seeds, or it has tested less than it says. */
+/** The kinds of faults and work that must occur in a set of seeds. Otherwise it has tested less than it claims. */
 export const kinds: readonly string[] = [
   // Faults of the network
   ...['message lost', 'message repeated', 'message cut off', 'path clogged'],
@@ -39,7 +39,7 @@ export const kinds: readonly string[] = [
   ...['key rotated', 'client revoked', 'revoked client stopped', 'client added', 'trail audited'],
 ]
 
-/** What must have happened in a set of seeds with many logs. */
+/** The kinds that must occur in a set of seeds with many logs. */
 export const manyLogsKinds: readonly string[] = [
   ...['groups switched on', 'group begun', 'group split', 'groups merged', 'group moved', 'backup restored'],
   ...['group left', 'command on a trail', 'replica away', 'group served'],

@@ -30,7 +30,7 @@ async function simulate(caughtBy: Mutant['caughtBy'], seeds: number, mutant?: Mu
   ]
   const env = { ...process.env, CIPHERLOG_MUTANT: mutant?.name }
   const done = promisify(execFile)(process.execPath, args, { env, maxBuffer: 1 << 24 })
-  // A failed seed is an exit code of 1, and a report all the same.
+  // A failed seed gives exit code 1, but the report is still printed.
   const { stdout, stderr } = await done.catch((error: unknown) => error as { stdout: string; stderr: string })
   const report = stdout.trimEnd().split('\n').at(-1)
   if (report === undefined || !report.startsWith('{')) throw new Error(`the simulator made no report: ${stderr}`)
@@ -53,7 +53,7 @@ describe('known bugs', { timeout: 400_000 }, () => {
   it('without any of them, every seed used here passes', async () => {
     const { failures } = await simulate('core', Math.max(...core.map(({ seeds }) => seeds)))
     expect(failures).toEqual([])
-    // Those of the whole system are among the first that test/simulation/simulation.test.ts runs.
+    // The seeds of the whole-system mutants are among the first that test/simulation/simulation.test.ts runs.
     expect(Math.max(...system.map(({ seeds }) => seeds))).toBeLessThanOrEqual(200)
   })
 

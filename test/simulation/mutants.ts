@@ -32,9 +32,9 @@ export interface Mutant {
    * placement driver's.
    */
   readonly caughtBy: 'core' | 'system' | 'many logs' | 'placement'
-  /** It is noticed within so many seeds from 1. */
+  /** It is noticed within this many seeds, counted from 1. */
   readonly seeds: number
-  /** What the checkers say, so that it is noticed for what it is. */
+  /** The expected message of the checkers, so that the bug is caught for the right reason. */
   readonly says: RegExp
 }
 

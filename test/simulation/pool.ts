@@ -47,7 +47,7 @@ export class SimulationPool {
   #begin(seed: number): void {
     if (this.#results.has(seed)) return
     const result = new Promise<SimulationResult>((resolve, reject) => this.#waiting.push({ seed, resolve, reject }))
-    // Whoever asks for the seed gets its error; until then it is not an unhandled one.
+    // The caller that asks for the seed gets the error. Until then it must not count as unhandled.
     result.catch(() => undefined)
     this.#results.set(seed, result)
     this.#work()
@@ -76,7 +76,7 @@ export class SimulationPool {
 }
 
 function startWorker(): ChildProcess {
-  // Its own options, not those of a test runner.
+  // The worker must not inherit the Node options of a test runner.
   const child = fork(worker, { execArgv: [], stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
   child.unref()
   child.channel?.unref()

@@ -37,12 +37,12 @@ export interface SeedResult {
 
 export interface Simulator<Result extends SeedResult> {
   readonly run: (seed: number) => Result | Promise<Result>
-  /** What a person reads above a seed's trace. */
+  /** The heading above a seed's trace. */
   readonly describe: (result: Result) => string
   /** Replays a seed: the command up to the seed. */
   readonly replay: string
   readonly seedsDefault: number
-  /** Kinds of faults and work that should have happened in so many seeds, and did not. */
+  /** Kinds of faults and work that should have happened in this many seeds, and did not. */
   readonly missing: (counts: RunReport['counts'], seeds: number) => readonly string[]
 }
 

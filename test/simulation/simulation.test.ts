@@ -33,7 +33,7 @@ describe('the whole system on virtual time', () => {
   })
 
   it('runs a seed the same way every time, whatever ran before it', async () => {
-    // The first two were the first of their processes.
+    // The first two seeds each ran first in their process.
     const again = await Promise.all(seeds.slice(0, 2).map((seed) => pool.run(seed)))
     expect(again.map(({ digest }) => digest)).toEqual(results.slice(0, 2).map(({ digest }) => digest))
     expect(new Set(results.map(({ digest }) => digest)).size).toBe(seeds.length)

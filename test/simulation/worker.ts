@@ -1,4 +1,6 @@
-/** Runs seeds that its parent sends, one after the other: the simulator for whoever wants several at a time. */
+/**
+ * Runs the seeds that its parent sends, one after the other, so that the parent can run several simulations at a time.
+ */
 import { runSimulation, type SimulationOptions } from '@cipherlog/testkit/simulation'
 
 process.on('message', ({ seed, options }: { seed: number; options: SimulationOptions }) => {

@@ -1,4 +1,4 @@
-/** Has the auditor of the page check a folder in real Chromium, and measures how the page felt meanwhile. */
+/** Runs the page's auditor on a folder in real Chromium, and measures how responsive the page stays. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -8,7 +8,7 @@ import type { Browser, Page } from 'playwright-core'
 const singleFile = join(import.meta.dirname, '../../packages/web/dist/cipherlog.html')
 
 export interface BrowserAudit {
-  /** As the saved JSON has it. */
+  /** The report, from the saved JSON. */
   readonly report: AuditReport
   readonly headline: string
   /** From the beginning of the audit to its end, as the page measured it. */
@@ -19,7 +19,7 @@ export interface BrowserAudit {
   readonly longestTaskMs: number
 }
 
-/** Notes how long the page does not react. */
+/** Records how long the page is unresponsive. */
 const watchFrames = `
   globalThis.feel = { frame: 0, task: 0 }
   new PerformanceObserver((list) => {

@@ -21,7 +21,7 @@ export const hasBrowser: boolean = findBrowser() !== undefined || process.env['C
 export async function startBrowser(...args: string[]): Promise<Browser> {
   const executablePath = findBrowser()
   if (executablePath === undefined) throw new Error('Chromium is missing: apt-get install chromium')
-  // It asks nobody but the page for anything.
+  // Chromium makes no requests besides those of the page.
   const quiet = ['--disable-background-networking', '--disable-component-update', '--disable-sync', '--disable-gpu']
   return chromium.launch({ executablePath, args: [...quiet, ...args] })
 }

@@ -1,7 +1,7 @@
 /**
  * Loaded into a node before everything else: ends its process at one operation of its disk, as `KILL_AT` says:
  * `<what> <number> <when>`. What: `level` (a batch of the database), `fdatasync`, `fsync`, `rename` or `write`. When:
- * `before` it is asked for, `during` it, or `after` it was done, before anybody hears of it.
+ * `before` it is asked for, `during` it, or `after` it was done, before its caller learns of it.
  */
 import fs from 'node:fs'
 import { isMainThread } from 'node:worker_threads'
@@ -10,7 +10,7 @@ import { ClassicLevel } from 'classic-level'
 const [what, number, when] = (process.env['KILL_AT'] ?? '').split(' ')
 let count = 0
 
-/** Counts an operation of a kind; true for the one that is meant. */
+/** Counts an operation of a kind; true for the one at which to kill. */
 const isIt = (kind: string): boolean => isMainThread && kind === what && ++count === Number(number)
 const die = (): void => void process.kill(process.pid, 'SIGKILL')
 

@@ -1,7 +1,6 @@
 /**
- * Clients that use a cluster while something is done to it, and write down when they called what and what came back.
- * In the end what they saw must have an order in which one copy would have answered so (linearizability), and every
- * acknowledged line must stand in the log exactly once.
+ * Clients that use a cluster during faults, and record each call with its times and result. In the end this history
+ * must be linearizable, and every acknowledged line must be in the log exactly once.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { readTrustPolicy } from '@cipherlog/cli/cluster'
@@ -23,7 +22,7 @@ import { expect } from 'vitest'
 import { createKv, type ProcessCluster } from '../integration/processes.ts'
 import { everything } from './world.ts'
 
-/** What clients may see while replicas are down: it says nothing about what became of a write. */
+/** Errors that clients may see while replicas are down. They leave the outcome of a write unknown. */
 const passing = new Set([
   ...['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_NOT_LEADER', 'ERR_BUSY', 'ERR_NOT_PUBLISHED'],
   ...['ERR_OUTCOME_UNKNOWN', 'ERR_REPLICA_BEHIND', 'ERR_POLICY_REGISTRY_STALE'],
@@ -41,7 +40,7 @@ export interface LoadOptions {
   readonly name: string
   /** Writers and readers, each with keys of its own; default 3. */
   readonly clients?: number
-  /** What each client uses, by its number; default: the present version. */
+  /** The SDK of each client, by its number; default: the present version. */
   readonly sdkOf?: (client: number) => Sdk
 }
 
@@ -67,7 +66,7 @@ export class Load {
     this.#lanes.push(this.#appendLane(clients[0]!))
   }
 
-  /** Namespaces and clients are made first, so the cluster must be whole. */
+  /** Namespaces and clients are made first, so the cluster must be healthy. */
   static async start(
     cluster: ProcessCluster,
     { seed, name, clients = 3, sdkOf = () => present }: LoadOptions,
@@ -137,18 +136,18 @@ export class Load {
     try {
       return await call()
     } catch (error) {
-      // Of an older SDK it is no error of the present class.
+      // Checks the code, because an error of an older SDK is not an instance of the present class.
       if (!passing.has((error as { code?: string }).code ?? '')) {
         this.#failure ??= error instanceof Error ? error : new Error(String(error))
         this.#running = false
       }
-      // Whoever is refused at once does not ask again at once.
+      // Pauses, so that a client that is refused at once does not spin.
       await sleep(20)
       return undefined
     }
   }
 
-  /** Waits until so many more writes have been acknowledged: the cluster works. @throws after 30 s. */
+  /** Waits until `count` more writes have been acknowledged: the cluster works. @throws after 30 s. */
   async progress(count = 10): Promise<void> {
     const until = this.acknowledged + count
     const deadline = Date.now() + 30_000
@@ -159,7 +158,7 @@ export class Load {
     }
   }
 
-  /** Ends the load, reads everything once more, and judges. The cluster must be able to answer. */
+  /** Ends the load, reads everything once more, and checks the history. The cluster must be able to answer. */
   async finish(): Promise<void> {
     this.#running = false
     await Promise.all(this.#lanes)

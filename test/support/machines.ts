@@ -111,7 +111,7 @@ export class Machines {
     const folder = join(etc, this.#space(machine))
     mkdirSync(folder, { recursive: true })
     writeFileSync(join(folder, 'hosts'), ['127.0.0.1 localhost', '::1 localhost', ...names, ''].join('\n'))
-    // Nobody answers there, at once.
+    // No name server listens there, so lookups fail at once.
     writeFileSync(join(folder, 'resolv.conf'), 'nameserver 127.0.0.1\n')
   }
 
@@ -119,12 +119,12 @@ export class Machines {
     run('ip', ['netns', 'exec', this.#space(machine), program, ...words], input)
   }
 
-  /** What runs a program on a machine, to be put before it. The program gets the process id of this command. */
+  /** The command prefix that runs a program on a machine. The program gets the process id of this command. */
   on(machine: string): readonly [string, ...string[]] {
     return ['ip', 'netns', 'exec', this.#space(machine)]
   }
 
-  /** Once the processes have ended. */
+  /** Call it once the processes have ended. */
   remove(): void {
     const problems: unknown[] = []
     for (const space of this.#made.splice(0)) {

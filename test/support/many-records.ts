@@ -23,7 +23,7 @@ export async function writeTrail(folder: string, commands: number, bundle: numbe
   await driver.apply(bob.open())
   await driver.apply(alice.bundle([envelope]))
   for (let written = 0; written < commands; written += bundle) {
-    // As busy in the middle as a day is.
+    // The load peaks in the middle, as during a day.
     driver.now += Math.round(2000 * bundle * (1.1 + Math.cos((2 * Math.PI * written) / commands)))
     await driver.apply(
       alice.bundle(

@@ -26,8 +26,8 @@ export const orders: readonly (readonly number[])[] = everyone.flatMap((first) =
 )
 
 /**
- * Far enough apart that a node has its whole trail before the next one: nodes of ac55792 may hang if they are offered a
- * snapshot while they still fetch the leaves before the last one.
+ * Far enough apart that a node has its whole trail before the next snapshot: nodes of ac55792 may hang if they are
+ * offered a snapshot while they still fetch the leaves before the last one.
  */
 const snapshotEveryLeaves = 300
 
@@ -79,12 +79,12 @@ export class MixedCluster {
     }
   }
 
-  /** An operator's, of the present version. */
+  /** An operator's connection, with the present SDK. */
   get log(): present.Cipherlog {
     return this.#cluster.log
   }
 
-  /** Upgrades a node or steps it back, while the others take writes; then it leads them. */
+  /** Upgrades a node or downgrades it while the others take writes, and then makes it the leader. */
   async change(node: number): Promise<void> {
     await this.#cluster.stop(node)
     await this.#load.progress(5)
@@ -118,7 +118,9 @@ export class MixedCluster {
     if (!this.#upgraded.delete(node)) this.#upgraded.add(node)
   }
 
-  /** Hands leadership to a node. Who was just away, or has much to do, may not take over in time: then again. */
+  /**
+   * Transfers leadership to a node. Retries, because a node that was just down or is busy may not take over in time.
+   */
   async #lead(node: number): Promise<void> {
     const heir = await peerIdOf(this.#cluster.nodes[node - 1]!)
     const admin = await openAdmin(this.#cluster.directory, this.#cluster.log)
@@ -133,7 +135,7 @@ export class MixedCluster {
     }
   }
 
-  /** Ends the writes: each acknowledged one stands in the log once, and all trails are valid and end in one root. */
+  /** Ends the writes: each acknowledged one is in the log once, and all trails are valid and end in one root. */
   async finish(): Promise<void> {
     await this.#load.finish()
     await allPublished(this.#cluster)

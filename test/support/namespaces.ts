@@ -1,15 +1,16 @@
 /**
  * Network namespaces for nodes, on one bridge with this process, so that links can be cut as cables are: for real
- * sockets, without a word to either side. Needs root and iproute2; everything is removed again, whatever happens.
+ * sockets, and neither side is notified. Needs root and iproute2; everything is removed again, whatever happens.
  *
- * One way to cut a direction: the sender gets a false hardware address for the other, and its packets are nobody's.
+ * One way to cut a direction: the sender gets a false hardware address for the other, and no interface accepts its
+ * packets.
  */
 import { spawnSync } from 'node:child_process'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type NodeFiles } from '@cipherlog/cli/cluster'
 
-/** Why there can be none here; undefined: there can. */
+/** The reason why network namespaces cannot be used here; undefined if they can. */
 export function noNamespaces(): string | undefined {
   if (process.platform !== 'linux') return 'needs Linux'
   if (process.getuid?.() !== 0) return 'needs root'
@@ -34,12 +35,12 @@ const tc = (namespace: string, ...words: readonly string[]): void => run('tc', '
 
 /** Belongs to no interface. */
 const nobodysAddress = '02:00:00:00:00:01'
-/** What `cipherlog init` lets nodes listen on. */
+/** The address on which `cipherlog init` makes nodes listen. */
 const loopback = '127.0.0.1'
 
 export class Namespaces {
   readonly #prefix = `cl${process.pid}`
-  /** Of a block that is reserved for tests of networks (RFC 2544). */
+  /** A subnet of a block that is reserved for tests of networks (RFC 2544). */
   readonly #subnet = `198.18.${process.pid % 256}`
   readonly #nodes: readonly number[]
   readonly #cut = new Set<string>()
@@ -90,10 +91,10 @@ export class Namespaces {
   /** Starts a node in its namespace. */
   readonly startWith = ({ number }: NodeFiles): readonly string[] => ['ip', 'netns', 'exec', this.#name(number)]
 
-  /** Gives the nodes of a new cluster, and those who call them, the addresses of their namespaces. */
+  /** Gives the nodes of a new cluster, and their callers, the addresses of their namespaces. */
   async prepare(nodes: readonly NodeFiles[]): Promise<void> {
     const texts = await Promise.all(nodes.map(({ configFile }) => readFile(configFile, 'utf8')))
-    // Each port belongs to one node, whoever names it.
+    // Each port belongs to one node, in whichever file it appears.
     const nodeOfPort = new Map<string, number>()
     texts.forEach((text, at) => {
       const listen = text.slice(text.indexOf('[listen]'))
@@ -129,7 +130,7 @@ export class Namespaces {
     }
   }
 
-  /** What the other nodes send to this one passes at this rate, such as `64kbit`; this process reaches it as before. */
+  /** Limits traffic from the other nodes to this one to a rate, such as `64kbit`; this process reaches it as before. */
   slow(node: number, rate: string): void {
     for (const other of this.#nodes) {
       if (other === node) continue
@@ -143,7 +144,7 @@ export class Namespaces {
     }
   }
 
-  /** Pulls or plugs in the cable of a node: nobody reaches it, this process neither. */
+  /** Pulls or plugs in the cable of a node: while it is pulled, not even this process reaches the node. */
   setLink(node: number, state: 'up' | 'down'): void {
     ip('link', 'set', `${this.#prefix}p${node}`, state)
   }
@@ -160,10 +161,10 @@ export class Namespaces {
     for (const node of this.#nodes) this.setLink(node, 'up')
   }
 
-  /** Once the nodes have ended. */
+  /** Call it once the nodes have ended. */
   remove(): void {
     const problems: unknown[] = []
-    // Each by itself: what was never made does not keep the rest from going.
+    // Each step runs separately, so that a part that was never created does not prevent the removal of the rest.
     const steps = [
       ...this.#nodes.map((node) => ['netns', 'delete', this.#name(node)]),
       ...this.#nodes.map((node) => ['link', 'delete', `${this.#prefix}p${node}`]),

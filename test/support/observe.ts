@@ -1,4 +1,4 @@
-/** What tests of faults ask of a cluster of processes from outside. */
+/** Observes a cluster of processes from outside, for tests of faults. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { auditTrail } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
@@ -7,14 +7,14 @@ import { type ReplicaStatus } from '@cipherlog/client'
 import { expect } from 'vitest'
 import { type ProcessCluster } from '../integration/processes.ts'
 
-/** What a node says of itself; undefined if it does not answer within a second. */
+/** The status of a node; undefined if it does not answer within a second. */
 export async function statusOf({ log, profile }: ProcessCluster, node: number): Promise<ReplicaStatus | undefined> {
   const asked = log.replicas.connection(profile.endpoints[node - 1]!).status()
   return Promise.race([asked.catch(() => undefined), sleep(1000).then(() => undefined)])
 }
 
 /**
- * Waits until one of `among` leads and as many as are named say so.
+ * Waits until one of `among` leads and all of them report it as the leader.
  * @returns its number.
  * @throws after 20 s.
  */

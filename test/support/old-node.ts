@@ -4,7 +4,7 @@
  */
 import { registerHooks } from 'node:module'
 
-/** Came with Node 20 to 22, among what this repository uses. */
+/** The exports that this repository uses and that came with Node 20 to 22. */
 const lacking = new Map([
   ['node:crypto', ['hash']],
   ['node:util', ['styleText']],

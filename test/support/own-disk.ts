@@ -21,8 +21,8 @@ export class OwnDisk {
   }
 
   /**
-   * What is in the folder moves along.
-   * @param image - a file that does not exist yet; it takes only the room that is used.
+   * The folder's contents move to the new disk.
+   * @param image - a file that does not exist yet; it takes only the space that is used.
    */
   static async mount(folder: string, image: string): Promise<OwnDisk> {
     await writeFile(image, '')
@@ -43,7 +43,7 @@ export class OwnDisk {
     return join(this.folder, '..filler')
   }
 
-  /** Leaves so much room. The blocks are only reserved, so this takes no time. */
+  /** Fills the disk until `leavingBytes` are free. The blocks are only reserved, so this takes no time. */
   async fill(leavingBytes: number): Promise<void> {
     const { bsize, bavail } = await statfs(this.folder)
     run('fallocate', '-l', String(bsize * bavail - leavingBytes), this.#filler)
@@ -64,7 +64,7 @@ export class OwnDisk {
     this.#isFrozen = false
   }
 
-  /** Once nobody uses it. */
+  /** Call it once no process uses the disk. */
   async remove(): Promise<void> {
     this.thaw()
     run('umount', '--lazy', this.folder)

@@ -1,4 +1,4 @@
-/** What the page's tests do with the auditor: the same trail goes to the browser and to `cipherlog audit verify`. */
+/** Compares auditors for the page's tests: the same trail goes to the browser and to `cipherlog audit verify`. */
 import { copyFile, cp, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

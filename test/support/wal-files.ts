@@ -14,7 +14,7 @@ import {
 
 export interface EntryOnDisk {
   readonly file: string
-  /** Of its payload. */
+  /** The offset of its payload. */
   readonly offset: number
   readonly header: WalRecordHeader
 }
@@ -36,7 +36,7 @@ export async function entriesOnDisk(node: NodeFiles): Promise<EntryOnDisk[]> {
   return out
 }
 
-/** Undefined behind the last record: zeros, or what a crash left. */
+/** Undefined after the last record: zeros, or what a crash left. */
 function headerAt(bytes: Uint8Array, at: number): WalRecordHeader | undefined {
   try {
     return readWalRecordHeader(bytes, at)
@@ -46,7 +46,7 @@ function headerAt(bytes: Uint8Array, at: number): WalRecordHeader | undefined {
   }
 }
 
-/** One bit of an entry's payload. Flipped twice it is as before. */
+/** Flips one bit of an entry's payload. A second call restores it. */
 export async function flipBit({ file, offset, header }: EntryOnDisk): Promise<void> {
   const handle = await open(file, 'r+')
   try {

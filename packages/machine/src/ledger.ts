@@ -232,7 +232,8 @@ export class Ledger {
    * Begins the next generation in a state that ends with a batch record of the old one, as in a backup. Leaf 0 is the
    * group start, which is closed at once (size 2). Sessions end, but their highest numbers stay. The table of seen
    * checkpoints is empty. Everything else stays.
-   * @param policyChain - of the older generations; the new one publishes it further. Its sets are those of the state.
+   * @param policyChain - the policy chain of the older generations; the new one publishes it further. Its sets are
+   * those of the state.
    * @throws as {@link Ledger.open}; {@link VerificationError} `ERR_VERIFY_GROUP_START`, `ERR_VERIFY_POLICY_CHAIN`;
    *   {@link PolicyError}, {@link DecodeError}. The state is unchanged then.
    */

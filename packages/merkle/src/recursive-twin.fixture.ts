@@ -1,5 +1,6 @@
 /**
- * The slow, obvious twin: RFC 6962 §2.1 written down as it is printed, for tests to compare the fast code with.
+ * A slow reference implementation: RFC 6962 §2.1 written down as it is printed, for tests to compare the fast code
+ * with.
  */
 import { utf8 } from '@cipherlog/core'
 import { emptyRoot, leafHash, nodeHash } from './verify/hashing.ts'

@@ -1,6 +1,6 @@
 /**
  * Checks the proofs of commands `rekey` (docs/reference/protocol.md "Rekey"). They use the same interface as other proofs, so they
- * are checked in threads, ahead of a replay, and once.
+ * too are checked only once, in threads, ahead of a replay.
  */
 import { concatBytes } from '@cipherlog/core'
 import { rekeyKeysBytes, verifyElgamalRekey } from '@cipherlog/crypto/evaluate/elgamal'
@@ -12,7 +12,7 @@ const contextBytes = 32
 /**
  * The check of one command.
  * @param input.keys - old ‖ new public key, 128 bytes, from the registry. No Groth16 key is so short.
- * @param input.context - of the command, 32 bytes.
+ * @param input.context - the context of the command, 32 bytes.
  * @param input.shifts - c1 ‖ shift of each sum.
  */
 export function rekeyCheck(input: {

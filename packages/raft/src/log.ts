@@ -3,8 +3,8 @@
  *
  * Entries are `base.index + 1 … lastIndex` without gaps; terms never decrease along the log (so searches by term are
  * binary). The base was compacted or came in a snapshot, so it is committed; only its index, term and log time are known.
- * The log is stored in chunks, so that growing it copies nothing. What is on disk is not known here: see
- * pending-writes.ts.
+ * The log is stored in chunks, so that growing it copies nothing. This class does not know which entries are on disk:
+ * see pending-writes.ts.
  */
 import { fromHex, invariant, toHex } from '@cipherlog/core'
 import { type ConfChange } from './membership.ts'
@@ -117,7 +117,7 @@ export class RaftLog {
     return ref.kind === membershipKind ? { ...ref, change: this.#changeAt(index) } : ref
   }
 
-  /** Fresh refs of `from` … `to - 1`, all of which exist. */
+  /** New refs of `from` … `to - 1`, all of which exist. */
   slice(from: number, to: number): EntryRef[] {
     const refs: EntryRef[] = []
     for (let index = from; index < to; index++) refs.push(this.ref(index))

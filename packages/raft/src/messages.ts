@@ -52,7 +52,7 @@ export interface VoteMessage extends Envelope {
   readonly transfer?: boolean
 }
 
-/** A granted vote leaves once it is durable. */
+/** A granted vote is sent once it is durable. */
 export interface VoteRespMessage extends Envelope, CommitHint {
   readonly type: 'voteResp'
   readonly granted: boolean

@@ -7,7 +7,7 @@ import { isCount, isTerm } from './numbers.ts'
 import { type HardState, type PersistedState, type RaftConfig } from './types.ts'
 
 export interface Loaded {
-  /** It knows what is applied, and the highest index that any of this proves committed. */
+  /** The log, with its applied index and the highest commit index that the stored state proves. */
   readonly log: RaftLog
   readonly hardState: HardState
   readonly confState: ConfState

@@ -71,14 +71,14 @@ interface Start {
   readonly applied?: number
   /** Terms of the entries on disk, after the base. */
   readonly log?: readonly number[]
-  /** The entries themselves instead. */
+  /** The entries, as an alternative to `log`. */
   readonly refs?: readonly EntryRef[]
   readonly base?: LogBase
   /** As of `confIndex`, default the base; instead of voters. */
   readonly confState?: ConfState
   readonly confIndex?: number
   readonly snapshot?: SnapshotMeta
-  /** A node in that state instead of all this. */
+  /** Restores a node from a dump, and ignores the other options. */
   readonly raftDump?: RaftDump
 }
 
@@ -169,7 +169,7 @@ export class TestNode {
     return this.receive({ type: 'heartbeatResp', from, readContext, clockMs: this.clockMs })
   }
 
-  /** Those and this replica hold everything durably. */
+  /** Makes all entries durable on this replica and on `peers`. */
   replicate(...peers: readonly PeerId[]): void {
     this.persist()
     for (const peer of peers) this.accept(peer, this.status.lastIndex)

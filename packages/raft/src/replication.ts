@@ -29,7 +29,7 @@ export class Replication {
   /** On a leader: the other members in the order of their ids, so that every replay sends in the same order. */
   #peers = new Map<PeerId, Progress>()
   #heartbeatElapsed = 0
-  /** What the peers' clocks showed in this term. */
+  /** The clock samples of the peers in this term. */
   readonly clocks = new PeerClocks()
   #snapshot: SnapshotMeta | undefined
   /** Created once, because it runs for every acknowledgement. */

@@ -277,7 +277,9 @@ export class ExampleCluster {
     return signed
   }
 
-  /** Writes the batch record; returns the tree size. @param stateRoot - of a root log with a directory. */
+  /**
+   * Writes the batch record; returns the tree size. @param stateRoot - the state root of a root log with a directory.
+   */
   closeBatch(stateRoot?: BatchRecord['stateRoot']): number {
     const leafCount = this.leaves.length - this.#firstLeaf
     const record = encode(batchRecordCodec, {

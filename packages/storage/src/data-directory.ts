@@ -1,5 +1,5 @@
 /**
- * A replica's data directory. It belongs to one replica for ever, and one process at a time has it open.
+ * A replica's data directory. It belongs to one replica forever, and one process at a time has it open.
  *
  * ```
  * identity.json   the replica that owns the directory; written once, before anything else

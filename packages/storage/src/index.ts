@@ -1,4 +1,4 @@
-/** A replica's disk: write-ahead log, state store, trail files, data directory, each with a memory twin. */
+/** A replica's disk: write-ahead log, state store, trail files, data directory, each also implemented in memory. */
 export {
   checkOwner,
   groupFolders,

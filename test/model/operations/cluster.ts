@@ -1,4 +1,4 @@
-/** What happens to the cluster: groups, backups, restarts, time and calls that fail. */
+/** Operations on the cluster: groups, backups, restarts, time and calls that fail. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { listNodes, peerIdOf } from '@cipherlog/cli/cluster'
@@ -13,7 +13,7 @@ import { hourMs, oneOf, operation, pick, picked } from './operation.ts'
 export const cluster = {
   groupsOn: operation('change', 3, {}, groupsOn),
 
-  /** Before a namespace, or else near the middle of a group that has several names. */
+  /** Splits before a namespace, or else near the middle of a group that has several names. */
   split: operation(
     'change',
     7,
@@ -36,7 +36,7 @@ export const cluster = {
           ...(at === undefined ? [] : ['--at', at]),
         )
       } catch (error) {
-        // A group without data has no middle. The only group has all data.
+        // A group without data has no split point. The only group has all data.
         const names = scene.model.values('people').filter(({ partition }) => partition === undefined)
         const hasMiddle = at !== undefined || (groups.length === 1 && names.length >= 4)
         if (hasMiddle || !/no place|split point/.test(String(error))) throw error
@@ -140,7 +140,7 @@ export async function stopAll(scene: Scene): Promise<void> {
   await scene.cluster.stop()
 }
 
-/** Goes on from the newest backup. The nodes must be stopped. */
+/** Continues from the newest backup. The nodes must be stopped. */
 export async function restore(scene: Scene): Promise<void> {
   const { cluster, history, kept } = scene
   assert.ok(kept.backup !== undefined)

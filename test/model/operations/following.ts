@@ -23,7 +23,7 @@ export const following = {
       }),
   ),
 
-  /** Goes on after the last entry that an earlier step has read. */
+  /** Continues after the last entry that an earlier step has read. */
   resume: operation('read', 5, { by, namespace }, async (scene, { by, namespace }) =>
     resume(scene, await scene.handle(by), namespace),
   ),
@@ -47,7 +47,7 @@ export const following = {
     scene.kept.watches.push({ namespace, entries, stop: () => (stop.abort(), running) })
   }),
 
-  /** A consumer takes some of its entries, and ends in order. None of them comes again, and none is left out. */
+  /** A consumer takes some of its entries, and stops gracefully. None of them comes again, and none is left out. */
   consume: operation(
     'write',
     3,

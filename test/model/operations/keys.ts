@@ -10,7 +10,7 @@ import { writes } from './writes.ts'
 const ofValues = oneOf('people', 'people', 'sorted')
 
 export const keys = {
-  /** By the command, which is a process of its own, or by a handle. */
+  /** Rotates through the CLI, which is a separate process, or through a handle. */
   rotate: operation(
     'change',
     4,

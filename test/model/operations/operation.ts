@@ -1,4 +1,7 @@
-/** The form of an operation, and the arguments that several operations take. The pools are small, so that steps meet. */
+/**
+ * The form of an operation, and the arguments that several operations take. The pools are small, so that steps often
+ * touch the same data.
+ */
 import fc from 'fast-check'
 import { type Cipherlog, type Kv } from '@cipherlog/client'
 import { type Target } from '../model.ts'

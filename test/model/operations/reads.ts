@@ -39,7 +39,7 @@ export const reads = {
     },
   ),
 
-  /** The next page of a list that an earlier step has begun. What is there all the time comes exactly once. */
+  /** The next page of a list that an earlier step has begun. A name that exists throughout is returned exactly once. */
   page: operation('read', 4, { by, namespace: kvNamespace }, async (scene, { by, namespace }) => {
     const { model, kept } = scene
     const lasting = model.values(namespace).filter(({ partition }) => partition === undefined)
@@ -76,7 +76,7 @@ export const reads = {
   }),
 }
 
-/** What a reader is told of a value. The model counts whole hours, so only the existence of an expiry is compared. */
+/** The metadata of a value. The model counts whole hours, so only the existence of an expiry is compared. */
 function factsOf(
   read: (Pick<Read<unknown>, 'position' | 'expiresAt'> & { readonly value?: unknown }) | Command | undefined,
 ) {

@@ -61,7 +61,7 @@ export const writes = {
     return send(scene, step, [write], async (log) => [(await kvOf(log, step).update(step.name, change))!])
   }),
 
-  /** Many names at once, so that a group has a middle at which it can be split. */
+  /** Many names at once, so that a group has a split point. */
   fill: operation('write', 3, { by, namespace: kvNamespace, partition, subject }, async (scene, step) => {
     const kv = kvOf(await scene.handle(step.by), step)
     const all = [...names, 'cy', 'dan'].map((name) => putOf(scene, { ...step, name }))
@@ -194,7 +194,7 @@ async function decide(
   const { namespace, content, all } = command
   const client = scene.clientOf(step.by)
   const keyed: Keyed | undefined = step.key === undefined ? undefined : { client, namespace, key: step.key, content }
-  // A position that a restore has removed is no condition any more.
+  // A position that a restore has removed can no longer be used as a condition.
   const { restores } = scene.history
   if (keyed !== undefined) {
     scene.kept.repeat = async () => {

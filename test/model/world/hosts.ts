@@ -5,7 +5,7 @@ import { type VirtualTime } from './virtual-time.ts'
 
 export interface Node {
   stop(): Promise<void>
-  /** Kills a process. A node on virtual time stops in order: the simulator covers what a crash does to its disk. */
+  /** Kills a process. A node on virtual time stops gracefully: the simulator covers what a crash does to its disk. */
   crash(): Promise<void>
 }
 

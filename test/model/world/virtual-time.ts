@@ -9,7 +9,7 @@ import { syncBuiltinESMExports } from 'node:module'
 import { Server, Socket } from 'node:net'
 import { install } from '@sinonjs/fake-timers'
 
-/** Turns of the event loop without traffic after which nothing is on its way. */
+/** The number of ticks of the event loop without traffic after which nothing is in flight. */
 const quietTurnsMin = 2
 
 export interface VirtualTime {

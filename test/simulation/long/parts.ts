@@ -1,6 +1,6 @@
 /**
- * What the long run consists of: each part repeats one test under many seeds, a seed a step. A step says what it
- * counted and how it failed, and knows nothing of time, results and reports (run.ts).
+ * The parts of the long run. Each part repeats one test under many seeds, one seed per step. A step returns its counts
+ * and its failure, and knows nothing of time, results and reports (run.ts).
  */
 import { exploreRaft, runRaftSeed } from '@cipherlog/testkit'
 import { spawn } from 'node:child_process'
@@ -24,17 +24,17 @@ export interface Part {
   readonly about: string
   /** Steps, each with a seed of its own, that make the part complete. */
   readonly steps: number
-  /** What the part runs; it resumes only over the same sources. Globs from the repository's root. */
+  /** The sources that the part tests, as globs from the repository's root. It resumes only if they are unchanged. */
   readonly sources: readonly string[]
   /** How to replay one seed. */
   readonly replay: (seed: number) => string
   readonly step: (seed: number) => Step | Promise<Step>
-  /** Counts that must have become positive at the end: what never happened was not tested. */
+  /** Counts that must be positive at the end, because an event that never happened was not tested. */
   readonly mustHappen?: readonly string[]
 }
 
 const sourcesOf = (...packages: string[]): string[] => packages.map((name) => `packages/${name}/src/**/*.ts`)
-/** What a simulator loads: neither tests nor their fixtures. */
+/** The files that a simulator loads: neither tests nor their fixtures. */
 const code = '!(*.test|*.fixture).ts'
 const codeOf = (...packages: string[]): string[] => packages.map((name) => `packages/${name}/src/**/${code}`)
 const everything = [
@@ -46,7 +46,7 @@ const formatRuns = 100
 const simulations = new SimulationPool(4)
 const longSimulations = new SimulationPool(4, { manyLogs: true, long: true })
 
-/** What the simulator of the whole system runs. */
+/** The sources that the simulator of the whole system runs. */
 const simulated = [
   ...codeOf('core', 'crypto', 'format', 'merkle', 'registry', 'raft', 'proof', 'machine', 'storage', 'api'),
   ...codeOf('audit', 'client'),
@@ -217,7 +217,7 @@ async function vitestStep(file: string, env: Readonly<Record<string, string>>): 
   }
 }
 
-/** The first line of what was thrown, without this machine's paths. */
+/** The first line of an error, without this machine's paths. */
 function lineOf(error: unknown): string {
   return (String(error).split('\n')[0] ?? '').replaceAll(root, '.').slice(0, 400)
 }

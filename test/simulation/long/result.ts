@@ -1,6 +1,6 @@
 /**
- * What the last long run found, in `last-result.json` (committed) and as a table in docs/internals/testing.md: dates, versions,
- * seeds, counts, failures. Says nothing of the machine but its processor.
+ * The results of the last long run, in `last-result.json` (committed) and as a table in docs/internals/testing.md:
+ * dates, versions, seeds, counts, failures. Says nothing of the machine but its processor.
  */
 import { createHash } from 'node:crypto'
 import { globSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
@@ -11,7 +11,7 @@ import { type Part, root } from './parts.ts'
 
 export interface PartResult {
   readonly about: string
-  /** SHA-256 over the tested sources, shortened: what the numbers are about. */
+  /** SHA-256 over the tested sources, shortened. It identifies the code that the numbers apply to. */
   readonly sources: string
   readonly firstSeed: number
   /** The seed after the last one; a new run begins here, so that every run sees new seeds. */
@@ -43,7 +43,7 @@ export function writeResults(results: Results): void {
   replace(resultFile, `${JSON.stringify(results, undefined, 2)}\n`)
 }
 
-/** Writes the table into docs/internals/testing.md; what was counted, and what failures said, stays in the file of results. */
+/** Writes the table into docs/internals/testing.md. Counts and failure messages stay in the file of results. */
 export function showResults(results: Results): void {
   const page = readFileSync(pageFile, 'utf8')
   const [before, rest] = page.split(begin)

@@ -1,10 +1,10 @@
 /**
- * What takes longer than a pull request may wait: `npm run test:long -- [--minutes N] [--seed N]
- * [--only raft|exploration|simulation|groups|formats|power|faults|crashes|flips]`.
+ * Runs the tests that take too long for a pull request: `npm run test:long -- [--minutes N] [--seed N] [--only
+ * raft|exploration|simulation|groups|formats|power|faults|crashes|flips]`.
  *
  * Each part works through its seeds and stops when it has enough or when time is up; a step that would not end in
- * time is not begun. The next run goes on where this one stopped, as long as what it tests is unchanged; else it begins
- * anew with seeds that no run has seen. `--seed` replays one seed and keeps nothing.
+ * time is not begun. The next run continues where this one stopped, if the tested sources are unchanged. Otherwise it
+ * starts over with seeds that no run has seen. `--seed` replays one seed and keeps nothing.
  */
 import { parseArgs } from 'node:util'
 import { parts, type Part } from './parts.ts'
@@ -52,7 +52,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => 
 if (replayed === undefined) {
   const results = readResults()
   for (const [at, name] of names.entries()) {
-    // What is left is shared by the parts that are left.
+    // The remaining parts share the remaining time.
     const share = (deadline - performance.now()) / (names.length - at)
     await runPart(name, parts[name]!, results, performance.now() + share)
     showResults(results)
@@ -68,7 +68,7 @@ if (replayed === undefined) {
   process.exitCode = failure === undefined ? 0 : 1
 }
 
-/** Goes on with a part, or begins it anew, until it is complete or `until`. */
+/** Continues or restarts a part, and runs it until it is complete or the time is `until`. */
 async function runPart(name: string, part: Part, results: Results, until: number): Promise<void> {
   const last = results[name]
   const goesOn = last !== undefined && stepsDone(last) < part.steps && last.sources === digestOf(part)
@@ -94,7 +94,7 @@ async function runPart(name: string, part: Part, results: Results, until: number
       console.log(`  seed ${seed} FAILED: ${failure}\n  replay: ${part.replay(seed)}`)
     }
     if (performance.now() < reportAt) continue
-    // Lets a signal in: steps of simulations never wait for anything.
+    // Lets signal handlers run, because steps of simulations never wait for anything.
     await new Promise((resolve) => setImmediate(resolve))
     reportAt = performance.now() + reportEveryMs
     console.log(`  ${progress(result)}`)

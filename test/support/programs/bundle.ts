@@ -10,7 +10,7 @@ import { rolldown } from 'rolldown'
 const root = join(import.meta.dirname, '../../..')
 const folder = join(root, 'node_modules/.cache/programs')
 
-/** With files or threads of their own, or optional. */
+/** Packages that are optional, or have files or threads of their own. */
 const external = [/^(?:classic-level|node-seal|mcl-wasm|pino|snarkjs|@cipherlog\/prover)(?:\/|$)/, /\.node$/]
 
 export async function setup(): Promise<void> {

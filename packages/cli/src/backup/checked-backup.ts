@@ -16,8 +16,8 @@ import type { FetchedBackup } from './fetch-backup.ts'
 import { rebuildBackup, UnusableBackupError } from './rebuild-backup.ts'
 
 /**
- * What each further attempt reuses. The files of the last attempt make it fast, so that little can change meanwhile. One attempt
- * reuses nothing, in case these files are damaged.
+ * The state that every retry reuses. The files of the last attempt make it fast, so that little can change meanwhile.
+ * One attempt reuses nothing, in case these files are damaged.
  */
 const retries = ['last attempt', 'nothing', 'last attempt'] as const
 

@@ -154,7 +154,7 @@ async function planOf(source: Source): Promise<BackupPlan> {
 
 /**
  * Without a quorum nothing is published any more, so nobody should wait for that.
- * @throws CipherlogError `ERR_UNAVAILABLE` if the replica knows no leader for so long.
+ * @throws CipherlogError `ERR_UNAVAILABLE` if the replica knows no leader for that long.
  */
 async function requireLeader(source: Source, electionMsMax: number): Promise<void> {
   const hasLeader = async (): Promise<boolean> => (await source.status()).leaderId !== ''

@@ -64,7 +64,7 @@ async function marked(
   }
 }
 
-/** @param entry - of a group; undefined: the root log. */
+/** @param entry - the entry of a group; undefined: the root log. */
 async function hasSynced(log: Cipherlog, entry: GroupEntry | undefined, number: number): Promise<boolean> {
   const { replicas } = entry === undefined ? log : await log.view.logs.of(entry)
   const known = await Promise.all(

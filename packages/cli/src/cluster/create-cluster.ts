@@ -22,11 +22,11 @@ export interface NewCluster {
   readonly name: string
   /** Replicas, 1 to 7. */
   readonly nodes: number
-  /** First port of the APIs. Replicas listen for each other 100 above. 0, the default: any free ports. */
+  /** First port of the APIs. The peer ports are 100 higher. 0, the default: any free ports. */
   readonly basePort?: number
   /**
-   * The replicas' hosts, one for each. The directory then gets no nodes but a folder for each host. `basePort` is the same
-   * on all hosts; default 7101.
+   * The replicas' hosts, one for each. The directory then gets a folder for each host instead of nodes. `basePort` is
+   * the same on all hosts; default 7101.
    */
   readonly hosts?: readonly Host[]
   /** Opens the keyring. */

@@ -9,7 +9,7 @@ import { CipherlogError, errorCode } from '@cipherlog/core'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openFileTrail } from '@cipherlog/storage'
 
-/** A node publishes a few times a second. Between two publications a copy succeeds. */
+/** A copy succeeds if it falls between two publications, and a node publishes a few times a second. */
 const attemptsMax = 10
 
 /** One leaf of a trail. */
@@ -69,7 +69,7 @@ export async function readCheckpoint(directory: string): Promise<string> {
   }
 }
 
-/** Leaves under a checkpoint note. */
+/** The tree size of a checkpoint note. */
 export function sizeOf(note: string): number {
   return parseCheckpoint(parseNote(note).text).size
 }

@@ -81,7 +81,7 @@ function unreachable({ probes, closedPorts }: Observation, answering: readonly A
   })
   const voters = votersOf(answering)
   const up = voters.filter((voter) => answering.some(({ status }) => status.peerId === voter))
-  // A follower forgets a leader that it no longer hears.
+  // A follower forgets a leader from which it gets no more messages.
   if (answering.every(({ status }) => status.leaderId === '')) {
     findings.push({
       code: 'no-leader',

@@ -95,7 +95,7 @@ function reasonOf(error: unknown): string {
   return reasons[code] ?? `gives no usable answer (${message})`
 }
 
-/** @param body - of a POST; undefined: GET. */
+/** @param body - the body of a POST; undefined: GET. */
 function ask(url: string, body?: string): Promise<Answer> {
   return new Promise((resolve, reject) => {
     const call = request(url, {

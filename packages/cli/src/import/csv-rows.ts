@@ -28,8 +28,8 @@ const beginLength = 65536
 const rowBytesMax = 32 * 1024 * 1024
 
 /**
- * @param pieces - of the text, without a byte order mark.
- * @param name - of the source, for errors.
+ * @param pieces - the pieces of the text, without a byte order mark.
+ * @param name - the name of the source, for errors.
  * @param needed - columns that must be there. They tell the row with the names from a title above it.
  * @param separator - by default it is detected from the text.
  * @returns the rows, in batches.

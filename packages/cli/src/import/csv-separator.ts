@@ -15,7 +15,7 @@ export function parseSeparator(text: string): string {
 
 /**
  * @param begin - the first lines of the table.
- * @param name - of the source, for errors.
+ * @param name - the name of the source, for errors.
  * @param needed - columns that the table must have.
  * @throws UsageError if two separators fit equally well.
  */

@@ -36,9 +36,9 @@ export interface Import<R extends SourceRecord> {
   readonly first?: number | undefined
   /** Names this import in the idempotency keys of records that have none. By default each import has a name of its own. */
   readonly id?: string | undefined
-  /** @param name - of the source, for errors. */
+  /** @param name - the name of the source, for errors. */
   readonly read: (chunks: AsyncIterable<Uint8Array | string>, name: string) => AsyncIterable<readonly R[]>
-  /** Called before the first record is written. @param count - of records; undefined for standard input. */
+  /** Called before the first record is written. @param count - the number of records; undefined for standard input. */
   readonly begin?: (log: Cipherlog, count: number | undefined) => Promise<void>
   readonly write: (
     log: Cipherlog,
@@ -48,7 +48,7 @@ export interface Import<R extends SourceRecord> {
   readonly togetherMax?: number
 }
 
-/** Saving waits for the disk. What was written since is written again after a kill, to no effect. */
+/** Saving waits for the disk. After a kill, the writes since the last save are repeated, to no effect. */
 const saveEveryMs = 250
 
 /** @throws CipherlogError if not all records are on the log. The message says which are, and how to continue. */

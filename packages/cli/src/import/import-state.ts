@@ -34,7 +34,10 @@ export function nextChain(chain: string, text: string): string {
 export class ImportStateFile {
   readonly #path: string
 
-  /** @param directory - of the cluster. @param names - tell this import from others: namespace, file and command. */
+  /**
+   * @param directory - the cluster's directory. @param names - distinguish this import from others: namespace, file and
+   * command.
+   */
   constructor(directory: string, ...names: readonly string[]) {
     const name = createHash('sha256').update(names.join('\n')).digest('hex').slice(0, 32)
     this.#path = join(directory, 'imports', `${name}.json`)

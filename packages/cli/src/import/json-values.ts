@@ -21,8 +21,8 @@ const recordLengthMax = 16 * 1024 * 1024
 const depths = { values: 0, list: 1, object: 2 } as const
 
 /**
- * @param pieces - of the text.
- * @param name - of the source, for errors.
+ * @param pieces - the pieces of the text.
+ * @param name - the name of the source, for errors.
  * @param form - `lines`: each object is a record, even if it holds a list of records. `unknown`: the same, but one object alone that
  *   holds a list of records is refused, because it may be meant either way.
  * @param onNote - receives notes about content of the source that is not a record.

@@ -16,7 +16,7 @@ const lineBytesMax = 32 * 1024 * 1024
 const lineFeed = 0x0a
 
 /**
- * @param name - of the source, for errors.
+ * @param name - the name of the source, for errors.
  * @returns lines in the groups in which they were read.
  * @throws CipherlogError `ERR_FILE`, with the line, if it is not text or too long.
  */

@@ -26,7 +26,7 @@ export interface ParsedLine extends SourceRecord {
 
 /**
  * Empty lines hold no record.
- * @param name - of the source, for errors.
+ * @param name - the name of the source, for errors.
  * @returns the records, in batches.
  * @throws UsageError on a line that cannot be sealed; CipherlogError `ERR_FILE` as readLines() does
  */

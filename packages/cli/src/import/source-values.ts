@@ -38,7 +38,7 @@ export function formatOfFile(name: string): SourceFormat | undefined {
 }
 
 /**
- * @param name - of the source. The format is `format`, else that of its extension, else detected.
+ * @param name - the name of the source. The format is `format`, else that of its extension, else detected.
  * @returns the records, in batches.
  * @throws UsageError, CipherlogError `ERR_FILE`, with the line, if the text is not in that format.
  */

@@ -14,7 +14,7 @@ const otherFiles = [
 
 /**
  * The text without its byte order mark.
- * @param name - of the source, for errors.
+ * @param name - the name of the source, for errors.
  * @throws CipherlogError `ERR_FILE`, with the line, if it is in another encoding.
  */
 export async function* textPieces(chunks: AsyncIterable<Uint8Array | string>, name: string): AsyncGenerator<string> {

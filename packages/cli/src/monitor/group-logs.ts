@@ -1,6 +1,7 @@
 /**
- * The logs of a cluster's groups, followed as the root log is. Which groups there are and who signs for them is verified under a
- * checkpoint of the root log (docs/reference/formats/group-directory.md). The addresses of their members are one replica's unverified claim.
+ * The logs of a cluster's groups, followed as the root log is. The groups and their signers are verified under a
+ * checkpoint of the root log (docs/reference/formats/group-directory.md). The addresses of their members are one
+ * replica's unverified claim.
  */
 import { fromBinary, type MessageShape } from '@bufbuild/protobuf'
 import { GetGroupsResponseSchema } from '@cipherlog/api'
@@ -217,7 +218,7 @@ function hostsOf({ members }: GroupEntry, { addresses }: GroupList, trails: read
   return [...new Set(own)].map(remoteTrail).concat(trails.filter(({ url }) => !nodes.has(new URL(url).origin)))
 }
 
-/** What was seen before, verified again by what was kept with it. */
+/** The checkpoint that was seen before, verified again with the data that was stored with it. */
 function openSeen({ checkpoint: note, policyChain: chain, group, records }: SeenLog, trust: TrustPolicy): KnownLog {
   const policyChain = fromBase64(chain)
   const policy = openPolicyChain(policyChain, { ...trust, witnessesRequired: 0 })

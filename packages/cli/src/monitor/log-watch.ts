@@ -55,7 +55,7 @@ export interface WatchReport {
   readonly replicas: readonly ReplicaReport[]
   /** Empty in a cluster with one log. */
   readonly groups: readonly GroupReport[]
-  /** There are groups, and nobody says which: they are not followed. */
+  /** The cluster has groups, but no replica lists them, so they are not followed. */
   readonly lacksGroups: boolean
 }
 
@@ -102,7 +102,7 @@ export class LogWatch {
     const { groups = {} } = this.#state ?? {}
     const root = await followLog(shown, depth, faults)
     if (root !== undefined) this.#state = { ...root, groups }
-    // The newest list names all groups that an older one names. It must be of the log that was accepted.
+    // The newest list names all groups that an older one names. It must belong to the log that was accepted.
     const [list] = lists
       .filter((each) => each !== undefined && each.view.checkpoint.size <= (root?.size ?? 0))
       .toSorted((a, b) => b!.view.checkpoint.size - a!.view.checkpoint.size)
@@ -128,7 +128,7 @@ export class LogWatch {
     return false
   }
 
-  /** What was seen before; undefined if nothing was, or if a restore has continued it. */
+  /** The log as it was seen before; undefined if it was never seen, or if a restore has continued it. */
   #knownTo(policy: PolicyView): KnownLog | undefined {
     const state = this.#state
     if (state === undefined) return undefined
@@ -162,7 +162,7 @@ function reportOf(url: string, replica: Replica | undefined, problem: string | u
 }
 
 async function askReplica(trail: RemoteTrail, trustPolicy: TrustPolicy): Promise<Replica> {
-  // A replica of a cluster with one log answers with an error, as one does that cannot answer now.
+  // A replica of a cluster with one log answers with an error, and so does one that is unavailable.
   const groups = await recordingFaults(new Map(), trail.url, () => trail.groups())
   const witnessedNote = await trail.get('checkpoint.witnessed', noteBytesMax)
   const note = await trail.get('checkpoint', noteBytesMax)
@@ -171,7 +171,7 @@ async function askReplica(trail: RemoteTrail, trustPolicy: TrustPolicy): Promise
   if (note === undefined || policyChain === undefined) {
     throw fault('has published no checkpoint')
   }
-  // Outside witnesses sign later than replicas. Those who rely on a checkpoint decide how many must sign.
+  // Outside witnesses sign later than replicas. The relying party decides how many must sign.
   const policy = openPolicyChain(policyChain, { ...trustPolicy, witnessesRequired: 0 })
   const viewOf = (bytes: Uint8Array): View => {
     const text = utf8ToString(bytes)

@@ -28,7 +28,7 @@ export interface RemoteTrail {
   beside(log: string): RemoteTrail
 }
 
-/** @param url - of a node, such as https://127.0.0.1:7101, or of the folder that holds `checkpoint`. */
+/** @param url - the URL of a node, such as https://127.0.0.1:7101, or of the folder that holds `checkpoint`. */
 export function remoteTrail(url: string): RemoteTrail {
   const { origin, pathname } = new URL(url)
   const base = pathname === '/' ? `${origin}/trail` : `${origin}${pathname.replace(/\/+$/, '')}`

@@ -75,7 +75,7 @@ export function inLists(erasures: readonly Erasure[]): ListedErasures[] {
   return lists
 }
 
-/** Splits a list into what fits into so many bytes, and the rest. */
+/** Splits a list into the items that fit within a limit of bytes, and the rest. */
 export function fitting(
   erasures: readonly Erasure[],
   bytesMax = listedErasuresBytesMax,

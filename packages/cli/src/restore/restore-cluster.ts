@@ -3,7 +3,7 @@
  * backup, rebuilds its state, lets the operators sign a group start, and creates new nodes with keys that have
  * signed nothing.
  *
- * Files of the old nodes are set aside and never used again, because their keys may have signed data that the backup
+ * Files of the old nodes are moved away and never used again, because their keys may have signed data that the backup
  * lacks.
  */
 import { existsSync } from 'node:fs'

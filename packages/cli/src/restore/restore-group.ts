@@ -30,7 +30,7 @@ export interface RestorableGroup {
 
 /**
  * @param entries - the present directory.
- * @param peerId - of the node that gets the group.
+ * @param peerId - the id of the node that gets the group.
  * @throws CipherlogError `ERR_AUDIT_INVALID` if the copy does not verify, or lacks the group; UsageError if more was erased
  *   since than operators can list.
  */

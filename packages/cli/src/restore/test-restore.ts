@@ -72,7 +72,7 @@ export async function testBackup(
       {
         ...{ backup, nodes: 1, passphrase, onProgress },
         generation: generationMin + (readU32(systemRandom.bytes(4), 0) % generationMin),
-        // What was erased later does not matter here.
+        // Later erasures do not matter here.
         onUnknownErasures: () => Promise.resolve(),
       },
     )

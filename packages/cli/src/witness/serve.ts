@@ -46,7 +46,7 @@ export function createWitnessServer(options: WitnessServerOptions): Server {
           return plain(500, 'the witness has a fault, and its operator has a message\n')
         })
         .then(({ status, contentType, body }) => {
-          // What was not read of a request that is too large must not be taken for the next one.
+          // The unread rest of an oversized request must not be mistaken for the next request.
           if (!request.complete) response.setHeader('connection', 'close')
           response.writeHead(status, { 'content-type': contentType, 'cache-control': 'no-store' })
           response.end(request.method === 'HEAD' ? undefined : body)

@@ -3,7 +3,7 @@
  * last one that it signed.
  *
  * Invariants:
- * - It never signs two histories of a log. What it signs is durable before the signature leaves.
+ * - It never signs two histories of a log. The signed data is durable before the signature is sent.
  * - It decides about one checkpoint of a log at a time.
  */
 import { CipherlogError, equalBytes, Semaphore, toBase64, type Clock } from '@cipherlog/core'

@@ -27,7 +27,7 @@ export const tally: TallyType = {
   },
 }
 
-/** What was added and taken away, by writer. */
+/** The amounts that each writer has added and subtracted. */
 export interface Balance {
   readonly up: Tally
   readonly down: Tally

@@ -20,7 +20,7 @@ const descriptions = {
 
 export type Kind = keyof typeof descriptions
 
-/** The allowed types of each option of `T`, besides undefined. The compiler demands an entry forevery option. */
+/** The allowed types of each option of `T`, besides undefined. The compiler demands an entry for every option. */
 export type OptionKinds<T> = { readonly [Name in keyof T]-?: readonly Kind[] }
 
 /**

@@ -1,6 +1,6 @@
 /**
- * The file of a cluster's ceremony, from which counters are proven. The log names its hash, so it may come from any
- * replica, and is kept in the cache of this user for the next process. Node only.
+ * The file of a cluster's ceremony, which has the proving keys for counters. The log names its hash, so it may come
+ * from any replica, and is kept in the cache of this user for the next process. Node only.
  */
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'

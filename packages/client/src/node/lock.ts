@@ -39,8 +39,7 @@ export async function withLock<T>(path: string, action: () => Promise<T>): Promi
 function letGo(path: string): void {
   held.delete(path)
   try {
-    // If this command stood still for long while it wrote the lock, another one may have taken it over. That lock
-    // stays.
+    // If this command was paused for long while it wrote the lock, another one may have taken it over. That lock stays.
     if (pidIn(readFileSync(path, 'utf8')) === process.pid) rmSync(path)
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error

@@ -47,7 +47,7 @@ export interface Read<T = Value> {
   readonly command: number
   /** The id of the client that wrote the value, 16 bytes. Its signature proves that. */
   readonly client: Uint8Array
-  /** That there is no newer value is the replica's claim, and is not proven. */
+  /** The replica claims that there is no newer value. This is not proven. */
   readonly newest: 'claimed'
   /** The tree size of the checkpoint that proves the value. */
   readonly treeSize: number

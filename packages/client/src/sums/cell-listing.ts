@@ -1,6 +1,7 @@
 /**
- * Lists the cells of a namespace. That none is missing is only the replica's claim. Names are compared with the stored
- * keys, so neither a replica nor another writer can give a cell a wrong name. Sums are proven as in a single read.
+ * Lists the cells of a namespace. The replica claims that none is missing, but this is not proven. Names are compared
+ * with the stored keys, so neither a replica nor another writer can give a cell a wrong name. Sums are proven as in a
+ * single read.
  */
 import { valuesMax } from '@cipherlog/api'
 import { CipherlogError, compareBytes, decode, toHex, VerificationError } from '@cipherlog/core'

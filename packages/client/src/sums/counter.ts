@@ -169,7 +169,8 @@ export class Counter {
 
   /**
    * Yields the cells that have contributions, in an arbitrary but stable order. A cell that exists throughout the
-   * iteration appears exactly once, whatever is written meanwhile. That none is missing is only one replica's claim.
+   * iteration appears exactly once, whatever is written meanwhile. One replica claims that none is missing, but this is
+   * not proven.
    * @param options.values - also reads each sum, as {@link Counter.read} does. It does not add in what earlier releases
    *   stored under another Unicode form of a name.
    * @throws RangeError on invalid options; CipherlogError `ERR_UNIMPLEMENTED` if every replica runs older software;
@@ -302,7 +303,7 @@ export function readForms<T extends Reading>(
 type Reading = Omit<CounterReading, 'value'>
 
 /**
- * The sum of several cells of one name. What was added under an earlier name key stays there.
+ * The sum of several cells of one name. Contributions under an earlier name key stay there.
  * @returns it as of the earliest of the batch records.
  */
 export async function readTogether<T extends Reading>(

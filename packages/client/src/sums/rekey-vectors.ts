@@ -142,7 +142,7 @@ export async function sealMovedVectors(
 }
 
 /**
- * Opens each sum under both keys. With an honest key switch it succeeds forevery sum, whatever a writer has crafted.
+ * Opens each sum under both keys. With an honest key switch it succeeds for every sum, whatever a writer has crafted.
  *
  * A sum without noise budget is moved unchecked, and not left behind. Everybody sees which sums move, so a writer could
  * otherwise learn one bit of the secret key from each crafted sum.

@@ -170,7 +170,7 @@ function described({ cell: { namespace, name, key }, slice }: OldSlice): LeftSli
   return { namespace: namespace.name, cell: name ?? toHex(key), keyEpoch: slice.keyEpoch }
 }
 
-/** Every cell of the keyset's namespaces. That none is missing is only the replicas' claim. */
+/** Every cell of the keyset's namespaces. The replicas claim that none is missing, but this is not proven. */
 async function cellsOf(context: CellsContext, keyset: Uint8Array): Promise<FoundCell[]> {
   const cells: FoundCell[] = []
   for (const namespace of context.view.current.registry.namespaces()) {

@@ -1,4 +1,4 @@
-/** Expiry of values: the log time from which a name counts as absent, forevery replica and auditor alike. */
+/** Expiry of values: the log time from which a name counts as absent, for every replica and auditor alike. */
 import { durationMs } from '@cipherlog/core'
 import { type Expiry } from '@cipherlog/format'
 

@@ -315,7 +315,7 @@ class Page {
     const [wrap, ...others] = decode(wrapsCodec, bytes) as [Wrap, ...Wrap[]]
     if (others.length === 0 && wrap.wrapEpoch < keyEpoch) return 'old'
     const reader = readerKeyId(publicKey)
-    // Another wrap would be for somebody who is no reader of this version.
+    // Another wrap would be for somebody who is not a reader of this version.
     if (others.length > 0 || wrap.wrapEpoch !== keyEpoch || !equalBytes(wrap.readerKeyId, reader)) return 'wrong'
     const secretKey = await secretOfVersion(this.#context.by.keyring, registry, keyset, keyEpoch)
     return (await holdsKey(wrap, id, envelope, secretKey)) ? 'right' : 'wrong'

@@ -181,7 +181,7 @@ export class DueKeys {
 
 /**
  * Whether the client has a write grant for a namespace of the keyset. A connection without an identity may be an
- * operator's, so it is notified forevery keyset.
+ * operator's, so it is notified for every keyset.
  */
 function mayWrite(registry: Registry, identity: Identity | undefined, keyset: Uint8Array): boolean {
   if (identity === undefined) return true

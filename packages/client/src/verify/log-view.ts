@@ -52,7 +52,7 @@ export interface LogView extends LogId {
   lastSeen(namespace: string, key: Uint8Array): (Position & LogId) | undefined
   /**
    * Finds this log or a predecessor by its origin.
-   * @returns undefined forevery other log.
+   * @returns undefined for every other log.
    */
   logAt(origin: string): LogId | undefined
   /**

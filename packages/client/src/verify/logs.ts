@@ -291,7 +291,7 @@ export class Logs {
 
   /**
    * Proves where the predecessors of a group ended, which gives its view a lineage. Only readers of older logs need
-   * that. A writer would have to wait forevery log that the cluster ever had.
+   * that. A writer would have to wait for every log that the cluster ever had.
    */
   trace({ view }: Pick<OpenLog, 'view'>): Promise<void> {
     const name = toHex(view.group)

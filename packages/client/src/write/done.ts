@@ -217,8 +217,8 @@ interface BundlePosition {
 }
 
 /**
- * Bundles in the cache, of up to 1 MiB each. A job that runs again asks forevery command of a bundle in turn, and fetching and
- * verifying the bundle for each of its 256 commands takes 20 ms a command.
+ * Bundles in the cache, of up to 1 MiB each. A job that runs again asks for every command of a bundle in turn, and
+ * fetching and verifying the bundle for each of its 256 commands takes 20 ms a command.
  */
 const keptMax = 4
 

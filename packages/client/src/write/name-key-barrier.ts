@@ -27,7 +27,7 @@ export function underNameKey<T>(
 /** The running search of each client. Rejected writes share it, so that they are repeated in their order. */
 const searches = new WeakMap<LogView, { readonly nameKeys: number; readonly found: Promise<boolean> }>()
 
-/** @param position - of a command that was rejected for its name key. */
+/** @param position - the position of a command that was rejected for its name key. */
 function hasNewerNameKey(view: LogView, nameKeys: number, position: string): Promise<boolean> {
   const running = searches.get(view)
   if (running?.nameKeys === nameKeys) return running.found

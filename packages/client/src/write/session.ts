@@ -33,8 +33,8 @@ const attemptsMax = 10
 /** A group syncs a key event within about a second. */
 const syncMs = 250
 /**
- * A replica may name any high-water mark. A greater jump than this is a lie that would use the numbers up. An honest
- * mark rises by at most 256 with each opening.
+ * A replica may name any high-water mark. A larger jump is treated as false, because it would use the numbers up. An
+ * honest mark rises by at most 256 with each opening.
  */
 const jumpMax = 2 ** 32
 

@@ -26,10 +26,10 @@ export interface ElgamalRekey {
 /**
  * Makes the shifts of sums, and proves them. About 3 ms a sum.
  *
- * A shift shows (sk′ − sk)·c1. Give it only for sums whose contributions were proven: somebody who knows the old secret
- * key and gets the shift of a c1 of their choice can open what was encrypted with it under the new key.
+ * A shift shows (sk′ − sk)·c1. Give it only for sums whose contributions were proven: an attacker who knows the old
+ * secret key and gets the shift of a c1 of their choice can open what was encrypted with it under the new key.
  * @param input.sums - 128 bytes each, verified against a cosigned checkpoint.
- * @param input.context - of the command, 32 bytes.
+ * @param input.context - the context of the command, 32 bytes.
  * @throws RangeError if a secret key is malformed or both are the same; {@link DecodeError} on a malformed sum.
  */
 export function rekeyElgamal(input: {

@@ -61,7 +61,7 @@ export async function* outOfRangeKeys(
   for await (const [key, value] of state.iterate(utf8('c'))) {
     if (!rangeContains(kept, routingKeyOfPair(key, value))) yield key
   }
-  // The log's own values may be millions, so they are not read.
+  // The log may have millions of values of its own, so they are not read.
   for (const letter of routedLetters) {
     for (const range of rangesBeside(kept)) {
       for await (const [key] of pairsInRange(state, utf8(letter), emptyBytes, range)) yield key

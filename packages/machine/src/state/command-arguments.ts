@@ -4,7 +4,7 @@
  * Built-in machines refuse such `args`.
  *
  * Every operation has exactly those optional parts of a head that it needs. An unused part would be
- * signed and kept for ever, and an unchecked circuit would look like a proof.
+ * signed and kept forever, and an unchecked circuit would look like a proof.
  */
 import { decode, DecodeError } from '@cipherlog/core'
 import {

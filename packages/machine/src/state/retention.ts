@@ -84,7 +84,7 @@ export class Retention {
     return kept !== undefined && rangeContains(kept, routingKeyOf(namespace, key))
   }
 
-  /** The retention period of a command's body; undefined if it is kept for ever. */
+  /** The retention period of a command's body; undefined if it is kept forever. */
   keepMs(head: CommandHead): number | undefined {
     return this.#definition(head)?.retention?.keepMs
   }

@@ -26,7 +26,7 @@ export function formatTimedSignature(timeSeconds: number, signature: Uint8Array)
 
 /**
  * Verifies a cosignature of a checkpoint text.
- * @param key - of type 04.
+ * @param key - a key of type 04.
  * @param timedSignature - as {@link formatTimedSignature} makes it, 72 bytes.
  * @returns the time in seconds since the Unix epoch, as the cosigner claims.
  * @throws {@link VerificationError} `ERR_VERIFY_NOTE_SIGNATURE` on another length, a time above 2^53−1, or a

@@ -2,7 +2,7 @@
  * Opens a signed note: finds out which of the known keys have signed its text.
  *
  * The rules are those of C2SP and of Go's x/mod. Lines of unknown (name, id) are ignored. One bad line of a known key
- * rejects the note. Of several lines by one key only the first counts, so a key counts once to any quorum.
+ * rejects the note. If one key has several lines, only the first counts, so a key counts once to any quorum.
  */
 import { equalBytes, PolicyError, utf8, VerificationError } from '@cipherlog/core'
 import { verify } from '@cipherlog/crypto/signature'

@@ -1,6 +1,6 @@
 /**
  * A cluster for the placement driver: nodes come, go and fail, load moves, orders take time, and reports are late. After
- * every plan it checks what has to hold at any time, and after a quiet time that the driver has come to rest.
+ * every plan it checks what has to hold at any time, and after a quiet time that the driver has converged.
  */
 import { Prng } from '@cipherlog/testkit'
 import { plan } from './plan.ts'
@@ -60,7 +60,7 @@ export class Simulator {
   readonly zones: number
   readonly #weights: readonly number[]
   nowMs = 0
-  /** How far measures of a steady load differ. */
+  /** How much measurements of a steady load vary. */
   noise = 0.04
   /** How often a node got a group, as `group node`, while all was quiet. */
   readonly #came = new Map<string, number>()
@@ -81,7 +81,7 @@ export class Simulator {
     const ids = [...this.nodes.keys()]
     for (let i = 0; i < groups; i++) {
       const first = this.random.between(0, nodes - 1)
-      // Side by side, so that they lie in different zones.
+      // Neighbouring nodes, so that they are in different zones.
       const members = Array.from({ length: this.settings.membersMin }, (_, at) => ids[(first + at) % nodes]!)
       const load = (this.random.float() ** 2 * 0.9 * nodes) / groups
       this.#addGroup({
@@ -151,7 +151,7 @@ export class Simulator {
     for (const order of result.orders) this.#accept(order)
     for (const { group, to } of result.transfers) {
       this.#count('leadership transferred')
-      // Sometimes the leader cannot.
+      // Sometimes the leader cannot transfer leadership.
       if (!this.nodes.get(to)!.up || this.random.chance(0.1)) continue
       this.groups.get(group)!.leader = to
       if (this.#quiet) this.#led.set(`${group} ${to}`, (this.#led.get(`${group} ${to}`) ?? 0) + 1)
@@ -269,7 +269,7 @@ export class Simulator {
     if (order.kind === 'move') {
       const comes = order.comes === undefined ? undefined : this.nodes.get(order.comes)!
       if (comes?.up === false) {
-        // The group waits for the new node, and says no after ten minutes.
+        // The group waits for the new node, and refuses the order after ten minutes.
         if (this.nowMs < group.answerMs + 10 * minute) return
         this.#count('move refused')
       } else {
@@ -340,8 +340,8 @@ const afterMove = (members: readonly string[], { comes, goes }: { comes?: string
 const hours = { disturbed: 2, settling: 3, resting: 1 }
 
 /**
- * @returns how often what has happened
- * @throws Error if the driver breaks a promise, wanders or does not come to rest
+ * @returns how often each kind of event has happened
+ * @throws Error if the driver breaks a guarantee, keeps moving groups or does not converge
  */
 export function runPlacementSeed(
   seed: number,

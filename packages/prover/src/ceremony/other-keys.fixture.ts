@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
 /**
  * The file of a ceremony for the circuits of this release, made in seconds: its points are those of the development keys,
- * one of which has one more secret in it. The people in it are invented, so it passes the checks of writers, who know a file
- * by its hash, and no `verifyCeremony`.
+ * one of which has one more secret in it. Its contributors are invented, so it fails `verifyCeremony`, but passes the
+ * checks of writers, which know a file by its hash.
  */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -95,7 +95,7 @@ type ChangeClientKey = Extract<KeyOperation, { type: 'changeClientKey' }>
 
 /**
  * The least log time between two key changes that a client signs alone, in milliseconds. Each event stays on the log
- * for ever, and makes an operator who signs at the same moment sign again.
+ * forever, and makes an operator who signs at the same moment sign again.
  */
 export const keyChangeMsMin = 3_600_000
 

@@ -1,5 +1,5 @@
 /**
- * Rules of namespaces: machine, suite, keyset, circuit and bounds fit together, for ever.
+ * Rules of namespaces: machine, suite, keyset, circuit and bounds fit together, forever.
  *
  * A BFV keyset must stay within one trust domain (docs/reference/protocol.md "BFV trusts its writers"): a writer of one
  * namespace could learn the secret key, so namespaces that share a keyset must have the same writers.

@@ -1,5 +1,5 @@
 /**
- * Each Ed25519 key has one use for ever, as a key of one replica, client, operator or reader.
+ * Each Ed25519 key has one use forever, as a key of one replica, client, operator or reader.
  *
  * A cosignature does not name its signer. A key with two uses could count twice or sign for somebody else.
  */

@@ -1,7 +1,7 @@
 /**
  * Rules have a number (docs/internals/architecture.md "Rules have a number"): it decides what a log allows, and code
  * selects by it. The genesis fixes the first, the key operation `setRules` raises it; old numbers keep their meaning
- * for ever.
+ * forever.
  *
  * | rules | allow |
  * | --- | --- |
@@ -80,7 +80,7 @@ export function knowsRules(rulesVersion: number): boolean {
   return rulesVersion >= 1 && rulesVersion <= rulesVersionMax
 }
 
-/** @throws {@link RefusedError} `ERR_REGISTRY_RULES` under rules that keep the readers of a keyset for ever. */
+/** @throws {@link RefusedError} `ERR_REGISTRY_RULES` under rules that keep the readers of a keyset forever. */
 export function requireReadersChange(rulesVersion: number): void {
   if (rulesVersion >= readersChangeSince) return
   refuse(

@@ -51,7 +51,7 @@ export interface ReplicaBench<R extends Replicator> {
   stop(): Promise<void>
 }
 
-/** Delivers the messages about checkpoints between replicas, at a later turn of the event loop. */
+/** Delivers the messages about checkpoints between replicas, at a later tick of the event loop. */
 export class CosigningNetwork {
   readonly #replicas = new Map<string, Replica>()
   /** Replicas whose messages are dropped in both directions. */

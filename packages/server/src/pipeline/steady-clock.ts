@@ -10,7 +10,7 @@ export const jumpMsMin = 10_000
 /** How long a jump must last before it counts. After a correct jump, log time is behind for this long. */
 export const jumpLastsMs = 300_000
 
-/** A clock that may have a steady time besides the one that it shows. */
+/** A clock that may also provide a steady time, which ignores brief jumps forward. */
 export interface SteadyClock extends Clock {
   readonly steadyNow?: () => number
 }
@@ -26,7 +26,7 @@ export function steadyNow(clock: SteadyClock): number {
  *   after a jump.
  */
 export function steadyTimeOf(clock: Clock, uptimeMs: () => number): () => number {
-  /** The accepted time, and the uptime, each less the monotonic time. */
+  /** The offsets of the accepted time and of the uptime from the monotonic time. */
   let offset = clock.now() - clock.monotonic()
   let suspended = uptimeMs() - clock.monotonic()
   let jumpedAt: number | undefined

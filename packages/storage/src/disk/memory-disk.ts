@@ -44,7 +44,7 @@ class Content {
       grown.set(this.bytes)
       this.#buffer = grown
     }
-    // Bytes behind the end must read as zeros if the file grows again.
+    // Bytes past the end must read as zeros if the file grows again.
     if (size < this.#length) this.#buffer.fill(0, size, this.#length)
     this.#length = size
     if (type === 'write') this.#buffer.set(change.bytes, change.position)
@@ -82,7 +82,7 @@ export interface DiskOperation {
 
 /**
  * `fail`: throws EIO. `full`: throws ENOSPC, and a write leaves half of its bytes, as on a real disk. `crash`: throws,
- * and nothing works until `restart`, which decides how far the operation came.
+ * and nothing works until `restart`, which decides how much of the operation took effect.
  */
 export type DiskFault = 'fail' | 'full' | 'crash' | undefined
 

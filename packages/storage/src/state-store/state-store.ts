@@ -75,7 +75,7 @@ export interface StateStore {
   /**
    * Copies the state that was persisted last. The copy replaces what was in `location`, in one step. Batches of this
    * store are persisted after the copy, which costs no time per value on a disk with hard links.
-   * @param location - of the same kind as this store's own. No store may be open there.
+   * @param location - a location of the same kind as this store's own. No store may be open there.
    * @throws `ERR_STORAGE_FAILED`, also if the disk could not be written; this store is not harmed.
    */
   copyTo(location: StateLocation): Promise<void>

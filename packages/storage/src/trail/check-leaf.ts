@@ -1,6 +1,6 @@
 /**
  * Checks the parts of a leaf against each other: the leaf record names the signed bytes, and their heads name the
- * bodies. This is done with leaves from other replicas, and before a leaf is read to a client, because the disk may
+ * bodies. The check runs on leaves from other replicas, and before a leaf is sent to a client, because the disk may
  * have changed it.
  */
 import { hash } from 'node:crypto'

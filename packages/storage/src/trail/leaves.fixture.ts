@@ -48,7 +48,7 @@ function partsOf(index: number, repeated: number): { entry: Uint8Array; signed: 
 }
 
 /**
- * The first `count` leaves, and the roots of these sizes; of all without any.
+ * The first `count` leaves, and the roots at the given sizes, or at all sizes if none are given.
  * @param repeated - makes ciphertexts longer.
  */
 export function makeLeaves(

@@ -58,7 +58,7 @@ export interface ErasedBodies {
 /** The current state of a file of the trail. */
 export interface TrailFile {
   readonly size: number
-  /** Its bytes will never change, so that caches may keep them for ever. */
+  /** Its bytes will never change, so that caches may keep them forever. */
   readonly immutable: boolean
   /** `length` bytes from `start`; both within `size`. */
   read(start: number, length: number): Promise<Uint8Array>
@@ -97,14 +97,14 @@ export interface TrailStore {
   publish(publication: TrailPublication): Promise<void>
   /**
    * Replaces `checkpoint.witnessed`, the newest checkpoint that outside witnesses have signed too.
-   * @param note - of a size that is published. @throws as {@link publish}.
+   * @param note - a checkpoint of a published size. @throws as {@link publish}.
    */
   publishWitnessed(note: string): Promise<void>
   /**
    * Fetches the 256 leaves before {@link trailFrom} from `source`, verifies them against the tree, makes them durable,
    * and lowers `trailFrom`. Does nothing at 0. Calls run one after the other; appending, flushing and publishing
    * continue meanwhile. Call it until `trailFrom` is 0.
-   * @throws `ERR_TRAIL_BACKFILL` if the source fails, lacks a file, or has another file than the tree demands: ask
+   * @throws `ERR_TRAIL_BACKFILL` if the source fails, lacks a file, or has a file that does not match the tree: ask
    *   another source. `ERR_STORAGE_FAILED`.
    */
   backfill(source: TrailSource): Promise<void>

@@ -39,7 +39,7 @@ export function listOf(contents: Pick<WalGroupContents, 'refs'>): string[] {
   return contents.refs.map((ref) => `${ref.term}/${ref.index}`)
 }
 
-/** Opens logs on one place, the same at every call until `clear`. */
+/** Opens logs in one location, which stays the same until `clear`. */
 export interface WalPlace {
   open(options: WalOptions): Promise<Wal>
   /** A file of the log, between two opens. */
@@ -273,7 +273,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
         expect(listOf(contents.group(group)).slice(0, 2)).toEqual(['5/8', '5/9'])
         expect(listOf(contents.group(other))).toEqual(['1/1', '1/2', '1/3'])
       }
-      // The segments before the snapshot go once nobody needs them, and the base with its time stays known.
+      // The segments before the snapshot are deleted once no group needs them, and the base with its time stays known.
       await wal.compactTo(other, 3)
       const base = await wal.compactTo(group, 20)
       expect(base).toBeGreaterThan(10)
@@ -300,7 +300,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       const index = wal.compactionIndex(group, 9, whole)
       expect(index).toBeGreaterThan(5)
       await wal.compactTo(group, index)
-      // A segment goes as a whole.
+      // A segment is deleted as a whole.
       expect(wal.bytes).toBeLessThan(whole.bytesMax * 1.2)
       expect(wal.bytesAbove(other, 8) * 9).toBe(wal.bytesAbove(other, 0))
     })
@@ -443,7 +443,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       for (const onDamage of ['refuseStart', 'alertAndContinue'] as const) {
         expect(await reopen({ onDamage })).toMatchObject({ readOnly: false, damage: [] })
       }
-      // A torn tail: only one policy minds.
+      // A torn tail: only one policy treats it as an error.
       await wal.close()
       const whole = await place.readFile(firstWal)
       const end = whole.findLastIndex((byte) => byte !== 0) + 1
@@ -520,7 +520,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
         expect(contents.group(group).doubt).toEqual({ ...doubt, fromIndex: 3, termAtLeast: 2 })
         expect(contents.group(other).doubt).toEqual({ ...doubt, fromIndex: 1, termAtLeast: 0 })
       }
-      // Entries that are written in doubt tell nothing about the lost term.
+      // Entries that are written during recovery say nothing about the lost term.
       await wal.append(entries(2, 3, 3))
       expect((await reopen()).group(group).doubt).toMatchObject({ termUnknown: true })
       await wal.append({ group, truncateFrom: 3, entries: [], fencingTerm: 2 })
@@ -587,7 +587,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       ] as const)
         await flip(place, name, at)
       expect((await wal.scrub(1e6)).headersLost).toBeGreaterThan(0)
-      // Said once.
+      // The loss is reported only once.
       expect((await wal.scrub(1e6)).headersLost).toBe(0)
     })
 

@@ -105,8 +105,8 @@ export class FlushEncoder {
   }
 
   /**
-   * The records that a new segment repeats, so that it can be read without earlier segments. For a group in doubt they
-   * must not end the doubt.
+   * The records that a new segment repeats, so that it can be read without earlier segments. They must not end the
+   * recovery of a group in doubt.
    */
   #segmentStart(): Batch[] {
     const out: Batch[] = []

@@ -1,4 +1,4 @@
-/** Lives of a log, chosen by a seed, with its expected contents after each. */
+/** Histories of a log, chosen by a seed, with its expected contents after each. */
 import { expect } from 'vitest'
 import { toHex } from '@cipherlog/core'
 import type { HardState } from '@cipherlog/raft'
@@ -84,7 +84,7 @@ export interface Outcome {
 
 /**
  * Checks that the log holds the contents of `model`, or reports the missing parts itself. Then repairs it as a server
- * does: fills the holes, and settles the doubt with a leader whose log is `model`.
+ * does: fills the holes, and recovers from a leader whose log is `model`.
  */
 export async function checkAndHeal(wal: Wal, contents: WalContents, model: Model): Promise<Outcome> {
   const { group } = model
@@ -129,7 +129,7 @@ export async function checkAndHeal(wal: Wal, contents: WalContents, model: Model
   return outcome
 }
 
-/** Settles a doubt as a server does: follows the leader's log from the first entry in doubt, then settles. */
+/** Ends a recovery as a server does: follows the leader's log from the first entry in doubt, then settles. */
 async function settleFrom(wal: Wal, contents: WalContents, model: Model): Promise<void> {
   const { group } = model
   const { doubt, refs, baseIndex, hardState } = contents.group(group)

@@ -111,7 +111,7 @@ export class Replay {
     const { log } = group
     const { header } = record
     const corrupt = (reason: string, cause?: unknown) => new WalCorruptError(segment.name, record.offset, reason, cause)
-    // A record that was written in doubt was written without knowledge of the lost term.
+    // A record that was written during recovery says nothing about the lost term.
     const tellsTerm = header.kind !== walRecordKinds.resume && log.doubt?.resumed !== true
     try {
       if (group.lostTerm && tellsTerm && layout.version > 1) {
@@ -181,7 +181,7 @@ export class Replay {
   }
 }
 
-/** Applies a record to a group without losses. Returns a sentence if it contradicts the log. */
+/** Applies a record to a group without losses. Returns an error message if it contradicts the log. */
 function plainly(log: GroupLog, segment: Segment, record: ScannedRecord, isNew: boolean): string | undefined {
   const { kind, index, term, time } = record.header
   switch (kind) {

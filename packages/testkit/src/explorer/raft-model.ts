@@ -2,7 +2,7 @@
  * The bare core as a finite model: nodes with their disks, and a network of messages. Anything may happen at any time
  * within bounds.
  *
- * A sent message stays in the network for ever. It can be delivered never, once or often, before or after any other.
+ * A sent message stays in the network forever. It can be delivered never, once or often, before or after any other.
  * That covers loss, duplication and reordering, and needs fewer states than a network that forgets. Time is abstract:
  * an election timeout may come at any moment, and no timer is part of a state. A disk finishes its writes in order, at
  * any moment. A crash leaves any first part of the writes under way.

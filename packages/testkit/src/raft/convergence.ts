@@ -16,7 +16,7 @@ export function converge(network: RaftNetwork, roundsMax: number, meanwhile: () 
   const { checker } = network
   const step = (): void => {
     stopStrangers(network)
-    // A quiet group without a leader holds no election before somebody asks it for something.
+    // A quiet group without a leader holds no election before it gets a request.
     if (network.round % 20 === 0) for (const at of network.running) network.read(at)
     meanwhile()
   }

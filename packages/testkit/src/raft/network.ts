@@ -99,7 +99,7 @@ export class RaftNetwork {
     }
   }
 
-  /** Since the start. */
+  /** The number of rounds since the start. */
   get round(): number {
     return this.#round
   }
@@ -210,7 +210,7 @@ export class RaftNetwork {
     }
   }
 
-  /** Steps one input without settling. */
+  /** Passes one input to a node, without settling. */
   step(at: number, input: Input): readonly Effect[] {
     return this.#step(this.#node(at), input)
   }
@@ -269,7 +269,7 @@ export class RaftNetwork {
     this.#node(at).diskHangs = hangs
   }
 
-  /** Crashes a node. Some first parts of its writes under way reach the disk. None is acknowledged. */
+  /** Crashes a node. A prefix of its pending writes reaches the disk, and none is acknowledged. */
   crash(at: number): void {
     const node = this.#node(at)
     this.counts['crashes']!++
@@ -327,7 +327,7 @@ export class RaftNetwork {
     this.#step(node, { type: 'compact', index: upTo })
   }
 
-  /** Ends all faults permanently: all nodes up, all links whole. */
+  /** Ends all faults permanently: all nodes are up, and all links work. */
   calm(): void {
     this.#faults = noRaftFaults
     this.intercept = (message) => message
@@ -613,8 +613,8 @@ export class RaftNetwork {
   }
 
   /**
-   * True if the cluster can do without the disk of `id`: of every configuration that any node may use after a restart,
-   * a minority is gone. A change takes effect where it is known to be committed, so an old one may live on for a while.
+   * True if the cluster can lose the disk of `id`: every configuration that a node may use after a restart then lacks
+   * only a minority. A change takes effect where it is known to be committed, so an old one may live on for a while.
    */
   canLose(id: PeerId): boolean {
     const last = this.checker.committedIndex

@@ -55,7 +55,7 @@ const manyLogsStepMs = 700
 /** Time after the faults in which each group serves again and has receipts for all of its leaves. */
 const serviceMsMax = 60_000
 
-/** A group waits ten minutes for a node that was wiped on its way there. */
+/** A group waits ten minutes for a node that was wiped while it was joining. */
 const mendMsMax = 12 * 60_000
 
 export interface SimulationOptions {
@@ -63,11 +63,11 @@ export interface SimulationOptions {
    * The operator gives the cluster many logs. The other faults and work of the seed stay the same up to that moment.
    */
   readonly manyLogs?: boolean
-  /** The faults last longer, so that more work meets them. */
+  /** The faults last longer, so that they hit more work. */
   readonly long?: boolean
 }
 
-/** Longer than anything is remembered for a time only. */
+/** Longer than every time limit after which a replica or client forgets something. */
 const sleepMs = 11 * 60_000
 
 /** How much longer the faults last in long runs. */
@@ -130,7 +130,7 @@ class SimulationWorld {
   readonly #clients: SimulatedClient[] = []
   readonly #faults: FaultInjector
   readonly #stormMs: number
-  /** Clients work. */
+  /** Whether the clients are working. */
   #busy = false
 
   constructor(
@@ -353,7 +353,7 @@ class SimulationWorld {
     client.start(() => administrator.work(replacements, excursions))
   }
 
-  /** A cluster with older software gets the present one, replica by replica, and then the newer rules. */
+  /** A cluster with older software is upgraded, replica by replica, and then the newer rules. */
   #upgrade(): void {
     if (this.#software === presentSoftware) return
     const client = this.#client('upgrade', undefined)
@@ -373,7 +373,7 @@ class SimulationWorld {
     client.start(() => upgrade.work())
   }
 
-  /** In every eighth run the software stops at an entry, if the rules know quarantines. */
+  /** In every eighth run the software stops at an entry, if the rules support quarantines. */
   #quarantine(): void {
     if (this.#run.seed % 8 !== 5 || this.#software !== presentSoftware) return
     const client = this.#client('quarantine', undefined)

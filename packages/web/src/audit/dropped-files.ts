@@ -79,7 +79,7 @@ async function originIn(checkpoint: Blob | undefined): Promise<string | undefine
   return seenIn(await bytesIn(checkpoint))?.origin
 }
 
-/** An origin ends with cluster, group and generation. What it claims only decides which trail is audited as which. */
+/** An origin ends with cluster, group and generation. That claim only decides which trail is audited as which. */
 function inRoles(trails: readonly FoundTrail[]): FoundTrails | undefined {
   const known = new Map<string, FoundTrail>()
   const copies: string[] = []

@@ -48,7 +48,7 @@ interface Piece {
   readonly fileBytes: number
 }
 
-/** @param url - of the folder that holds `checkpoint`. */
+/** @param url - the URL of the folder that holds `checkpoint`. */
 export function httpTrail(url: string, options: HttpTrailOptions): TrailSource {
   return new HttpTrail(url.endsWith('/') ? url : `${url}/`, options)
 }

@@ -3,7 +3,7 @@
  * or a leaf of another kind.
  *
  * It takes about 20 bytes for a leaf, however many commands it holds. Leaves with equal rows in any order share a *mix*.
- * Which row of a leaf is which is read from the trail again when it is shown.
+ * The order of a leaf's rows is read from the trail again when the leaf is shown.
  */
 import { leafKinds, verdicts } from '@cipherlog/format'
 

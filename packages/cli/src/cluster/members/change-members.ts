@@ -81,7 +81,7 @@ export async function listCosigner(
 }
 
 /**
- * Checks that a replica can be replaced before its files are set aside for the next incarnation.
+ * Checks that a replica can be replaced before its files are moved away for the next incarnation.
  * @throws CipherlogError `ERR_NOT_PUBLISHED`, `ERR_MEMBERSHIP_QUORUM`
  */
 export async function requireReplaceable(log: Cipherlog, admin: ClusterAdmin, peerId: string): Promise<void> {

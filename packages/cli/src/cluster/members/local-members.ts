@@ -1,6 +1,6 @@
 /**
  * Adds, replaces and removes members whose files are in this directory: creates the files, starts the processes, and
- * updates the endpoints in the profile. Of replicas on other machines only the addresses are here.
+ * updates the endpoints in the profile. For replicas on other machines, the directory holds only the addresses.
  */
 import { existsSync } from 'node:fs'
 import { rename, rm, writeFile } from 'node:fs/promises'
@@ -261,7 +261,7 @@ export async function replaceRemote(
 }
 
 /**
- * Removes a replica from the cluster. If it is a node of this directory, it is stopped and its files are set aside.
+ * Removes a replica from the cluster. If it is a node of this directory, it is stopped and its files are moved away.
  * @returns the new location of the files.
  * @throws CipherlogError `ERR_MEMBERSHIP_*`
  */

@@ -33,7 +33,7 @@ export interface NodeProcess {
 export interface NodeProcessOptions {
   /** The process continues when this one ends, and does not get the terminal's Ctrl-C. */
   readonly detached?: boolean | undefined
-  /** A program that becomes the node, and its arguments. Use it for a namespace, a limit or another user. */
+  /** A wrapper program that executes the node, and its arguments. Use it for a namespace, a limit or another user. */
   readonly startWith?: ((node: NodeFiles) => readonly string[]) | undefined
   /** Called at once with the process id, long before the node serves. */
   readonly onSpawn?: (pid: number) => void
@@ -79,7 +79,7 @@ export async function startNodeProcess(
   }
 }
 
-/** The last lines of a node's log, without empty ones; none if the log was set aside meanwhile. */
+/** The last lines of a node's log, without empty ones; none if the log was moved away meanwhile. */
 export async function logTail(node: NodeFiles, lines = 3): Promise<string[]> {
   let log: FileHandle
   try {
@@ -113,7 +113,7 @@ function nodeEnvironment(): NodeJS.ProcessEnv {
 function exitOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
   return new Promise((resolve) => {
     child.once('exit', (code, signal) => resolve(code ?? signal ?? 0))
-    // Without this event there is no `exit`, because the program could not be started.
+    // If the program could not be started, this event comes instead of `exit`.
     child.once('error', () => resolve(127))
   })
 }
@@ -166,7 +166,7 @@ function announcedUrl(log: string): string | undefined {
 }
 
 async function end(child: ChildProcess, exited: Promise<unknown>, signal: NodeJS.Signals): Promise<void> {
-  // A detached node keeps no process alive, but a caller that waits for its end must stay.
+  // A detached node does not keep this process alive, so it is referenced again while a caller waits for its end.
   child.ref()
   if (child.exitCode === null && child.signalCode === null) child.kill(signal)
   await exited

@@ -168,7 +168,7 @@ function askBackup(
     ...(tag === undefined ? {} : { 'if-none-match': tag }),
   }
   const stream = session.request(headers, { endStream: true })
-  // Otherwise a replica that hangs would keep the backup waiting for ever.
+  // Otherwise a replica that hangs would keep the backup waiting forever.
   stream.setTimeout(callMsMax, () => stream.destroy(unavailable('it has stopped sending')))
   return new Promise((resolve, reject) => {
     stream.once('error', (error) => reject(unavailable(error.message, error)))

@@ -3,7 +3,7 @@
  * growing files of Cipherlog (`tile/bundle`, `tile/body`) also support range requests (RFC 9110 §14).
  *
  * A log has a URL prefix and an origin. Both end with cluster, group and generation. Under such a prefix a file of the
- * tree has the same bytes for ever, so caches may keep it. A URL without these parts means the current log. After a
+ * tree has the same bytes forever, so caches may keep it. A URL without these parts means the current log. After a
  * restore, or with another cluster at the same address, it has other bytes, so no cache may keep it.
  *
  * Paths come from clients. Only paths of the trail's grammar pass this module, so none can leave the root folder.

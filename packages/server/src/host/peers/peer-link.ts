@@ -1,5 +1,5 @@
 /**
- * The connection that this replica dials to one peer and sends on. It redials for ever, with exponential back-off and
+ * The connection that this replica dials to one peer and sends on. It redials forever, with exponential back-off and
  * jitter. It also ends a connection whose peer went silent, which TCP alone would notice only after minutes.
  *
  * Invariant: this replica sends nothing but its own introduction before the peer has shown the listed key and answered

@@ -1,5 +1,5 @@
 /**
- * A log file that does not grow for ever. When it is full it is renamed to `.1`, the older ones move up by one, and the
+ * A log file that does not grow forever. When it is full it is renamed to `.1`, the older ones move up by one, and the
  * oldest is deleted. A program such as logrotate may move it away instead, and then calls {@link LogFile.reopen}.
  */
 import { closeSync, existsSync, fstatSync, openSync, renameSync, writeSync } from 'node:fs'

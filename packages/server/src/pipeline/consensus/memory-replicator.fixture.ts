@@ -1,5 +1,5 @@
 /**
- * A replicated log of one node, in memory. Proposals are durable and committed at the next turn of the event loop,
+ * A replicated log of one node, in memory. Proposals are durable and committed at the next tick of the event loop,
  * unless a test says otherwise. It passes the same contract tests as the replicator on Raft.
  */
 import { CipherlogError, invariant, NotLeaderError } from '@cipherlog/core'

@@ -1,7 +1,7 @@
 /**
  * Raft replicators on write-ahead logs in memory, joined by a network in this process. The test calls every tick.
- * Without ticks there are no elections, so a test decides who leads and when. A node whose log is in doubt asks the
- * others first, as a replica does.
+ * Without ticks there are no elections, so a test decides who leads and when. A recovering node asks the others first,
+ * as a replica does.
  */
 import { systemClock, concatBytes, toHex, silentLogger, type TimedClock } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
@@ -54,7 +54,7 @@ export class RaftCluster {
   readonly #cut = new Set<string>()
   readonly #deaf = new Set<string>()
 
-  /** Of nodes that are started one by one. */
+  /** Creates a cluster whose nodes the test starts one by one. */
   constructor(names: readonly string[], seed = 1) {
     this.#names = names
     this.#random = new Prng(seed)

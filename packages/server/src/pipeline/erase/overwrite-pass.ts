@@ -11,7 +11,7 @@ import { erasedInPack, packLeaves, patternsOf } from './erased-leaves.ts'
 export interface SearchedTrail {
   readonly generation: number
   readonly trail: TrailStore
-  /** Leaves from here on are left out. */
+  /** The pass skips the leaves from this one on. */
   readonly end: number
   /** The first leaf that can hold an erasure which is not done. */
   readonly erasuresFrom: number

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - It never votes. Two replicas with empty logs could elect each other, and the group would begin a second time.
- * - If its log is in doubt, it acknowledges nothing at all. It may have voted for a later leader.
+ * - While it is recovering, it acknowledges nothing at all. It may have voted for a later leader.
  */
 import { equalBytes, toHex } from '@cipherlog/core'
 import { fromStoredConfState } from '@cipherlog/format'
@@ -25,7 +25,7 @@ import { type SnapshotInstaller } from '../snapshots/snapshot-installer.ts'
 /** The Raft messages that it handles. It ignores those that ask for its vote or make it leader. */
 const handledTypes: ReadonlySet<string> = new Set(['append', 'heartbeat', 'snapshot'])
 
-/** Ticks between two questions while the log is in doubt. */
+/** Ticks between two questions during recovery. */
 const askTicks = 10
 
 /** The contents of an empty log. */

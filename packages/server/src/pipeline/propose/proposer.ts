@@ -179,7 +179,7 @@ export class Proposer {
         throw error
       }
       if (errorCode(error) === 'ERR_PROOF_BUSY') throw this.#busy()
-      // The verifier or the state failed. That is no verdict on the proposal, and the node must stop.
+      // The verifier or the state failed. That is not a verdict on the proposal, and the node must stop.
       onFatal(error)
       throw new CipherlogError('ERR_UNAVAILABLE', 'The replica stops because of a fault of its own; ask another one.')
     }

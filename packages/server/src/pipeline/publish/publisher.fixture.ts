@@ -120,7 +120,7 @@ export class Bench {
   }
 }
 
-/** Two that reach only each other, for as long as a second. */
+/** Connects two publishers only to each other, for one second. */
 export async function converse(a: Bench, b: Bench): Promise<void> {
   for (const bench of [a, b]) bench.publisher.tick()
   for (let round = 0; round < 8; round++) {

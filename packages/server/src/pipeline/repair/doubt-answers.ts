@@ -1,6 +1,6 @@
 /**
- * Answers a replica whose log is in doubt (docs/reference/formats/wal.md "Doubt") with this replica's term, the voters and the
- * end of its log. It adds entries of the log if it leads, or if they were requested.
+ * Answers a recovering replica (docs/reference/formats/wal.md "Doubt") with this replica's term, the voters and the end
+ * of its log. It adds entries of the log if it leads, or if they were requested.
  */
 import { toStoredConfState } from '@cipherlog/format'
 import { type LogPart } from '@cipherlog/format/peer-frame'

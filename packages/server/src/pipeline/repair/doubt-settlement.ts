@@ -64,7 +64,7 @@ export class DoubtSettlement {
   #fencingTerm: number
   /** Last entry of the repaired log, once it is complete. */
   #through: { readonly index: number; readonly term: number } | undefined
-  /** The last answer of each peer; undefined if that peer is in doubt too. */
+  /** The last answer of each peer; undefined if that peer is recovering too. */
   readonly #answers = new Map<string, KnownPeer | undefined>()
   /** Rounds of questions since a leader answered. */
   #questions = 0
@@ -225,8 +225,8 @@ export class DoubtSettlement {
   }
 
   /**
-   * Whether the highest term with a vote that may count is known. That is so if each voter has answered, and the voters
-   * in doubt, including this one, are no majority.
+   * Whether the highest term with a vote that may count is known. That is so if each voter has answered, and the
+   * recovering voters, including this one, are not a majority.
    */
   #isTermKnown(): boolean {
     const { contents, selfId } = this.#options

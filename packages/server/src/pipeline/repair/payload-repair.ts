@@ -74,7 +74,7 @@ export class PayloadRepair {
 
   /** Must be called at a steady rate. */
   tick(): void {
-    // Entries that the log gave up are not missing any more.
+    // Entries that the log has dropped are not missing any more.
     if (this.#waiting.length > 0) this.#wake(this.#holes())
     for (const request of this.#requests) {
       if (!request.isAnswered && ++request.ticks >= retryTicks) this.#requests.delete(request)

@@ -92,8 +92,8 @@ export class SnapshotInstaller implements SnapshotReceiver {
   }
 
   /**
-   * Installs a snapshot for a replica whose log is in doubt and will continue after the snapshot. A state that is ahead
-   * of the snapshot is kept.
+   * Installs a snapshot for a recovering replica, whose log will continue after the snapshot. A state that is ahead of
+   * the snapshot is kept.
    * @returns false if the snapshot is not available.
    */
   async installInDoubt({ index, digest, confState }: PeerSnapshotMeta, from: string): Promise<boolean> {

@@ -34,7 +34,7 @@ export interface AdministratorWorld {
   readonly spareDisks: (spared: boolean) => void
   /** A replica whose disk may be lost; together such replicas are a minority. */
   readonly replaceable: () => SimulatedReplica | undefined
-  /** Takes a replica out of service for ever, and starts another on an empty disk in its place. */
+  /** Takes a replica out of service forever, and starts another on an empty disk in its place. */
   readonly replace: (old: SimulatedReplica) => SimulatedReplica
   /** Installs the present software, if the replica runs older software. */
   readonly upgrade: (replica: SimulatedReplica) => void

@@ -1,5 +1,5 @@
 /**
- * A node that has left a group, and lies. It has kept its keys, and a directory from the time when it was a member. It
+ * A dishonest node that has left a group. It has kept its keys, and a directory from the time when it was a member. It
  * shows that directory to a client that reaches no other node, and signs answers for commands that no log has. The
  * client must not believe it.
  */

@@ -3,8 +3,8 @@
  * linearizably and check receipts, an operator rotates keys and revokes. All of it is recorded in a
  * {@link ClientHistory}.
  *
- * Clients meet errors as applications do. Which errors an honest cluster under faults may give is listed here;
- * anything else fails the run.
+ * Clients meet errors as applications do. This file lists the errors that an honest cluster may give under faults.
+ * Anything else fails the run.
  */
 import { errorCode, invariant, InvariantViolation, RefusedError, sleep, type TimedClock } from '@cipherlog/core'
 import {

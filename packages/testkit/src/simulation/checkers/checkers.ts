@@ -20,7 +20,7 @@ export class Checkers {
   readonly #damaged = new Set<string>()
   /** Origins of logs whose successors have begun. */
   readonly #ended = new Set<string>()
-  /** Replicas with the groups that they have ever left. */
+  /** Pairs of a replica and a group that it has left at some time. */
   readonly #left = new Set<string>()
 
   /** @param options - the options of the root log's checker. */
@@ -57,7 +57,7 @@ export class Checkers {
     this.#onViolation(new InvariantViolation('A node begins a group again that it has left.', { replica, group }))
   }
 
-  /** A replica begins a log with the data of others, which have ended. */
+  /** A replica begins a log with the data of its predecessors, which have ended. */
   begin({ group, start, members: { members } }: Successor): LogCheckers {
     for (const { origin } of decode(successorStart, start).predecessors) this.#ended.add(origin)
     const voters = members.map(({ peerId }) => toHex(peerId))

@@ -35,7 +35,7 @@ export class Fleet {
   readonly #replaced = new Set<string>()
   #directory: KnownDirectory = { appliedIndex: 0, lastOrder: 0, entries: [] }
 
-  /** @param software - of every replica at the start. @param fail - ends the run. */
+  /** @param software - the software of every replica at the start. @param fail - ends the run. */
   constructor(
     world: Omit<ReplicaWorld, 'replicas' | 'onStopped' | 'onDoubt' | 'onTrailShort'>,
     software: Software,
@@ -64,7 +64,7 @@ export class Fleet {
   }
 
   /**
-   * Replicas that must agree in the end. A replica that is recovering may wait for all others, so it waits for ever if
+   * Replicas that must agree in the end. A replica that is recovering may wait for all others, so it waits forever if
    * one of them is lost.
    */
   get living(): readonly SimulatedReplica[] {
@@ -176,7 +176,7 @@ export class Fleet {
     )
   }
 
-  /** Takes a replica out of service for ever. Another one starts in its place with an empty disk and new keys. */
+  /** Takes a replica out of service forever. Another one starts in its place with an empty disk and new keys. */
   replace(old: SimulatedReplica): SimulatedReplica {
     if (old.isUp) old.kill()
     old.lost = true

@@ -354,7 +354,7 @@ export class SimulatedDisk {
     { changes, tear }: { readonly changes: boolean; readonly tear?: ((part: number) => void) | undefined },
   ): Promise<T> {
     if (this.#device !== this) return this.#device.#submit(process, effect, { changes, tear })
-    // The caller waits for ever.
+    // The caller waits forever.
     if (!process.alive) return new Promise<T>(() => undefined)
     return new Promise<T>((resolve, reject) => {
       const operation: Operation = { process, effect, run: () => void effect().then(resolve, reject), tear }
