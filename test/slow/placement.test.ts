@@ -103,7 +103,9 @@ async function auditAll(): Promise<void> {
         }),
       )
       const written = trails.filter(({ size }) => size > 0).sort((a, b) => a.size - b.size)
-      for (const { trail } of written) await cp(trail, copy, { recursive: true })
+      // A node that was stopped during its backfill also has the files of that work.
+      const filter = (path: string): boolean => !/(?:\/trail-from|\.tmp)$/.test(path)
+      for (const { trail } of written) await cp(trail, copy, { recursive: true, filter })
       return copy
     }
     const report = await auditTrail(trailDirectory(await trailOf('root', ['trail'])), {
