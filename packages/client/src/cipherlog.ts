@@ -555,7 +555,7 @@ export class Cipherlog {
 
   /**
    * A health check. It succeeds if the registry was proven recently, a replica answers and knows the leader, every
-   * group has a majority, and the identity, if there is one, may write.
+   * group has a majority, and the identity, if there is one, is registered and not revoked.
    * @param options.timeoutMs - default 5,000.
    * @throws the reason why the client is not ready: CipherlogError `ERR_UNAVAILABLE`, `ERR_TIMEOUT`; PolicyError
    *   `ERR_KEY_UNPROVEN`, `ERR_POLICY_CLIENT`, `ERR_POLICY_REVOKED`, …
