@@ -138,8 +138,8 @@ function levelBackend({ directory, disk, generation, level }: LevelDatabase): St
       const value = level.getSync(key)
       return value === undefined ? undefined : plainBytes(value)
     },
-    iterate(prefix, after = prefix) {
-      const start = compareBytes(after, prefix) > 0 ? { gt: after } : { gte: prefix }
+    iterate(prefix, after = new Uint8Array(0)) {
+      const start = after.length > 0 && compareBytes(after, prefix) >= 0 ? { gt: after } : { gte: prefix }
       // An iterator reads the state at the time when it was made. So it is made here and not at the first step.
       const iterator = level.iterator({ ...start, ...upperBound(prefix) })
       return iterators.read(iterator)

@@ -104,6 +104,15 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       expect(await dump(store, 'x')).toEqual([])
     })
 
+    it('iterates after a key that is the prefix itself', async () => {
+      for (const text of ['b', 'b1']) put(store, text, 'old')
+      await store.persist(store.checkpoint())
+      const keys: string[] = []
+      for await (const [found] of store.iterate(key('b'), key('b'))) keys.push(utf8ToString(found))
+      expect(keys).toEqual(['b1'])
+      expect(await dump(store, 'b')).toEqual(['b=old', 'b1=old'])
+    })
+
     it('iterates over the state as it was at the call', async () => {
       put(store, 'a', '1')
       put(store, 'b', '1')
