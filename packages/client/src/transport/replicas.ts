@@ -434,7 +434,7 @@ export class Replicas {
 }
 
 /** Whether the connection was refused, at any depth of the error's causes. */
-function isRefused(error: unknown): boolean {
+export function isRefused(error: unknown): boolean {
   for (let at = error; at instanceof Error; at = at.cause) {
     if ((at as NodeJS.ErrnoException).code === 'ECONNREFUSED') return true
   }

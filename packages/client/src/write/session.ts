@@ -23,6 +23,8 @@ import {
 } from '@cipherlog/format'
 import { deliver, type DeliveryOptions } from './delivery.ts'
 import { RejectedError } from '../model/errors.ts'
+import { retryTransient } from '../transport/read-retries.ts'
+import { isRefused } from '../transport/replicas.ts'
 import { checkMayWrite, findPresentKey, type Identity } from '../keys/identity.ts'
 import { sealTogether, type Command } from './seal-bundle.ts'
 
@@ -82,7 +84,9 @@ export class ClientSession {
     const { view, replicas, identity, clock, random } = options
     for (let attempt = 1; ; attempt++) {
       await checkMayWrite(identity, view)
-      const { highWaterMark } = await replicas.read((connection) => connection.session(identity.client))
+      // A read soon gives up if no replica listens, but the first write must outlast a restart like any other.
+      const ask = () => replicas.read((connection) => connection.session(identity.client))
+      const { highWaterMark } = await retryTransient(replicas, { timeoutMs: options.deadlineMs }, ask, isRefused)
       // Clients that lost the race for a number retry at the same time. The log accepts only rising numbers, so each
       // client adds a random amount, and waits longer the higher its number is.
       const lot = attempt === 1 ? 0 : random.bytes(1)[0]!
