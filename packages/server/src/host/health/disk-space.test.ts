@@ -76,7 +76,10 @@ test('status and metrics say how fast the disk fills, and when it is full', asyn
   }
   expect(monitor.status()).toMatchObject({ growthPerDay: 24 * gigabyte, fullAt: 50 * hourMs })
   expect(monitor.problems()).toMatchObject([
-    { code: 'disk-full-soon', says: 'the disk of this replica will be full on 1970-01-03 at its current rate of growth' },
+    {
+      code: 'disk-full-soon',
+      says: 'the disk of this replica will be full on 1970-01-03 at its current rate of growth',
+    },
   ])
   expect(await registry.metrics()).toMatch(/^cipherlog_disk_growth_bytes_per_day 24000000000$/m)
   expect(await registry.metrics()).toMatch(/^cipherlog_disk_full_time_seconds 180000$/m)
