@@ -1,4 +1,4 @@
-/** Turns "from this key on" into "after that key", which is how replicas are asked for a page. */
+/** Converts "from this key on" into "after that key", which is how replicas are asked for a page. */
 import { keyBytesMax } from '@cipherlog/format'
 
 /** The largest stored key that is smaller than `key`, which must not be empty. `key` may be longer than a stored key. */

@@ -1,5 +1,5 @@
 /**
- * Turns a verdict into the result for a command's caller. If the idempotency key belongs to an earlier, equal command,
+ * Converts a verdict into the result for a command's caller. If the idempotency key belongs to an earlier, equal command,
  * the result is that of the earlier command.
  */
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'

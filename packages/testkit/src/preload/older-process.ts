@@ -1,4 +1,4 @@
-/** Turns a node process into older software. Loaded with `--import`, also by every worker. */
+/** Converts a node process into older software. Loaded with `--import`, also by every worker. */
 import { registerHooks } from 'node:module'
 import { withOlderRules } from './older-software.ts'
 

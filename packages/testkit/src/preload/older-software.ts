@@ -1,5 +1,5 @@
 /**
- * Turns this software into a version that knows rules 1 only, for tests of upgrades. It changes one source while it is
+ * Converts this software into a version that knows rules 1 only, for tests of upgrades. It changes one source while it is
  * loaded, so the product needs no switch.
  */
 import { type LoadFnOutput } from 'node:module'
