@@ -2584,7 +2584,7 @@ export type FindCommandRequest = Message<"cipherlog.v1.FindCommandRequest"> & {
   namespace: string;
 
   /**
-   * As it stands in the command's arguments, docs/reference/formats/command-arguments.md: 32 bytes.
+   * As stored in the command's arguments, docs/reference/formats/command-arguments.md: 32 bytes.
    *
    * @generated from field: bytes idempotency_key = 3;
    */
