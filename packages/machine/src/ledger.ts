@@ -54,7 +54,7 @@ import { planEntry } from './plan/plan-entry.ts'
 import { LedgerReads } from './ledger-reads.ts'
 import { checkServes, leafWithoutBody, type PlanContext } from './plan/context.ts'
 import { findSplitPoint, type SplitPoint } from './logs/split-point.ts'
-import { entryNamedBy } from './plan/quarantine.ts'
+import { entryNamedBy, lookAgain, lookAhead } from './plan/quarantine.ts'
 import { Quarantines, type NamedEntry } from './state/quarantines.ts'
 import { RootLog } from './logs/root-log.ts'
 import { checkRestoredGroups, restoreGroups } from './logs/restored-groups.ts'
@@ -346,25 +346,12 @@ export class Ledger {
   /**
    * Records a quarantine that comes later in the log. The caller must do this for every quarantine before it
    * applies the entry that the quarantine names.
-   * @returns the quarantined entry. Undefined if the quarantine is known already or will have no effect, because
-   *   its signatures are wrong or it names no earlier entry.
+   * @returns the quarantined entry. Undefined if the quarantine is known already, is for another set of operators, or
+   *   will have no effect, because its signatures are wrong or it names no earlier entry.
    * @throws CipherlogError `ERR_QUARANTINE_APPLIED` if this ledger has applied that entry as usual.
    */
   lookAhead(signed: Uint8Array, logIndex: number): NamedEntry | undefined {
-    const { quarantines } = this.#context
-    try {
-      const entry = this.openQuarantine(signed)
-      if (entry.index >= logIndex || quarantines.names(entry)) return undefined
-      if (entry.index > this.#appliedIndex) {
-        quarantines.lookAhead(entry)
-        return entry
-      }
-      quarantines.reached(entry, true)
-      return undefined
-    } catch (error) {
-      if (error instanceof RefusedError || error instanceof DecodeError) return undefined
-      throw error
-    }
+    return lookAhead(this.#context, { signed, logIndex }, this.#appliedIndex)
   }
 
   /** Whether a later entry will be rejected because it is quarantined. */
@@ -424,7 +411,9 @@ export class Ledger {
     invariant(effect.kind === kind, 'A plan was applied as another kind of entry.', { kind })
     invariant(effect.logTime === stamp.logTime, 'A plan was applied at another log time than it was made for.')
     this.#beginEntry(stamp)
+    const { operatorSetVersion } = this.registry
     const leaf = this.#append(kind, effect.run(proofsGood, stamp, this.#tree.size))
+    if (this.registry.operatorSetVersion !== operatorSetVersion) lookAgain(this.#context, stamp.logIndex)
     if (groupEntryKinds.has(kind)) this.#context.quarantines.keep(stamp.logIndex, leaf.leafIndex)
     return leaf
   }

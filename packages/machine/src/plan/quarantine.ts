@@ -1,11 +1,11 @@
 /** Plans a quarantine, with which operators make replicas skip an earlier entry of the log. */
-import { RefusedError } from '@cipherlog/core'
+import { DecodeError, RefusedError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds } from '@cipherlog/format'
 import { openQuarantine } from '@cipherlog/registry'
 import { type EntryStamp, type Proposal } from '../state/entry.ts'
 import { checkNoBody, leafWithoutBody, operatorsWork, type PlanContext, type Planned } from './context.ts'
-import { type NamedEntry } from '../state/quarantines.ts'
+import { type LaterQuarantine, type NamedEntry } from '../state/quarantines.ts'
 
 /** @param closedIndex - log index of the last batch record. */
 export function planQuarantine(
@@ -40,4 +40,32 @@ export function entryNamedBy(signed: Uint8Array, { registry, group, generation }
   const { cluster, operatorSetVersion, operators } = registry
   const { index, digest } = openQuarantine(signed, { cluster, operatorSetVersion, operators, group, generation })
   return { index, digest }
+}
+
+/**
+ * Records the entry that a later quarantine names, and returns it unless it was known or is applied already.
+ * @throws CipherlogError `ERR_QUARANTINE_APPLIED` if the entry was applied as usual.
+ */
+export function lookAhead(context: PlanContext, later: LaterQuarantine, appliedIndex: number): NamedEntry | undefined {
+  const { quarantines } = context
+  try {
+    const entry = entryNamedBy(later.signed, context)
+    if (entry.index >= later.logIndex || quarantines.names(entry)) return undefined
+    if (entry.index > appliedIndex) {
+      quarantines.lookAhead(entry)
+      return entry
+    }
+    quarantines.reached(entry, true)
+  } catch (error) {
+    if (!(error instanceof RefusedError || error instanceof DecodeError)) throw error
+    if (error.code === 'ERR_REGISTRY_OPERATOR_SET') quarantines.postponed.push(later)
+  }
+  return undefined
+}
+
+/** Checks the postponed quarantines again, after the entry at `appliedIndex` has changed the operators. */
+export function lookAgain(context: PlanContext, appliedIndex: number): void {
+  for (const later of context.quarantines.postponed.splice(0)) {
+    if (later.logIndex > appliedIndex) lookAhead(context, later, appliedIndex)
+  }
 }

@@ -3,7 +3,7 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds, leafRecord, verdicts } from '@cipherlog/format'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { createdAt, hourMs, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
-import { contentsOf, firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
+import { contentsOf, copyOf, firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
 import { type Proposal } from './entry.ts'
 import { firstGroup, wordOf } from '../fixtures/groups.fixture.ts'
 import { handOverProposal } from '../plan/order-answer.ts'
@@ -95,6 +95,26 @@ describe('an entry that operators have quarantined', () => {
       ),
     ).toBeUndefined()
     expect(await contentsOf(fresh.state)).toBe(state)
+  })
+
+  test('is the same for an auditor and a replica that catches up, after the operators have changed', async () => {
+    const early = await copyOf(driver.state)
+    await driver.apply(keyEvent(cluster.event({ type: 'setRules', rulesVersion: 3 })))
+    for (const threshold of [1, 2]) {
+      const operators = { ...driver.ledger.registry.operators, threshold }
+      await driver.apply(keyEvent(cluster.event({ type: 'setOperators', operators, possessions: [] })))
+      await driver.mark()
+    }
+    const bundle = alice.bundle([alice.put('a', envelope)])
+    const quarantine = setAside(bundle)
+    expect(await driver.apply(bundle)).toEqual([verdicts.quarantined])
+    await driver.apply(quarantine)
+    await driver.mark()
+    const records = () => driver.leaves.map(({ record }) => record)
+    const expected = records()
+    expect(firstDifference(await replayLeaves(driver.leaves), expected)).toBeUndefined()
+    await driver.reopen(early)
+    expect(firstDifference(records(), expected)).toBeUndefined()
   })
 
   test('that would be refused anyway leaves no leaf, and its quarantine has no effect', async () => {

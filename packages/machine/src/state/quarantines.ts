@@ -17,7 +17,18 @@ export interface NamedEntry {
   readonly digest: Uint8Array
 }
 
+/** A signed quarantine that the ledger has not reached yet. */
+export interface LaterQuarantine {
+  readonly signed: Uint8Array
+  readonly logIndex: number
+}
+
 export class Quarantines {
+  /**
+   * Quarantines that another set of operators has signed. A replica that catches up, or an auditor, finds a quarantine
+   * before it has applied the event that appointed its signers.
+   */
+  readonly postponed: LaterQuarantine[] = []
   readonly #state: State
   /** Entries that were named before they were applied, by log index. */
   readonly #ahead = new Map<number, Uint8Array[]>()
