@@ -284,7 +284,11 @@ test('values come back from each format with their partition, expiry and subject
   await done('namespaces', 'create', 'visits', '--machine', 'log')
   const visits = await file('visits.jsonl', '{"by":"ida"}\n{"by":"jo"}\n')
   await done('append', 'visits', '--lines', visits, '--subject-field', 'by')
+  await done('delete', 'tickets', 'ida@example.com', '--subject', 'ida')
+  const logged = async () => (await cipherlog(['log', '--namespace', 'tickets', '--json'])).out
+  expect(await logged()).toContain('ida@example.com')
   await done('erase', '--subject', 'ida', '--yes')
+  expect(await logged()).not.toContain('ida@example.com')
   for (const format of formats) expect([...(await exported(format))], format).toMatchObject([{ owner: 'jo' }])
   expect([...(await exported('visits'))]).toMatchObject([{ by: 'jo' }])
 })

@@ -51,7 +51,8 @@ test('a colleague reads old and new records and sums, goes on after rotations, a
   const request = await as('alice', 'join', address)
   expect(request).toMatchObject({ code: 0, out: expect.stringMatching(/^cipherlog-request:\S+$/) as string })
   expect((await as('alice', 'join', address)).out, 'asked again').toBe(request.out)
-  const invitation = await me('clients', 'add', 'alice', '--read', request.out)
+  const { out: invitation, err } = await as('me', 'clients', 'add', 'alice', '--read', request.out)
+  expect(err).toContain('It can decrypt ALL namespaces.')
   expect(invitation).toMatch(/^cipherlog join cipherlog-invitation:\S+$/)
   expect(await as('alice', ...invitation.split(' ').slice(1))).toMatchObject({ code: 0 })
 

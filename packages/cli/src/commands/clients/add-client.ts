@@ -243,7 +243,7 @@ const reasons: Readonly<Record<LackingKeyset['why'], string>> = {
 function explain(
   { output }: Context,
   { client, leaf, invitation, file, lacking = [] }: AddedClient,
-  { label, reads }: Registration,
+  { label, reads, grants }: Registration,
 ): void {
   if (invitation !== undefined) {
     const done = leaf === undefined ? 'was there already, with these rights' : `has its rights from leaf ${leaf} on`
@@ -252,8 +252,10 @@ function explain(
     output.note(`${label ?? toHex(client)} ${done}. Send back ${what}; only the requester can open it.`)
   }
   for (const { keyset, why } of lacking) output.note(`It cannot open keyset ${toHex(keyset)}: ${reasons[why]}.`)
-  if (reads)
-    output.note(
-      '`cipherlog clients revoke` ends its access, but cannot take back the keys and data that it already has.',
-    )
+  if (!reads) return
+  // `--read` applies to every grant, also to one such as `*:erase`, which is easy to overlook.
+  const patterns = grants.map(({ namespaces }) => namespaces)
+  output.note(
+    `It can decrypt ${patterns.includes('*') ? 'ALL namespaces' : patterns.join(', ')}. \`cipherlog clients revoke\` ends its access, but cannot take back the keys and data that it already has.`,
+  )
 }

@@ -107,14 +107,15 @@ export function addValues(program: Command, io: Io): void {
       context.output.note(given.taken)
     })
 
-  interface DeleteOptions extends WriteOptions, ConditionOptions {}
+  interface DeleteOptions extends WriteOptions, ConditionOptions, Pick<ValueOptions, 'subject'> {}
   withIfPosition(withIdempotencyKey(program.command('delete')))
     .description('delete a name, but keep its history (kv)')
     .argument('<namespace>', 'the namespace')
     .argument('<name>', 'the name of the value')
+    .option('--subject <subject>', 'the person or thing that the name is about, for `cipherlog erase --subject`')
     .option('--receipt <file>', 'wait for the receipt, and write it to this file and its bundle to FILE.bundle')
     .action(async (namespace: string, name: string, options: DeleteOptions, command: Command) => {
-      const nameOptions = optionsOfName(options)
+      const nameOptions = { ...optionsOfName(options), ...subjectOf(options) }
       await write(contextOf(command, io), options, async (log) =>
         kvOf(log, namespace, options).delete(name, await withLongPosition(log, nameOptions)),
       )
@@ -186,7 +187,8 @@ async function withLongPosition<T extends NameWriteOptions>(log: Cipherlog, writ
   return write.ifPosition === undefined ? write : { ...write, ifPosition: await longPosition(log, write.ifPosition) }
 }
 
-const subjectOf = ({ subject }: ValueOptions): SubjectOptions => (subject === undefined ? {} : { subject })
+const subjectOf = ({ subject }: Pick<ValueOptions, 'subject'>): SubjectOptions =>
+  subject === undefined ? {} : { subject }
 
 function withWriteOptions(command: Command): Command {
   return withIdempotencyKey(command)
