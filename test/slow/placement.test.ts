@@ -75,7 +75,10 @@ longTest(
     expect((await members()).length).toBeGreaterThan(1)
 
     const [lost] = await Promise.all([peerIdOf(cluster.nodes[1]!), cluster.kill(2)])
-    await expect.poll(async () => (await members()).flat(), { timeout: 180_000 }).not.toContain(lost)
+    // A failure shows the open orders and the reasons why the driver gives no others.
+    const planWhileStuck = async () =>
+      (await members()).flat().includes(lost) ? JSON.stringify(await asAdmin((admin) => admin.placement())) : ''
+    await expect.poll(planWhileStuck, { timeout: 180_000, interval: 1000 }).toBe('')
     await load.progress()
     await load.finish()
     await auditAll()
