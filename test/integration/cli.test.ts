@@ -316,6 +316,16 @@ describe('cipherlog', () => {
     expect(await json('keys', 'rotate', keyset, '--grace', '0s')).toMatchObject({ keyEpoch: 2 })
     expect(await listed()).toMatchObject([{ state: 'decrypt-only' }, { state: 'active' }])
     expect(await cipherlog('get', 'orders', 'order-42')).toMatchObject({ out: '{"total":1999}\n' })
+    expect(await cipherlog('keys', 'revoke', 'orders', '9', '--reason', 'lost laptop')).toMatchObject({
+      code: 1,
+      err: expect.stringMatching(
+        /^ERR_REGISTRY_UNKNOWN: The key of orders has no version 9, .* version is 2;/,
+      ) as string,
+    })
+    expect(await cipherlog('keys', 'destroy', 'orders', '2', '--yes')).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('Version 2 is the active key of orders, so it was not destroyed.') as string,
+    })
     await json('keys', 'revoke', keyset, '2', '--reason', 'lost laptop')
     expect(await refusal('put', 'orders', 'x', '1')).toEqual([1, 'ERR_POLICY_KEYSET'])
     await json('keys', 'rotate', keyset)

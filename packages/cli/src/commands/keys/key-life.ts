@@ -11,6 +11,8 @@ import { contextOf, type Context, type Io } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration, parseSize } from '../../arguments/units.ts'
 import { exitCodeOf, exitCodes, UsageError } from '../../exit-codes.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
+import { changeKeyset, keysetHelp } from './named-keyset.ts'
+import { asStillActive, asUnknownVersion } from './version-errors.ts'
 
 const aboutRules = `
 A key is due for rotation as soon as it reaches one of the limits. Servers
@@ -57,7 +59,7 @@ export function addKeyLife(keys: Command, io: Io): void {
     .command('rotation-policy')
     .alias('rules')
     .description('set when a keyset is due for rotation')
-    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<keyset>', keysetHelp)
     .option('--rotate-after <duration>', 'rotate at this age, such as 90d', parseDuration)
     .option('--rotate-after-entries <count>', 'rotate after this many entries', count)
     .option('--rotate-after-bytes <size>', 'rotate after this much data, such as 10GB', parseSize)
@@ -79,11 +81,7 @@ export function addKeyLife(keys: Command, io: Io): void {
         ...byUse,
       }
       if ((Object.keys(rules).length === 0) !== none) throw new UsageError('Give either --rotate-after… or --none.')
-      const { keysetNamed } = await import('../../arguments/keysets.ts')
-      const { keyset, event } = await withOperator(context, async (operator, { view }) => {
-        const keyset = keysetNamed(view.current.registry, text)
-        return { keyset, event: await operator.setKeyRules(keyset, rules) }
-      })
+      const [keyset, event] = await changeKeyset(context, text, (operator, id) => operator.setKeyRules(id, rules))
       context.output.result({ keyset, ...rules, ...event }, rulesText(rules))
     })
 
@@ -101,17 +99,17 @@ export function addKeyLife(keys: Command, io: Io): void {
   keys
     .command('retire')
     .description('stop readers from decrypting with an old version')
-    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<keyset>', keysetHelp)
     .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
     .option('--undo', 'let readers decrypt with it again')
     .addHelpText('after', aboutRetiring)
     .action(async (text: string, keyEpoch: number, { undo = false }: { undo?: boolean }, command: Command) => {
       const context = contextOf(command, io)
-      const { keysetNamed } = await import('../../arguments/keysets.ts')
-      const { keyset, event } = await withOperator(context, async (operator, { view }) => {
-        const keyset = keysetNamed(view.current.registry, text)
-        return { keyset, event: await operator.retireKeyVersion(keyset, keyEpoch, undo ? 'decryptOnly' : 'retired') }
-      })
+      const [keyset, event] = await changeKeyset(context, text, (operator, keyset, { view }) =>
+        operator.retireKeyVersion(keyset, keyEpoch, undo ? 'decryptOnly' : 'retired').catch((error: unknown) => {
+          throw asUnknownVersion(error, view.current.registry.keyset(keyset)!, text, keyEpoch)
+        }),
+      )
       context.output.result(
         { keyset, keyEpoch, state: undo ? 'decrypt-only' : 'retired', ...event },
         undo
@@ -164,23 +162,25 @@ function addDestroy(keys: Command, io: Io): void {
   keys
     .command('destroy')
     .description('delete a retired key from this keyring, and record that on the log')
-    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<keyset>', keysetHelp)
     .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', aboutDestroying)
     .action(async (text: string, keyEpoch: number, { yes = false }: { yes?: boolean }, command: Command) => {
       const context = contextOf(command, io)
-      const { keysetNamed } = await import('../../arguments/keysets.ts')
       if (
         !yes &&
         !(await confirm(context, `Destroy version ${keyEpoch}? This cannot be undone, and older backups may need it.`))
       ) {
         throw new UsageError('Nothing was destroyed. To do it without a question, add --yes.')
       }
-      const { keyset, event } = await withOperator(context, async (operator, { view, keyring }) => {
-        const keyset = keysetNamed(view.current.registry, text)
-        return { keyset, event: await operator.destroyKeyVersion({ keyset, keyEpoch, readers: [keyring] }) }
-      })
+      const [keyset, event] = await changeKeyset(context, text, (operator, keyset, { view, keyring }) =>
+        operator.destroyKeyVersion({ keyset, keyEpoch, readers: [keyring] }).catch((error: unknown) => {
+          const entry = view.current.registry.keyset(keyset)!
+          const explain = entry.versions.has(keyEpoch) ? asStillActive : asUnknownVersion
+          throw explain(error, entry, text, keyEpoch)
+        }),
+      )
       context.output.result(
         { keyset, keyEpoch, state: 'destroyed', ...event },
         `Version ${keyEpoch} is destroyed, and its secret is not in this keyring any more. Have each other reader run this too, and delete copies of keyrings.`,

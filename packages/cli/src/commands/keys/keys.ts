@@ -8,13 +8,15 @@ import type { Command } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { contextOf, type Io } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration } from '../../arguments/units.ts'
-import { withGuest, withLog, withOperator } from '../../session.ts'
+import { withGuest, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { addKeyLife } from './key-life.ts'
 import { addShareKeys } from './share-keys.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, writeNew } from '../../files.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
+import { changeKeyset, keysetHelp, withKeyset } from './named-keyset.ts'
+import { asUnknownVersion } from './version-errors.ts'
 
 const suiteNumbers = new Map(Object.entries(suiteNames).map(([number, name]) => [name, Number(number) as Suite]))
 
@@ -41,18 +43,16 @@ export function addKeys(program: Command, io: Io): void {
   keys
     .command('rotate')
     .description('create and activate a new key version')
-    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<keyset>', keysetHelp)
     .option('--grace <duration>', 'how long writes under the old version are still accepted', '60s')
     .option('--without <reader>', 'remove a reader that has no client, by the key that `clients list` shows')
     .action(async (name: string, { grace, without }: { grace: string; without?: string }, command: Command) => {
       const context = contextOf(command, io)
       const graceMs = parseDuration(grace)
-      const { keysetNamed } = await import('../../arguments/keysets.ts')
-      const { keyset, keyEpoch, event } = await withOperator(context, async (operator, log) => {
-        const keyset = keysetNamed(log.view.current.registry, name)
+      const [keyset, { keyEpoch, event }] = await changeKeyset(context, name, async (operator, keyset, log) => {
         const { membersWithout } = await import('../../arguments/keysets.ts')
         const members = without === undefined ? {} : { members: membersWithout(log, keyset, without) }
-        return { keyset, ...(await operator.rotateKey({ keyset, readers: [log.keyring], graceMs, ...members })) }
+        return operator.rotateKey({ keyset, readers: [log.keyring], graceMs, ...members })
       })
       const until =
         graceMs === 0
@@ -64,16 +64,16 @@ export function addKeys(program: Command, io: Io): void {
   keys
     .command('revoke')
     .description('revoke a compromised version at once; rotate afterwards')
-    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<keyset>', keysetHelp)
     .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
     .requiredOption('--reason <text>', 'the reason, which is public and permanent')
     .action(async (name: string, epoch: number, { reason }: { reason: string }, command: Command) => {
       const context = contextOf(command, io)
-      const { keysetNamed } = await import('../../arguments/keysets.ts')
-      const { keyset, event } = await withOperator(context, async (operator, { view }) => {
-        const keyset = keysetNamed(view.current.registry, name)
-        return { keyset, event: await operator.compromiseKeyVersion(keyset, epoch, reason) }
-      })
+      const [keyset, event] = await changeKeyset(context, name, (operator, keyset, { view }) =>
+        operator.compromiseKeyVersion(keyset, epoch, reason).catch((error: unknown) => {
+          throw asUnknownVersion(error, view.current.registry.keyset(keyset)!, name, epoch)
+        }),
+      )
       context.output.result(
         { keyset, keyEpoch: epoch, ...event },
         `Version ${epoch} is compromised from leaf ${event.leaf} on. Make a new one: cipherlog keys rotate ${name} --grace 0s`,
@@ -210,16 +210,15 @@ export function addRekey(keys: Command, io: Io): void {
   keys
     .command('rekey')
     .description('move sums to the active version without decrypting them; can be resumed')
-    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<keyset>', keysetHelp)
     .option('--out <file>', 'vectors: write key-switching keys for another reader, and move nothing')
     .option('--with <file>', 'vectors: use the key-switching keys that another reader wrote')
     .action(async (name: string, options: RekeyOptions, command: Command) => {
       const context = contextOf(command, io)
       const { out, with: file } = options
-      const { keysetNamed } = await import('../../arguments/keysets.ts')
       if (out !== undefined && file !== undefined) throw new UsageError('Choose one of --out and --with.')
       if (out !== undefined) {
-        const bytes = await withLog(context, (log) => log.makeKeySwitches(keysetNamed(log.view.current.registry, name)))
+        const [, bytes] = await withKeyset(context, name, (log, keyset) => log.makeKeySwitches(keyset))
         await writeNew(out, bytes)
         const next = `Another reader moves the sums: \`cipherlog keys rekey ${name} --with ${out}\``
         context.output.result({ keyset: name, file: out, bytes: bytes.length }, `Wrote ${out}.`)
@@ -229,10 +228,7 @@ export function addRekey(keys: Command, io: Io): void {
       const onProgress = ({ moved, total }: { readonly moved: number; readonly total: number }): void =>
         context.output.progress(`Moving ${progressBar(moved, total, Date.now() - start)}`)
       const keySwitches = file === undefined ? undefined : await readBytes(file)
-      const { keyset, ...result } = await withLog(context, async (log) => {
-        const keyset = keysetNamed(log.view.current.registry, name)
-        return { keyset, ...(await log.rekey(keyset, { keySwitches, onProgress })) }
-      })
+      const [keyset, result] = await withKeyset(context, name, (log, id) => log.rekey(id, { keySwitches, onProgress }))
       const { moved, left, keyEpoch } = result
       const what = moved === 1 ? '1 sum' : `${moved} sums`
       context.output.result({ keyset, ...result }, `Moved ${what} to version ${keyEpoch}.`)
@@ -255,17 +251,13 @@ export function addRewrapKeys(keys: Command, io: Io): void {
   keys
     .command('rewrap')
     .description('re-encrypt the keys of older values for the current readers only')
-    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<keyset>', keysetHelp)
     .addHelpText('after', aboutRewrapping)
     .action(async (name: string, _options: unknown, command: Command) => {
       const context = contextOf(command, io)
-      const { keysetNamed } = await import('../../arguments/keysets.ts')
       const onProgress = ({ done, unconfirmed }: Rewrapped): void =>
         context.output.progress(`${done + unconfirmed} content keys …`)
-      const { keyset, ...found } = await withLog(context, async (log) => {
-        const keyset = keysetNamed(log.view.current.registry, name)
-        return { keyset, ...(await log.rewrap(keyset, { onProgress })) }
-      })
+      const [keyset, found] = await withKeyset(context, name, (log, id) => log.rewrap(id, { onProgress }))
       context.output.result({ keyset, ...found }, rewrappedText(found))
     })
 }

@@ -6,7 +6,8 @@ import { withLock } from '@cipherlog/client/lock'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
-import { lockFile, withLog } from '../../session.ts'
+import { lockFile } from '../../session.ts'
+import { keysetHelp, withKeyset } from './named-keyset.ts'
 
 const aboutSharing = `
 The client gets the keys of all existing versions, and they cannot be taken
@@ -19,7 +20,7 @@ export function addShareKeys(keys: Command, io: Io): void {
   keys
     .command('share')
     .description("copy the existing keys of a keyset to a client's folder")
-    .argument('<keyset>', "a namespace that uses the keyset, or the keyset's label, id or id prefix")
+    .argument('<keyset>', keysetHelp)
     .argument('<folder>', "the client's folder, which `clients add --out` created")
     .option(
       '--new-passphrase-file <file>',
@@ -55,11 +56,9 @@ async function share(
     { ...context, file: newPassphraseFile, option: '--new-passphrase-file', variable: 'CIPHERLOG_NEW_PASSPHRASE' },
     { confirm: false, question: "Passphrase of the client's keyring: " },
   )
-  const { cluster, keyset, versions, nameKeys } = await withLog(context, async (log) => {
+  const [keyset, { cluster, versions, nameKeys }] = await withKeyset(context, name, async (log, keyset) => {
     const { secretOfVersion } = await import('@cipherlog/client/operator')
     const { registry } = log.view.current
-    const { keysetNamed } = await import('../../arguments/keysets.ts')
-    const keyset = keysetNamed(registry, name)
     const entry = registry.keyset(keyset)!
     const versions = []
     for (const [keyEpoch, { end = 0 }] of entry.versions) {
@@ -67,7 +66,7 @@ async function share(
       const secret = await secretOfVersion(log.keyring, registry, keyset, keyEpoch)
       versions.push({ keyEpoch, suite: entry.suite, secret })
     }
-    return { cluster: log.cluster, keyset, versions, nameKeys: log.keyring.of('nameKey', log.cluster) }
+    return { cluster: log.cluster, versions, nameKeys: log.keyring.of('nameKey', log.cluster) }
   })
   const { openKeyringFile } = await import('@cipherlog/client')
   // The client itself may be writing its keyring.
