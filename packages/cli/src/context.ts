@@ -1,6 +1,6 @@
 /** The context of every command: output, cluster directory and passphrase prompt. */
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
+import { Command } from 'commander'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { createOutput, type Output, type Streams } from './terminal/output.ts'
 import { readPassphrase } from './terminal/passphrase.ts'
@@ -28,6 +28,25 @@ export class CommandEnded extends Error {
   constructor(exitCode: ExitCode = exitCodes.done) {
     super()
     this.exitCode = exitCode
+  }
+}
+
+/** A command of `cipherlog`. Its subcommands have the same class, and the same streams. */
+export class CliCommand extends Command {
+  readonly io: Io
+
+  constructor(name: string | undefined, io: Io) {
+    super(name)
+    this.io = io
+  }
+
+  override createCommand(name?: string): CliCommand {
+    return new CliCommand(name, this.io)
+  }
+
+  /** As commander's `action`, but the handler gets the context before the arguments, the options and the command. */
+  handle<A extends unknown[]>(handler: (context: Context, ...args: A) => Promise<void>): this {
+    return this.action((...args) => handler(contextOf(this, this.io), ...(args as A)))
   }
 }
 

@@ -1,6 +1,6 @@
 /** The command line: lists the commands, and turns every outcome into an exit code. */
 import { readFileSync } from 'node:fs'
-import { Command, CommanderError } from 'commander'
+import { CommanderError } from 'commander'
 import { addAudit } from './commands/audit/audit.ts'
 import { addBackup } from './commands/cluster/backup.ts'
 import { addCeremony } from './commands/keys/ceremony.ts'
@@ -27,7 +27,7 @@ import { addSums } from './commands/data/sums.ts'
 import { addValues } from './commands/data/values.ts'
 import { addWatch } from './commands/data/watch.ts'
 import { addWitness } from './commands/audit/witness.ts'
-import { addGlobalOptions, CommandEnded, type Io } from './context.ts'
+import { addGlobalOptions, CliCommand, CommandEnded, type Io } from './context.ts'
 import { exitCodeOf, exitCodes, UsageError, type ExitCode } from './exit-codes.ts'
 import { withFileErrors } from './files.ts'
 import { addCompletion } from './help/completion.ts'
@@ -49,8 +49,8 @@ interface ProgramOptions {
 }
 
 /** Builds the tree of all commands. */
-export function createProgram(io: Io, { listsAliases = false, onComplaint }: ProgramOptions = {}): Command {
-  const program = new Command('cipherlog')
+export function createProgram(io: Io, { listsAliases = false, onComplaint }: ProgramOptions = {}): CliCommand {
+  const program = new CliCommand('cipherlog', io)
     .description('a replicated log of encrypted commands: servers order and check what they cannot read')
     .version(version, '-V, --version', 'print the version')
     .helpOption('-h, --help', 'show this help')
@@ -62,7 +62,7 @@ export function createProgram(io: Io, { listsAliases = false, onComplaint }: Pro
     })
     .exitOverride()
   addGlobalOptions(program)
-  for (const add of [...dataCommands, ...clusterCommands, ...accessCommands, ...otherCommands]) add(program, io)
+  for (const add of [...dataCommands, ...clusterCommands, ...accessCommands, ...otherCommands]) add(program)
   addExamples(program)
   return program
 }

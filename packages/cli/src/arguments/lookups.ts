@@ -1,5 +1,6 @@
-/** Finds clients, namespaces and nodes by what a person types: an id, a label or a node number. */
+/** Finds clients, namespaces, nodes and groups by what a person types: an id, a label or a node number. */
 import type { Cipherlog } from '@cipherlog/client'
+import type { GroupInfo } from '@cipherlog/client/operator'
 import { CipherlogError, PolicyError, toHex } from '@cipherlog/core'
 import { id, integer } from './arguments.ts'
 import type { Context } from '../context.ts'
@@ -56,4 +57,19 @@ export async function peerIdNamed(context: Context, name: string): Promise<strin
   if (isPeerId(name)) return name
   const { peerIdOf } = await import('../cluster/node-files.ts')
   return peerIdOf(await nodeHere(context, name))
+}
+
+/** The serving group whose id begins with `name`. */
+export function groupNamed(name: string, groups: readonly GroupInfo[]): GroupInfo {
+  const named = groups.filter(
+    ({ group, successors }) => group.startsWith(name.toLowerCase()) && successors.length === 0,
+  )
+  if (named.length === 1) return named[0]!
+  const which = named.length === 0 ? 'No group that serves data has' : 'Several groups have'
+  throw new UsageError(`${which} an id that begins with ${name}; \`cipherlog cluster groups\` lists them.`)
+}
+
+/** All groups, also those that have ended. The operator's part of the SDK is loaded only now. */
+export async function listGroups(log: Cipherlog): Promise<GroupInfo[]> {
+  return (await import('@cipherlog/client/operator')).listGroups(log)
 }

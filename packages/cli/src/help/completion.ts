@@ -3,7 +3,7 @@
  * so completing starts no process and needs no cluster. Everything else is completed as a file name.
  */
 import { Argument, type Command } from 'commander'
-import type { Io } from '../context.ts'
+import type { CliCommand } from '../context.ts'
 import { pathOf, visibleTree } from './format-help.ts'
 
 /** The words that may follow a command. Subcommands and options have the form `word:description`. */
@@ -17,13 +17,14 @@ interface Completions {
 
 const scripts = { bash, zsh, fish }
 
-export function addCompletion(program: Command, io: Io): void {
+export function addCompletion(program: CliCommand): void {
   program
     .command('completion')
     .description('print a completion script for bash, zsh or fish')
     .addArgument(new Argument('<shell>', 'the shell').choices(Object.keys(scripts)))
     .action(
-      (shell: keyof typeof scripts) => void io.stdout.write(scripts[shell](visibleTree(program).map(completionsOf))),
+      (shell: keyof typeof scripts) =>
+        void program.io.stdout.write(scripts[shell](visibleTree(program).map(completionsOf))),
     )
 }
 

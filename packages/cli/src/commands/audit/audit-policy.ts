@@ -3,19 +3,17 @@ import { join } from 'node:path'
 import { encode, errorCode, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import type { PolicyView } from '@cipherlog/registry'
-import type { Command } from 'commander'
 import { clusterFiles } from '../../cluster/layout.ts'
 import { readProfile } from '@cipherlog/client/profile'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { readBytes, readTrustPolicy } from '../../files.ts'
 import { bestEffort, withGuest } from '../../session.ts'
 
-export function addAuditPolicy(audit: Command, io: Io): void {
+export function addAuditPolicy(audit: CliCommand): void {
   audit
     .command('policy')
     .description("print the log's tlog-policy and verifier keys, for witnesses and other C2SP tools")
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context) => {
       const [{ noteKeysOf, PolicyView }, { formatVkey, parseVkey }] = await Promise.all([
         import('@cipherlog/registry'),
         import('@cipherlog/merkle/verify'),

@@ -3,11 +3,11 @@ import { readFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CipherlogError, formatDuration, toHex, utf8, VerificationError } from '@cipherlog/core'
-import { Option, type Command } from 'commander'
+import { Option } from 'commander'
 import { oneOf } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../cluster/layout.ts'
 import { readProfile } from '@cipherlog/client/profile'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText, replaceContent, readTrustPolicy } from '../../files.ts'
@@ -25,7 +25,7 @@ const depths = ['checkpoints', 'records'] as const
 /** Replicas sign an unchanged checkpoint every 20 s. */
 const silentMsMax = 600_000
 
-export function addAuditWatch(audit: Command, io: Io): void {
+export function addAuditWatch(audit: CliCommand): void {
   audit
     .command('watch')
     .summary('monitor a cluster for split views')
@@ -38,8 +38,7 @@ export function addAuditWatch(audit: Command, io: Io): void {
     .addOption(new Option('--every <time>', 'time between two checks').argParser(parseDuration).default(10_000, '10s'))
     .option('--depth <depth>', 'checkpoints; or records, which also hashes every record', 'records')
     .option('--once', 'check once and exit')
-    .action(async (urls: readonly string[], options: WatchOptions, command: Command) => {
-      const { output, directory } = contextOf(command, io)
+    .handle(async ({ output, directory, stopSignal }, urls: readonly string[], options: WatchOptions) => {
       const depth = oneOf(options.depth, depths, 'depth')
       const policyFile = options.policy ?? join(directory, clusterFiles.trustPolicy)
       const stateFile = resolve(options.state ?? join(dirname(policyFile), 'audit-watch.json'))
@@ -50,7 +49,7 @@ export function addAuditWatch(audit: Command, io: Io): void {
         import('../../monitor/log-watch.ts'),
         import('../../monitor/remote-trail.ts'),
       ])
-      const stop = io.stopSignal()
+      const stop = stopSignal()
       const watch = new LogWatch({
         trails: endpoints.map(remoteTrail),
         trustPolicy: await readTrustPolicy(policyFile),
@@ -87,8 +86,7 @@ export function addAuditWatch(audit: Command, io: Io): void {
     .description('verify evidence of a split view, offline. The exit code is 1 if it shows none')
     .argument('<file>', 'the evidence that `audit watch` or a witness wrote')
     .option('--policy <file>', 'the trust policy of the log; without it, check the printed cluster yourself')
-    .action(async (file: string, { policy }: { readonly policy?: string }, command: Command) => {
-      const { output } = contextOf(command, io)
+    .handle(async ({ output }, file: string, { policy }: { readonly policy?: string }) => {
       const { describeSplitView, verifySplitView } = await import('@cipherlog/registry')
       const trustPolicy = policy === undefined ? undefined : await readTrustPolicy(policy)
       const found = verifySplitView(await readText(file), { trustPolicy })

@@ -6,9 +6,8 @@ import { dirname, join, resolve } from 'node:path'
 import type { AuditProgress, AuditReport, TrailSource } from '@cipherlog/audit'
 import type { Seen } from '@cipherlog/format'
 import { CipherlogError } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { clusterFiles, nodeFiles } from '../../cluster/layout.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { readText, readTrustPolicy } from '../../files.ts'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
@@ -25,7 +24,7 @@ interface VerifyOptions {
   readonly archived?: boolean
 }
 
-export function addAudit(program: Command, io: Io): void {
+export function addAudit(program: CliCommand): void {
   const audit = program.command('audit').description('verify a trail, or monitor a cluster from outside')
   audit
     .command('verify')
@@ -48,8 +47,7 @@ export function addAudit(program: Command, io: Io): void {
       'also read old files that the node has moved to its archive; only for a folder that you trust',
     )
     .option('--files-only', 'check signatures, tree and digests, without recomputing verdicts and sums')
-    .action(async (trail: string, options: VerifyOptions, command: Command) => {
-      const { output, directory } = contextOf(command, io)
+    .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
       const [{ auditTrail }, { createWorkerVerifier, trailDirectory }, { withArchive }, { archiveMarkerPath }] =
         await Promise.all([
           import('@cipherlog/audit'),
@@ -88,8 +86,8 @@ export function addAudit(program: Command, io: Io): void {
         await verifier.close()
       }
     })
-  addAuditPolicy(audit, io)
-  addAuditWatch(audit, io)
+  addAuditPolicy(audit)
+  addAuditWatch(audit)
 }
 
 /** The trails of groups in the data directory of a node, whose own trail is that of the root log. */

@@ -2,24 +2,22 @@
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { clusterFiles } from '../../cluster/layout.ts'
 import { withLock } from '@cipherlog/client/lock'
 import { readProfile } from '@cipherlog/client/profile'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import type { AttackResult, StageOptions } from '../../demo/index.ts'
 import { lockFile } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 
-export function addDemo(program: Command, io: Io): void {
+export function addDemo(program: CliCommand): void {
   const demo = program.command('demo').description('demonstrate that tampering is detected')
   demo
     .command('tamper')
     .description(
       'attack a copy of the trail and a writer as a hostile host would, and show that each attack is detected',
     )
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context) => {
       const { runTamperDemo, withStage } = await import('../../demo/index.ts')
       const results = await onStage(context, async (stage) => {
         const onStep = (text: string): void => context.output.progress(`${text} …`)

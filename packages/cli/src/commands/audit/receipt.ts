@@ -2,10 +2,9 @@
 import { join } from 'node:path'
 import { CipherlogError, DecodeError } from '@cipherlog/core'
 import { verdictName } from '@cipherlog/format'
-import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../cluster/layout.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, readTrustPolicy } from '../../files.ts'
 
@@ -27,7 +26,7 @@ function namingFiles<T>(receipt: string, bundle: string | undefined, verify: () 
   }
 }
 
-export function addReceipt(program: Command, io: Io): void {
+export function addReceipt(program: CliCommand): void {
   const receipt = program.command('receipt').description('verify the receipt of a write')
   receipt
     .command('verify')
@@ -36,8 +35,7 @@ export function addReceipt(program: Command, io: Io): void {
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
     .option('--bundle <file>', 'the signed bundle that the receipt is about')
     .option('--command <n>', 'the index of the command in the bundle, from 0', integer(0, 255))
-    .action(async (file: string, options: VerifyOptions, command: Command) => {
-      const { output, directory } = contextOf(command, io)
+    .handle(async ({ output, directory }, file: string, options: VerifyOptions) => {
       if (options.command !== undefined && options.bundle === undefined) {
         throw new UsageError('--command counts the commands of a bundle; name it with --bundle.')
       }

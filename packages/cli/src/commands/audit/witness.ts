@@ -2,13 +2,12 @@
 import { once } from 'node:events'
 import { join } from 'node:path'
 import { systemClock, systemRandom } from '@cipherlog/core'
-import type { Command } from 'commander'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 
 const listenDefault = '127.0.0.1:7300'
 
-export function addWitness(program: Command, io: Io): void {
+export function addWitness(program: CliCommand): void {
   const witness = program.command('witness').description('run a witness, or require witnesses for this cluster')
   witness
     .command('init')
@@ -16,29 +15,21 @@ export function addWitness(program: Command, io: Io): void {
     .argument('<folder>', "the witness's folder")
     .requiredOption('--name <name>', 'its permanent name, such as witness.example/w1')
     .option('--url <url>', 'the URL at which logs will reach it', `http://${listenDefault}`)
-    .action(
-      async (folder: string, { name, url }: { readonly name: string; readonly url: string }, command: Command) => {
-        const { output } = contextOf(command, io)
-        if (!/^[^\s+]+$/.test(name) || !URL.canParse(url))
-          throw new UsageError(
-            'Give a --name without spaces or plus signs, and a --url such as https://witness.example.',
-          )
-        const { createWitness, vkeyOf } = await import('../../witness/witness-folder.ts')
-        const vkey = vkeyOf(await createWitness(folder, name, systemRandom))
-        output.result({ name, vkey, url }, `witness ${name} ${vkey} ${url}`)
-        output.note(
-          `Put the logs to sign for into ${folder}/logs: \`cipherlog audit policy\` prints the lines of a log.`,
-        )
-        output.note(`Then \`cipherlog witness run ${folder}\`. Never restore an older copy of the folder.`)
-      },
-    )
+    .handle(async ({ output }, folder: string, { name, url }: { readonly name: string; readonly url: string }) => {
+      if (!/^[^\s+]+$/.test(name) || !URL.canParse(url))
+        throw new UsageError('Give a --name without spaces or plus signs, and a --url such as https://witness.example.')
+      const { createWitness, vkeyOf } = await import('../../witness/witness-folder.ts')
+      const vkey = vkeyOf(await createWitness(folder, name, systemRandom))
+      output.result({ name, vkey, url }, `witness ${name} ${vkey} ${url}`)
+      output.note(`Put the logs to sign for into ${folder}/logs: \`cipherlog audit policy\` prints the lines of a log.`)
+      output.note(`Then \`cipherlog witness run ${folder}\`. Never restore an older copy of the folder.`)
+    })
   witness
     .command('run')
     .description('cosign checkpoints of the logs that the folder lists, until Ctrl-C')
     .argument('<folder>', "the witness's folder")
     .option('--listen <host:port>', 'the address for plain HTTP; put a proxy in front for TLS', listenDefault)
-    .action(async (folder: string, { listen }: { readonly listen: string }, command: Command) => {
-      const { output } = contextOf(command, io)
+    .handle(async ({ output, stopSignal }, folder: string, { listen }: { readonly listen: string }) => {
       const [{ parseAddress }, { runWitness }, { withLock }] = await Promise.all([
         import('@cipherlog/server'),
         import('../../witness/run-witness.ts'),
@@ -46,7 +37,7 @@ export function addWitness(program: Command, io: Io): void {
       ])
       const address = parseAddress(listen)
       if (address === undefined) throw new UsageError(`${listen} is not host:port, such as ${listenDefault}.`)
-      const stop = io.stopSignal()
+      const stop = stopSignal()
       // Two processes could sign two histories.
       await withLock(join(folder, 'lock'), async () => {
         const { vkey, url, origins, server } = await runWitness(folder, address, {
@@ -68,8 +59,7 @@ export function addWitness(program: Command, io: Io): void {
     .command('ask')
     .description('make the local nodes ask outside witnesses, and this client require their signatures')
     .argument('<file>', 'a tlog-policy with `witness` lines, and a quorum if it is not a majority')
-    .action(async (file: string, _options: unknown, command: Command) => {
-      const { output, directory } = contextOf(command, io)
+    .handle(async ({ output, directory }, file: string) => {
       const [{ linesForHosts, useWitnesses }, { listNodes }, { runningPid }, { readProfile }] = await Promise.all([
         import('../../cluster/witnesses.ts'),
         import('../../cluster/layout.ts'),

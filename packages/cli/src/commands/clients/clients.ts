@@ -1,8 +1,7 @@
 /** `cipherlog clients`: who may write, and who may read. */
 import { toHex } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
-import type { Command } from 'commander'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { checkGrants, collectGrants, formatGrant } from '../../arguments/grants.ts'
 import { withGuest, withLog, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
@@ -10,9 +9,9 @@ import { addAddClient } from './add-client.ts'
 import { addRevokeClient } from './revoke-client.ts'
 import { clientNamed } from '../../arguments/lookups.ts'
 
-export function addClients(program: Command, io: Io): void {
+export function addClients(program: CliCommand): void {
   const clients = program.command('clients').description('add and revoke clients, and set their grants')
-  addAddClient(clients, io)
+  addAddClient(clients, clients.io)
 
   clients
     .command('grant')
@@ -23,8 +22,7 @@ export function addClients(program: Command, io: Io): void {
       'what the client may do, such as orders:put,delete; may be repeated',
       collectGrants,
     )
-    .action(async (name: string, { grant: grants }: { grant: Grant[] }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string, { grant: grants }: { grant: Grant[] }) => {
       const client = await clientNamed(context, name)
       await checkGrants(context, grants)
       const event = await withOperator(context, (operator) => operator.setGrants(client, grants))
@@ -34,14 +32,13 @@ export function addClients(program: Command, io: Io): void {
       )
     })
 
-  addChangeKey(clients, io)
-  addRevokeClient(clients, io)
+  addChangeKey(clients)
+  addRevokeClient(clients)
 
   clients
     .command('list')
     .description('list the clients, their grants and the namespaces that they can decrypt')
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context) => {
       const { list, readers } = await withGuest(context, async ({ view }) => {
         const { namespacesOpenedBy, readersWithoutClient } = await import('../../arguments/keysets.ts')
         const { registry } = view.current
@@ -82,13 +79,12 @@ help if someone has the whole keyring, because they can change the key too, and
 have your decryption keys. In that case, have an operator revoke the client.
 `
 
-export function addChangeKey(clients: Command, io: Io): void {
+export function addChangeKey(clients: CliCommand): void {
   clients
     .command('change-key')
     .description('rotate the signing key of this client')
     .addHelpText('after', aboutChanging)
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context) => {
       if (context.requestFile !== undefined) {
         await withOperator(context, async (operator, log) => {
           const { nextClientKey } = await import('@cipherlog/client/operator')

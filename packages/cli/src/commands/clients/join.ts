@@ -6,11 +6,10 @@ import { access, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Keyring } from '@cipherlog/client'
 import { equalBytes, toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { clusterFiles } from '../../cluster/layout.ts'
 import { withLock } from '@cipherlog/client/lock'
 import { formatProfile, readProfile } from '@cipherlog/client/profile'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText, readTrustPolicy } from '../../files.ts'
 import { makeSecretFolder } from '../../git-ignore.ts'
@@ -31,14 +30,13 @@ Get the invitation over a channel that nobody else can write to, because it
 determines which cluster you trust.
 `
 
-export function addJoin(program: Command, io: Io): void {
+export function addJoin(program: CliCommand): void {
   program
     .command('join')
     .description('request access to a cluster, or accept an invitation')
     .argument('[line...]', 'the address of a replica (https://host:port), or the invitation, or a file that holds it')
     .addHelpText('after', aboutJoining)
-    .action(async (words: readonly string[], _options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, words: readonly string[]) => {
       const { isInvitation } = await import('@cipherlog/client/operator')
       const text = words.join('')
       const address = addressIn(text)

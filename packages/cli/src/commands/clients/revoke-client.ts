@@ -2,10 +2,9 @@
 import type { Cipherlog } from '@cipherlog/client'
 import type { AppliedEvent, FollowingGroup } from '@cipherlog/client/operator'
 import { toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { clientNamed } from '../../arguments/lookups.ts'
 import { confirm } from '../../terminal/confirm.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { withOperator } from '../../session.ts'
 
 const aboutRevoking = `
@@ -15,7 +14,7 @@ and may have copies. With --yes, or if you confirm, those keys are rotated at
 once, so that it cannot decrypt later writes. With --json there is no prompt.
 `
 
-export function addRevokeClient(clients: Command, io: Io): void {
+export function addRevokeClient(clients: CliCommand): void {
   clients
     .command('revoke')
     .description('revoke a client permanently')
@@ -23,8 +22,7 @@ export function addRevokeClient(clients: Command, io: Io): void {
     .requiredOption('--reason <text>', 'the reason, which is public and permanent')
     .option('--yes', 'rotate the keys that it has, without asking')
     .addHelpText('after', aboutRevoking)
-    .action(async (name: string, { reason, yes = false }: { reason: string; yes?: boolean }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string, { reason, yes = false }: { reason: string; yes?: boolean }) => {
       const { output } = context
       const client = await clientNamed(context, name)
       const { event, groups, opens, rotated } = await withOperator(context, async (operator, log) => {

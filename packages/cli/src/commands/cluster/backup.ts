@@ -8,14 +8,13 @@ import { join, resolve } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import type { Cipherlog } from '@cipherlog/client'
 import type { BackupContents, ClusterClient } from '@cipherlog/server'
-import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import type { Checked } from '../../backup/checked-backup.ts'
 import type { FetchedBackup } from '../../backup/fetch-backup.ts'
 import { listNodes, nodeNumbered, type NodeFiles } from '../../cluster/layout.ts'
 import { stopRunning } from '../../cluster/processes/pid-file.ts'
 import { readProfile } from '@cipherlog/client/profile'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, requireWritable } from '../../files.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
@@ -34,7 +33,7 @@ interface TestOptions {
   readonly scratch?: string
 }
 
-export function addBackup(program: Command, io: Io): void {
+export function addBackup(program: CliCommand): void {
   const backup = program
     .command('backup')
     .summary('back up the cluster, or test a backup')
@@ -46,8 +45,8 @@ export function addBackup(program: Command, io: Io): void {
     )
     .option('--keep <n>', 'add a backup to the folder, and keep the newest n', integer(1, 10_000))
     .option('--encrypt-to <recipient...>', 'encrypt the backup to these age public keys, such as age1…')
-    .action(async (folder: string, options: BackupOptions, command: Command) => {
-      await backUp(contextOf(command, io), resolve(folder), options)
+    .handle(async (context, folder: string, options: BackupOptions) => {
+      await backUp(context, resolve(folder), options)
     })
   backup
     .command('test')
@@ -57,8 +56,7 @@ export function addBackup(program: Command, io: Io): void {
     .option('--scratch <folder>', "a folder with space for twice the backup; default: the system's temporary folder")
     // A new folder may have the name `test`.
     .addOption(backup.createOption('--node <n>').hideHelp())
-    .action(async (folder: string | undefined, options: TestOptions & BackupOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, folder: string | undefined, options: TestOptions & BackupOptions) => {
       if (folder !== undefined) await test(context, resolve(folder), options)
       else if (options.node !== undefined) await backUp(context, resolve('test'), options)
       else throw new UsageError('Name the folder of the backup to test.')
@@ -70,29 +68,21 @@ export function addBackup(program: Command, io: Io): void {
     .argument('[folder]', 'new folder')
     .option('--identity <file>', 'the age identity file')
     .addOption(backup.createOption('--node <n>').hideHelp())
-    .action(
-      async (
-        from: string | undefined,
-        to: string | undefined,
-        options: TestOptions & BackupOptions,
-        command: Command,
-      ) => {
-        const context = contextOf(command, io)
-        const { identity } = options
-        if (from === undefined && options.node !== undefined) {
-          await backUp(context, resolve('open'), options)
-          return
-        }
-        if (from === undefined || to === undefined || identity === undefined)
-          throw new UsageError('Name the backup and a new folder, and give the age identity file with --identity.')
-        await requireWritable(resolve(to))
-        const { backupAt, makeBackup } = await import('../../backup/kept-backups.ts')
-        const { decryptTo } = await import('../../backup/decrypted-backup.ts')
-        const backup = await backupAt(resolve(from))
-        await makeBackup(resolve(to), (folder) => decryptTo(folder, backup, identity))
-        context.output.result({ backup, folder: resolve(to) }, `Decrypted ${shown(backup)} into ${shown(resolve(to))}.`)
-      },
-    )
+    .handle(async (context, from: string | undefined, to: string | undefined, options: TestOptions & BackupOptions) => {
+      const { identity } = options
+      if (from === undefined && options.node !== undefined) {
+        await backUp(context, resolve('open'), options)
+        return
+      }
+      if (from === undefined || to === undefined || identity === undefined)
+        throw new UsageError('Name the backup and a new folder, and give the age identity file with --identity.')
+      await requireWritable(resolve(to))
+      const { backupAt, makeBackup } = await import('../../backup/kept-backups.ts')
+      const { decryptTo } = await import('../../backup/decrypted-backup.ts')
+      const backup = await backupAt(resolve(from))
+      await makeBackup(resolve(to), (folder) => decryptTo(folder, backup, identity))
+      context.output.result({ backup, folder: resolve(to) }, `Decrypted ${shown(backup)} into ${shown(resolve(to))}.`)
+    })
 }
 
 async function backUp(context: Context, folder: string, options: BackupOptions): Promise<void> {

@@ -1,9 +1,8 @@
 /** `cipherlog cluster nodes`: the nodes of a cluster with their zones, and those that retire. */
 import type { NodeInfo } from '@cipherlog/client/operator'
 import { fromHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { confirm } from '../../terminal/confirm.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { zoneArgument } from '../../arguments/hosts.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
@@ -11,12 +10,11 @@ import { table } from '../../terminal/table.ts'
 import { changeCluster } from './admin-session.ts'
 import { peerIdNamed } from '../../arguments/lookups.ts'
 
-export function addClusterNodes(cluster: Command, io: Io): void {
+export function addClusterNodes(cluster: CliCommand): void {
   const nodes = cluster
     .command('nodes')
     .description('list the nodes with their zones and groups, or change them')
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context) => {
       const { listNodes } = await import('@cipherlog/client/operator')
       const found = await withReadOnlyLog(context, listNodes)
       context.output.result(found, nodeRows(found))
@@ -27,8 +25,7 @@ export function addClusterNodes(cluster: Command, io: Io): void {
     .description('set the zone of a node; groups are spread across zones')
     .argument('<node>', 'the number of a local node, or a peer id')
     .argument('<zone>', 'a failure domain, such as a room, a data centre or a provider; public', zoneArgument)
-    .action(async (name: string, zone: string, _options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string, zone: string) => {
       const peerId = await peerIdNamed(context, name)
       const { number } = await withOperator(context, (operator) => operator.setZone(fromHex(peerId), zone))
       context.output.result({ peerId, zone, event: number }, `${peerId} is in zone ${zone}.`)
@@ -38,8 +35,7 @@ export function addClusterNodes(cluster: Command, io: Io): void {
     .command('promote')
     .description('let a node vote in the root log and sign for it')
     .argument('<node>', 'the number of a local node, or a peer id')
-    .action(async (name: string, _options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string) => {
       const peerId = await peerIdNamed(context, name)
       await changeCluster(context, async (log, admin, progress) => {
         const { promoteNode } = await import('../../cluster/members/change-part.ts')
@@ -52,8 +48,7 @@ export function addClusterNodes(cluster: Command, io: Io): void {
     .command('demote')
     .description('let a node follow the root log without a vote; it keeps its groups')
     .argument('<node>', 'the number of a local node, or a peer id')
-    .action(async (name: string, _options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string) => {
       const peerId = await peerIdNamed(context, name)
       await changeCluster(context, async (log, admin, progress) => {
         const { demoteNode } = await import('../../cluster/members/change-part.ts')
@@ -67,8 +62,7 @@ export function addClusterNodes(cluster: Command, io: Io): void {
     .description('move all groups off a node, permanently')
     .argument('<node>', 'the number of a local node, or a peer id')
     .option('--yes', 'do not ask for confirmation')
-    .action(async (name: string, { yes = false }: { readonly yes?: boolean }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string, { yes = false }: { readonly yes?: boolean }) => {
       const peerId = await peerIdNamed(context, name)
       if (!yes && !(await confirm(context, `Retire ${peerId} permanently?`))) {
         throw new UsageError('The node has not retired. To retire it without a question, add --yes.')

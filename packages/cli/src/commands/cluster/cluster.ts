@@ -1,13 +1,12 @@
 /** `cipherlog cluster`: shows and changes the members of a running cluster. */
 import { toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import type { ClusterAdmin, ClusterStatus } from '../../cluster/members/admin.ts'
 import type { NewMember } from '../../cluster/members/change-members.ts'
 import type { AddedNode } from '../../cluster/members/local-members.ts'
 import type { NodeAddress } from '../../cluster/node-files.ts'
 import { readStatus, type ReplicaRow } from '../../cluster/members/replica-rows.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { hostArgument, requireHosts } from '../../arguments/hosts.ts'
 import { table } from '../../terminal/table.ts'
@@ -31,14 +30,13 @@ interface RemoteOptions {
   readonly forGroups?: boolean
 }
 
-export function addCluster(program: Command, io: Io): void {
+export function addCluster(program: CliCommand): void {
   const cluster = program.command('cluster').description('manage replicas, groups and the rules version')
 
   cluster
     .command('status')
     .description('show the Raft state and disk health of each replica')
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context) => {
       const status = await asGuest(context, readStatus)
       context.output.result(status, formatClusterStatus(status))
     })
@@ -49,8 +47,7 @@ export function addCluster(program: Command, io: Io): void {
       'with many logs: the node only hosts groups, and does not sign for the root log; this is the default once 5 nodes sign',
     )
     .description('add a replica on this machine or on another host')
-    .action(async (options: RemoteOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, options: RemoteOptions) => {
       if (options.host !== undefined) return fromHost(context, options.host, options)
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
@@ -64,8 +61,7 @@ export function addCluster(program: Command, io: Io): void {
   remote(cluster.command('replace'))
     .description('replace a replica that has lost its disk')
     .argument('<replica>', 'the number of a local node, or a peer id')
-    .action(async (replica: string, options: RemoteOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, replica: string, options: RemoteOptions) => {
       if (options.host !== undefined) {
         return fromHost(context, options.host, options, await peerIdNamed(context, replica))
       }
@@ -86,8 +82,7 @@ export function addCluster(program: Command, io: Io): void {
     .description('remove a replica permanently')
     .argument('<replica>', 'the number of a local node, or a peer id')
     .option('--force', 'remove it even if too few other replicas have the whole trail')
-    .action(async (replica: string, { force = false }: { force?: boolean }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, replica: string, { force = false }: { force?: boolean }) => {
       const peerId = await peerIdNamed(context, replica)
       const files = await changeCluster(context, async (log, admin, progress) => {
         const { removeReplica } = await import('../../cluster/members/local-members.ts')
@@ -101,16 +96,15 @@ export function addCluster(program: Command, io: Io): void {
     .command('transfer')
     .description('transfer leadership, for example before stopping the leader')
     .argument('[replica]', 'the number of a local node, or a peer id; default: the most up-to-date voter')
-    .action(async (replica: string | undefined, _options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, replica: string | undefined) => {
       const to = replica === undefined ? undefined : await peerIdNamed(context, replica)
       const { leaderId, before } = await asGuest(context, (admin) => transfer(admin, to))
       context.output.result({ leaderId }, `${leaderId} leads${before ? ' already' : ''}.`)
     })
 
-  addClusterGroups(cluster, io)
-  addClusterNodes(cluster, io)
-  addClusterRules(cluster, io)
+  addClusterGroups(cluster)
+  addClusterNodes(cluster)
+  addClusterRules(cluster)
 }
 
 /** Adds or replaces a replica on a host of its own: the first call makes its folder, the second one brings it in. */
@@ -148,7 +142,7 @@ export async function transfer(
   return { leaderId: await admin.transferLeadership(to), before: false }
 }
 
-function remote(command: Command): Command {
+function remote(command: CliCommand): CliCommand {
   return command
     .option(
       '--host <address>',

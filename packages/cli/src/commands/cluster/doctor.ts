@@ -2,10 +2,9 @@
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { errorCode } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { listNodes } from '../../cluster/layout.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
-import { CommandEnded, contextOf, type Context, type Io } from '../../context.ts'
+import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { merged, type Finding } from '../../doctor/finding.ts'
 import type { Probe } from '../../doctor/probe.ts'
 import { exitCodes } from '../../exit-codes.ts'
@@ -13,7 +12,7 @@ import { style } from '../../terminal/output.ts'
 import { withGuest } from '../../session.ts'
 import { shown } from './init.ts'
 
-export function addDoctor(program: Command, io: Io): void {
+export function addDoctor(program: CliCommand): void {
   program
     .command('doctor')
     .summary('diagnose problems and suggest remedies')
@@ -21,8 +20,7 @@ export function addDoctor(program: Command, io: Io): void {
       'diagnose the cluster and this machine, and suggest remedies, the worst problem first. The exit code is 1 if action is needed, and 69 if the cluster may be unavailable',
     )
     .option('--node <folder>', 'diagnose only the node on this host: the folder with its node.toml')
-    .action(async ({ node }: { node?: string }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, { node }: { node?: string }) => {
       const findings = merged(await (node === undefined ? examineCluster(context) : examineNode(context, node)))
       context.output.progress(undefined)
       context.output.result({ findings }, formatFindings(context, findings))

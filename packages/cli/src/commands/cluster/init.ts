@@ -2,11 +2,11 @@
 import { relative } from 'node:path'
 import { isIP } from 'node:net'
 import { modes } from '@cipherlog/format'
-import { Option, type Command } from 'commander'
+import { Option } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { hostDirectory } from '../../cluster/layout.ts'
 import type { Profile } from '@cipherlog/client/profile'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { hostArgument, parseHosts, requireHosts, type Host } from '../../arguments/hosts.ts'
 import { table } from '../../terminal/table.ts'
@@ -40,7 +40,7 @@ export function hostAlias(): Option {
     .hideHelp()
 }
 
-export function addInit(program: Command, io: Io): void {
+export function addInit(program: CliCommand): void {
   program
     .command('init')
     .summary('create a cluster without starting it')
@@ -67,8 +67,7 @@ export function addInit(program: Command, io: Io): void {
       '--witnesses <file>',
       'require signatures of these outside witnesses: a file with the lines that `cipherlog witness init` prints',
     )
-    .action(async ({ host, hosts: list, ...options }: InitArguments, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, { host, hosts: list, ...options }: InitArguments, command: CliCommand) => {
       if (host !== undefined && list !== undefined) throw new UsageError('Give --host or --hosts, not both.')
       const hosts = list === undefined ? host?.map((name) => ({ name })) : await parseHosts(list)
       if (hosts !== undefined) {

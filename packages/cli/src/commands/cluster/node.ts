@@ -3,22 +3,20 @@ import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { FsckReport } from '@cipherlog/storage'
-import type { Command } from 'commander'
 import { nodeNumbered } from '../../cluster/layout.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
 import { table } from '../../terminal/table.ts'
 
-export function addNode(program: Command, io: Io): void {
+export function addNode(program: CliCommand): void {
   program
     .command('node')
     .description('check the disk of a stopped node')
     .command('fsck')
     .description("check a stopped node's disk without changing it. The exit code is 1 if it is damaged")
     .argument('<node>', "the number of a local node, or a node's folder")
-    .action(async (node: string, _options: unknown, command: Command) => {
-      const { output, directory } = contextOf(command, io)
+    .handle(async ({ output, directory }, node: string) => {
       const folder = /^\d{1,2}$/.test(node)
         ? (await nodeNumbered(directory, Number(node))).dataDirectory
         : await dataFolderOf(node)

@@ -2,7 +2,6 @@
 import { access } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import type { DecryptOptions } from '../../backup/decrypted-backup.ts'
 import { clusterFiles, listNodes } from '../../cluster/layout.ts'
@@ -10,14 +9,14 @@ import { runningPid } from '../../cluster/processes/pid-file.ts'
 import { readProfile } from '@cipherlog/client/profile'
 import type { Restored } from '../../restore/restore-cluster.ts'
 import { confirm } from '../../terminal/confirm.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
 import { hostList, requireHosts } from '../../arguments/hosts.ts'
 import { showAuditProgress } from '../audit/audit.ts'
 import { hostAlias, shown } from './init.ts'
 
-export function addRestore(program: Command, io: Io): void {
+export function addRestore(program: CliCommand): void {
   program
     .command('restore')
     .summary('restore the cluster from a backup')
@@ -34,8 +33,7 @@ export function addRestore(program: Command, io: Io): void {
       '--erasures <path...>',
       'keep later erasures: a list from `cipherlog erase --export`, a newer backup, or the folder of an old node',
     )
-    .action(async (backup: string, options: RestoreArguments, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, backup: string, options: RestoreArguments, command: CliCommand) => {
       const profile = await readProfile(context.directory)
       const { host, hosts = host, basePort } = options
       const nodes = hosts?.length ?? options.nodes

@@ -2,10 +2,9 @@
 import type { Cipherlog } from '@cipherlog/client'
 import type { AppliedEvent, Operator } from '@cipherlog/client/operator'
 import { RefusedError } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { readStatus, withAdmin, type ReplicaRow } from '../../cluster/members/replica-rows.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { withGuest, withOperator } from '../../session.ts'
 import { confirm } from '../../terminal/confirm.ts'
@@ -26,15 +25,14 @@ they are updated.
 
 const rulesNumber = integer(2, 0xffff)
 
-export function addClusterRules(cluster: Command, io: Io): void {
+export function addClusterRules(cluster: CliCommand): void {
   cluster
     .command('rules')
     .description('show the version of the rules, or raise it permanently')
     .argument('[version]', 'the version to raise the rules to; every node must support it', rulesNumber)
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', aboutRules)
-    .action(async (version: number | undefined, { yes = false }: { readonly yes?: boolean }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, version: number | undefined, { yes = false }: { readonly yes?: boolean }) => {
       if (version === undefined) return showRules(context)
       const raised = await withOperator(context, async (operator, log) => {
         if (log.view.current.registry.rulesVersion >= version) return undefined
@@ -49,18 +47,17 @@ export function addClusterRules(cluster: Command, io: Io): void {
 }
 
 /** The older spellings `rules show` and `rules raise`. Scripts rely on the latter to raise the rules without a question. */
-export function addRulesAliases(program: Command, io: Io): void {
+export function addRulesAliases(program: CliCommand): void {
   const rules = program.command('rules', { hidden: true }).description('an older spelling of `cluster rules`')
   rules
     .command('show')
     .description('an older spelling of `cluster rules`')
-    .action((_options: unknown, command: Command) => showRules(contextOf(command, io)))
+    .handle((context) => showRules(context))
   rules
     .command('raise')
     .description('an older spelling of `cluster rules VERSION --yes`')
     .option('--to <version>', 'default: the newest that this software supports', rulesNumber)
-    .action(async ({ to }: { readonly to?: number }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, { to }: { readonly to?: number }) => {
       const rulesVersion = to ?? (await import('@cipherlog/registry')).rulesVersionMax
       const event = await withOperator(context, (operator) => raise(operator, rulesVersion))
       context.output.result({ rulesVersion, ...event }, raisedText(rulesVersion, event))

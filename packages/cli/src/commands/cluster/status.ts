@@ -1,18 +1,16 @@
 /** `cipherlog status`: shows the proven state, and each replica's own unverified status. */
 import type { LogStatus, ReplicaStatus } from '@cipherlog/client'
-import type { Command } from 'commander'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { bestEffort, withGuest } from '../../session.ts'
 import { formatSize } from '../../arguments/units.ts'
 import { table } from '../../terminal/table.ts'
 import { warningLines } from '../../terminal/warnings.ts'
 
-export function addStatus(program: Command, io: Io): void {
+export function addStatus(program: CliCommand): void {
   program
     .command('status')
     .description('show the verified state of the log, and each replica')
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context) => {
       const [status, hasGroups] = await withGuest(
         context,
         async (log) => [await log.status(), log.view.logs.areMany] as const,

@@ -4,14 +4,13 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, errorCode, NotLeaderError, toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles, listNodes, nodeFiles, nodeNumbered, type NodeFiles } from '../../cluster/layout.ts'
 import { logTail, type NodeProcess } from '../../cluster/processes/node-process.ts'
 import { runningPid, stopRunning } from '../../cluster/processes/pid-file.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { startWhatCan, stopNodes } from '../../cluster/processes/run-nodes.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
 import { bestEffort, withGuest, withLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
@@ -34,7 +33,7 @@ interface UpOptions {
   readonly detach?: boolean
 }
 
-export function addUp(program: Command, io: Io): void {
+export function addUp(program: CliCommand): void {
   program
     .command('up')
     .summary('start the local nodes, creating a cluster if needed')
@@ -49,13 +48,12 @@ export function addUp(program: Command, io: Io): void {
       initDefaults.basePort,
     )
     .option('--detach', 'run the nodes in the background; `cipherlog down` stops them')
-    .action(async (options: UpOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, options: UpOptions) => {
       const isNew = !(await exists(join(context.directory, clusterFiles.profile)))
       const profile = isNew ? await init(context, options) : await readProfile(context.directory)
       await ignoreInGit(context.directory)
       const here = await nodesOf(context, options)
-      const stopSignal = io.stopSignal()
+      const stopSignal = context.stopSignal()
       if (here.length === 0) {
         await waitForRemoteNodes(context, profile, stopSignal)
         return
@@ -265,7 +263,7 @@ async function exists(path: string): Promise<boolean> {
   }
 }
 
-export function addDown(program: Command, io: Io): void {
+export function addDown(program: CliCommand): void {
   program
     .command('down')
     .description('stop the local nodes')
@@ -274,8 +272,7 @@ export function addDown(program: Command, io: Io): void {
       'stop only this node; if it is the leader, run `cipherlog cluster transfer` first',
       integer(1, 99),
     )
-    .action(async ({ node: number }: { node?: number }, command: Command) => {
-      const { output, directory } = contextOf(command, io)
+    .handle(async ({ output, directory }, { node: number }: { node?: number }) => {
       const nodes = number === undefined ? await listNodes(directory) : [await nodeNumbered(directory, number)]
       const stopped = await Promise.all(
         nodes.map(async (node) => ({ number: node.number, ran: await stopRunning(node) })),

@@ -2,11 +2,11 @@
 import { resolve } from 'node:path'
 import type { Cipherlog, ErasureStatus, LogStatus } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
-import { Option, type Command } from 'commander'
+import { Option } from 'commander'
 import { confirm } from '../../terminal/confirm.ts'
 import { formatErasures, blindedOf, parseErasures } from '../../restore/erasure-list.ts'
 import { listNodes } from '../../cluster/layout.ts'
-import { CommandEnded, contextOf, type Context, type Io } from '../../context.ts'
+import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { parseDuration } from '../../arguments/units.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import { exitCodes, UsageError } from '../../exit-codes.ts'
@@ -30,7 +30,7 @@ interface EraseOptions extends PartitionOptions {
 const outOfReach =
   'This cannot be undone. Copies elsewhere stay: older backups, exported files, and what readers have kept.'
 
-export function addErase(program: Command, io: Io): void {
+export function addErase(program: CliCommand): void {
   withPartition(program.command('erase'))
     .summary('permanently erase a name or a subject')
     .description('erase all values that a name ever had (kv), or all data of a subject, from every replica')
@@ -47,52 +47,47 @@ export function addErase(program: Command, io: Io): void {
         .default(60_000, '60s'),
     )
     .option('--yes', 'do not ask for confirmation')
-    .action(
-      async (namespace: string | undefined, name: string | undefined, options: EraseOptions, command: Command) => {
-        const context = contextOf(command, io)
-        const { subject, list, status, timeout, yes = false, export: exported, from } = options
-        if ([name, subject, list, status, exported].filter((each) => each !== undefined).length !== 1)
-          throw new UsageError('Give a namespace and a name, or --subject, --list, --status or --export. See --help.')
-        if (exported !== undefined) {
-          await exportErasures(context, exported, from)
-          return
-        }
-        if (status !== undefined) {
-          await withReadOnlyLog(context, async (log) => {
-            const positions = await Promise.all(status.map((position) => longPosition(log, position)))
-            await waitFor(context, log, positions, timeout)
-          })
-          return
-        }
-        const listed = list === undefined ? undefined : blindedOf(parseErasures(await readText(list)))
-        context.output.note(outOfReach)
-        const one = subject === undefined ? `${name} in ${namespace}` : `everything about ${subject}`
-        const what = listed === undefined ? one : `everything listed in ${list}`
-        const erasedText = name === undefined ? `The data of ${subject ?? `the list ${list}`}` : one
-        if (!yes && !(await confirm(context, `Erase ${what}?`)))
-          throw new UsageError('Nothing was erased. To erase without a question, add --yes.')
-        await withLog(context, async (log) => {
-          if (name !== undefined) requireNames(log, namespace!)
-          const kv = name === undefined ? undefined : kvOf(log, namespace!, options)
-          const wasStored = await kv?.get(name!).then((read) => read !== undefined, withoutReading)
-          const done =
-            listed !== undefined
-              ? await log.lowLevel.eraseBlinded(listed)
-              : subject !== undefined
-                ? await log.eraseSubject(subject)
-                : [await kv!.erase(name!)]
-          if (wasStored === false) context.output.note(nothingStored(name!, namespace!))
-          else {
-            context.output.note(
-              `${erasedText} can no longer be read. The replicas are now removing it from their disks.`,
-            )
-            if (subject !== undefined) context.output.note(aboutSpelling)
-          }
-          const positions = done.map(({ position }) => position)
-          await waitFor(context, log, positions, timeout, wasStored === undefined ? {} : { wasStored })
+    .handle(async (context, namespace: string | undefined, name: string | undefined, options: EraseOptions) => {
+      const { subject, list, status, timeout, yes = false, export: exported, from } = options
+      if ([name, subject, list, status, exported].filter((each) => each !== undefined).length !== 1)
+        throw new UsageError('Give a namespace and a name, or --subject, --list, --status or --export. See --help.')
+      if (exported !== undefined) {
+        await exportErasures(context, exported, from)
+        return
+      }
+      if (status !== undefined) {
+        await withReadOnlyLog(context, async (log) => {
+          const positions = await Promise.all(status.map((position) => longPosition(log, position)))
+          await waitFor(context, log, positions, timeout)
         })
-      },
-    )
+        return
+      }
+      const listed = list === undefined ? undefined : blindedOf(parseErasures(await readText(list)))
+      context.output.note(outOfReach)
+      const one = subject === undefined ? `${name} in ${namespace}` : `everything about ${subject}`
+      const what = listed === undefined ? one : `everything listed in ${list}`
+      const erasedText = name === undefined ? `The data of ${subject ?? `the list ${list}`}` : one
+      if (!yes && !(await confirm(context, `Erase ${what}?`)))
+        throw new UsageError('Nothing was erased. To erase without a question, add --yes.')
+      await withLog(context, async (log) => {
+        if (name !== undefined) requireNames(log, namespace!)
+        const kv = name === undefined ? undefined : kvOf(log, namespace!, options)
+        const wasStored = await kv?.get(name!).then((read) => read !== undefined, withoutReading)
+        const done =
+          listed !== undefined
+            ? await log.lowLevel.eraseBlinded(listed)
+            : subject !== undefined
+              ? await log.eraseSubject(subject)
+              : [await kv!.erase(name!)]
+        if (wasStored === false) context.output.note(nothingStored(name!, namespace!))
+        else {
+          context.output.note(`${erasedText} can no longer be read. The replicas are now removing it from their disks.`)
+          if (subject !== undefined) context.output.note(aboutSpelling)
+        }
+        const positions = done.map(({ position }) => position)
+        await waitFor(context, log, positions, timeout, wasStored === undefined ? {} : { wasStored })
+      })
+    })
 }
 
 /** Replicas know subjects only as hashes, and accept the erasure of an unknown one. */

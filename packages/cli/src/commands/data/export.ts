@@ -4,10 +4,9 @@ import { rename, rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
 import type { Cipherlog, CounterReading, Kv } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { toStrictJson } from '../../arguments/exact-json.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { csvCell } from '../../export/csv-cells.ts'
@@ -45,7 +44,7 @@ type ReadRows = (found: Found, until?: string) => AsyncIterable<ExportedFields>
 /** The number of sums that are read concurrently. */
 const sumsTogether = 32
 
-export function addExport(program: Command, io: Io): void {
+export function addExport(program: CliCommand): void {
   withPartition(program.command('export'))
     .summary('write a namespace as CSV, JSON Lines or JSON')
     .description('write the contents of a log, kv or counter as CSV, JSON Lines or JSON')
@@ -58,8 +57,7 @@ export function addExport(program: Command, io: Io): void {
     .option('--cell <name>', 'counter: only this cell; may be repeated', collected)
     .option('--cells <file>', 'counter: only the cells listed in this file, one per line')
     .option('--decimals <n>', 'counter: 2 writes 1250 as 12.50; default: 0', integer(0, decimalsMax))
-    .action(async (namespace: string, options: ExportOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, namespace: string, options: ExportOptions) => {
       const { out } = options
       if (out !== undefined) await requireWritable(out)
       const format = options.format ?? formatOfFile(out ?? '') ?? 'jsonl'

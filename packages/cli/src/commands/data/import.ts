@@ -1,10 +1,9 @@
 /** `cipherlog import NS FILE|-`: records of other programs, from CSV, JSON Lines and JSON. */
 import type { Cipherlog } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { parseSeparator } from '../../import/csv-separator.ts'
 import { runImport } from '../../import/import-run.ts'
@@ -29,7 +28,7 @@ interface ImportOptions extends PartitionOptions, SubjectPlan {
   readonly idempotencyKey?: string
 }
 
-export function addImport(program: Command, io: Io): void {
+export function addImport(program: CliCommand): void {
   withPartition(program.command('import'))
     .summary('load records from CSV, JSON Lines or JSON')
     .description('encrypt and write the records of a CSV, JSON Lines or JSON file to a log, kv or counter')
@@ -62,8 +61,8 @@ export function addImport(program: Command, io: Io): void {
       '--idempotency-key <text>',
       'a unique key for this import; repeating it with the same file within eight days changes nothing',
     )
-    .action(async (namespace: string, source: string, options: ImportOptions, command: Command) => {
-      const { output, ...context } = contextOf(command, io)
+    .handle(async (context, namespace: string, source: string, options: ImportOptions) => {
+      const { output } = context
       const plan = planOf(options)
       const machine = machineOf(plan)
       // A file is read twice, and each note is shown once.
@@ -73,32 +72,29 @@ export function addImport(program: Command, io: Io): void {
         notes.add(note)
       }
       const subjectClusters = new Set<string>()
-      const { written, duplicates, last } = await runImport<PlannedRecord>(
-        { output, ...context },
-        {
-          ...{ namespace, source, unit: 'record', first: options.fromRecord, id: options.idempotencyKey },
-          async *read(chunks, name) {
-            for await (const records of plannedRecords(chunks, name, plan, onNote)) {
-              for (const { about } of records) if (about?.subjectId) subjectClusters.add(about.subjectId.split('.')[0]!)
-              yield records
-            }
-          },
-          begin: async (log, count) => {
-            await requireMachine(log, namespace, machine)
-            if (machine === 'counter') noteProvingTime(output, count, plan)
-            else requireOwnSubjects(log, subjectClusters)
-          },
-          write: async (log, { value, name, cell, amount, partition, expiresAt, about }, keyed) => {
-            if (machine === 'counter') return log.counter(namespace).add(amount, { ...keyed, cell })
-            // Standard input is not read ahead.
-            if (about?.subjectId !== undefined) requireOwnSubjects(log, subjectClusters)
-            if (machine === 'log') return log.log(namespace).append(value, { ...keyed, ...about })
-            return log.kv(namespace, { partition }).put(name, value, { ...keyed, ...about, expiresAt })
-          },
-          // Ctrl-C waits for those that are already queued.
-          ...(machine === 'counter' ? { togetherMax: 1 } : {}),
+      const { written, duplicates, last } = await runImport<PlannedRecord>(context, {
+        ...{ namespace, source, unit: 'record', first: options.fromRecord, id: options.idempotencyKey },
+        async *read(chunks, name) {
+          for await (const records of plannedRecords(chunks, name, plan, onNote)) {
+            for (const { about } of records) if (about?.subjectId) subjectClusters.add(about.subjectId.split('.')[0]!)
+            yield records
+          }
         },
-      )
+        begin: async (log, count) => {
+          await requireMachine(log, namespace, machine)
+          if (machine === 'counter') noteProvingTime(output, count, plan)
+          else requireOwnSubjects(log, subjectClusters)
+        },
+        write: async (log, { value, name, cell, amount, partition, expiresAt, about }, keyed) => {
+          if (machine === 'counter') return log.counter(namespace).add(amount, { ...keyed, cell })
+          // Standard input is not read ahead.
+          if (about?.subjectId !== undefined) requireOwnSubjects(log, subjectClusters)
+          if (machine === 'log') return log.log(namespace).append(value, { ...keyed, ...about })
+          return log.kv(namespace, { partition }).put(name, value, { ...keyed, ...about, expiresAt })
+        },
+        // Ctrl-C waits for those that are already queued.
+        ...(machine === 'counter' ? { togetherMax: 1 } : {}),
+      })
       const what = plan.isSummed === true ? 'sums' : 'records'
       output.result(
         { records: written, duplicates, last, ...(notes.size === 0 ? {} : { notes: [...notes] }) },

@@ -1,11 +1,11 @@
 /** `cipherlog list | history`: names with their values or sums, and all that was stored under one name. */
 import type { CellListOptions, Cipherlog, Kv, Listed, ListOptions as RangeOptions, Version } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
-import { Option, type Command } from 'commander'
+import { Option } from 'commander'
 import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 import { integer } from '../../arguments/arguments.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { withReadOnlyLog } from '../../session.ts'
@@ -34,7 +34,7 @@ interface HistoryOptions extends PartitionOptions {
 
 const count = integer(1, Number.MAX_SAFE_INTEGER)
 
-export function addLists(program: Command, io: Io): void {
+export function addLists(program: CliCommand): void {
   withPartition(program.command('list'))
     .summary('list names with their values or sums')
     .description(
@@ -49,12 +49,11 @@ export function addLists(program: Command, io: Io): void {
     .option('--limit <n>', 'print at most this many entries, and a cursor for the rest', count)
     .option('--cursor <cursor>', 'continue an earlier list, at the cursor that it printed')
     .addOption(new Option('--after <cursor>', 'an older spelling of --cursor').conflicts('cursor').hideHelp())
-    .action(async (namespace: string | undefined, options: ListOptions, command: Command) => {
+    .handle(async (context, namespace: string | undefined, options: ListOptions) => {
       if (namespace === undefined)
         throw new UsageError(
           'Name a namespace: `cipherlog namespaces list` shows them. See also `clients list` and `keys list`.',
         )
-      const context = contextOf(command, io)
       let [unreadable, cursor, listed] = [0, '', 0]
       await withReadOnlyLog(context, async (log) => {
         const onProblem = (): void => void unreadable++
@@ -86,8 +85,7 @@ export function addLists(program: Command, io: Io): void {
     .argument('<name>', 'the name of the value')
     .option('--until <position>', 'only versions up to this position, such as 17.0')
     .option('--limit <n>', 'print at most this many versions', count)
-    .action(async (namespace: string, name: string, options: HistoryOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, namespace: string, name: string, options: HistoryOptions) => {
       const { limit } = options
       await withReadOnlyLog(context, async (log) => {
         const until = await longPosition(log, options.until)

@@ -12,9 +12,8 @@ import {
   type Retention,
   type Suite,
 } from '@cipherlog/format'
-import type { Command } from 'commander'
 import { id, integer, oneOf } from '../../arguments/arguments.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { withGuest, withOperator } from '../../session.ts'
@@ -82,7 +81,7 @@ function keepMsOf(text: string): number | undefined {
   return text === 'newest' ? 0 : parseDuration(text)
 }
 
-export function addNamespaces(program: Command, io: Io): void {
+export function addNamespaces(program: CliCommand): void {
   const namespaces = program.command('namespaces').description('create and list namespaces')
   namespaces
     .command('create')
@@ -102,8 +101,7 @@ export function addNamespaces(program: Command, io: Io): void {
     .option('--ordered', 'kv: store names in plaintext and in order; servers see them')
     .option('--keep <time>', 'kv, log: how long old content is kept: a duration such as 30d, newest, or all', 'all')
     .addHelpText('after', aboutGranted + aboutOrdered + aboutKeep)
-    .action(async (name: string, options: CreateOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string, options: CreateOptions) => {
       requireName(name)
       const machine = oneOf(options.machine, machines, 'machine')
       const keepMs = keepMsOf(options.keep ?? 'all')
@@ -141,8 +139,7 @@ export function addNamespaces(program: Command, io: Io): void {
     .argument('<name>', 'the namespace')
     .argument('<time>', 'how long old content is kept: a duration such as 30d, newest, or all')
     .addHelpText('after', aboutKeep)
-    .action(async (name: string, time: string, _options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string, time: string) => {
       const keepMs = keepMsOf(time)
       const { machine, number, leaf } = await withOperator(context, async (operator, { view }) => ({
         machine: view.current.registry.namespace(name)?.machine,
@@ -155,8 +152,7 @@ export function addNamespaces(program: Command, io: Io): void {
   namespaces
     .command('list')
     .description('list all namespaces')
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context) => {
       const list = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.namespaces()))
       const rows = list.map(({ name, machine, suite, keyset, readPolicy, retention }) => [
         name,

@@ -1,13 +1,13 @@
 /** The option `--partition`, and the handle of commands that read or write names (kv). */
 import type { Cipherlog, Kv } from '@cipherlog/client'
-import type { Command } from 'commander'
 import { requireMachine } from '../../arguments/lookups.ts'
+import type { CliCommand } from '../../context.ts'
 
 export interface PartitionOptions {
   readonly partition?: string
 }
 
-export function withPartition(command: Command): Command {
+export function withPartition(command: CliCommand): CliCommand {
   return command.option('--partition <name>', 'the partition of the names, such as a tenant')
 }
 

@@ -1,7 +1,6 @@
 /** `cipherlog resume`: resolves a write whose outcome is unknown. */
-import type { Command } from 'commander'
 import { shortPosition } from '../../arguments/positions.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { readBytes } from '../../files.ts'
 import { withLog } from '../../session.ts'
 import { write, type WriteOptions } from './write-receipt.ts'
@@ -10,7 +9,7 @@ interface ResumeOptions extends WriteOptions {
   readonly lookUp?: boolean
 }
 
-export function addResume(program: Command, io: Io): void {
+export function addResume(program: CliCommand): void {
   program
     .command('resume')
     .summary('retry a write whose outcome is unknown')
@@ -18,8 +17,7 @@ export function addResume(program: Command, io: Io): void {
     .argument('<file>', 'the file that the error of the write named')
     .option('--look-up', 'only check whether the write was applied')
     .option('--receipt <file>', 'wait for the receipt, and write it to this file and its bundle to FILE.bundle')
-    .action(async (file: string, options: ResumeOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, file: string, options: ResumeOptions) => {
       const bytes = await readBytes(file)
       if (options.lookUp !== true) {
         await write(context, options, (log) => log.resume(bytes))

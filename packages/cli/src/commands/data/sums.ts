@@ -1,11 +1,10 @@
 /** `cipherlog add | read`: sums that only readers can open. */
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { amount, numbers } from '../../arguments/arguments.ts'
 import { requireMachine } from '../../arguments/lookups.ts'
 import { shortPosition } from '../../arguments/positions.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
@@ -17,7 +16,7 @@ interface CellOptions extends WriteOptions {
   readonly hideSign?: true
 }
 
-export function addSums(program: Command, io: Io): void {
+export function addSums(program: CliCommand): void {
   withIdempotencyKey(program.command('add'))
     .summary('add to an encrypted sum (counter, vector)')
     .description('add an encrypted amount to a counter, with a proof of its range, or add a vector')
@@ -26,8 +25,7 @@ export function addSums(program: Command, io: Io): void {
     .option('--cell <name>', 'the cell to add to; servers do not see its name')
     .option('--hide-sign', 'hide from servers whether the amount may be negative')
     .option('--receipt <file>', 'wait for the receipt, and write it to this file and its bundle to FILE.bundle')
-    .action(async (namespace: string, text: string, options: CellOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, namespace: string, text: string, options: CellOptions) => {
       const vector = text.trim().startsWith('[') ? numbers(text) : undefined
       const value = vector === undefined ? amount(text) : 0n
       const cell = { ...keyOf(options), ...(options.cell === undefined ? {} : { cell: options.cell }) }
@@ -46,8 +44,7 @@ export function addSums(program: Command, io: Io): void {
     .description('verify, decrypt and print a sum (counter, vector)')
     .argument('<namespace>', 'the namespace')
     .option('--cell <name>', 'the cell to read')
-    .action(async (namespace: string, { cell }: CellOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, namespace: string, { cell }: CellOptions) => {
       const reading = await withLog(context, (log) => readSum(log, namespace, cell, context.output))
       if (reading === undefined) {
         const what = cell === undefined ? `${namespace} without a cell` : `the cell ${cell} of ${namespace}`

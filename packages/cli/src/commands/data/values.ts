@@ -1,11 +1,10 @@
 /** `cipherlog put | get | delete | append`: sealed values by name, and sealed records in order. */
 import type { Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
 import { CipherlogError, toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { requireMachine } from '../../arguments/lookups.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { toExactJson } from '../../arguments/exact-json.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { requireWritable, writeNew } from '../../files.ts'
@@ -43,7 +42,7 @@ interface GetOptions extends PartitionOptions {
 
 const valueHelp = 'JSON or text; @file reads a file, - reads standard input'
 
-export function addValues(program: Command, io: Io): void {
+export function addValues(program: CliCommand): void {
   interface PutOptions extends ValueOptions, ConditionOptions {
     readonly expiresIn?: string
   }
@@ -53,8 +52,7 @@ export function addValues(program: Command, io: Io): void {
     .argument('<namespace>', 'the namespace')
     .argument('<name>', 'the name of the value')
     .argument('<value>', valueHelp)
-    .action(async (namespace: string, name: string, value: string, options: PutOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, namespace: string, name: string, value: string, options: PutOptions) => {
       const given = await readValue(value, options, context)
       const { expiresIn } = options
       const putOptions = {
@@ -81,8 +79,7 @@ export function addValues(program: Command, io: Io): void {
       (name: string, before: readonly string[] = []) => [...before, name],
     )
     .option('--subject-field <name>', 'with --lines: the field that holds the subject of each record')
-    .action(async (namespace: string, value: string | undefined, options: AppendOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, namespace: string, value: string | undefined, options: AppendOptions) => {
       const { lines, fromLine, keyField } = options
       if (lines !== undefined) {
         if (value !== undefined) throw new UsageError('Give a value or --lines, not both.')
@@ -114,9 +111,9 @@ export function addValues(program: Command, io: Io): void {
     .argument('<name>', 'the name of the value')
     .option('--subject <subject>', 'the person or thing that the name is about, for `cipherlog erase --subject`')
     .option('--receipt <file>', 'wait for the receipt, and write it to this file and its bundle to FILE.bundle')
-    .action(async (namespace: string, name: string, options: DeleteOptions, command: Command) => {
+    .handle(async (context, namespace: string, name: string, options: DeleteOptions) => {
       const nameOptions = { ...optionsOfName(options), ...subjectOf(options) }
-      await write(contextOf(command, io), options, async (log) =>
+      await write(context, options, async (log) =>
         kvOf(log, namespace, options).delete(name, await withLongPosition(log, nameOptions)),
       )
     })
@@ -131,11 +128,10 @@ export function addValues(program: Command, io: Io): void {
     .option('--replicas <one|quorum|all>', 'how many replicas are asked for the newest value', (text) =>
       oneOf(text, ['one', 'quorum', 'all'], 'number of replicas'),
     )
-    .action(async (namespace: string, name: string, options: GetOptions, command: Command) => {
+    .handle(async (context, namespace: string, name: string, options: GetOptions) => {
       const { out, at, replicas } = options
       if (at !== undefined && replicas !== undefined)
         throw new UsageError('--replicas applies to the newest value, and cannot be combined with --at.')
-      const context = contextOf(command, io)
       if (out !== undefined) await requireWritable(out)
       const read = await withLog(context, async (log) =>
         kvOf(log, namespace, options).get(name, { at: await longPosition(log, at), replicas }),
@@ -153,7 +149,7 @@ export function addValues(program: Command, io: Io): void {
       }
       context.output.note(provenance(read))
     })
-  addLists(program, io)
+  addLists(program)
 }
 
 /** The log has one verdict for every failed condition. Only the caller knows that the condition was `--if-absent`. */
@@ -163,7 +159,7 @@ function asAlreadyExists(cause: unknown, name: string, namespace: string): unkno
   return new CipherlogError(cause.code, message, { cause, details: cause.details })
 }
 
-function withIfPosition(command: Command): Command {
+function withIfPosition(command: CliCommand): CliCommand {
   return withPartition(command).option(
     '--if-position <position>',
     'write only if the newest value is the one at this position, which `get` prints',
@@ -190,7 +186,7 @@ async function withLongPosition<T extends NameWriteOptions>(log: Cipherlog, writ
 const subjectOf = ({ subject }: Pick<ValueOptions, 'subject'>): SubjectOptions =>
   subject === undefined ? {} : { subject }
 
-function withWriteOptions(command: Command): Command {
+function withWriteOptions(command: CliCommand): CliCommand {
   return withIdempotencyKey(command)
     .option('--subject <subject>', 'the person or thing that the value is about, for `cipherlog erase --subject`')
     .option('--text', 'store the value as text, even if it looks like JSON')

@@ -1,10 +1,9 @@
 /** `cipherlog watch` follows the log, and `cipherlog log` prints a part of it. Both open what the keyring can open. */
 import type { Cipherlog, WatchEntry } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { isPosition, longPosition, shortPosition } from '../../arguments/positions.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { parseMoment } from '../../arguments/units.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
@@ -31,13 +30,12 @@ interface LogOptions extends RangeOptions {
 /** Entries of one request. */
 const pageEntries = 1000
 
-export function addWatch(program: Command, io: Io): void {
+export function addWatch(program: CliCommand): void {
   withRange(program.command('watch').description('print commands as they are written, until Ctrl-C'))
     .option('--wait', 'wait for the namespace if it does not exist yet')
-    .action(async ({ wait: waitForNamespace, ...options }: WatchOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, { wait: waitForNamespace, ...options }: WatchOptions) => {
       const given = rangeOf(options)
-      const signal = io.stopSignal()
+      const signal = context.stopSignal()
       await withReadOnlyLog(context, async (log) => {
         const range = await withLongPositions(log, given)
         let last: string | undefined
@@ -52,8 +50,7 @@ export function addWatch(program: Command, io: Io): void {
     .option('--backwards', 'newest first')
     .option('--limit <count>', 'print at most this many commands; default: all', integer(1, Number.MAX_SAFE_INTEGER))
     .option('--cursor <position>', 'continue an earlier call that had the same options, at the cursor that it printed')
-    .action(async ({ limit = Infinity, backwards, cursor: first, ...options }: LogOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, { limit = Infinity, backwards, cursor: first, ...options }: LogOptions) => {
       const given = rangeOf(options)
       await withReadOnlyLog(context, async (log) => {
         const range = await withLongPositions(log, given)
@@ -73,7 +70,7 @@ export function addWatch(program: Command, io: Io): void {
     })
 }
 
-function withRange(command: Command): Command {
+function withRange(command: CliCommand): CliCommand {
   return command
     .option(
       '--from <leaf>',

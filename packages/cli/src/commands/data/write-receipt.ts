@@ -1,9 +1,8 @@
 /** Shared by all commands that write: prints the position, and saves the receipt if one was requested. */
 import type { Cipherlog, Done } from '@cipherlog/client'
-import type { Command } from 'commander'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { shortPosition } from '../../arguments/positions.ts'
-import type { Context } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { requireWritable, writeNew } from '../../files.ts'
 import type { Output } from '../../terminal/output.ts'
 import { withLog } from '../../session.ts'
@@ -16,7 +15,7 @@ export interface WriteOptions {
 }
 
 /** Adds the option for an idempotency key to a command that writes. */
-export function withIdempotencyKey(command: Command): Command {
+export function withIdempotencyKey(command: CliCommand): CliCommand {
   return command.option(
     '--idempotency-key <text>',
     'a unique key for this write; repeating it within eight days changes nothing; servers do not see the key',

@@ -3,12 +3,11 @@ import type { GetPlacementResponse } from '@cipherlog/api'
 import type { Cipherlog } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
 import { CipherlogError, fromHex, pollUntil, systemClock, toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import type { ClusterAdmin } from '../../cluster/members/admin.ts'
 import { withAdmin } from '../../cluster/members/replica-rows.ts'
 import { confirm } from '../../terminal/confirm.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
@@ -18,6 +17,7 @@ import { addGroupsMerge } from './merge.ts'
 import { addGroupsMove } from './move.ts'
 import { addGroupsRestore } from './restore.ts'
 import { addPlacement, stepText } from './placement.ts'
+import { groupNamed, listGroups } from '../../arguments/lookups.ts'
 
 const aboutGroups = `
 A cluster starts with one log. With groups, each of several logs serves a range
@@ -32,14 +32,12 @@ interface OnOptions {
   readonly yes?: boolean
 }
 
-export function addClusterGroups(cluster: Command, io: Io): void {
+export function addClusterGroups(cluster: CliCommand): void {
   const groups = cluster
     .command('groups')
     .description('list the groups of a cluster with many logs, or change them')
     .addHelpText('after', aboutGroups)
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
-      const { listGroups } = await import('@cipherlog/client/operator')
+    .handle(async (context) => {
       const found = await withReadOnlyLog(context, async (log) => {
         const groups = await listGroups(log)
         if (groups.length === 0) return []
@@ -73,8 +71,7 @@ export function addClusterGroups(cluster: Command, io: Io): void {
       parseDuration,
     )
     .option('--yes', 'do not ask for confirmation')
-    .action(async ({ membersMin, zonesMin, registryAge, yes = false }: OnOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, { membersMin, zonesMin, registryAge, yes = false }: OnOptions) => {
       const enabled = await withOperator(context, async (operator, log) => {
         const isOn = log.view.current.registry.groups !== undefined
         if (!isOn) {
@@ -95,16 +92,15 @@ export function addClusterGroups(cluster: Command, io: Io): void {
     .description('split a group in two, each with a leader of its own')
     .argument('<group>', "the group's id, or a prefix of it")
     .option('--at <namespace>', 'start the second group at this namespace; default: near the middle')
-    .action(async (name: string, { at }: { readonly at?: string }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string, { at }: { readonly at?: string }) => {
       const halves = await asGuest(context, (admin, log) => split(context, admin, log, { name, at }))
       context.output.result(halves.map(printed), rows(halves))
     })
 
-  addGroupsMerge(groups, io, groupNamed)
-  addGroupsMove(groups, io, groupNamed)
-  addGroupsRestore(groups, io, groupNamed)
-  addPlacement(groups, io, groupNamed)
+  addGroupsMerge(groups)
+  addGroupsMove(groups)
+  addGroupsRestore(groups)
+  addPlacement(groups)
 }
 
 interface PlacedInfo extends GroupInfo {
@@ -143,7 +139,6 @@ async function split(
   log: Cipherlog,
   { name, at }: { readonly name: string; readonly at: string | undefined },
 ): Promise<GroupInfo[]> {
-  const { listGroups } = await import('@cipherlog/client/operator')
   const { routingKeyOf } = await import('@cipherlog/registry')
   const { group } = groupNamed(name, await listGroups(log))
   await admin.splitGroup(fromHex(group), at === undefined ? undefined : routingKeyOf(at))
@@ -159,16 +154,6 @@ async function split(
     'ERR_TIMEOUT',
     'The group was told to split and has not answered yet. `cipherlog cluster groups` shows when it has.',
   )
-}
-
-/** The serving group whose id begins with `name`. */
-export function groupNamed(name: string, groups: readonly GroupInfo[]): GroupInfo {
-  const named = groups.filter(
-    ({ group, successors }) => group.startsWith(name.toLowerCase()) && successors.length === 0,
-  )
-  if (named.length === 1) return named[0]!
-  const which = named.length === 0 ? 'No group that serves data has' : 'Several groups have'
-  throw new UsageError(`${which} an id that begins with ${name}; \`cipherlog cluster groups\` lists them.`)
 }
 
 function rows(groups: readonly PlacedInfo[]): string {

@@ -3,30 +3,23 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
 import { CipherlogError, equalBytes, fromHex, RefusedError, toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import type { ClusterAdmin } from '../../cluster/members/admin.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { asGuest } from '../cluster/admin-session.ts'
+import { groupNamed, listGroups } from '../../arguments/lookups.ts'
 
 const mergeMsMax = 60_000
 const pollMs = 250
 
-/** @param groupNamed - the serving group whose id begins with a text. */
-export function addGroupsMerge(
-  groups: Command,
-  io: Io,
-  groupNamed: (name: string, all: readonly GroupInfo[]) => GroupInfo,
-): void {
+export function addGroupsMerge(groups: CliCommand): void {
   groups
     .command('merge')
     .description('merge two adjacent groups that have the same members')
     .argument('<group>', "the group's id, or a prefix of it")
     .argument('[other]', 'the adjacent group; default: the next one in key order')
-    .action(async (name: string, other: string | undefined, _options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string, other: string | undefined) => {
       const merged = await asGuest(context, async (admin, log) => {
-        const { listGroups } = await import('@cipherlog/client/operator')
         const all = await listGroups(log)
         const pair = neighbours(groupNamed(name, all), other === undefined ? undefined : groupNamed(other, all), all)
         return merge(context, admin, log, pair)

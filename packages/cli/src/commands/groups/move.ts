@@ -1,15 +1,13 @@
 /** `cipherlog cluster groups move`: exchanges a node of a group, and waits until clients know the new members. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
-import type { GroupInfo } from '@cipherlog/client/operator'
 import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import type { ClusterAdmin } from '../../cluster/members/admin.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { asGuest } from '../cluster/admin-session.ts'
-import { peerIdNamed } from '../../arguments/lookups.ts'
+import { groupNamed, listGroups, peerIdNamed } from '../../arguments/lookups.ts'
 
 /** A group gives up after 10 minutes. */
 const moveMsMax = 11 * 60_000
@@ -27,26 +25,19 @@ export interface Exchange {
   readonly goes: string | undefined
 }
 
-/** @param groupNamed - the serving group whose id begins with a text. */
-export function addGroupsMove(
-  groups: Command,
-  io: Io,
-  groupNamed: (name: string, all: GroupInfo[]) => GroupInfo,
-): void {
+export function addGroupsMove(groups: CliCommand): void {
   groups
     .command('move')
     .description('move a group from one node to another while it keeps serving')
     .argument('<group>', "the group's id, or a prefix of it")
     .option('--from <node>', "the node that leaves the group: a local node's number, or a peer id")
     .option('--to <node>', "the node that joins the group: a local node's number, or a peer id")
-    .action(async (name: string, { from, to }: MoveOptions, command: Command) => {
+    .handle(async (context, name: string, { from, to }: MoveOptions) => {
       if (from === undefined && to === undefined)
         throw new UsageError('Give --from for the node that leaves, --to for the node that joins, or both.')
-      const context = contextOf(command, io)
       const goes = from === undefined ? undefined : await peerIdNamed(context, from)
       const comes = to === undefined ? undefined : await peerIdNamed(context, to)
       const moved = await asGuest(context, async (admin, log) => {
-        const { listGroups } = await import('@cipherlog/client/operator')
         const { group } = groupNamed(name, await listGroups(log))
         return move(context, admin, log, { group, comes, goes })
       })

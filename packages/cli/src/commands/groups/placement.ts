@@ -1,14 +1,13 @@
 /** `cipherlog cluster groups pause`, `resume`, `limits` and `explain`: the placement driver of a cluster with many logs. */
 import type { GetPlacementResponse, PlacementStep } from '@cipherlog/api'
-import type { GroupInfo } from '@cipherlog/client/operator'
 import type { PlacementLimits } from '@cipherlog/format'
-import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { asGuest } from '../cluster/admin-session.ts'
+import { groupNamed, listGroups } from '../../arguments/lookups.ts'
 
 const aboutLimits = `
 Without options, the command shows the current limits. They are recorded on the
@@ -25,17 +24,15 @@ interface LimitOptions {
   readonly ordersMax?: number
 }
 
-/** @param groupNamed - the serving group whose id begins with a text. */
-export function addPlacement(groups: Command, io: Io, groupNamed: (name: string, all: GroupInfo[]) => GroupInfo): void {
-  const pause = (paused: boolean, done: string) => async (_options: unknown, command: Command) => {
-    const context = contextOf(command, io)
+export function addPlacement(groups: CliCommand): void {
+  const pause = (paused: boolean, done: string) => async (context: Context) => {
     const { number } = await withOperator(context, (operator) => operator.setPlacement({ paused }))
     context.output.result({ paused, event: number }, done)
   }
   groups
     .command('pause')
     .description('pause automatic splitting, moving and merging')
-    .action(
+    .handle(
       pause(
         true,
         'Automatic placement is paused; manual commands still work. `cipherlog cluster groups resume` resumes it.',
@@ -44,7 +41,7 @@ export function addPlacement(groups: Command, io: Io, groupNamed: (name: string,
   groups
     .command('resume')
     .description('resume automatic splitting, moving and merging')
-    .action(pause(false, 'The cluster splits, moves and merges groups by itself.'))
+    .handle(pause(false, 'The cluster splits, moves and merges groups by itself.'))
 
   groups
     .command('limits')
@@ -65,8 +62,7 @@ export function addPlacement(groups: Command, io: Io, groupNamed: (name: string,
     .option('--state-mib <number>', 'a group with a larger state is split; default: 2048', integer(1, 2 ** 40))
     .option('--orders-max <number>', 'the number of concurrent placement orders; default: 16', integer(1, 64))
     .addHelpText('after', aboutLimits)
-    .action(async ({ lost, settle, moveAgain, cold, stateMib, ...rest }: LimitOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, { lost, settle, moveAgain, cold, stateMib, ...rest }: LimitOptions) => {
       const given: PlacementLimits = {
         ...rest,
         ...(lost === undefined ? {} : { lostMs: lost }),
@@ -88,10 +84,8 @@ export function addPlacement(groups: Command, io: Io, groupNamed: (name: string,
     .command('explain')
     .description('explain the decisions of automatic placement')
     .argument('[group]', "the group's id, or a prefix of it; default: all groups")
-    .action(async (name: string | undefined, _options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string | undefined) => {
       const found = await asGuest(context, async (admin, log) => {
-        const { listGroups } = await import('@cipherlog/client/operator')
         const group = name === undefined ? undefined : groupNamed(name, await listGroups(log)).group
         return about(await admin.placement(), group)
       })

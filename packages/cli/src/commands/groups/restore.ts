@@ -3,18 +3,16 @@
  * of a surviving node or from a backup.
  */
 import { resolve } from 'node:path'
-import type { GroupInfo } from '@cipherlog/client/operator'
 import { toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import type { Erasure } from '../../restore/erasure-list.ts'
 import { readProfile } from '@cipherlog/client/profile'
 import { confirm } from '../../terminal/confirm.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readTrustPolicy } from '../../files.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { dataOf, whileStopped } from '../cluster/backup.ts'
-import { nodeHere } from '../../arguments/lookups.ts'
+import { groupNamed, listGroups, nodeHere } from '../../arguments/lookups.ts'
 
 interface RestoreOptions {
   readonly from?: string
@@ -23,12 +21,7 @@ interface RestoreOptions {
   readonly yes?: boolean
 }
 
-/** @param groupNamed - the serving group whose id begins with a text. */
-export function addGroupsRestore(
-  groups: Command,
-  io: Io,
-  groupNamed: (name: string, all: GroupInfo[]) => GroupInfo,
-): void {
+export function addGroupsRestore(groups: CliCommand): void {
   groups
     .command('restore')
     .description('restore a group that has lost its majority onto one node; the newest writes are lost')
@@ -37,14 +30,12 @@ export function addGroupsRestore(
     .option('--backup <folder>', 'take the data from a backup instead')
     .option('--to <node>', 'with --backup: the number of the local node that gets the group')
     .option('--yes', 'do not ask for confirmation')
-    .action(async (name: string, { from, backup, to, yes = false }: RestoreOptions, command: Command) => {
+    .handle(async (context, name: string, { from, backup, to, yes = false }: RestoreOptions) => {
       const chosen = from ?? to
       if (chosen === undefined || (from === undefined) !== (backup !== undefined)) {
         throw new UsageError('Name the source of the data: --from NODE, or --backup FOLDER with --to NODE.')
       }
-      const context = contextOf(command, io)
       const node = await nodeHere(context, chosen)
-      const { listGroups } = await import('@cipherlog/client/operator')
       const { lost, entries } = await withReadOnlyLog(context, async (log) => {
         const { group, leaderId } = groupNamed(name, await listGroups(log))
         if (leaderId !== undefined) {

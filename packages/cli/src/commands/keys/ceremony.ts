@@ -5,10 +5,9 @@
 import type * as Prover from '@cipherlog/prover'
 import type { CeremonyState } from '@cipherlog/prover'
 import { CipherlogError, equalBytes, errorCode, toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { hexBytes, integer } from '../../arguments/arguments.ts'
 import { CeremonyRecord, contributionsOf } from './ceremony-record.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, replaceContent, requireWritable } from '../../files.ts'
 import { withOperator } from '../../session.ts'
@@ -38,7 +37,7 @@ interface ContributeOptions extends HashOptions {
   readonly entropy?: string
 }
 
-export function addCeremony(program: Command, io: Io): void {
+export function addCeremony(program: CliCommand): void {
   const ceremony = program
     .command('ceremony')
     .description('create the proving keys for production counters')
@@ -47,8 +46,7 @@ export function addCeremony(program: Command, io: Io): void {
   withName(ceremony.command('begin').description('begin a ceremony, and contribute first'))
     .argument('<file>', 'a new file, which is passed from one person to the next')
     .option('--people <number>', 'the number of participants', integer(2, 32), 2)
-    .action(async (file: string, options: ContributeOptions & { readonly people: number }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, file: string, options: ContributeOptions & { readonly people: number }) => {
       await requireWritable(file)
       const prover = await loadProver()
       const first = await prover.beginCeremony(options.people, { circuits: await prover.ceremonyCircuits() })
@@ -57,8 +55,7 @@ export function addCeremony(program: Command, io: Io): void {
 
   withHash(withName(ceremony.command('contribute').description('contribute fresh secrets, which are then discarded')))
     .argument('<file>', 'the ceremony file, which is updated in place')
-    .action(async (file: string, options: ContributeOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, file: string, options: ContributeOptions) => {
       const { ceremonyBytesMax } = await loadProver()
       await contribute(context, file, await readBytes(file, ceremonyBytesMax), await CeremonyRecord.open(file), options)
     })
@@ -66,8 +63,7 @@ export function addCeremony(program: Command, io: Io): void {
   withHash(ceremony.command('verify'))
     .description('verify a complete ceremony, and list the contributions')
     .argument('<file>', 'a complete ceremony')
-    .action(async (file: string, options: HashOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, file: string, options: HashOptions) => {
       const { result } = await verified(context, file, options)
       context.output.result(result, tableOf(result))
       context.output.note(
@@ -78,18 +74,16 @@ export function addCeremony(program: Command, io: Io): void {
   withHash(ceremony.command('register'))
     .description('register the keys permanently and send them to the nodes; needs an operator')
     .argument('<file>', 'a complete ceremony')
-    .action(async (file: string, options: HashOptions, command: Command) =>
-      register(contextOf(command, io), file, options),
-    )
+    .handle(async (context, file: string, options: HashOptions) => register(context, file, options))
 }
 
-function withName(command: Command): Command {
+function withName(command: CliCommand): CliCommand {
   return command
     .requiredOption('--name <name>', 'your name, always written the same way; public')
     .option('--entropy <file>', 'additional randomness, such as dice rolls')
 }
 
-function withHash(command: Command): Command {
+function withHash(command: CliCommand): CliCommand {
   return command.option(
     '--hash <hex>',
     'the hash of a contribution that the file must have, if it is not in FILE.hashes; may be repeated',

@@ -4,10 +4,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { toHex } from '@cipherlog/core'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
-import type { Command } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../terminal/confirm.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration, parseSize } from '../../arguments/units.ts'
 import { exitCodeOf, exitCodes, UsageError } from '../../exit-codes.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
@@ -53,8 +52,8 @@ const count = integer(1, Number.MAX_SAFE_INTEGER)
 /** The interval between two checks of the keys. */
 const checkIntervalMs = 60_000
 
-export function addKeyLife(keys: Command, io: Io): void {
-  addDestroy(keys, io)
+export function addKeyLife(keys: CliCommand): void {
+  addDestroy(keys)
   keys
     .command('rotation-policy')
     .alias('rules')
@@ -72,8 +71,7 @@ export function addKeyLife(keys: Command, io: Io): void {
     .option('--end-after-bytes <size>', 'refuse writes once rotation is overdue by this much data', parseSize)
     .option('--none', 'remove the policy')
     .addHelpText('after', aboutRules)
-    .action(async (text: string, options: RulesOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, text: string, options: RulesOptions) => {
       const { none = false, rotateAfter: rotateAfterMs, endAfter: endAfterMs, ...byUse } = options
       const rules = {
         ...(rotateAfterMs === undefined ? {} : { rotateAfterMs }),
@@ -90,10 +88,9 @@ export function addKeyLife(keys: Command, io: Io): void {
     .description('rotate every key that is due under its policy')
     .option('--grace <duration>', 'how long writes under the old versions are still accepted', '60s')
     .option('--watch', 'keep running, and rotate each key when it is due, until Ctrl-C')
-    .action(async ({ grace, watch = false }: { grace: string; watch?: boolean }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, { grace, watch = false }: { grace: string; watch?: boolean }) => {
       const graceMs = parseDuration(grace)
-      await (watch ? rotateWhenDue(context, graceMs, io.stopSignal()) : rotateDue(context, graceMs))
+      await (watch ? rotateWhenDue(context, graceMs, context.stopSignal()) : rotateDue(context, graceMs))
     })
 
   keys
@@ -103,8 +100,7 @@ export function addKeyLife(keys: Command, io: Io): void {
     .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
     .option('--undo', 'let readers decrypt with it again')
     .addHelpText('after', aboutRetiring)
-    .action(async (text: string, keyEpoch: number, { undo = false }: { undo?: boolean }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, text: string, keyEpoch: number, { undo = false }: { undo?: boolean }) => {
       const [keyset, event] = await changeKeyset(context, text, (operator, keyset, { view }) =>
         operator.retireKeyVersion(keyset, keyEpoch, undo ? 'decryptOnly' : 'retired').catch((error: unknown) => {
           throw asUnknownVersion(error, view.current.registry.keyset(keyset)!, text, keyEpoch)
@@ -158,7 +154,7 @@ function rotateWhenDue(context: Context, graceMs: number, signal: AbortSignal): 
   })
 }
 
-function addDestroy(keys: Command, io: Io): void {
+function addDestroy(keys: CliCommand): void {
   keys
     .command('destroy')
     .description('delete a retired key from this keyring, and record that on the log')
@@ -166,8 +162,7 @@ function addDestroy(keys: Command, io: Io): void {
     .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', aboutDestroying)
-    .action(async (text: string, keyEpoch: number, { yes = false }: { yes?: boolean }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, text: string, keyEpoch: number, { yes = false }: { yes?: boolean }) => {
       if (
         !yes &&
         !(await confirm(context, `Destroy version ${keyEpoch}? This cannot be undone, and older backups may need it.`))

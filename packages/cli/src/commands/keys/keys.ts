@@ -4,9 +4,8 @@ import type { KeyUse } from '@cipherlog/client/operator'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { suiteNames, type KeyState, type Suite } from '@cipherlog/format'
 import type { KeysetEntry, KeyVersionEntry } from '@cipherlog/registry'
-import type { Command } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
-import { contextOf, type Io } from '../../context.ts'
+import type { CliCommand } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration } from '../../arguments/units.ts'
 import { withGuest, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
@@ -20,15 +19,14 @@ import { asUnknownVersion } from './version-errors.ts'
 
 const suiteNumbers = new Map(Object.entries(suiteNames).map(([number, name]) => [name, Number(number) as Suite]))
 
-export function addKeys(program: Command, io: Io): void {
+export function addKeys(program: CliCommand): void {
   const keys = program.command('keys').description('create, rotate and retire encryption keys')
   keys
     .command('create')
     .description('create a keyset that this keyring can read')
     .requiredOption('--suite <suite>', [...suiteNumbers.keys()].join(', '))
     .option('--label <text>', 'a public label')
-    .action(async ({ suite, label }: { suite: string; label?: string }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, { suite, label }: { suite: string; label?: string }) => {
       const number = suiteNumbers.get(oneOf(suite, [...suiteNumbers.keys()], 'suite'))!
       const { keyset, event } = await withOperator(context, (operator, log) =>
         operator.createKeyset({
@@ -46,8 +44,7 @@ export function addKeys(program: Command, io: Io): void {
     .argument('<keyset>', keysetHelp)
     .option('--grace <duration>', 'how long writes under the old version are still accepted', '60s')
     .option('--without <reader>', 'remove a reader that has no client, by the key that `clients list` shows')
-    .action(async (name: string, { grace, without }: { grace: string; without?: string }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string, { grace, without }: { grace: string; without?: string }) => {
       const graceMs = parseDuration(grace)
       const [keyset, { keyEpoch, event }] = await changeKeyset(context, name, async (operator, keyset, log) => {
         const { membersWithout } = await import('../../arguments/keysets.ts')
@@ -67,8 +64,7 @@ export function addKeys(program: Command, io: Io): void {
     .argument('<keyset>', keysetHelp)
     .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
     .requiredOption('--reason <text>', 'the reason, which is public and permanent')
-    .action(async (name: string, epoch: number, { reason }: { reason: string }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string, epoch: number, { reason }: { reason: string }) => {
       const [keyset, event] = await changeKeyset(context, name, (operator, keyset, { view }) =>
         operator.compromiseKeyVersion(keyset, epoch, reason).catch((error: unknown) => {
           throw asUnknownVersion(error, view.current.registry.keyset(keyset)!, name, epoch)
@@ -80,17 +76,16 @@ export function addKeys(program: Command, io: Io): void {
       )
     })
 
-  addRotateNames(keys, io)
-  addKeyLife(keys, io)
-  addRekey(keys, io)
-  addShareKeys(keys, io)
-  addRewrapKeys(keys, io)
+  addRotateNames(keys)
+  addKeyLife(keys)
+  addRekey(keys)
+  addShareKeys(keys)
+  addRewrapKeys(keys)
 
   keys
     .command('list')
     .description('list all keysets with the state of each version')
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context) => {
       const list = await withGuest(context, async (log) => {
         const { registry, batchRecord } = log.view.current
         const { activeVersionOf, keyStateAt } = await import('@cipherlog/registry')
@@ -206,15 +201,14 @@ interface RekeyOptions {
   readonly with?: string
 }
 
-export function addRekey(keys: Command, io: Io): void {
+export function addRekey(keys: CliCommand): void {
   keys
     .command('rekey')
     .description('move sums to the active version without decrypting them; can be resumed')
     .argument('<keyset>', keysetHelp)
     .option('--out <file>', 'vectors: write key-switching keys for another reader, and move nothing')
     .option('--with <file>', 'vectors: use the key-switching keys that another reader wrote')
-    .action(async (name: string, options: RekeyOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string, options: RekeyOptions) => {
       const { out, with: file } = options
       if (out !== undefined && file !== undefined) throw new UsageError('Choose one of --out and --with.')
       if (out !== undefined) {
@@ -247,14 +241,13 @@ command, so that nobody can substitute a wrong key. If the command is
 interrupted, run it again.
 `
 
-export function addRewrapKeys(keys: Command, io: Io): void {
+export function addRewrapKeys(keys: CliCommand): void {
   keys
     .command('rewrap')
     .description('re-encrypt the keys of older values for the current readers only')
     .argument('<keyset>', keysetHelp)
     .addHelpText('after', aboutRewrapping)
-    .action(async (name: string, _options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string) => {
       const onProgress = ({ done, unconfirmed }: Rewrapped): void =>
         context.output.progress(`${done + unconfirmed} content keys …`)
       const [keyset, found] = await withKeyset(context, name, (log, id) => log.rewrap(id, { onProgress }))
@@ -290,13 +283,12 @@ existing names. Applications pick up the new key by themselves. See "Names" in
 docs/operating/keys.md for what stays visible.
 `
 
-export function addRotateNames(keys: Command, io: Io): void {
+export function addRotateNames(keys: CliCommand): void {
   keys
     .command('rotate-names')
     .description('rotate the key that blinds names, after one of its holders has left')
     .addHelpText('after', aboutNames)
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context) => {
       const { withoutKey, event, version, clients } = await withOperator(context, async (operator, { view }) => ({
         ...(await operator.replaceNameKey()),
         clients: view.current.registry.clients(),

@@ -2,12 +2,11 @@
 import type { Keyring } from '@cipherlog/client'
 import type { NewOperatorsOptions } from '@cipherlog/client/operator'
 import { equalBytes, toHex } from '@cipherlog/core'
-import type { Command } from 'commander'
 import { hexBytes, integer } from '../../arguments/arguments.ts'
 import { withLock } from '@cipherlog/client/lock'
 import { readProfile } from '@cipherlog/client/profile'
 import { confirm } from '../../terminal/confirm.ts'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText, replaceContent, readTrustPolicy } from '../../files.ts'
@@ -42,19 +41,18 @@ interface ChangeOptions {
   readonly recoveryDelay: string
 }
 
-export function addOperators(program: Command, io: Io): void {
+export function addOperators(program: CliCommand): void {
   const operators = program.command('operators').description('manage the operators who sign administrative changes')
 
   operators
     .command('list')
     .description('list the keys of the operators and of the recovery set')
-    .action(async (_options: unknown, command: Command) => list(contextOf(command, io)))
+    .handle(async (context) => list(context))
 
   operators
     .command('key')
     .description('create a key for becoming an operator or a recovery key holder')
-    .action(async (_options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context) => {
       const { requestToOperate } = await import('@cipherlog/client/operator')
       const line = await withKeyring(context, async (keyring, cluster) => {
         const made = requestToOperate(keyring, cluster)
@@ -70,8 +68,7 @@ export function addOperators(program: Command, io: Io): void {
     .option('--recovery-threshold <number>', 'how many recovery keys must sign; default: all', integer(1, 16))
     .option('--recovery-delay <duration>', 'how long operators can refuse a recovery', '7d')
     .addHelpText('after', aboutChanging)
-    .action(async (options: ChangeOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, options: ChangeOptions) => {
       const change = changeOf(options)
       const event = await withOperator(context, (operator) => operator.setOperators(change))
       context.output.result(event, `The new operators sign from leaf ${event.leaf} on.`)
@@ -79,8 +76,7 @@ export function addOperators(program: Command, io: Io): void {
 
   withChange(operators.command('recover').description('replace operators who have lost their keys'))
     .addHelpText('after', aboutRecovery)
-    .action(async ({ add, remove, threshold }: ChangeOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, { add, remove, threshold }: ChangeOptions) => {
       const change = changeOf({ add, remove, threshold, recoveryKey: [], recoveryDelay: '7d' })
       const { event, announcedUntil } = await withOperator(
         context,
@@ -100,8 +96,7 @@ export function addOperators(program: Command, io: Io): void {
     .command('refuse')
     .description('veto a recovery that has been announced')
     .requiredOption('--reason <text>', 'the reason, which is public and permanent')
-    .action(async ({ reason }: { readonly reason: string }, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, { reason }: { readonly reason: string }) => {
       const event = await withOperator(context, (operator) => operator.refuseOperators(reason))
       context.output.result(event, 'Refused. The current operators stay.')
     })
@@ -111,16 +106,13 @@ export function addOperators(program: Command, io: Io): void {
     .description('review a request and sign it; works offline')
     .argument('<file>', 'the file that a command with --request wrote')
     .option('--yes', 'do not ask for confirmation')
-    .action(async (file: string, { yes = false }: { readonly yes?: boolean }, command: Command) =>
-      sign(contextOf(command, io), file, yes),
-    )
+    .handle(async (context, file: string, { yes = false }: { readonly yes?: boolean }) => sign(context, file, yes))
 
   operators
     .command('submit')
     .description('submit a request that enough operators have signed')
     .argument('<file...>', 'the request, with all copies that operators have signed')
-    .action(async (files: readonly string[], _options: unknown, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, files: readonly string[]) => {
       const requests = await Promise.all(files.map((file) => readText(file)))
       const events = await withOperator(context, (operator) => operator.submitSigned(requests))
       const [last] = events.slice(-1)
@@ -131,7 +123,7 @@ export function addOperators(program: Command, io: Io): void {
 
 const collect = (line: string, before: readonly string[]): string[] => [...before, line]
 
-function withChange(command: Command): Command {
+function withChange(command: CliCommand): CliCommand {
   return command
     .option('--add <line>', 'a new operator, as `operators key` prints it; may be repeated', collect, [])
     .option('--remove <key>', 'an operator who leaves, by the key in `operators list`; may be repeated', collect, [])

@@ -1,9 +1,8 @@
 /** `cipherlog keys share`: a client of this cluster can open what is sealed for a keyset. */
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
 import { readProfile } from '@cipherlog/client/profile'
 import { withLock } from '@cipherlog/client/lock'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 import { lockFile } from '../../session.ts'
@@ -16,7 +15,7 @@ To give a client both existing and future versions, use \`clients add --read\`
 instead.
 `
 
-export function addShareKeys(keys: Command, io: Io): void {
+export function addShareKeys(keys: CliCommand): void {
   keys
     .command('share')
     .description("copy the existing keys of a keyset to a client's folder")
@@ -27,8 +26,7 @@ export function addShareKeys(keys: Command, io: Io): void {
       "read the passphrase of the client's keyring from this file; default: $CIPHERLOG_NEW_PASSPHRASE, or a prompt",
     )
     .addHelpText('after', aboutSharing)
-    .action(async (text: string, folder: string, { newPassphraseFile }: ShareOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, text: string, folder: string, { newPassphraseFile }: ShareOptions) => {
       const directory = resolve(folder)
       const { keyset, keyEpochs } = await share(context, text, directory, newPassphraseFile)
       context.output.result(
