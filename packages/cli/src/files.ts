@@ -15,7 +15,7 @@ export async function readBytes(path: string, bytesMax = Infinity): Promise<Uint
     return plainBytes(await readFile(path))
   } catch (cause) {
     if (cause instanceof CipherlogError) throw cause
-    throw new CipherlogError('ERR_FILE', `${path} cannot be read${why(cause)}.`, { cause, details: { path } })
+    throw cannotBe('read', path, cause)
   }
 }
 
@@ -24,7 +24,7 @@ export async function openStream(path: string): Promise<ReadStream> {
   try {
     return (await open(path)).createReadStream()
   } catch (cause) {
-    throw new CipherlogError('ERR_FILE', `${path} cannot be read${why(cause)}.`, { cause, details: { path } })
+    throw cannotBe('read', path, cause)
   }
 }
 
@@ -49,7 +49,7 @@ export async function writeNew(path: string, content: Uint8Array | string, mode 
   try {
     await writeFile(path, content, { flag: 'wx', mode, flush: true })
   } catch (cause) {
-    throw new CipherlogError('ERR_FILE', `${path} cannot be written${why(cause)}.`, { cause, details: { path } })
+    throw cannotBe('written', path, cause)
   }
 }
 
@@ -63,8 +63,23 @@ export async function replaceContent(path: string, content: Uint8Array | string,
   try {
     await replaceFile(path, typeof content === 'string' ? utf8(content) : content, undefined, mode)
   } catch (cause) {
-    throw new CipherlogError('ERR_FILE', `${path} cannot be written${why(cause)}.`, { cause, details: { path } })
+    throw cannotBe('written', path, cause)
   }
+}
+
+/** The result of an operation on a file or folder; undefined if there is no such file. Other errors are thrown. */
+export async function unlessMissing<T>(operation: Promise<T>): Promise<T | undefined> {
+  try {
+    return await operation
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    throw error
+  }
+}
+
+/** Unlike `existsSync`, this throws if the answer cannot be determined. */
+export async function exists(path: string): Promise<boolean> {
+  return (await unlessMissing(stat(path))) !== undefined
 }
 
 /** @throws CipherlogError `ERR_FILE` if there is something at `path`, or if that cannot be determined */
@@ -73,7 +88,7 @@ export async function requireAbsent(path: string): Promise<void> {
     await access(path)
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return
-    throw new CipherlogError('ERR_FILE', `${path} cannot be written${why(cause)}.`, { cause, details: { path } })
+    throw cannotBe('written', path, cause)
   }
   throw new CipherlogError('ERR_FILE', `${path} exists, and is not overwritten; choose another name.`)
 }
@@ -84,8 +99,7 @@ export async function requireWritable(path: string): Promise<void> {
   try {
     await access(dirname(path), constants.W_OK | constants.X_OK)
   } catch (cause) {
-    const message = `${path} cannot be written${why(cause)}.`
-    throw new CipherlogError('ERR_FILE', message, { cause, details: { path } })
+    throw cannotBe('written', path, cause)
   }
 }
 
@@ -115,6 +129,10 @@ export function withFileErrors(error: unknown): unknown {
   if (!refusals.has(code)) return error
   const message = `${path ?? 'A file'} cannot be used${why(error)}.`
   return new CipherlogError('ERR_FILE', message, { cause: error, details: path === undefined ? {} : { path } })
+}
+
+function cannotBe(done: 'read' | 'written', path: string, cause: unknown): CipherlogError {
+  return new CipherlogError('ERR_FILE', `${path} cannot be ${done}${why(cause)}.`, { cause, details: { path } })
 }
 
 const refusals: ReadonlySet<string> = new Set(['ENOENT', 'EACCES', 'EISDIR', 'ENOTDIR', 'EROFS', 'ENOSPC'])

@@ -11,6 +11,7 @@ import { Readable } from 'node:stream'
 import { utf8 } from '@cipherlog/core'
 import { writeFileWithHoles } from '@cipherlog/storage'
 import { encrypterTo } from './age-keys.ts'
+import { unlessMissing } from '../files.ts'
 
 /** Beside the files of a backup, never encrypted. */
 export const manifestName = 'backup.json'
@@ -71,12 +72,8 @@ export class BackupFolder {
 
   /** The tag of a file in an earlier backup; undefined if it has none. */
   async tagIn(earlier: string, path: string): Promise<string | undefined> {
-    try {
-      return String(Math.round((await stat(this.#fileOf(path, earlier))).mtimeMs))
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-      throw error
-    }
+    const found = await unlessMissing(stat(this.#fileOf(path, earlier)))
+    return found && String(Math.round(found.mtimeMs))
   }
 
   /** Links or copies a file from an earlier backup. @returns false if that backup lacks it. */

@@ -16,6 +16,7 @@ import { ignoreInGit } from '../git-ignore.ts'
 import { clusterFiles, hostDirectory } from './layout.ts'
 import { apiUrl, peersAddress, writeHostFolder, writeNodeFiles } from './node-files.ts'
 import { formatProfile, readProfile, type Profile } from '@cipherlog/client/profile'
+import { unlessMissing } from '../files.ts'
 
 export interface NewCluster {
   /** `[a-z0-9.-]+(/[a-z0-9.-]+)*`, at most 128 bytes. It is public and never changes. */
@@ -170,13 +171,7 @@ async function circuitsFor(mode: keyof typeof modes): Promise<Circuit[]> {
 }
 
 async function requireEmpty(directory: string): Promise<void> {
-  let names: string[]
-  try {
-    names = await readdir(directory)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return
-    throw error
-  }
+  const names = (await unlessMissing(readdir(directory))) ?? []
   if (names.length > 0) {
     throw new CipherlogError('ERR_DIRECTORY', `${directory} is not empty; choose another folder with --dir.`)
   }

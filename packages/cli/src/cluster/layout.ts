@@ -16,6 +16,7 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
+import { unlessMissing } from '../files.ts'
 
 export const clusterFiles = {
   profile: 'cipherlog.toml',
@@ -60,13 +61,7 @@ export const hostDirectory = (clusterDirectory: string, number: number): string 
 
 /** The nodes of a cluster directory by number; none if all were moved to other hosts. */
 export async function listNodes(clusterDirectory: string): Promise<NodeFiles[]> {
-  let names: string[]
-  try {
-    names = await readdir(join(clusterDirectory, 'nodes'))
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw error
-  }
+  const names = (await unlessMissing(readdir(join(clusterDirectory, 'nodes')))) ?? []
   return names
     .filter((name) => /^[1-9]\d?$/.test(name))
     .map(Number)

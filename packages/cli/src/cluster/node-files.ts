@@ -1,5 +1,5 @@
 /** Creates the files of one node: for a new cluster, for a node that joins one, and for one that lost its disk. */
-import { access, copyFile, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { copyFile, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
 import { CipherlogError, decodeFileText, readU32, toHex } from '@cipherlog/core'
@@ -9,6 +9,7 @@ import { parse, stringify } from 'smol-toml'
 import { makeSecretFolder } from '../git-ignore.ts'
 import { clusterFiles, nodeFiles, type NodeFiles } from './layout.ts'
 import { witnessesIn, type WitnessSettings } from './witnesses.ts'
+import { exists } from '../files.ts'
 
 /** Addresses of a replica: `host:port` for the others, and the base URL of its API. */
 export interface NodeAddress {
@@ -123,16 +124,6 @@ export async function takeNextFiles({ keysFile, configFile, dataDirectory, logFi
   await copyFile(keysFile, `${keysFile}.${incarnation}`)
   await rename(nextOf(configFile), configFile)
   await rename(nextOf(keysFile), keysFile)
-}
-
-async function exists(path: string): Promise<boolean> {
-  try {
-    await access(path)
-    return true
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
-    throw error
-  }
 }
 
 /** Peer id of the node, in hex. */

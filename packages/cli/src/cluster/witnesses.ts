@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { parse, stringify } from 'smol-toml'
-import { readText, readTrustPolicy, replaceContent } from '../files.ts'
+import { readText, readTrustPolicy, replaceContent, unlessMissing } from '../files.ts'
 import { parsePolicyLines } from '../witness/policy-lines.ts'
 import { clusterFiles } from './layout.ts'
 
@@ -55,12 +55,9 @@ export function linesForHosts({ witnesses, witnesses_required: required }: Witne
 
 /** The witnesses of the cluster in a folder, for the `node.toml` of a new node; nothing if there are none. */
 export async function witnessesIn(directory: string): Promise<Partial<WitnessSettings>> {
-  try {
-    return parseWitnesses(await readFile(join(directory, fileName), 'utf8'), join(directory, fileName))
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return {}
-    throw error
-  }
+  const file = join(directory, fileName)
+  const text = await unlessMissing(readFile(file, 'utf8'))
+  return text === undefined ? {} : parseWitnesses(text, file)
 }
 
 /**
@@ -102,10 +99,7 @@ function withWitnesses(config: string, settings: WitnessSettings): string {
 async function configsIn(directory: string): Promise<string[]> {
   const found: string[] = []
   for (const kind of ['nodes', 'hosts']) {
-    const names = await readdir(join(directory, kind)).catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT') return []
-      throw error
-    })
+    const names = (await unlessMissing(readdir(join(directory, kind)))) ?? []
     // Folders of removed replicas have other names.
     for (const name of names) if (/^[1-9]\d?$/.test(name)) found.push(join(directory, kind, name, 'node.toml'))
   }

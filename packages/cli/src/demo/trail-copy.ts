@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openFileTrail } from '@cipherlog/storage'
+import { unlessMissing } from '../files.ts'
 
 /** A copy succeeds if it falls between two publications, and a node publishes a few times a second. */
 const attemptsMax = 10
@@ -81,11 +82,7 @@ async function copyFiles(from: string, to: string): Promise<void> {
     const source = join(entry.parentPath, entry.name)
     const target = join(to, source.slice(from.length))
     await mkdir(dirname(target), { recursive: true })
-    try {
-      await copyFile(source, target)
-    } catch (error) {
-      // A wider partial tile has just replaced this one.
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
-    }
+    // A wider partial tile may just have replaced this one.
+    await unlessMissing(copyFile(source, target))
   }
 }

@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto'
 import { mkdir, readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
-import { replaceContent } from '../files.ts'
+import { replaceContent, unlessMissing } from '../files.ts'
 
 const schema = z.strictObject({
   file: z.string(),
@@ -45,12 +45,8 @@ export class ImportStateFile {
 
   /** Undefined if no import of this file into this namespace was interrupted. */
   async read(): Promise<ImportState | undefined> {
-    try {
-      return schema.parse(JSON.parse(await readFile(this.#path, 'utf8')))
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-      throw error
-    }
+    const text = await unlessMissing(readFile(this.#path, 'utf8'))
+    return text === undefined ? undefined : schema.parse(JSON.parse(text))
   }
 
   async save(state: ImportState): Promise<void> {

@@ -44,7 +44,7 @@ import { UsageError } from '../exit-codes.ts'
 import { clusterFiles, hostDirectory, listNodes, nodeFiles } from '../cluster/layout.ts'
 import { apiUrl, peersAddress, writeHostFolder, writeNodeFiles } from '../cluster/node-files.ts'
 import { formatProfile, type Profile } from '@cipherlog/client/profile'
-import { readTrustPolicy } from '../files.ts'
+import { readTrustPolicy, unlessMissing } from '../files.ts'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
 
 export interface RestoreOptions {
@@ -285,13 +285,7 @@ function endingGeneration(profile: Profile, ofBackup: number): number {
  */
 async function moveAside(path: string, generation: number): Promise<string | undefined> {
   const aside = `${path}.${generation}`
-  try {
-    await rename(path, aside)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
-  }
-  return aside
+  return unlessMissing(rename(path, aside).then(() => aside))
 }
 
 /** The APIs get their old ports, so that every client finds the cluster again. If one is taken, another is chosen. */

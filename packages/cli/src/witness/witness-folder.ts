@@ -14,7 +14,7 @@ import { CipherlogError, fromBase64, toBase64, toHex, utf8, type Random } from '
 import { sha256 } from '@cipherlog/crypto/hash'
 import { generateSigningKey, publicKeyOf } from '@cipherlog/crypto/signature'
 import { cosignatureKeyType, formatVkey, openNote, type VerifierKey } from '@cipherlog/merkle/verify'
-import { readText, replaceContent, writeNew } from '../files.ts'
+import { readText, replaceContent, unlessMissing, writeNew } from '../files.ts'
 import { makeSecretFolder } from '../git-ignore.ts'
 import { parsePolicyLines } from './policy-lines.ts'
 import type { WitnessStore } from './witness.ts'
@@ -96,13 +96,8 @@ export function signedNotes(folder: string, key: VerifierKey): WitnessStore {
 }
 
 async function readSigned(file: string, key: VerifierKey): Promise<string | undefined> {
-  let note: string
-  try {
-    note = await readFile(file, 'utf8')
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
-  }
+  const note = await unlessMissing(readFile(file, 'utf8'))
+  if (note === undefined) return undefined
   try {
     openNote(note, [key])
     return note

@@ -10,6 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { CipherlogError } from '@cipherlog/core'
 import type { NodeFiles } from '../layout.ts'
+import { unlessMissing } from '../../files.ts'
 
 /** Time limit for a node to serve. */
 const upMsMax = 60_000
@@ -81,13 +82,8 @@ export async function startNodeProcess(
 
 /** The last lines of a node's log, without empty ones; none if the log was moved away meanwhile. */
 export async function logTail(node: NodeFiles, lines = 3): Promise<string[]> {
-  let log: FileHandle
-  try {
-    log = await open(node.logFile, 'r')
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw error
-  }
+  const log = await unlessMissing(open(node.logFile, 'r'))
+  if (log === undefined) return []
   try {
     const { size } = await log.stat()
     const text = await readFrom(log, Math.max(0, size - tailBytes))

@@ -8,7 +8,7 @@ import type { Seen } from '@cipherlog/format'
 import { CipherlogError } from '@cipherlog/core'
 import { clusterFiles, nodeFiles } from '../../cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
-import { readText, readTrustPolicy } from '../../files.ts'
+import { readText, readTrustPolicy, unlessMissing } from '../../files.ts'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
 import { shown } from '../cluster/init.ts'
@@ -93,10 +93,7 @@ export function addAudit(program: CliCommand): void {
 /** The trails of groups in the data directory of a node, whose own trail is that of the root log. */
 async function groupsBeside(trail: string): Promise<string[]> {
   const folder = join(dirname(resolve(trail)), 'groups')
-  const groups = await readdir(folder).catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return []
-    throw error
-  })
+  const groups = (await unlessMissing(readdir(folder))) ?? []
   const trails = groups.map((group) => join(folder, group, 'trail'))
   // A group that has just begun has not published anything yet.
   return trails.filter((each) => existsSync(join(each, 'checkpoint')))
@@ -130,11 +127,7 @@ export function showAuditProgress(output: Output): (progress: AuditProgress) => 
 }
 
 async function requireDirectory(path: string): Promise<void> {
-  try {
-    if ((await stat(path)).isDirectory()) return
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
-  }
+  if ((await unlessMissing(stat(path)))?.isDirectory() === true) return
   throw new CipherlogError(
     'ERR_FILE',
     `${path} is not a folder; name the folder that holds \`checkpoint\` and \`tile/\`.`,

@@ -1,5 +1,4 @@
 /** `cipherlog demo tamper`: a host tries to change its stored data, and each attempt is refused. */
-import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { clusterFiles } from '../../cluster/layout.ts'
@@ -9,6 +8,7 @@ import type { CliCommand, Context } from '../../context.ts'
 import type { AttackResult, StageOptions } from '../../demo/index.ts'
 import { lockFile } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
+import { exists } from '../../files.ts'
 
 export function addDemo(program: CliCommand): void {
   const demo = program.command('demo').description('demonstrate that tampering is detected')
@@ -48,23 +48,13 @@ export function addDemo(program: CliCommand): void {
 }
 
 async function onStage<T>(context: Context, use: (stage: StageOptions) => Promise<T>): Promise<T> {
-  if (await hasCluster(context.directory)) {
+  if (await exists(join(context.directory, clusterFiles.profile))) {
     const stage = { profile: await readProfile(context.directory), passphrase: await context.passphrase() }
     return withLock(lockFile(context), () => use(stage))
   }
   context.output.note('There is no cluster here; a temporary one is made for the demonstration.')
   const { withTemporaryCluster } = await import('../../demo/index.ts')
   return withTemporaryCluster(use)
-}
-
-async function hasCluster(directory: string): Promise<boolean> {
-  try {
-    await stat(join(directory, clusterFiles.profile))
-    return true
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
-    throw error
-  }
 }
 
 export function formatResults(results: readonly AttackResult[]): string {

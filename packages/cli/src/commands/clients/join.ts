@@ -2,7 +2,8 @@
  * `cipherlog join`: creates a client directory for an existing cluster. The keys are created locally. The operator gets
  * the public keys as one line of text, and answers with an invitation.
  */
-import { access, writeFile } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Keyring } from '@cipherlog/client'
 import { equalBytes, toHex } from '@cipherlog/core'
@@ -54,12 +55,6 @@ function addressIn(text: string): string | undefined {
   return /^https:\/\/[^\s/]+\/?$/.test(address) ? new URL(address).origin : undefined
 }
 
-const exists = (path: string): Promise<boolean> =>
-  access(path).then(
-    () => true,
-    () => false,
-  )
-
 /** Prints the request of this folder's client. Makes its keys if there are none. */
 async function request(context: Context, address: string | undefined): Promise<void> {
   const { directory, output } = context
@@ -86,7 +81,7 @@ async function clusterToJoin(
   const { clusterAt } = await import('@cipherlog/client/cluster-folder')
   output.progress('Connecting …')
   const there = address === undefined ? undefined : await clusterAt(address)
-  if (await exists(join(directory, clusterFiles.profile))) {
+  if (existsSync(join(directory, clusterFiles.profile))) {
     const { name, trustPolicyFile } = await readProfile(directory)
     const { cluster } = await readTrustPolicy(trustPolicyFile)
     if (there !== undefined && !equalBytes(there.cluster, cluster)) {
@@ -105,7 +100,7 @@ async function clusterToJoin(
 async function ownKeyring(context: Context): Promise<Keyring> {
   const path = join(context.directory, clusterFiles.keyring)
   const { createKeyringFile, openKeyringFile } = await import('@cipherlog/client')
-  if (await exists(path)) return openKeyringFile(path, { passphrase: await context.passphrase() })
+  if (existsSync(path)) return openKeyringFile(path, { passphrase: await context.passphrase() })
   return createKeyringFile(path, { passphrase: await context.passphrase(true) })
 }
 
@@ -113,7 +108,7 @@ async function ownKeyring(context: Context): Promise<Keyring> {
 async function accept(context: Context, line: string): Promise<void> {
   const { directory, output } = context
   const keyringFile = join(directory, clusterFiles.keyring)
-  if (!(await exists(keyringFile))) {
+  if (!existsSync(keyringFile)) {
     throw new UsageError(
       `${shown(directory)} has made no request; run \`cipherlog join https://host:port\` first, or name the folder that did with --dir.`,
     )
@@ -125,7 +120,7 @@ async function accept(context: Context, line: string): Promise<void> {
     const content = await acceptInvitation(keyring, line)
     await keyring.save()
     const file = (of: keyof typeof clusterFiles): string => join(directory, clusterFiles[of])
-    if (await exists(file('profile'))) return content
+    if (existsSync(file('profile'))) return content
     const { client, endpoints, trustPolicy } = content
     await writeFile(file('trustPolicy'), encodeTrustPolicy(trustPolicy))
     const files = { trustPolicyFile: file('trustPolicy'), keyringFile, memoryFile: file('memory') }

@@ -1,5 +1,4 @@
 /** `cipherlog up | down`: starts and stops the local nodes of a cluster, each in its own process. */
-import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
@@ -15,6 +14,7 @@ import { ignoreInGit } from '../../git-ignore.ts'
 import { bestEffort, withGuest, withLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { countOf, initCluster, initDefaults, shown } from './init.ts'
+import { exists } from '../../files.ts'
 
 /** An election and a first checkpoint take seconds. Other replicas that start at the same time need a few more. */
 const quorumMsMax = 30_000
@@ -251,16 +251,6 @@ async function watchNodes(
   }
   output.note('Stopping …')
   await stopNodes(running)
-}
-
-async function exists(path: string): Promise<boolean> {
-  try {
-    await stat(path)
-    return true
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
-    throw error
-  }
 }
 
 export function addDown(program: CliCommand): void {
