@@ -30,6 +30,12 @@ export class UsageError extends CipherlogError {
   }
 }
 
+/** The SDK and the prover throw a RangeError for an argument that they refuse. Other errors are returned unchanged. */
+export function asUsageError(error: unknown): unknown {
+  if (!(error instanceof RangeError)) return error
+  return new UsageError(`${error.message.charAt(0).toUpperCase()}${error.message.slice(1)}.`)
+}
+
 const unavailable: ReadonlySet<string> = new Set([
   ...['ERR_UNAVAILABLE', 'ERR_BUSY', 'ERR_OUTCOME_UNKNOWN', 'ERR_NOT_LEADER', 'ERR_TIMEOUT', 'ERR_CANCELED'],
   ...['ERR_NOT_PUBLISHED', 'ERR_REPLICA_BEHIND', 'ERR_NODE_START', 'ERR_NODE_STOPPED', 'ERR_LOCKED'],

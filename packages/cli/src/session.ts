@@ -9,7 +9,7 @@ import type { ConnectAsOptions, GuestOptions } from './cluster/connect.ts'
 import { withLock } from '@cipherlog/client/lock'
 import { readProfile } from '@cipherlog/client/profile'
 import { CommandEnded, type Context } from './context.ts'
-import { UsageError } from './exit-codes.ts'
+import { asUsageError } from './exit-codes.ts'
 import { writeNew } from './files.ts'
 
 /** The command that writes the client's memory holds this lock. */
@@ -97,10 +97,7 @@ async function using<T>(log: Cipherlog, use: (log: Cipherlog) => Promise<T>): Pr
   try {
     return await use(log)
   } catch (error) {
-    // The SDK's error for an argument that it refuses, such as an amount out of range.
-    if (error instanceof RangeError)
-      throw new UsageError(`${error.message.charAt(0).toUpperCase()}${error.message.slice(1)}.`)
-    throw error
+    throw asUsageError(error)
   } finally {
     await log.close()
   }

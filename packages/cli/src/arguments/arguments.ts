@@ -12,6 +12,9 @@ export function integer(min: number, max: number): (text: string) => number {
   }
 }
 
+/** A parser for an option that may be repeated. */
+export const collect = (text: string, before: readonly string[] = []): string[] => [...before, text]
+
 /** 16 bytes as 32 lowercase hex digits. @param what - such as `client`. */
 export function id(text: string, what: string): Uint8Array {
   if (/^[0-9a-f]{32}$/.test(text)) return fromHex(text)

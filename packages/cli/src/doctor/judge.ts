@@ -109,30 +109,22 @@ function versions(answering: readonly Answering[]): Finding[] {
   const all = [...new Set(answering.map(({ status }) => status.version))].toSorted()
   const rules = Math.min(...answering.map(({ status }) => status.rulesVersionMax))
   const activeRules = Math.max(0, ...answering.map(({ status }) => status.rulesVersion))
-  return [
-    ...(all.length < 2
-      ? []
-      : [
-          {
-            code: 'versions-differ',
-            severity: 'info' as const,
-            subject: 'cluster',
-            says: `the replicas run versions ${all.join(' and ')}`,
-            action: 'finish the upgrade, one replica after the other',
-          },
-        ]),
-    ...(answering.length === 0 || rules <= activeRules
-      ? []
-      : [
-          {
-            code: 'rules-old',
-            severity: 'info' as const,
-            subject: 'cluster',
-            says: `the log follows rules ${activeRules}, and all replicas know rules ${rules}`,
-            action: `raise them when all clients have the new software: cipherlog cluster rules ${rules}`,
-          },
-        ]),
-  ]
+  const findings: Finding[] = []
+  if (all.length >= 2) {
+    const says = `the replicas run versions ${all.join(' and ')}`
+    findings.push(info('versions-differ', says, 'finish the upgrade, one replica after the other'))
+  }
+  if (answering.length > 0 && rules > activeRules) {
+    const says = `the log follows rules ${activeRules}, and all replicas know rules ${rules}`
+    const action = `raise them when all clients have the new software: cipherlog cluster rules ${rules}`
+    findings.push(info('rules-old', says, action))
+  }
+  return findings
+}
+
+/** A remark about the whole cluster. */
+function info(code: string, says: string, action: string): Finding {
+  return { code, severity: 'info', subject: 'cluster', says, action }
 }
 
 function settings(answering: readonly Answering[]): Finding[] {
@@ -176,50 +168,36 @@ function clocks(answering: readonly Answering[]): Finding[] {
 function shape(answering: readonly Answering[], { endpoints }: Observation): Finding[] {
   const voters = votersOf(answering)
   const findings: Finding[] = []
-  const info = (code: string, says: string, action: string): void => {
-    findings.push({ code, severity: 'info', subject: 'cluster', says, action })
-  }
   if (voters.length === 1) {
-    info(
-      'one-replica',
-      'the cluster has one replica, so its disk holds the only copy',
-      'add two: cipherlog cluster add',
-    )
+    const says = 'the cluster has one replica, so its disk holds the only copy'
+    findings.push(info('one-replica', says, 'add two: cipherlog cluster add'))
   } else if (voters.length > 0 && voters.length % 2 === 0) {
-    const fewer = voters.length - 1
-    info(
-      'replicas-even',
-      `${voters.length} replicas vote, which tolerates no more failures than ${fewer}`,
-      'add one, or remove one',
-    )
+    const says = `${voters.length} replicas vote, which tolerates no more failures than ${voters.length - 1}`
+    findings.push(info('replicas-even', says, 'add one, or remove one'))
   }
   const missing = answering.filter(
     ({ api, status }) => voters.includes(status.peerId) && !endpoints.includes(api) && status.membership === 'voter',
   )
   if (missing.length > 0) {
-    const list = missing.map(({ api }) => api).join(', ')
-    info(
-      'endpoints-old',
-      `cipherlog.toml does not name ${list}`,
-      'add it to `endpoints` there, so that clients find the log without the others',
-    )
+    const says = `cipherlog.toml does not name ${missing.map(({ api }) => api).join(', ')}`
+    const action = 'add it to `endpoints` there, so that clients find the log without the others'
+    findings.push(info('endpoints-old', says, action))
   }
   return findings
 }
 
+const membersIn = (probes: readonly Probe[]) =>
+  probes.flatMap(({ status }) => status?.peers ?? []).filter(({ voter, learner }) => voter || learner)
+
 /** The ports on which replicas listen for each other, as far as their answers tell. */
 export function peerPorts(probes: readonly Probe[]): string[] {
-  const addresses = probes.flatMap(({ status }) =>
-    (status?.peers ?? []).filter(({ voter, learner }) => voter || learner).map(({ peersAddress }) => peersAddress),
-  )
+  const addresses = membersIn(probes).map(({ peersAddress }) => peersAddress)
   return [...new Set(addresses)].filter((address) => parseAddress(address) !== undefined)
 }
 
 /** APIs of members that `probes` lacks. */
 export function unasked(probes: readonly Probe[]): string[] {
   const asked = new Set(probes.map(({ api }) => api))
-  const named = probes.flatMap(({ status }) =>
-    (status?.peers ?? []).filter(({ voter, learner }) => voter || learner).map(({ apiAddress }) => apiAddress),
-  )
+  const named = membersIn(probes).map(({ apiAddress }) => apiAddress)
   return [...new Set(named)].filter((api) => api !== '' && !asked.has(api))
 }

@@ -14,6 +14,7 @@ import { progressBar } from '../../terminal/progress-bar.ts'
 import { shown } from '../cluster/init.ts'
 import { addAuditPolicy } from './audit-policy.ts'
 import { addAuditWatch } from './audit-watch.ts'
+import { collect } from '../../arguments/arguments.ts'
 
 interface VerifyOptions {
   readonly policy?: string
@@ -98,8 +99,6 @@ async function groupsBeside(trail: string): Promise<string[]> {
   // A group that has just begun has not published anything yet.
   return trails.filter((each) => existsSync(join(each, 'checkpoint')))
 }
-
-const collect = (text: string, before: readonly string[]): string[] => [...before, text]
 
 /** Size and root of a C2SP checkpoint in a file. Its signatures were verified before it was saved. */
 async function readCheckpoint(file: string): Promise<Seen> {

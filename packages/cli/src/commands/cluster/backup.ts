@@ -45,9 +45,7 @@ export function addBackup(program: CliCommand): void {
     )
     .option('--keep <n>', 'add a backup to the folder, and keep the newest n', integer(1, 10_000))
     .option('--encrypt-to <recipient...>', 'encrypt the backup to these age public keys, such as age1…')
-    .handle(async (context, folder: string, options: BackupOptions) => {
-      await backUp(context, resolve(folder), options)
-    })
+    .handle((context, folder: string, options: BackupOptions) => backUp(context, resolve(folder), options))
   backup
     .command('test')
     .description('restore a backup into a scratch folder, start it and read from it')

@@ -142,6 +142,7 @@ async function examineNode({ output }: Context, folder: string): Promise<Finding
   const findings = await examineFiles(folder)
   const { configuredAddresses, loadConfig } = await import('@cipherlog/server')
   const { closedAmong, probe } = await import('../../doctor/probe.ts')
+  const { peersAddress } = await import('../../cluster/node-files.ts')
   const loaded = await loadConfig({ file: join(folder, 'node.toml'), env: {}, flags: {} }).catch(() => undefined)
   // The wrong setting is among the findings.
   if (loaded === undefined) return findings
@@ -157,7 +158,7 @@ async function examineNode({ output }: Context, folder: string): Promise<Finding
       action: 'start it, and check its log file',
     })
   }
-  const closed = await closedAmong(loaded.config.peers.map(({ address }) => formatted(address)))
+  const closed = await closedAmong(loaded.config.peers.map(({ address: { host, port } }) => peersAddress(port, host)))
   const unreached = [...closed].map(([address, why]): Finding => ({
     code: 'link-cut',
     severity: 'warning',
@@ -167,9 +168,6 @@ async function examineNode({ output }: Context, folder: string): Promise<Finding
   }))
   return [...findings, ...said, ...unreached]
 }
-
-const formatted = ({ host, port }: { readonly host: string; readonly port: number }): string =>
-  `${host.includes(':') ? `[${host}]` : host}:${port}`
 
 function formatFindings({ stdout }: Context, findings: readonly Finding[]): string {
   if (findings.length === 0) return 'Nothing is wrong.'

@@ -4,7 +4,7 @@ import { rename, rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
 import type { Cipherlog, CounterReading, Kv } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
-import { integer, oneOf } from '../../arguments/arguments.ts'
+import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { toStrictJson } from '../../arguments/exact-json.ts'
@@ -54,7 +54,7 @@ export function addExport(program: CliCommand): void {
     )
     .option('--out <file>', 'write to this new file; default: standard output')
     .option('--after <position>', 'log: only records after this position, where an earlier export ended')
-    .option('--cell <name>', 'counter: only this cell; may be repeated', collected)
+    .option('--cell <name>', 'counter: only this cell; may be repeated', collect)
     .option('--cells <file>', 'counter: only the cells listed in this file, one per line')
     .option('--decimals <n>', 'counter: 2 writes 1250 as 12.50; default: 0', integer(0, decimalsMax))
     .handle(async (context, namespace: string, options: ExportOptions) => {
@@ -81,8 +81,6 @@ export function addExport(program: CliCommand): void {
         )
     })
 }
-
-const collected = (name: string, before: readonly string[] = []): readonly string[] => [...before, name]
 
 async function rowsOf(
   log: Cipherlog,

@@ -8,22 +8,13 @@ import { UsageError } from '../../exit-codes.ts'
 import { parseSeparator } from '../../import/csv-separator.ts'
 import { runImport } from '../../import/import-run.ts'
 import { decimalsMax, plannedRecords, type ImportPlan, type PlannedRecord } from '../../import/planned-records.ts'
-import { checkSubjectPlan, type SubjectPlan } from '../../import/record-subject.ts'
-import { sourceFormats, type SourceFormat } from '../../import/source-values.ts'
+import { checkSubjectPlan } from '../../import/record-subject.ts'
+import { sourceFormats } from '../../import/source-values.ts'
 import type { Output } from '../../terminal/output.ts'
-import { withPartition, type PartitionOptions } from './partition.ts'
+import { withPartition } from './partition.ts'
 
-interface ImportOptions extends PartitionOptions, SubjectPlan {
-  readonly format?: SourceFormat
-  readonly separator?: string
-  readonly dropSubjects?: boolean
-  readonly keyField?: readonly string[]
-  readonly nameField?: string
-  readonly amountField?: string
-  readonly decimals?: number
-  readonly cellField?: string
+interface ImportOptions extends Omit<ImportPlan, 'isSummed'> {
   readonly sumBy?: string
-  readonly round?: boolean
   readonly fromRecord?: number
   readonly idempotencyKey?: string
 }

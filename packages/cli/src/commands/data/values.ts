@@ -1,7 +1,7 @@
 /** `cipherlog put | get | delete | append`: sealed values by name, and sealed records in order. */
 import type { Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
 import { CipherlogError, toHex } from '@cipherlog/core'
-import { integer, oneOf } from '../../arguments/arguments.ts'
+import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { requireMachine } from '../../arguments/lookups.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand, Context } from '../../context.ts'
@@ -76,7 +76,7 @@ export function addValues(program: CliCommand): void {
     .option(
       '--key-field <name>',
       'with --lines: a field that identifies each record, such as id; records that were appended in the last eight days are skipped; may be repeated',
-      (name: string, before: readonly string[] = []) => [...before, name],
+      collect,
     )
     .option('--subject-field <name>', 'with --lines: the field that holds the subject of each record')
     .handle(async (context, namespace: string, value: string | undefined, options: AppendOptions) => {

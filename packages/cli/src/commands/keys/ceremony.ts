@@ -8,7 +8,7 @@ import { CipherlogError, equalBytes, errorCode, toHex } from '@cipherlog/core'
 import { hexBytes, integer } from '../../arguments/arguments.ts'
 import { CeremonyRecord, contributionsOf } from './ceremony-record.ts'
 import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
+import { asUsageError, UsageError } from '../../exit-codes.ts'
 import { readBytes, replaceContent, requireWritable } from '../../files.ts'
 import { withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
@@ -102,8 +102,8 @@ async function contribute(
   const prover = await loadProver()
   const circuits = await prover.ceremonyCircuits()
   const before = hashesOf(prover.ceremonyState(content, circuits), name)
-  const state = await asUsage(async () =>
-    prover.contribute(content, {
+  const state = await prover
+    .contribute(content, {
       circuits,
       name,
       onProgress: progressOf(context),
@@ -113,8 +113,10 @@ async function contribute(
         await replaceContent(file, next)
       },
       ...(entropy === undefined ? {} : { entropy: await readBytes(entropy, 1_048_576) }),
-    }),
-  )
+    })
+    .catch((error: unknown) => {
+      throw asUsageError(error)
+    })
   const added = hashesOf(state, name).filter(([part]) => !before.some(([known]) => known === part))
   output.result({ file, ...state, added: Object.fromEntries(added) }, table(['part', 'hash'], added))
   output.note(
@@ -215,15 +217,6 @@ const progressOf =
   ({ output }: Context) =>
   (step: string, fraction?: number): void =>
     output.progress(`${step} …${fraction === undefined ? '' : ` ${Math.floor(100 * fraction)} %`}`)
-
-async function asUsage<T>(use: () => Promise<T>): Promise<T> {
-  try {
-    return await use()
-  } catch (error) {
-    if (!(error instanceof RangeError)) throw error
-    throw new UsageError(`${error.message.charAt(0).toUpperCase()}${error.message.slice(1)}.`)
-  }
-}
 
 async function loadProver(): Promise<typeof Prover> {
   try {

@@ -99,7 +99,12 @@ export function addKeys(program: CliCommand): void {
           return { ...use, hasEnded: use.hasEnded || age?.hasEnded === true }
         }
         return registry.keysets().map((entry) => ({
-          ...described(entry, (version) => ({
+          keyset: entry.id,
+          suite: suiteNames[entry.suite],
+          label: entry.label,
+          readers: entry.members.length,
+          versions: [...entry.versions.values()].map((version): ListedVersion & { readonly keyEpoch: number } => ({
+            keyEpoch: version.keyEpoch,
             ...stateOf(keyStateAt(version, batchRecord.logTime), endings(entry, version), batchRecord.logTime),
             // Replicas report usage for the active version only.
             ...(version === activeVersionOf(entry) ? { written: writtenUnder(entry.id, version.keyEpoch) } : {}),
@@ -121,38 +126,16 @@ export function addKeys(program: CliCommand): void {
     })
 }
 
-/** The state of a version for people. */
-export function shownState({
-  state,
-  graceUntilMax,
-  written,
-}: {
+interface ListedVersion {
   readonly state: string
   readonly graceUntilMax?: string
   readonly written?: KeyUse
-}): string {
-  if (graceUntilMax !== undefined) return `grace, until ${graceUntilMax} at the latest`
-  return written?.hasEnded === true ? 'ended, takes no writes' : state
 }
 
-function described(
-  { id: keyset, suite, label, members, versions }: KeysetEntry,
-  stateOf: (version: KeyVersionEntry) => {
-    readonly state: string
-    readonly graceUntilMax?: string
-    readonly written?: KeyUse
-  },
-) {
-  return {
-    keyset,
-    suite: suiteNames[suite],
-    label,
-    readers: members.length,
-    versions: [...versions.values()].map((version) => ({
-      keyEpoch: version.keyEpoch,
-      ...stateOf(version),
-    })),
-  }
+/** The state of a version for people. */
+export function shownState({ state, graceUntilMax, written }: ListedVersion): string {
+  if (graceUntilMax !== undefined) return `grace, until ${graceUntilMax} at the latest`
+  return written?.hasEnded === true ? 'ended, takes no writes' : state
 }
 
 /**

@@ -2,7 +2,7 @@
 import type { Keyring } from '@cipherlog/client'
 import type { NewOperatorsOptions } from '@cipherlog/client/operator'
 import { equalBytes, toHex } from '@cipherlog/core'
-import { hexBytes, integer } from '../../arguments/arguments.ts'
+import { collect, hexBytes, integer } from '../../arguments/arguments.ts'
 import { withLock } from '@cipherlog/client/lock'
 import { readProfile } from '@cipherlog/client/profile'
 import { confirm } from '../../terminal/confirm.ts'
@@ -120,8 +120,6 @@ export function addOperators(program: CliCommand): void {
       context.output.result({ events }, `Done: ${count}, effective from leaf ${last!.leaf} on.`)
     })
 }
-
-const collect = (line: string, before: readonly string[]): string[] => [...before, line]
 
 function withChange(command: CliCommand): CliCommand {
   return command
