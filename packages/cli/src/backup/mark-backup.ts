@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
-import { CipherlogError, decode, errorCode, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { batchRecord, type GroupEntry, type NodeKeys } from '@cipherlog/format'
 import { signAsNode } from '@cipherlog/registry'
 
@@ -32,10 +32,8 @@ export async function markBackup(operator: Operator, log: Cipherlog, node?: Node
   const number = marking ?? log.view.current.registry.lastBackup
   for (const entry of [undefined, ...(await log.view.logs.renew()).entries.slice(1)]) {
     if (entry?.successors !== undefined) continue
-    while (!(await hasSynced(log, entry, number))) {
-      if (performance.now() > end) throw notSynced(entry)
-      await sleep(pollMs)
-    }
+    const limits = { msMax: end - performance.now(), pollMs }
+    if (!(await pollUntil(systemClock, limits, () => hasSynced(log, entry, number)))) throw notSynced(entry)
   }
   return marking !== undefined
 }

@@ -5,10 +5,9 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { inMemory, type Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
-import { CipherlogError, systemRandom, toHex } from '@cipherlog/core'
+import { CipherlogError, pollUntil, systemClock, systemRandom, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { readNodeKeys } from '@cipherlog/server'
 import { connectAs } from '../cluster/connect.ts'
@@ -103,14 +102,10 @@ async function prepare({ profile, passphrase }: StageOptions, trailDirectory: st
 }
 
 async function published(trailDirectory: string, leaf: number): Promise<void> {
-  const deadline = performance.now() + publishedMsMax
-  while (sizeOf(await readCheckpoint(trailDirectory)) <= leaf) {
-    if (performance.now() > deadline) {
-      const message = 'The first node does not publish; check `cipherlog status` and its log file.'
-      throw new CipherlogError('ERR_NOT_PUBLISHED', message)
-    }
-    await sleep(50)
-  }
+  const hasLeaf = async (): Promise<boolean> => sizeOf(await readCheckpoint(trailDirectory)) > leaf
+  if (await pollUntil(systemClock, { msMax: publishedMsMax, pollMs: 50 }, hasLeaf)) return
+  const message = 'The first node does not publish; check `cipherlog status` and its log file.'
+  throw new CipherlogError('ERR_NOT_PUBLISHED', message)
 }
 
 async function createNamespace(log: Cipherlog): Promise<void> {

@@ -7,7 +7,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { GetPlacementResponse, StatusResponse } from '@cipherlog/api'
-import { CipherlogError, errorCode } from '@cipherlog/core'
+import { CipherlogError, errorCode, pollUntil, systemClock } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
 import { connectCluster, parseAddress, type ClusterClient } from '@cipherlog/server'
 
@@ -212,8 +212,8 @@ export class ClusterAdmin {
     }
   }
 
-  async #leader(deadline: number): Promise<Answer | undefined> {
-    for (;;) {
+  #leader(deadline: number): Promise<Answer | undefined> {
+    return pollUntil(systemClock, { msMax: deadline - performance.now(), pollMs }, async () => {
       const answers = await this.#answers(this.#options.addresses)
       const named = answers.flatMap(({ status }) =>
         status.peers.filter(({ peerId, peersAddress }) => peerId === status.leaderId && peersAddress !== ''),
@@ -225,10 +225,8 @@ export class ClusterAdmin {
       const leaders = all.filter(({ status }) => status.role === 'leader')
       // Prefers the leader with the newer term. The other does not know yet that it was deposed.
       leaders.sort((a, b) => Number(b.status.term - a.status.term))
-      if (leaders.length > 0) return leaders[0]
-      if (performance.now() > deadline) return undefined
-      await sleep(pollMs)
-    }
+      return leaders[0]
+    })
   }
 
   async #answers(addresses: readonly string[]): Promise<Answer[]> {

@@ -308,7 +308,7 @@ export async function removeMember(
   { force, progress }: { readonly force: boolean; readonly progress: Progress },
 ): Promise<void> {
   const { configuration } = await admin.status()
-  if (!isMember(configuration, peerId)) return
+  if (![...configuration.voters, ...configuration.learners].includes(peerId)) return
   await changeWithTrail(admin, { transition: 'auto', changes: [{ type: 'remove', peer: peerId }], force }, progress)
 }
 
@@ -359,17 +359,14 @@ export async function bringIn(
   await start()
   progress('list')
   await listNode(log, added, role)
-  if (role.forGroups) {
-    progress('learn')
-    await addLearner(admin, added.address)
-    await waitUntilCaughtUp(admin, added.address.peerId, progress)
-    for (const peerId of role.replaced) await removeMember(admin, toHex(peerId), { force: false, progress })
-    return false
-  }
-  await listCosigner(log, added, instead === undefined ? undefined : fromHex(instead))
+  if (!role.forGroups) await listCosigner(log, added, instead === undefined ? undefined : fromHex(instead))
   progress('learn')
   await addLearner(admin, added.address)
   await waitUntilCaughtUp(admin, added.address.peerId, progress)
+  if (role.forGroups) {
+    for (const peerId of role.replaced) await removeMember(admin, toHex(peerId), { force: false, progress })
+    return false
+  }
   await promote(admin, added.address, { instead, progress })
   await waitUntilPublished(log, admin, added.address, progress)
   return true
@@ -378,8 +375,4 @@ export async function bringIn(
 /** Whether `peerId` is an earlier incarnation of the same node. */
 export function isEarlier(peerId: Uint8Array, next: Uint8Array): boolean {
   return equalBytes(peerId.subarray(0, 12), next.subarray(0, 12)) && readU32(peerId, 12) < readU32(next, 12)
-}
-
-function isMember({ voters, learners }: ClusterStatus['configuration'], peerId: string): boolean {
-  return [...voters, ...learners].includes(peerId)
 }
