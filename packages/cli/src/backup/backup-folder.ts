@@ -37,6 +37,8 @@ export async function readManifest(folder: string): Promise<Manifest | undefined
   }
 }
 
+type Content = AsyncIterable<Uint8Array> | readonly Uint8Array[]
+
 export class BackupFolder {
   readonly #folder: string
   readonly #recipients: readonly string[]
@@ -52,7 +54,7 @@ export class BackupFolder {
   }
 
   /** @param tag - the version of the content: a time in milliseconds, stored as the file's modification time. */
-  async write(path: string, content: AsyncIterable<Uint8Array>, tag?: string): Promise<void> {
+  async write(path: string, content: Content, tag?: string): Promise<void> {
     const file = this.#fileOf(path)
     await this.#make(dirname(file))
     await writeDurably(file, await this.#encrypted(content), tag)
@@ -64,7 +66,7 @@ export class BackupFolder {
     await writeDurably(join(this.#folder, name), [utf8(text)])
   }
 
-  async #encrypted(content: AsyncIterable<Uint8Array>): Promise<AsyncIterable<Uint8Array>> {
+  async #encrypted(content: Content): Promise<Content> {
     if (this.#recipients.length === 0) return content
     const encrypter = await encrypterTo(this.#recipients)
     return encrypter.encrypt(Readable.toWeb(Readable.from(content)) as ReadableStream<Uint8Array>)
@@ -107,11 +109,7 @@ export class BackupFolder {
   }
 }
 
-async function writeDurably(
-  file: string,
-  content: AsyncIterable<Uint8Array> | readonly Uint8Array[],
-  tag?: string,
-): Promise<void> {
+async function writeDurably(file: string, content: Content, tag?: string): Promise<void> {
   await writeFileWithHoles(`${file}.part`, content, { durable: true })
   // If a crash loses the time, the next backup fetches the file again.
   if (tag !== undefined) await utimes(`${file}.part`, Number(tag) / 1000, Number(tag) / 1000)

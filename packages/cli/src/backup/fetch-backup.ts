@@ -7,6 +7,7 @@
  * the checkpoint is chosen, and after it, when only new ones are added.
  */
 import { createHash, type Hash } from 'node:crypto'
+import { buffer } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import {
   CipherlogError,
@@ -93,7 +94,7 @@ export async function fetchBackup(first: Source, options: FetchOptions): Promise
     }
   }
   if (areMany) await mark()
-  const { logs, event, missing } = await plannedLogs(sources, sizes, { areMany, electionMsMax, reopenMsMax })
+  const { logs, event, missing } = await plannedLogs(sources, sizes, areMany, options)
   for (const { source, group } of logs) {
     if (group !== undefined) await envelopes.add(source, group, sizes.get(group) ?? 0)
   }
@@ -119,11 +120,11 @@ export async function fetchBackup(first: Source, options: FetchOptions): Promise
     onProgress(++done, files.length)
   })
   for (const log of logs) {
-    await folder.write(`${log.folder}/policy-chain`, once(fromBase64(log.policyChain)))
-    await folder.write(`${log.folder}/checkpoint`, once(utf8(log.checkpoint)))
+    await folder.write(`${log.folder}/policy-chain`, [fromBase64(log.policyChain)])
+    await folder.write(`${log.folder}/checkpoint`, [utf8(log.checkpoint)])
   }
   const root = logs.find((log) => log.folder === 'trail')!
-  await folder.write('genesis.cbor', once(decode(policyChain, fromBase64(root.policyChain))[0]))
+  await folder.write('genesis.cbor', [decode(policyChain, fromBase64(root.policyChain))[0]])
   const count = await envelopes.end()
   await folder.end()
   return {
@@ -140,7 +141,7 @@ const groupOf = ({ folder }: PlannedLog): string[] => (folder.startsWith('groups
 
 async function planOf(source: Source): Promise<BackupPlan> {
   const { status, body } = await source.backup('')
-  const text = Buffer.from(await whole(body)).toString()
+  const text = (await buffer(body)).toString()
   if (status === 200) return JSON.parse(text) as BackupPlan
   if (status === 409) {
     const { code, message } = JSON.parse(text) as { code: string; message: string }
@@ -173,11 +174,8 @@ async function requireLeader(source: Source, electionMsMax: number): Promise<voi
 async function plannedLogs(
   sources: readonly Source[],
   sizes: ReadonlyMap<string, number>,
-  {
-    areMany,
-    electionMsMax,
-    reopenMsMax,
-  }: { readonly areMany: boolean; readonly electionMsMax: number; readonly reopenMsMax: number },
+  areMany: boolean,
+  { electionMsMax = electionMs, reopenMsMax = reopenMs }: FetchOptions,
 ): Promise<{ logs: SourcedLog[]; event: number | undefined; missing: readonly string[] }> {
   const end = performance.now() + publishMsMax
   let missingUntil: number | undefined
@@ -266,7 +264,7 @@ async function fetchFile(
   let before: string | undefined
   for (;;) {
     if (answer.status !== 200) {
-      await whole(answer.body)
+      await buffer(answer.body)
       throw new CipherlogError('ERR_BACKUP_TRAIL', `The replica lacks ${path}; take the backup of another replica.`)
     }
     const tag = answer.headers['etag']
@@ -360,7 +358,7 @@ class Envelopes {
 
   async #write(): Promise<void> {
     const name = `envelopes/${String(this.#files++).padStart(6, '0')}`
-    await this.#folder.write(name, once(encode(backedUpEnvelopes, this.#batch)))
+    await this.#folder.write(name, [encode(backedUpEnvelopes, this.#batch)])
     this.#batch = []
   }
 }
@@ -383,16 +381,6 @@ async function* frames(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Arr
     }
   }
   if (bytes > 0) throw new CipherlogError('ERR_UNAVAILABLE', 'The wrapped keys ended too early; try again.')
-}
-
-async function whole(body: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
-  const pieces: Uint8Array[] = []
-  for await (const piece of body) pieces.push(piece)
-  return concatBytes(...pieces)
-}
-
-async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes
 }
 
 async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {

@@ -49,21 +49,30 @@ export class UnusableBackupError extends CipherlogError {
 /** @throws UnusableBackupError; CipherlogError `ERR_BACKUP_WRAPS`, `ERR_AUDIT_INVALID` if it belongs to another cluster. */
 export async function rebuildBackup(backup: Backup, options: RebuildOptions): Promise<RebuiltBackup> {
   const { name, onProgress, trustPolicy = policyOf(clusterOfSigned(backup.signedGenesis)) } = options
+  const { report, state, policyChain, groups } = await replayBackup(backup, { trustPolicy, onProgress })
+  if (state === undefined || policyChain === undefined) throw new UnusableBackupError(name, report)
+  if (report.cluster !== undefined && !equalBytes(fromHex(report.cluster), trustPolicy.cluster)) {
+    throw new CipherlogError('ERR_AUDIT_INVALID', `The backup in ${name} belongs to another cluster.`)
+  }
+  return { report, state, policyChain, groups }
+}
+
+/** Calls `rebuildState` with the trails and wrapped keys of a backup. */
+export async function replayBackup(
+  backup: Backup,
+  { trustPolicy, onProgress, only }: Pick<Parameters<typeof rebuildState>[1], 'trustPolicy' | 'onProgress' | 'only'>,
+): ReturnType<typeof rebuildState> {
   const verifier = await createWorkerVerifier({ threads: 2 })
   try {
-    const { report, state, policyChain, groups } = await rebuildState(trailDirectory(backup.trail), {
+    return await rebuildState(trailDirectory(backup.trail), {
       trustPolicy,
       verifier,
       wrapsOf: backup.wrapsOf,
       olderGenerations: backup.olderTrails.map(({ path }) => trailDirectory(path)),
       groups: backup.groupTrails.map(({ path }) => trailDirectory(path)),
-      ...(onProgress === undefined ? {} : { onProgress }),
+      onProgress,
+      only,
     })
-    if (state === undefined || policyChain === undefined) throw new UnusableBackupError(name, report)
-    if (report.cluster !== undefined && !equalBytes(fromHex(report.cluster), trustPolicy.cluster)) {
-      throw new CipherlogError('ERR_AUDIT_INVALID', `The backup in ${name} belongs to another cluster.`)
-    }
-    return { report, state, policyChain, groups }
   } finally {
     await verifier.close()
   }

@@ -1,7 +1,7 @@
 /** Connections to a running cluster for a backup, with the key of a node's own folder. No passphrase is needed. */
 import { Cipherlog, inMemory } from '@cipherlog/client'
 import { errorCode, fromHex } from '@cipherlog/core'
-import { formatVersion, group0, type NodeKeys } from '@cipherlog/format'
+import type { NodeKeys } from '@cipherlog/format'
 import { openGenesis } from '@cipherlog/registry'
 import {
   configuredAddresses,
@@ -17,6 +17,7 @@ import { ClusterAdmin } from '../cluster/members/admin.ts'
 import { listedMembers } from '../cluster/members/local-members.ts'
 import { peersAddress } from '../cluster/node-files.ts'
 import { readBytes } from '../files.ts'
+import { policyOf } from './rebuild-backup.ts'
 
 /** The keys of a node's folder. */
 export async function keysOf(configFile: string): Promise<NodeKeys> {
@@ -51,10 +52,7 @@ export async function logOf(configFile: string): Promise<Cipherlog> {
   const { cluster } = openGenesis(await readBytes(config.genesisFile))
   return Cipherlog.connect({
     endpoints: [configuredAddresses(config).localApi, ...config.peers.map(({ api }) => api)],
-    trustPolicy: {
-      ...{ version: formatVersion, cluster, group: group0, generation: 0 },
-      ...{ witnesses: [], witnessesRequired: 0 },
-    },
+    trustPolicy: policyOf(cluster),
     memory: inMemory(),
   })
 }

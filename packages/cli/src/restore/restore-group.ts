@@ -2,8 +2,6 @@
  * Rebuilds a group that has permanently lost its majority, on one node. Its data come from the published trail of a
  * surviving node, or from a backup. That copy is audited first.
  */
-import { rebuildState } from '@cipherlog/audit'
-import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
 import { CipherlogError, encode, systemRandom, toHex } from '@cipherlog/core'
 import { successorStart, type GroupEntry, type KeyOperation, type TrustPolicy } from '@cipherlog/format'
 import { Ledger, successorBy, takeRootRegistry } from '@cipherlog/machine'
@@ -12,6 +10,7 @@ import type { Backup, RestoredGroup } from '@cipherlog/server'
 import { UsageError } from '../exit-codes.ts'
 import { inLists, type Erasure } from './erasure-list.ts'
 import { ledgerOptions } from './restore-cluster.ts'
+import { replayBackup } from '../backup/rebuild-backup.ts'
 
 /** The group follows the root log by one entry with all these lists, and perhaps with those of an attempt that has failed. */
 const listsMax = 7
@@ -46,63 +45,50 @@ export async function rebuildGroup(
   },
 ): Promise<RestorableGroup> {
   const { copy, trustPolicy, peerId, erasedFrom } = options
-  const verifier = await createWorkerVerifier({ threads: 2 })
-  try {
-    const { report, state, groups } = await rebuildState(trailDirectory(copy.trail), {
-      trustPolicy,
-      verifier,
-      wrapsOf: copy.wrapsOf,
-      olderGenerations: copy.olderTrails.map(({ path }) => trailDirectory(path)),
-      groups: copy.groupTrails.map(({ path }) => trailDirectory(path)),
-      only: lost.group,
-    })
-    const [found] = groups
-    const root = state && (await Ledger.open(state, ledgerOptions))
-    if (root === undefined || found === undefined) {
-      const [first] = [...report.problems, ...report.findings]
-      const why = first === undefined ? 'it has no such group' : `${first.where}: ${first.message}`
-      throw new CipherlogError(
-        'ERR_AUDIT_INVALID',
-        `The group ${toHex(lost.group)} cannot be restored from there: ${why}`,
-      )
-    }
-    const { registry } = root
-    const { from, to, height } = lost
-    const group = systemRandom.bytes(16)
-    const start = encode(successorStart, {
-      ...{ version: 2, cluster: registry.cluster, group, height: height + 1, from, order: 0 },
-      ...(to === undefined ? {} : { to }),
-      generation:
-        Math.max(...entries.flatMap(({ generation, order }) => [generation, (order?.generation ?? 0) + 1])) + 1,
-      predecessors: [{ origin: originOfGroup(registry, lost), end: found.end }],
-      registryHead: registry.head,
-      startedAt: Math.max(Date.now(), found.logTime),
-    })
-    const lists = inLists(await erasedFrom(originOfGroup(registry, lost), found.end.treeSize))
-    if (lists.length > listsMax) {
-      const message = `More was erased since this copy than ${listsMax} key events can list; restore the group from a newer copy.`
-      throw new UsageError(message)
-    }
-    const [erasures, ...earlier] = lists
-    const begin = {
-      ...{ type: 'restoreGroup' as const, start, members: [peerId] },
-      ...(erasures === undefined ? {} : { erasures }),
-    }
-    const successor = await takeRootRegistry(found.state, state!, successorBy(begin, registry, earlier))
-    const logs = new Set([toHex(lost.group)])
-    // The directory lists a group after its predecessors.
-    for (const entry of entries.toReversed()) {
-      if (entry.successors?.some((next) => logs.has(toHex(next))) === true) logs.add(toHex(entry.group))
-    }
-    const started = await Ledger.startSuccessor(found.state, successor, ledgerOptions)
-    return {
-      operations: [...earlier.map((each) => ({ type: 'listErasures' as const, group, erasures: each })), begin],
-      group: { state: found.state, started },
-      trails: copy.groupTrails.filter((trail) => logs.has(trail.group)),
-      treeSize: found.end.treeSize,
-      logTime: found.logTime,
-    }
-  } finally {
-    await verifier.close()
+  const { report, state, groups } = await replayBackup(copy, { trustPolicy, only: lost.group })
+  const [found] = groups
+  const root = state && (await Ledger.open(state, ledgerOptions))
+  if (root === undefined || found === undefined) {
+    const [first] = [...report.problems, ...report.findings]
+    const why = first === undefined ? 'it has no such group' : `${first.where}: ${first.message}`
+    throw new CipherlogError(
+      'ERR_AUDIT_INVALID',
+      `The group ${toHex(lost.group)} cannot be restored from there: ${why}`,
+    )
+  }
+  const { registry } = root
+  const { from, to, height } = lost
+  const group = systemRandom.bytes(16)
+  const start = encode(successorStart, {
+    ...{ version: 2, cluster: registry.cluster, group, height: height + 1, from, order: 0 },
+    ...(to === undefined ? {} : { to }),
+    generation: Math.max(...entries.flatMap(({ generation, order }) => [generation, (order?.generation ?? 0) + 1])) + 1,
+    predecessors: [{ origin: originOfGroup(registry, lost), end: found.end }],
+    registryHead: registry.head,
+    startedAt: Math.max(Date.now(), found.logTime),
+  })
+  const lists = inLists(await erasedFrom(originOfGroup(registry, lost), found.end.treeSize))
+  if (lists.length > listsMax) {
+    const message = `More was erased since this copy than ${listsMax} key events can list; restore the group from a newer copy.`
+    throw new UsageError(message)
+  }
+  const [erasures, ...earlier] = lists
+  const begin = {
+    ...{ type: 'restoreGroup' as const, start, members: [peerId] },
+    ...(erasures === undefined ? {} : { erasures }),
+  }
+  const successor = await takeRootRegistry(found.state, state!, successorBy(begin, registry, earlier))
+  const logs = new Set([toHex(lost.group)])
+  // The directory lists a group after its predecessors.
+  for (const entry of entries.toReversed()) {
+    if (entry.successors?.some((next) => logs.has(toHex(next))) === true) logs.add(toHex(entry.group))
+  }
+  const started = await Ledger.startSuccessor(found.state, successor, ledgerOptions)
+  return {
+    operations: [...earlier.map((each) => ({ type: 'listErasures' as const, group, erasures: each })), begin],
+    group: { state: found.state, started },
+    trails: copy.groupTrails.filter((trail) => logs.has(trail.group)),
+    treeSize: found.end.treeSize,
+    logTime: found.logTime,
   }
 }

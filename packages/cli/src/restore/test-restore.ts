@@ -4,14 +4,13 @@
  */
 import { copyFile, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { AuditProgress } from '@cipherlog/audit'
 import type { Cipherlog, Counter, Vector } from '@cipherlog/client'
 import { errorCode, systemRandom, readU32 } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { connectAs } from '../cluster/connect.ts'
 import { listNodes } from '../cluster/layout.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
-import { restoreCluster } from './restore-cluster.ts'
+import { restoreCluster, type RestoreOptions } from './restore-cluster.ts'
 import { startNodes, stopNodes } from '../cluster/processes/run-nodes.ts'
 import { readTrustPolicy } from '../files.ts'
 
@@ -37,22 +36,15 @@ export interface TestedBackup {
   readonly namespaces: readonly TestedNamespace[]
 }
 
+interface TestOptions extends Pick<RestoreOptions, 'backup' | 'passphrase' | 'onProgress'> {
+  readonly scratch: string
+  readonly onStep: (step: string) => void
+}
+
 /** @throws as `restoreCluster`; CipherlogError `ERR_NODE_START`. */
 export async function testBackup(
   profile: Profile,
-  {
-    backup,
-    scratch,
-    passphrase,
-    onProgress,
-    onStep,
-  }: {
-    readonly backup: string
-    readonly scratch: string
-    readonly passphrase: string
-    readonly onProgress: (progress: AuditProgress) => void
-    readonly onStep: (step: string) => void
-  },
+  { backup, scratch, passphrase, onProgress, onStep }: TestOptions,
 ): Promise<TestedBackup> {
   await mkdir(scratch, { recursive: true })
   const directory = await mkdtemp(join(scratch, 'restored-'))
