@@ -94,7 +94,7 @@ export async function fetchBackup(first: Source, options: FetchOptions): Promise
     }
   }
   if (areMany) await mark()
-  const { logs, event, missing } = await plannedLogs(sources, sizes, areMany, options)
+  const { logs, event, missing } = await plannedLogs(sources, sizes, areMany, { electionMsMax, reopenMsMax })
   for (const { source, group } of logs) {
     if (group !== undefined) await envelopes.add(source, group, sizes.get(group) ?? 0)
   }
@@ -175,7 +175,7 @@ async function plannedLogs(
   sources: readonly Source[],
   sizes: ReadonlyMap<string, number>,
   areMany: boolean,
-  { electionMsMax = electionMs, reopenMsMax = reopenMs }: FetchOptions,
+  { electionMsMax, reopenMsMax }: Required<Pick<FetchOptions, 'electionMsMax' | 'reopenMsMax'>>,
 ): Promise<{ logs: SourcedLog[]; event: number | undefined; missing: readonly string[] }> {
   const end = performance.now() + publishMsMax
   let missingUntil: number | undefined

@@ -49,10 +49,7 @@ export function addClusterRules(cluster: CliCommand): void {
 /** The older spellings `rules show` and `rules raise`. Scripts rely on the latter to raise the rules without a question. */
 export function addRulesAliases(program: CliCommand): void {
   const rules = program.command('rules', { hidden: true }).description('an older spelling of `cluster rules`')
-  rules
-    .command('show')
-    .description('an older spelling of `cluster rules`')
-    .handle((context) => showRules(context))
+  rules.command('show').description('an older spelling of `cluster rules`').handle(showRules)
   rules
     .command('raise')
     .description('an older spelling of `cluster rules VERSION --yes`')

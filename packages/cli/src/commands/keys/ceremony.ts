@@ -74,7 +74,7 @@ export function addCeremony(program: CliCommand): void {
   withHash(ceremony.command('register'))
     .description('register the keys permanently and send them to the nodes; needs an operator')
     .argument('<file>', 'a complete ceremony')
-    .handle(async (context, file: string, options: HashOptions) => register(context, file, options))
+    .handle(register)
 }
 
 function withName(command: CliCommand): CliCommand {

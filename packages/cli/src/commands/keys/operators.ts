@@ -44,10 +44,7 @@ interface ChangeOptions {
 export function addOperators(program: CliCommand): void {
   const operators = program.command('operators').description('manage the operators who sign administrative changes')
 
-  operators
-    .command('list')
-    .description('list the keys of the operators and of the recovery set')
-    .handle(async (context) => list(context))
+  operators.command('list').description('list the keys of the operators and of the recovery set').handle(list)
 
   operators
     .command('key')
