@@ -18,7 +18,7 @@ import { auditGroups, openGroupTrails, type AuditedGroups, type GroupTrails } fr
 import { type Tally } from './leaf-check.ts'
 import { PolicyChainCheck } from './policy-chain-check.ts'
 import { replay, type ReplayResult } from './replay.ts'
-import { type OlderGeneration } from './replay-leaf.ts'
+import type { OlderGeneration, ReplayTools } from './replay-leaf.ts'
 import { Remarks, type AuditReport } from './report.ts'
 import { TrailReader } from './trail-reader.ts'
 import { type TrailSource } from './trail-source.ts'
@@ -138,6 +138,7 @@ interface Audited {
 async function audit(source: TrailSource, options: AuditOptions): Promise<Audited> {
   const { trustPolicy, earlier = [], machines = [], olderGenerations = [] } = options
   const { verifier = createInlineVerifier(), signatures } = options
+  const tools: ReplayTools = { verifier, signatures, machines }
   const remarks = new Remarks(options.onRemark)
   const reader = await TrailReader.open(source, remarks)
   const erased = new ErasedBodies()
@@ -161,23 +162,27 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
     if (sound && options.replay !== false) {
       const trails = await openGroupTrails(options.groups ?? [], remarks)
       const older = await replayOlder(olderGenerations, trusted, remarks, {
-        ...{ verifier, signatures, machines, trustPolicy, wrapDigests, trails, erased, watchers: options },
+        tools,
+        trustPolicy,
+        wrapDigests,
+        trails,
+        erased,
+        watchers: options,
       })
       if (older !== 'not at hand') {
-        replayed = await replay(
-          reader,
-          { ...trusted, cluster: trusted.policy.cluster },
-          {
-            verifier,
-            signatures,
-            machines,
-            quarantines,
-            older,
-            onLeaf: watch.replay,
-          },
-        )
+        const { cluster } = trusted.policy
+        replayed = await replay(reader, trusted.checkpoint, tools, {
+          cluster,
+          quarantines,
+          older,
+          onLeaf: watch.replay,
+        })
         groups = await auditGroups(replayed, trails, {
-          ...{ remarks, verifier, signatures, machines, erased, earlier: older?.groups, watchers: options },
+          remarks,
+          tools,
+          erased,
+          earlier: older?.groups,
+          watchers: options,
         })
         noteWraps(wrapDigests, replayed, groups)
       }
@@ -202,6 +207,15 @@ function noteWraps(digests: Map<string, Uint8Array>, log: ReplayResult, groups: 
   }
 }
 
+interface OlderOptions {
+  readonly tools: ReplayTools
+  readonly trustPolicy: TrustPolicy
+  readonly wrapDigests: Map<string, Uint8Array>
+  readonly trails: GroupTrails
+  readonly erased: ErasedBodies
+  readonly watchers: AuditWatchers
+}
+
 /**
  * The state at the end of the generation before, computed from its trail and all earlier ones. Each is replayed up to
  * the beginning of the next. Undefined for generation 0.
@@ -210,16 +224,7 @@ async function replayOlder(
   sources: readonly TrailSource[],
   trusted: TrustedTree,
   remarks: Remarks,
-  options: {
-    readonly verifier: ProofVerifier
-    readonly signatures: VerifyBeside | undefined
-    readonly machines: readonly StateMachine[]
-    readonly trustPolicy: TrustPolicy
-    readonly wrapDigests: Map<string, Uint8Array>
-    readonly trails: GroupTrails
-    readonly erased: ErasedBodies
-    readonly watchers: AuditWatchers
-  },
+  options: OlderOptions,
 ): Promise<(OlderGeneration & { readonly groups?: AuditedGroups | undefined }) | undefined | 'not at hand'> {
   const starts = trusted.policy.cosignerSets.flatMap(({ groupStart }, link) =>
     groupStart === undefined ? [] : [{ start: groupStart.start, link: link - 1 }],
@@ -235,20 +240,16 @@ async function replayOlder(
     }
     const own = new Remarks()
     const replayed = await replayOne(source, own, generation, start.end, older, options)
-    const { verifier, signatures, machines, trails, wrapDigests, erased, watchers } = options
+    const { tools, trails, wrapDigests, erased, watchers } = options
     const groups =
       replayed &&
       (await auditGroups(replayed, trails, {
-        ...{
-          remarks: own,
-          verifier,
-          signatures,
-          machines,
-          erased,
-          watchers,
-          earlier: older?.groups,
-          ends: start.groups,
-        },
+        remarks: own,
+        tools,
+        erased,
+        watchers,
+        earlier: older?.groups,
+        ends: start.groups,
       }))
     remarks.include(own, `generation ${generation}, `)
     if (replayed?.state === undefined) return 'not at hand'
@@ -268,9 +269,9 @@ async function replayOne(
   generation: number,
   end: Seen,
   older: OlderGeneration | undefined,
-  options: Parameters<typeof replayOlder>[3],
+  options: OlderOptions,
 ): Promise<ReplayResult | undefined> {
-  const { trustPolicy, verifier, signatures, machines, erased, watchers } = options
+  const { trustPolicy, tools, erased, watchers } = options
   const reader = await TrailReader.open(source, remarks)
   const { start: _, ...anyStart } = trustPolicy
   const policy = generation === trustPolicy.generation ? trustPolicy : { ...anyStart, generation }
@@ -283,19 +284,13 @@ async function replayOne(
     onLeaf: watch(trusted.checkpoint.size).files,
   })
   if (!sound || remarks.problemCount > 0) return undefined
-  return replay(
-    reader,
-    { ...trusted, cluster: trusted.policy.cluster },
-    {
-      size: end.treeSize,
-      quarantines,
-      older,
-      verifier,
-      signatures,
-      machines,
-      onLeaf: watch(end.treeSize).replay,
-    },
-  )
+  return replay(reader, trusted.checkpoint, tools, {
+    cluster: trusted.policy.cluster,
+    size: end.treeSize,
+    quarantines,
+    older,
+    onLeaf: watch(end.treeSize).replay,
+  })
 }
 
 /** The policy chain up to a link, encoded. */

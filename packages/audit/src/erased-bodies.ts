@@ -8,7 +8,7 @@
  * The erasure may be in the trail of a successor group or of a later generation. So all trails of an audit share one
  * instance, and missing bodies are judged at the end.
  */
-import { CipherlogError, decode, DecodeError, toHex } from '@cipherlog/core'
+import { decode, DecodeError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   commandArguments,
@@ -158,9 +158,7 @@ export class ErasedBodies {
         remarks.finding('erased', where, message)
       } else {
         const message = `The ciphertext of command ${command} does not have the digest that its writer signed (it is all zeros, but no erasure is on the log).`
-        remarks.attempt(where, () => {
-          throw new CipherlogError('ERR_AUDIT_BODY', message)
-        })
+        remarks.problem('ERR_AUDIT_BODY', where, message)
       }
     }
     if (expired > 0) {

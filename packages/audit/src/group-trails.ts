@@ -6,7 +6,6 @@
  * in which they ended.
  */
 import { decode, emptyBytes, equalBytes, toHex, utf8ToString } from '@cipherlog/core'
-import { type VerifyBeside } from '@cipherlog/crypto/signature'
 import { group0, successorStart, type GroupEntry, type GroupStart, type Seen } from '@cipherlog/format'
 import {
   createMemoryState,
@@ -14,17 +13,15 @@ import {
   takeRootRegistry,
   type Ledger,
   type State,
-  type StateMachine,
   type Successor,
 } from '@cipherlog/machine'
 import { noteBytesMax, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import { type ProofVerifier } from '@cipherlog/proof'
 import { originOfGroup, verifyGroupCheckpoint } from '@cipherlog/registry'
 import { type ErasedBodies } from './erased-bodies.ts'
 import { checkFiles } from './files-check.ts'
 import { type Tally } from './leaf-check.ts'
 import { replay, type ReplayResult } from './replay.ts'
-import { type BeginningGroup } from './replay-leaf.ts'
+import type { BeginningGroup, ReplayTools } from './replay-leaf.ts'
 import { Remarks, type AuditedGroup } from './report.ts'
 import { TrailReader } from './trail-reader.ts'
 import { type TrailSource } from './trail-source.ts'
@@ -32,11 +29,13 @@ import { watchLog, type AuditWatchers } from './watch.ts'
 
 interface GroupOptions {
   readonly remarks: Remarks
-  readonly verifier: ProofVerifier
-  readonly signatures: VerifyBeside | undefined
-  readonly machines: readonly StateMachine[]
+  readonly tools: ReplayTools
   readonly erased: ErasedBodies
   readonly watchers: AuditWatchers
+  /** The groups of the generations before a restore. */
+  readonly earlier?: AuditedGroups | undefined
+  /** Where a restore ended groups of this generation. */
+  readonly ends?: GroupStart['groups']
 }
 
 interface GivenTrail {
@@ -58,23 +57,13 @@ export type AuditedGroups = ReadonlyMap<
   }
 >
 
-/**
- * @param earlier - the groups of the generations before a restore.
- * @param ends - where a restore ended groups of this generation.
- * @returns undefined if the log is the only one of its cluster.
- */
+/** @returns undefined if the log is the only one of its cluster. */
 export async function auditGroups(
   root: ReplayResult,
   trails: GroupTrails,
-  {
-    earlier,
-    ends = [],
-    ...options
-  }: GroupOptions & {
-    readonly earlier?: AuditedGroups | undefined
-    readonly ends?: GroupStart['groups']
-  },
+  options: GroupOptions,
 ): Promise<AuditedGroups | undefined> {
+  const { earlier, ends = [] } = options
   const { ledger } = root
   if (ledger?.directory === undefined) return undefined
   const { entries } = ledger.directory
@@ -159,7 +148,7 @@ async function auditGroup(
   { reader, note }: GivenTrail,
   { start, end }: { readonly start: BeginningGroup | undefined; readonly end: Seen | undefined },
   { registry }: Ledger,
-  { verifier, signatures, machines, erased, watchers }: GroupOptions,
+  { tools, erased, watchers }: GroupOptions,
 ): Promise<{ readonly report: AuditedGroup; readonly result?: ReplayResult }> {
   const { remarks } = reader
   const recorded = end ?? entry.recorded
@@ -183,20 +172,13 @@ async function auditGroup(
     remarks.finding('not replayed', 'leaf 0', `Verdicts and sums were not recomputed, because ${why}.`)
     return { report: reportOf(entry, { checkpoint, tally }) }
   }
-  const { cluster } = registry
-  const result = await replay(
-    reader,
-    { checkpoint, cluster },
-    {
-      verifier,
-      signatures,
-      machines,
-      quarantines,
-      group: start,
-      onLeaf: watch.replay,
-      ...(end && { size: end.treeSize }),
-    },
-  )
+  const result = await replay(reader, checkpoint, tools, {
+    cluster: registry.cluster,
+    quarantines,
+    group: start,
+    size: end?.treeSize,
+    onLeaf: watch.replay,
+  })
   return { report: reportOf(entry, { checkpoint, tally, result }), result }
 }
 

@@ -1,5 +1,5 @@
 /** Offline verification under Node: the whole main entry, trails in folders, and a verifier on threads. */
-import { constants } from 'node:fs'
+import { constants, type Dirent } from 'node:fs'
 import { lstat, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
@@ -31,10 +31,10 @@ export function trailDirectory(directory: string): TrailSource {
           files.push({ path: folder, bytes: undefined })
           continue
         }
-        for (const { name, isDirectory, isFile } of names) {
-          const path = folder === '' ? name : `${folder}/${name}`
-          if (isDirectory) pending.push(path)
-          else files.push({ path, bytes: isFile ? await sizeOf(locate(path)) : undefined })
+        for (const entry of names) {
+          const path = folder === '' ? entry.name : `${folder}/${entry.name}`
+          if (entry.isDirectory()) pending.push(path)
+          else files.push({ path, bytes: entry.isFile() ? await sizeOf(locate(path)) : undefined })
           if (files.length > filesMax)
             throw sourceError(directory, `holds more than ${filesMax} files, so it is not a trail`)
         }
@@ -65,13 +65,9 @@ export function trailDirectory(directory: string): TrailSource {
 }
 
 /** Names in a folder; undefined if a folder below the trail's root cannot be listed. */
-async function namesIn(
-  location: string,
-  folder: string,
-): Promise<{ name: string; isDirectory: boolean; isFile: boolean }[] | undefined> {
+async function namesIn(location: string, folder: string): Promise<Dirent[] | undefined> {
   try {
-    const entries = await readdir(location, { withFileTypes: true })
-    return entries.map((entry) => ({ name: entry.name, isDirectory: entry.isDirectory(), isFile: entry.isFile() }))
+    return await readdir(location, { withFileTypes: true })
   } catch (error) {
     // Without its root there is no trail. Any other folder that cannot be listed is reported.
     if (folder === '') throw unreadable(location, error)

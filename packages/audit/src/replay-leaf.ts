@@ -38,12 +38,12 @@ import {
   type StateMachine,
   type Successor,
 } from '@cipherlog/machine'
-import { type ProofVerifier } from '@cipherlog/proof'
+import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { type Registry } from '@cipherlog/registry'
 import { describeDifference } from './difference.ts'
 import { announcedBodyBytes, kindOf } from './leaf-check.ts'
 import { byTheRules, LeafProblem } from './leaf-problem.ts'
-import { checksOf, verifyAhead } from './proofs-ahead.ts'
+import { checksOf, proofsRemembered, verifyAhead } from './proofs-ahead.ts'
 import { rootOfBatch } from './root-of-batch.ts'
 import { verifySignaturesAhead } from './signatures-ahead.ts'
 import { type TrailLeaf } from './trail-leaves.ts'
@@ -74,13 +74,16 @@ export interface FoundQuarantine {
   readonly logIndex: number
 }
 
-export interface ReplayStart {
-  readonly cluster: Uint8Array
+/** The tools with which an audit replays all of its logs. */
+export interface ReplayTools {
   readonly machines: readonly StateMachine[]
-  /** A verifier with a cache, so that proofs can be verified ahead. */
   readonly verifier: ProofVerifier
   /** Verifies signatures off this thread. */
   readonly signatures?: VerifyBeside | undefined
+}
+
+export interface ReplayStart {
+  readonly cluster: Uint8Array
   /** The quarantines of the whole trail. They affect earlier leaves. */
   readonly quarantines: readonly FoundQuarantine[]
   /** Set for a generation above 0. */
@@ -107,7 +110,9 @@ const signaturesAhead = 64
 export class Replay {
   readonly #start: ReplayStart
   readonly #options: LedgerOptions
+  /** It has a cache, so that proofs can be verified ahead. */
   readonly #verifier: ProofVerifier
+  readonly #signatures: VerifyBeside | undefined
   readonly state: State
   #ledger: Ledger | undefined
   /** Leaves that the ledger has made. The trail must have them next. */
@@ -130,11 +135,12 @@ export class Replay {
   /** SHA-256 of the wraps of each envelope that was applied, by hex of its id. */
   readonly wrapDigests = new Map<string, Uint8Array>()
 
-  constructor(start: ReplayStart) {
+  constructor(start: ReplayStart, { machines, verifier, signatures }: ReplayTools) {
     this.#start = start
     this.state = start.group?.state ?? start.older?.state ?? createMemoryState()
-    this.#options = { evaluator, rootOfBatch, machines: start.machines }
-    this.#verifier = start.verifier
+    this.#options = { evaluator, rootOfBatch, machines }
+    this.#verifier = cachedVerifier(verifier, proofsRemembered)
+    this.#signatures = signatures
   }
 
   /** Root of the tree up to the last batch record. */
@@ -149,7 +155,7 @@ export class Replay {
   /** Verifies signatures and proofs of the following leaves together, because that costs less. */
   async lookAhead(run: readonly TrailLeaf[], at: number): Promise<void> {
     const next = run[at]!
-    const { signatures } = this.#start
+    const signatures = this.#signatures
     if (signatures !== undefined && this.#ledger !== undefined && next.index >= this.#signedTo) {
       const soon = run.slice(at, at + signaturesAhead)
       this.#signedTo = next.index + soon.length

@@ -4,31 +4,20 @@
  * It stops at the first leaf that the rules do not allow, because later leaves depend on it.
  */
 import { equalBytes } from '@cipherlog/core'
-import { type VerifyBeside } from '@cipherlog/crypto/signature'
-import { type Ledger, type State, type StateMachine } from '@cipherlog/machine'
+import type { Ledger, State } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { type TrustedTree } from './checkpoints.ts'
 import { LeafProblem } from './leaf-problem.ts'
-import { proofsRemembered } from './proofs-ahead.ts'
-import { Replay, type BeginningGroup, type FoundQuarantine, type OlderGeneration } from './replay-leaf.ts'
+import { Replay, type ReplayStart, type ReplayTools } from './replay-leaf.ts'
 import { recordRow, readTile } from './tile-files.ts'
 import { readLeaves } from './trail-leaves.ts'
 import { type TrailReader } from './trail-reader.ts'
 import { wrongRoot } from './tree-check.ts'
 import { type LogWatch } from './watch.ts'
 
-export interface ReplayOptions {
+export interface ReplayOptions extends ReplayStart {
   /** Number of leaves; default: all under the checkpoint. */
-  readonly size?: number
-  readonly quarantines: readonly FoundQuarantine[]
-  /** The end of the generation before; set for a generation above 0. */
-  readonly older?: OlderGeneration | undefined
-  /** Set for the trail of a group. */
-  readonly group?: BeginningGroup
-  readonly verifier: ProofVerifier
-  readonly signatures?: VerifyBeside | undefined
-  readonly machines: readonly StateMachine[]
+  readonly size?: number | undefined
   readonly onLeaf: LogWatch['replay']
 }
 
@@ -51,19 +40,11 @@ export interface ReplayResult {
 
 export async function replay(
   reader: TrailReader,
-  { checkpoint, cluster }: Pick<TrustedTree, 'checkpoint'> & { readonly cluster: Uint8Array },
-  { verifier, signatures, machines, onLeaf, quarantines, older, group, ...options }: ReplayOptions,
+  checkpoint: TrustedTree['checkpoint'],
+  tools: ReplayTools,
+  { size = checkpoint.size, onLeaf, ...start }: ReplayOptions,
 ): Promise<ReplayResult> {
-  const { size = checkpoint.size } = options
-  const ledger = new Replay({
-    cluster,
-    machines,
-    quarantines,
-    older,
-    group,
-    signatures,
-    verifier: cachedVerifier(verifier, proofsRemembered),
-  })
+  const ledger = new Replay(start, tools)
   const result = (complete: boolean): ReplayResult => ({
     leavesReplayed: ledger.leavesReplayed,
     proofsChecked: ledger.proofsChecked,

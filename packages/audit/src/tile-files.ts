@@ -155,7 +155,5 @@ async function readQuietly(
 }
 
 function commonPrefix(a: readonly Uint8Array[], b: readonly Uint8Array[]): boolean {
-  const length = Math.min(a.length, b.length)
-  for (let i = 0; i < length; i++) if (!equalBytes(a[i]!, b[i]!)) return false
-  return true
+  return a.slice(0, b.length).every((item, i) => equalBytes(item, b[i]!))
 }
