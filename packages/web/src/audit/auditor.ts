@@ -170,8 +170,7 @@ export class Auditor implements AuditThread {
       return finish({ report, ...(checkpoint === undefined ? {} : { checkpoint }) })
     } catch (error) {
       if (error instanceof Stopped || running.abort.signal.aborted) {
-        const { step, done, total, log } = running.progress ?? { step: 'files', done: 0, total: 0 }
-        return finish({ stoppedAt: { step, done, total, ...(log === undefined ? {} : { log }) } })
+        return finish({ stoppedAt: running.progress ?? { step: 'files', done: 0, total: 0 } })
       }
       return finish({ failure: errorParts(error) })
     }
@@ -189,7 +188,7 @@ export class Auditor implements AuditThread {
       if (time - shown >= progressEveryMs || done === total) {
         shown = time
         const msLeft = timeLeft.at(time, `${log} ${step}`, done, total)
-        emit({ type: 'progress', step, done, total, ...(log === undefined ? {} : { log }), msLeft })
+        emit({ type: 'progress', ...progress, msLeft })
       }
       if (time - breathed < breatheEveryMs) return
       return breathe().then(async () => {

@@ -3,7 +3,6 @@
  * shown.
  */
 import { LeafReader, type AuditedLeaf, type TrailSource } from '@cipherlog/audit'
-import { CipherlogError } from '@cipherlog/core'
 import { keyEventInWords, labelIn } from './key-event-words.ts'
 import {
   detailsOf,
@@ -17,6 +16,7 @@ import {
 } from './read-leaf.ts'
 import { leafOfRow, RecordIndex, type FilteredRows, type RowFilter, type TimeSpan } from './record-index.ts'
 import { type KeyEventLine, type LogSummary, type Selection } from './thread-api.ts'
+import { unlessInvalid } from '../shell/unless-invalid.ts'
 
 /** The most key events that are described. */
 const keyEventsMax = 10_000
@@ -52,14 +52,10 @@ export class BrowsedLogs {
   }
 
   summaries(): LogSummary[] {
-    return [...this.#logs].flatMap(
-      ([
-        log,
-        {
-          index: { size, namespaces, filtersEnd },
-        },
-      ]) => (size === 0 ? [] : [{ log, leaves: size, namespaces, filtersEnd }]),
-    )
+    return [...this.#logs].flatMap(([log, { index }]) => {
+      const { size, namespaces, filtersEnd } = index
+      return size === 0 ? [] : [{ log, leaves: size, namespaces, filtersEnd }]
+    })
   }
 
   /** The key events of the audited log. */
@@ -112,12 +108,7 @@ export class BrowsedLogs {
   async #leaf(log: BrowsedLog, index: number): Promise<OpenedLeaf | undefined> {
     log.leaves ??= LeafReader.open(log.source)
     const bytes = await (await log.leaves).leaf(index, log.index.size)
-    try {
-      return bytes && openLeafBytes(bytes)
-    } catch (error) {
-      if (error instanceof CipherlogError) return undefined
-      throw error
-    }
+    return bytes && unlessInvalid(() => openLeafBytes(bytes))
   }
 }
 

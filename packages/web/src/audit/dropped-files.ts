@@ -5,11 +5,12 @@
  * Files are identified by their content. In a folder, only files with the names of trails and trust policies are read,
  * because a cluster's folder also holds keys.
  */
-import { CipherlogError, decode, utf8ToString } from '@cipherlog/core'
+import { decode, utf8ToString } from '@cipherlog/core'
 import { groupReceipt, receipt, type Seen } from '@cipherlog/format'
 import { noteBytesMax, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { decodeTrustPolicy, receiptBytesMax, trustPolicyBytesMax } from '@cipherlog/registry'
 import { checkpointInReport, reportBytesMax } from './saved-report.ts'
+import { unlessInvalid } from '../shell/unless-invalid.ts'
 
 /** Files by path. Parts are joined by `/`; the first is the name of the folder that was dropped. */
 export type DroppedFiles = ReadonlyMap<string, Blob>
@@ -121,22 +122,13 @@ export async function identifyFile(file: Blob): Promise<KnownFile | undefined> {
 
 export function seenIn(note: Uint8Array | undefined): (Seen & { readonly origin: string }) | undefined {
   if (note === undefined || note.length > noteBytesMax) return undefined
-  return valid(() => {
+  return unlessInvalid(() => {
     const { size, rootHash, origin } = parseCheckpoint(parseNote(utf8ToString(note)).text)
     return { treeSize: size, rootHash, origin }
   })
 }
 
-const isValid = (check: () => unknown): boolean => valid(() => (check(), true)) === true
-
-function valid<T>(check: () => T): T | undefined {
-  try {
-    return check()
-  } catch (error) {
-    if (error instanceof CipherlogError) return undefined
-    throw error
-  }
-}
+const isValid = (check: () => unknown): boolean => unlessInvalid(() => (check(), true)) === true
 
 /** Undefined if the browser cannot read it. */
 export async function bytesIn(file: Blob): Promise<Uint8Array | undefined> {

@@ -1,6 +1,6 @@
 /** Key events in words: who may sign, read and cosign from then on. */
 import { toHex } from '@cipherlog/core'
-import { suiteNames, type Grant, type KeyOperation, type Suite } from '@cipherlog/format'
+import { suiteNames, type Grant, type KeyOperation, type KeyQuorum, type Suite } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 
 /** Labels of clients and keysets that earlier events gave, by id in hex. */
@@ -83,13 +83,7 @@ function grantInWords({ namespaces, operations }: Grant): string {
   return `${listOf(operations)} ${where}`
 }
 
-const quorumInWords = ({
-  threshold,
-  keys,
-}: {
-  readonly threshold: number
-  readonly keys: readonly unknown[]
-}): string => `${threshold} of ${keys.length}`
+const quorumInWords = ({ threshold, keys }: KeyQuorum): string => `${threshold} of ${keys.length}`
 const because = (reason: string): string => (reason.trim() === '' ? '.' : `: ${quoted(reason)}.`)
 /** Labels and reasons come from the log. Control characters could reverse the direction of the text around them. */
 const quoted = (text: string): string => `“${text.replaceAll(/\p{C}/gu, '·')}”`

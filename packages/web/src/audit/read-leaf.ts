@@ -1,7 +1,7 @@
 /**
  * Converts the leaves of a trail to rows for display. Nothing is verified here; that is the audit's job.
  */
-import { CipherlogError, decode, toHex } from '@cipherlog/core'
+import { decode, toHex } from '@cipherlog/core'
 import {
   batchRecord,
   commandBundle,
@@ -21,6 +21,7 @@ import { decodeKeyEvent } from '@cipherlog/registry'
 import { keyEventInWords, nameIn, type Labels } from './key-event-words.ts'
 import { isShown, type IndexedLeaf, type RowFilter, type RowKind } from './record-index.ts'
 import { verdictTexts } from '../commands/verdict-texts.ts'
+import { unlessInvalid } from '../shell/unless-invalid.ts'
 
 /** The parts of a leaf that are read. Bodies are sealed, so there is nothing to see in them. */
 export interface LeafBytes {
@@ -87,20 +88,16 @@ export function openLeafBytes({ index, record: bytes, signed }: LeafBytes): Open
 
 /** The index entry of a leaf; undefined if it is malformed. */
 export function indexedLeaf(bytes: LeafBytes): (IndexedLeaf & { readonly operation?: KeyOperation }) | undefined {
-  try {
-    const leaf = openLeafBytes(bytes)
-    const { index, record, batch, operation } = leaf
-    return {
-      index,
-      logTime: (record ?? batch!).logTime,
-      client: record?.client && toHex(record.client),
-      rows: rowKindsOf(leaf),
-      ...(operation && { operation }),
-    }
-  } catch (error) {
-    // The audit reports a malformed leaf.
-    if (error instanceof CipherlogError) return undefined
-    throw error
+  // The audit reports a malformed leaf.
+  const leaf = unlessInvalid(() => openLeafBytes(bytes))
+  if (leaf === undefined) return undefined
+  const { index, record, batch, operation } = leaf
+  return {
+    index,
+    logTime: (record ?? batch!).logTime,
+    client: record?.client && toHex(record.client),
+    rows: rowKindsOf(leaf),
+    ...(operation && { operation }),
   }
 }
 

@@ -163,12 +163,8 @@ function stepsOf(context: {
 
 function partsOf(bytes: Uint8Array): Parts {
   // A receipt begins with its version: a map, key 0, and the number.
-  const {
-    leafRecord: record,
-    tlogProof,
-    policyChain,
-  } = bytes[2] === 2 ? decode(groupReceipt, bytes) : decode(receiptCodec, bytes)
-  return { record, tlogProof, policyChain }
+  const decoded = bytes[2] === 2 ? decode(groupReceipt, bytes) : decode(receiptCodec, bytes)
+  return { record: decoded.leafRecord, tlogProof: decoded.tlogProof, policyChain: decoded.policyChain }
 }
 
 /** @throws VerificationError if the proof does not fit the index of the record. */

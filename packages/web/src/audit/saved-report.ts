@@ -5,7 +5,7 @@
  * A later audit takes the file as an earlier checkpoint: the trail must then extend it.
  */
 import { utf8 } from '@cipherlog/core'
-import { type Conclusion, type AuditContext } from './conclusion.ts'
+import type { AuditContext, Conclusion, PlainProblem } from './conclusion.ts'
 import { type AuditEnd, type KeyEventLine } from './thread-api.ts'
 import { countText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
@@ -73,6 +73,7 @@ export function reportPage(saved: SavedReport, tone: Conclusion['tone']): string
         [`Group ${group}`, `${countText(treeSize)} leaves; records by verdict: ${countsOf(verdicts)}`] as const,
     ),
   ]
+  const keyEventsTitle = `Key events${keyEvents.length > keyEventsShown ? `: the first ${keyEventsShown} of ${countText(keyEvents.length)}` : ''}`
   return markup`<!doctype html>
 <html lang="en">
 <head>
@@ -85,44 +86,12 @@ export function reportPage(saved: SavedReport, tone: Conclusion['tone']): string
 <main class="${tone}">
 <h1>${headline}</h1>
 <p>${says}</p>
-${
-  problems.length === 0
-    ? ''
-    : section(
-        'Problems',
-        problems.map(
-          ({ says, where, detail, code }) =>
-            markup`<li><strong>${says}</strong> <code>${where}</code><br>${detail} <small>${code}</small></li>`,
-        ),
-      )
-}
-${section(
-  'What was not checked',
-  notChecked.map((line) => markup`<li>${line}</li>`),
-)}
+${section('Problems', problems, problemItem)}
+${section('What was not checked', notChecked, (line) => line)}
 <h2>What was audited</h2>
 <dl>${facts.map(([name, value]) => (value === undefined ? '' : markup`<div><dt>${name}</dt><dd>${value}</dd></div>`))}</dl>
-${
-  remarks.length === 0
-    ? ''
-    : section(
-        'Remarks',
-        remarks.map((line) => markup`<li>${line}</li>`),
-      )
-}
-${
-  keyEvents.length === 0
-    ? ''
-    : section(
-        `Key events${keyEvents.length > keyEventsShown ? `: the first ${keyEventsShown} of ${countText(keyEvents.length)}` : ''}`,
-        keyEvents
-          .slice(0, keyEventsShown)
-          .map(
-            ({ leaf, logTime, says }) =>
-              markup`<li><time>${momentText(logTime)}</time> ${says} <small>leaf ${leaf}</small></li>`,
-          ),
-      )
-}
+${section('Remarks', remarks, (line) => line)}
+${section(keyEventsTitle, keyEvents.slice(0, keyEventsShown), keyEventItem)}
 ${checkpoint === undefined ? '' : markup`<h2>The signed checkpoint</h2><p>Keep this file. Add it to the next audit to detect a rewritten history.</p><pre>${checkpoint}</pre>`}
 </main>
 ${raw(scriptStart)}${raw(JSON.stringify(saved).replaceAll('<', '\\u003c'))}</script>
@@ -151,7 +120,17 @@ const countsOf = (counts: Readonly<Record<string, number>>): string =>
     .map(([name, count]) => `${name} ${countText(count)}`)
     .join(', ') || 'none'
 
-const section = (title: string, items: readonly Markup[]): Markup => markup`<h2>${title}</h2><ul>${items}</ul>`
+/** A list with its heading; nothing if it is empty. */
+function section<T>(title: string, items: readonly T[], show: (item: T) => Part): Part {
+  if (items.length === 0) return ''
+  return markup`<h2>${title}</h2><ul>${items.map((item) => markup`<li>${show(item)}</li>`)}</ul>`
+}
+
+const problemItem = ({ says, where, detail, code }: PlainProblem): Markup =>
+  markup`<strong>${says}</strong> <code>${where}</code><br>${detail} <small>${code}</small>`
+
+const keyEventItem = ({ leaf, logTime, says }: KeyEventLine): Markup =>
+  markup`<time>${momentText(logTime)}</time> ${says} <small>leaf ${leaf}</small>`
 
 /** Text that is HTML already. */
 interface Markup {

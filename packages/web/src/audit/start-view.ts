@@ -91,10 +91,7 @@ const picker = (name: string, folder: boolean, onFiles: StartOptions['onFiles'])
       type="file"
       multiple
       ?webkitdirectory=${folder}
-      @change=${(event: Event) => {
-        const input = event.target as HTMLInputElement
-        onFiles(input)
-      }}
+      @change=${(event: Event) => onFiles(event.target as HTMLInputElement)}
     />${name}</label
   >`
 

@@ -1,5 +1,5 @@
 /** The messages between the page and the auditor's worker. Every call has one answer; events may arrive in between. */
-import { type AuditRemark, type AuditReport } from '@cipherlog/audit'
+import type { AuditProgress, AuditRemark, AuditReport } from '@cipherlog/audit'
 import { type Seen } from '@cipherlog/format'
 import { type CheckedReceipt } from './receipt-steps.ts'
 import { type RowFilter, type TimeSpan } from './record-index.ts'
@@ -38,13 +38,8 @@ export interface AuditRequest {
   readonly filesOnly: boolean
 }
 
-export interface AuditProgressEvent {
+export interface AuditProgressEvent extends AuditProgress {
   readonly type: 'progress'
-  readonly step: 'files' | 'replay'
-  readonly done: number
-  readonly total: number
-  /** Set if the progress is in a group or an older generation. */
-  readonly log?: string
   /** The estimated time until this step is done. */
   readonly msLeft: number | undefined
 }
@@ -61,7 +56,7 @@ export interface AuditEnd {
   /** Undefined if the audit was stopped or failed. */
   readonly report?: AuditReport
   /** The person stopped it here. */
-  readonly stoppedAt?: Pick<AuditProgressEvent, 'step' | 'done' | 'total' | 'log'>
+  readonly stoppedAt?: AuditProgress
   /** The trail could not be read, or this software has a bug. This does not make the trail invalid. */
   readonly failure?: { readonly code: string; readonly message: string }
   readonly remarks: readonly (AuditRemark & { readonly kind: 'problem' | 'finding' })[]

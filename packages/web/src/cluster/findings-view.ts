@@ -54,10 +54,5 @@ export function findingsView(
 
 /** Groups findings with the same code, severity and action, and keeps their order. */
 function alike(findings: readonly ShownFinding[]): ShownFinding[][] {
-  const groups = new Map<string, ShownFinding[]>()
-  for (const finding of findings) {
-    const key = `${finding.code} ${finding.severity} ${finding.action}`
-    groups.set(key, [...(groups.get(key) ?? []), finding])
-  }
-  return [...groups.values()]
+  return [...Map.groupBy(findings, ({ code, severity, action }) => `${code} ${severity} ${action}`).values()]
 }

@@ -23,7 +23,7 @@ export function rejectedView({ ends, proof }: Pick<ClusterWatch, 'ends' | 'proof
   return html`<p class="about">From ${looked}, verified in this browser. A rejected command has no effect.</p>
     <ul class="rejected">
       ${alike(commands).map((group) => {
-        const [{ verdict, client, logTime, namespace, operation }] = group
+        const { verdict, client, logTime, namespace, operation } = group[0]!
         const [why, what] = verdictTexts(verdict)
         return html`<li>
           <strong>${why}</strong>
@@ -50,17 +50,10 @@ const rejectedIn = ({ position, client, logTime, commands }: ShownBundle): Rejec
     )
     .toReversed()
 
-type Alike = readonly [RejectedCommand, ...RejectedCommand[]]
-
 /** Groups are ordered by their newest command. */
-function alike(commands: readonly RejectedCommand[]): Alike[] {
-  const groups = new Map<string, [RejectedCommand, ...RejectedCommand[]]>()
-  for (const command of commands) {
-    const { verdict, client, namespace, operation } = command
-    const key = JSON.stringify([verdict, client, namespace, operation])
-    const known = groups.get(key)
-    if (known === undefined) groups.set(key, [command])
-    else known.push(command)
-  }
+function alike(commands: readonly RejectedCommand[]): RejectedCommand[][] {
+  const groups = Map.groupBy(commands, ({ verdict, client, namespace, operation }) =>
+    JSON.stringify([verdict, client, namespace, operation]),
+  )
   return [...groups.values()]
 }

@@ -2,7 +2,7 @@
  * Verifies the registry and the newest checkpoint of the root log, starting from the pinned genesis. All accepted trees
  * belong to one history ({@link SeenTrees}).
  */
-import { CipherlogError, decode, equalBytes, PolicyError, Semaphore } from '@cipherlog/core'
+import { decode, equalBytes, PolicyError, Semaphore } from '@cipherlog/core'
 import { type PublishedCheckpoint } from '@cipherlog/api'
 import { batchRecord as batchRecordCodec, type BatchRecord, type TrustPolicy } from '@cipherlog/format'
 import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
@@ -18,6 +18,7 @@ import { type TextStore } from '../shell/pinned-trust.ts'
 import { checkEventsAhead, checkGenesisAhead } from './check-ahead.ts'
 import { type NodeClient } from './node-client.ts'
 import { SeenTrees } from './seen-trees.ts'
+import { unlessInvalid } from '../shell/unless-invalid.ts'
 
 /** With BFV keys an event has a megabyte. */
 const eventsPerAnswerMax = 32
@@ -147,16 +148,13 @@ export class RootProof {
 
   /** Number of the newest key event, as the replicas have signed it; undefined if they have not. */
   #signedHead({ checkpoint, policyChain, lastLeaf, proof }: PublishedCheckpoint): number | undefined {
-    try {
+    return unlessInvalid(() => {
       const policy = openPolicyChain(policyChain, this.#policy)
       const { size: treeSize, rootHash, origin } = policy.verifyCheckpoint(checkpoint)
       if (origin !== policy.origin) return undefined
       verifyInclusion({ leafIndex: treeSize - 1, treeSize, rootHash, leafHash: leafHash(lastLeaf), proof })
       return decode(batchRecordCodec, lastLeaf, 1024).registryHead.number
-    } catch (error) {
-      if (error instanceof CipherlogError) return undefined
-      throw error
-    }
+    })
   }
 }
 
