@@ -6,19 +6,21 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { type DirectoryEntry, type Disk, type DiskFile } from './disk.ts'
 
+type Done<T> = (error: Error | null, result?: T) => void
+
 /** Converts a call with a callback into a promise. */
-function call<T>(start: (done: (error: Error | null, result?: T) => void) => void): Promise<T> {
+function call<T>(start: (done: Done<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
     start((error, result) => (error === null || error === undefined ? resolve(result as T) : reject(error)))
   })
 }
 
-/** The result, or `otherwise` if the error has this `code`. */
-async function unless<T>(code: string, otherwise: T, result: Promise<T>): Promise<T> {
+/** As {@link call}, but the result is undefined if the error has this `code`. */
+async function callUnless<T>(code: string, start: (done: Done<T>) => void): Promise<T | undefined> {
   try {
-    return await result
+    return await call(start)
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === code) return otherwise
+    if ((error as NodeJS.ErrnoException).code === code) return undefined
     throw error
   }
 }
@@ -113,34 +115,20 @@ export function createFileDisk(root: string): Disk {
       const fd = await call<number>((done) => fs.open(at(file), flags, 0o600, done))
       return new FileOnDisk(fd, durable && dsyncFlag === undefined)
     },
-    readFile: (file) => unless('ENOENT', undefined, readPlain(at(file))),
-    async list(directory) {
-      const entries = await unless<fs.Dirent[]>(
-        'ENOENT',
-        [],
-        call((done) => fs.readdir(at(directory), { withFileTypes: true }, done)),
-      )
-      return entries.map((entry): DirectoryEntry => ({ name: entry.name, isDirectory: entry.isDirectory() }))
+    async readFile(file) {
+      const buffer = await callUnless<Buffer>('ENOENT', (done) => fs.readFile(at(file), done))
+      return buffer && new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
     },
-    makeDirectory: (directory) =>
-      unless(
-        'EEXIST',
-        undefined,
-        call((done) => fs.mkdir(at(directory), 0o700, done)),
-      ),
+    async list(directory) {
+      const entries = await callUnless<fs.Dirent[]>('ENOENT', (done) =>
+        fs.readdir(at(directory), { withFileTypes: true }, done),
+      )
+      return (entries ?? []).map((entry): DirectoryEntry => ({ name: entry.name, isDirectory: entry.isDirectory() }))
+    },
+    makeDirectory: (directory) => callUnless('EEXIST', (done) => fs.mkdir(at(directory), 0o700, done)),
     rename: (from, to) => call((done) => fs.rename(at(from), at(to), done)),
-    remove: (file) =>
-      unless(
-        'ENOENT',
-        undefined,
-        call((done) => fs.unlink(at(file), done)),
-      ),
-    removeDirectory: (directory) =>
-      unless(
-        'ENOENT',
-        undefined,
-        call((done) => fs.rmdir(at(directory), done)),
-      ),
+    remove: (file) => callUnless('ENOENT', (done) => fs.unlink(at(file), done)),
+    removeDirectory: (directory) => callUnless('ENOENT', (done) => fs.rmdir(at(directory), done)),
     async syncDirectory(directory) {
       // Windows refuses to sync a directory (EPERM).
       if (process.platform === 'win32') return
@@ -152,9 +140,4 @@ export function createFileDisk(root: string): Disk {
       }
     },
   }
-}
-
-async function readPlain(file: string): Promise<Uint8Array | undefined> {
-  const buffer = await call<Buffer>((done) => fs.readFile(file, done))
-  return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
 }

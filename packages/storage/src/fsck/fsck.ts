@@ -23,6 +23,7 @@ import {
   type FsckReport,
   problemsMax,
 } from './report.ts'
+import { ifThere } from '../archive/archive.ts'
 
 /**
  * Checks the data directory of a replica. The state store is copied first, because opening it writes.
@@ -150,10 +151,5 @@ async function checkTrailFiles(
 }
 
 async function exists(directory: string): Promise<boolean> {
-  try {
-    return (await stat(directory)).isDirectory()
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
-    throw error
-  }
+  return (await ifThere(stat(directory)))?.isDirectory() === true
 }
