@@ -6,7 +6,7 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf'
 import { base64Encode, BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire'
 import { Code } from '@connectrpc/connect'
-import { concatBytes, DecodeError, plainBytes, utf8 } from '@cipherlog/core'
+import { concatBytes, DecodeError, emptyBytes, plainBytes, readU32, utf8, writeU32 } from '@cipherlog/core'
 import { toConnectError } from './errors.ts'
 import {
   ErrorDetailSchema,
@@ -20,10 +20,9 @@ export const proposeStreamPath = '/cipherlog.v1.CipherlogService/ProposeStream'
 export const envelopeContentType = 'application/connect+proto'
 
 const headBytes = 5
-const nothing = new Uint8Array(0)
 const emptyRequest: ProposeRequest = {
   $typeName: 'cipherlog.v1.ProposeRequest',
-  ...{ kind: 0, signed: nothing, body: nothing, receipt: false, tag: 0n, traceparent: '' },
+  ...{ kind: 0, signed: emptyBytes, body: emptyBytes, receipt: false, tag: 0n, traceparent: '' },
 }
 /** The message ends the stream, and is JSON. */
 const endFlag = 0b10
@@ -84,7 +83,7 @@ export class EnvelopeReader {
   }
 
   #lengthOf(head: Uint8Array): number {
-    const length = new DataView(head.buffer, head.byteOffset).getUint32(1)
+    const length = readU32(head, 1)
     if ((head[0]! & ~endFlag) !== 0) throw malformed('a message is compressed, or marked by flags that do not exist')
     if (length > this.#bytesMax) throw malformed(`a message of ${length} bytes is above the limit of ${this.#bytesMax}`)
     return length
@@ -147,7 +146,7 @@ export function readProposeResponse(bytes: Uint8Array): ProposeResponse {
     return true
   })
   if (!isPlain || answer === undefined) return readable(() => fromBinary(ProposeResponseSchema, bytes))
-  const value: Answer = { $typeName: 'cipherlog.v1.Answer', applied: nothing, duplicate: false }
+  const value: Answer = { $typeName: 'cipherlog.v1.Answer', applied: emptyBytes, duplicate: false }
   eachField(answer, (reader, field) => {
     if (field === 1) value.applied = reader.bytes()
     else if (field === 2) value.duplicate = reader.bool()
@@ -204,9 +203,7 @@ function readable<T>(read: () => T): T {
 function envelope(flags: number, message: readonly Uint8Array[]): Uint8Array {
   const head = new Uint8Array(headBytes)
   head[0] = flags
-  new DataView(head.buffer).setUint32(
-    1,
-    message.reduce((sum, part) => sum + part.length, 0),
-  )
+  const length = message.reduce((sum, part) => sum + part.length, 0)
+  writeU32(head, 1, length)
   return concatBytes(head, ...message)
 }

@@ -8,26 +8,14 @@ import { createServer, type Http2ServerRequest, type Http2ServerResponse, type S
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { type TLSSocket } from 'node:tls'
-import { create, type MessageInitShape } from '@bufbuild/protobuf'
+import { type MessageInitShape } from '@bufbuild/protobuf'
 import { type ServiceImpl } from '@connectrpc/connect'
 import { connectNodeAdapter } from '@connectrpc/connect-node'
 import {
-  ChangeMembershipResponseSchema,
   ClusterService,
-  FindMiddleResponseSchema,
-  GetPlacementResponseSchema,
-  MergeGroupsResponseSchema,
-  MoveGroupResponseSchema,
-  SplitGroupResponseSchema,
-  StepDownResponseSchema,
-  TransferLeadershipResponseSchema,
+  type GetPlacementResponseSchema,
   type ChangeMembershipRequest,
-  type FindMiddleRequest,
-  type GetPlacementResponse,
-  type MergeGroupsRequest,
-  type MoveGroupRequest,
   type PlacementStepSchema,
-  type SplitGroupRequest,
 } from '@cipherlog/api'
 import { CipherlogError, equalBytes, NotLeaderError, toHex, type Logger } from '@cipherlog/core'
 import { type Order } from '@cipherlog/placement'
@@ -140,34 +128,27 @@ function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions)
     }
   return {
     status: unary('Status', () => Promise.resolve(statusMessage(cluster.status()))),
-    changeMembership: unary('ChangeMembership', async (request: ChangeMembershipRequest) => {
+    changeMembership: unary('ChangeMembership', async (request) => {
       const change = changeOf(request)
       logger.info({ change }, 'a membership change was requested')
       const { index, configuration } = await cluster.changeMembership(change)
-      return create(ChangeMembershipResponseSchema, {
-        index: BigInt(index),
-        configuration: configurationMessage(configuration),
-      })
+      return { index: BigInt(index), configuration: configurationMessage(configuration) }
     }),
-    transferLeadership: unary('TransferLeadership', async ({ to }: { readonly to: string }) => {
-      if (to !== '') checkPeerId('to', to)
-      return create(TransferLeadershipResponseSchema, {
-        leaderId: await cluster.transferLeadership(to === '' ? undefined : to),
-      })
+    transferLeadership: unary('TransferLeadership', async ({ to }) => {
+      return { leaderId: await cluster.transferLeadership(to === '' ? undefined : checkPeerId('to', to)) }
     }),
     stepDown: unary('StepDown', async () => {
       await cluster.stepDown()
-      return create(StepDownResponseSchema, {})
+      return {}
     }),
-    mergeGroups: unary('MergeGroups', async ({ left, right }: MergeGroupsRequest) => {
-      for (const [field, group] of Object.entries({ left, right })) {
-        if (group.length !== 16) throw badRequest(field, 'must have 16 bytes')
-      }
+    mergeGroups: unary('MergeGroups', async ({ left, right }) => {
+      checkGroupId('left', left)
+      checkGroupId('right', right)
       logger.info({ left: toHex(left), right: toHex(right) }, 'a merge of two groups was requested')
-      return create(MergeGroupsResponseSchema, { order: BigInt(await groups.merge(left, right)) })
+      return { order: BigInt(await groups.merge(left, right)) }
     }),
-    moveGroup: unary('MoveGroup', async ({ group, comes, goes }: MoveGroupRequest) => {
-      if (group.length !== 16) throw badRequest('group', 'must have 16 bytes')
+    moveGroup: unary('MoveGroup', async ({ group, comes, goes }) => {
+      checkGroupId('group', group)
       for (const [field, peerId] of Object.entries({ comes, goes })) {
         if (peerId.length !== 0 && peerId.length !== 16) throw badRequest(field, 'must have 16 bytes, or none')
       }
@@ -176,19 +157,17 @@ function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions)
         ...(comes.length === 0 ? {} : { comes }),
         ...(goes.length === 0 ? {} : { goes }),
       })
-      return create(MoveGroupResponseSchema, { order: BigInt(order) })
+      return { order: BigInt(order) }
     }),
-    splitGroup: unary('SplitGroup', async ({ group, at }: SplitGroupRequest) => {
-      if (group.length !== 16) throw badRequest('group', 'must have 16 bytes')
+    splitGroup: unary('SplitGroup', async ({ group, at }) => {
+      checkGroupId('group', group)
       if (at.length > routingKeyBytesMax) throw badRequest('at', `must have at most ${routingKeyBytesMax} bytes`)
       logger.info({ group: toHex(group), at: toHex(at) }, 'a split of a group was requested')
-      return create(SplitGroupResponseSchema, {
-        order: BigInt(await groups.split(group, at.length === 0 ? undefined : at)),
-      })
+      return { order: BigInt(await groups.split(group, at.length === 0 ? undefined : at)) }
     }),
-    findMiddle: unary('FindMiddle', async ({ group }: FindMiddleRequest) => {
-      if (group.length !== 16) throw badRequest('group', 'must have 16 bytes')
-      return create(FindMiddleResponseSchema, { at: (await groups.splitPointOf(group)) ?? new Uint8Array(0) })
+    findMiddle: unary('FindMiddle', async ({ group }) => {
+      checkGroupId('group', group)
+      return { at: (await groups.splitPointOf(group)) ?? new Uint8Array(0) }
     }),
     getPlacement: unary('GetPlacement', () => {
       const found = placement()
@@ -229,14 +208,18 @@ function changeOf({ transition: named, changes, force }: ChangeMembershipRequest
   }
 }
 
+function checkGroupId(field: string, id: Uint8Array): void {
+  if (id.length !== 16) throw badRequest(field, 'must have 16 bytes')
+}
+
 function checkPeerId(field: string, id: string): string {
   if (!/^[0-9a-f]{32}$/.test(id)) throw badRequest(field, 'must have 32 lowercase hex digits')
   return id
 }
 
-function placementMessage({ view, plan, paused }: Placement): GetPlacementResponse {
+function placementMessage({ view, plan, paused }: Placement): MessageInitShape<typeof GetPlacementResponseSchema> {
   const uses = nodeUses(view)
-  return create(GetPlacementResponseSchema, {
+  return {
     paused,
     nodes: view.nodes.map(({ id, zone, retired = false, seenMs, freeBytes }) => ({
       peerId: id,
@@ -253,7 +236,7 @@ function placementMessage({ view, plan, paused }: Placement): GetPlacementRespon
       followerLoad,
       stateBytes: BigInt(stateBytes),
       diskBytes: BigInt(diskBytes),
-      ...(order === undefined ? {} : { order: stepOf(order) }),
+      order: order && stepOf(order),
     })),
     steps: [
       ...plan.orders.map(stepOf),
@@ -262,7 +245,7 @@ function placementMessage({ view, plan, paused }: Placement): GetPlacementRespon
     reasons: plan.reasons.map(({ wish, obstacle, group = '', node = '', says }) => {
       return { wish, obstacle, group, peerId: node, says }
     }),
-  })
+  }
 }
 
 function stepOf(order: Order & { readonly why?: string }): MessageInitShape<typeof PlacementStepSchema> {

@@ -2,20 +2,19 @@
  * Binds the methods of the API to {@link NodeApi}. This module routes each call to its log, traces it, bounds the size
  * of its answer, and turns errors into Connect errors. It decides nothing about the log.
  */
-import { create } from '@bufbuild/protobuf'
+import { type MessageInitShape } from '@bufbuild/protobuf'
 import { type HandlerContext, type ServiceImpl } from '@connectrpc/connect'
 import {
   type CipherlogService,
   followedHeader,
   groupHeader,
-  ProposeResponseSchema,
+  type ProposeResponseSchema,
   toConnectError,
-  WatchResponseSchema,
+  type WatchResponseSchema,
   witnessedHeader,
   type ProposeRequest,
   type ProposeResponse,
   type WatchRequest,
-  type WatchResponse,
 } from '@cipherlog/api'
 import { tracing } from '@cipherlog/api/tracing'
 import { CipherlogError, type Logger } from '@cipherlog/core'
@@ -121,14 +120,11 @@ async function proposeOne(
   options: ApiServiceOptions,
   request: ProposeRequest,
   context: HandlerContext,
-): Promise<ProposeResponse> {
+): Promise<MessageInitShape<typeof ProposeResponseSchema>> {
   context.values.get(undecodedBytesKey)?.settle()
   try {
     const { applied, duplicate, ...rest } = await options.propose(request, nodeFor(options, context))
-    return create(ProposeResponseSchema, {
-      tag: request.tag,
-      outcome: { case: 'answer', value: { applied, duplicate, ...followedOf(rest) } },
-    })
+    return { tag: request.tag, outcome: { case: 'answer', value: { applied, duplicate, ...followedOf(rest) } } }
   } catch (error) {
     throw toConnectError(error)
   }
@@ -152,7 +148,7 @@ async function* leaves(
   { fromLeaf, namespace, generation, knownSize, reader, singleBodies }: Omit<WatchRequest, '$typeName'>,
   lastLeaf: number | undefined,
   context: HandlerContext,
-): AsyncGenerator<WatchResponse> {
+): AsyncGenerator<MessageInitShape<typeof WatchResponseSchema>> {
   const { draining, answerBytesMax } = options
   const signal = AbortSignal.any([context.signal, draining])
   if (namespace !== '') checkNamespace(namespace)
@@ -167,14 +163,7 @@ async function* leaves(
   }
   const node = nodeFor(options, context)
   for await (const { leaf, record, signed, body, withheld = [] } of node.watch(query, signal)) {
-    const answer = create(WatchResponseSchema, {
-      leaf: BigInt(leaf),
-      record,
-      signed,
-      body,
-      withheld: [...withheld],
-      ...followedOf(node),
-    })
+    const answer = { leaf: BigInt(leaf), record, signed, body, withheld: [...withheld], ...followedOf(node) }
     admitAnswer(answer, answerBytesMax, context)
     yield answer
     context.values.get(unreadAnswerKey)?.settle()

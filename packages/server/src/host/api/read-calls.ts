@@ -1,26 +1,6 @@
-/** The unary calls that read. Each checks its request, asks the node, and converts the result to a Protobuf message. */
-import { create, type MessageShape } from '@bufbuild/protobuf'
-import {
-  type CipherlogService,
-  toProvenCommands,
-  valuesMax,
-  GetKeyEventsResponseSchema,
-  GetCheckpointResponseSchema,
-  GetGroupsResponseSchema,
-  GetReceiptResponseSchema,
-  GetLeafResponseSchema,
-  GetValueResponseSchema,
-  GetValuesResponseSchema,
-  ListValuesResponseSchema,
-  GetHistoryResponseSchema,
-  GetCellResponseSchema,
-  ListCellsResponseSchema,
-  GetErasuresResponseSchema,
-  GetEnvelopeResponseSchema,
-  ListEnvelopesResponseSchema,
-  GetSessionResponseSchema,
-  FindCommandResponseSchema,
-} from '@cipherlog/api'
+/** The unary calls that read. Each checks its request, asks the node, and returns the fields of the response. */
+import { type MessageInitShape, type MessageShape } from '@bufbuild/protobuf'
+import { type CipherlogService, toProvenCommands, valuesMax, type CommandPosition } from '@cipherlog/api'
 import { CipherlogError } from '@cipherlog/core'
 import { commandsPerBundleMax, keyBytesMax } from '@cipherlog/format'
 import { type NodeApi } from '../../node-api.ts'
@@ -29,7 +9,7 @@ import { checkBytes, checkKnownLeaves, checkNamespace, generationOf, readerOf, s
 
 type Methods = (typeof CipherlogService)['method']
 type RequestOf<Name extends keyof Methods> = MessageShape<Methods[Name]['input']>
-type ResponseOf<Name extends keyof Methods> = MessageShape<Methods[Name]['output']>
+type ResponseOf<Name extends keyof Methods> = MessageInitShape<Methods[Name]['output']>
 
 const receiptWaitMsMax = 30_000
 /** Key events in one answer. */
@@ -44,24 +24,24 @@ export async function getKeyEvents(
   const events = await node.keyEvents(safeNumber('from', from), count)
   let bytes = 0
   const signed = events.filter((event, i) => (bytes += event.length) <= bytesMax || i === 0)
-  return create(GetKeyEventsResponseSchema, { signed })
+  return { signed }
 }
 
 export async function getCheckpoint(node: NodeApi): Promise<ResponseOf<'getCheckpoint'>> {
   const { checkpoint, policyChain, lastLeaf, proof } = await node.checkpoint()
-  return create(GetCheckpointResponseSchema, { checkpoint, policyChain, lastLeaf, proof: [...proof] })
+  return { checkpoint, policyChain, lastLeaf, proof: [...proof] }
 }
 
 export async function getGroups(root: NodeApi): Promise<ResponseOf<'getGroups'>> {
   if (root.groups === undefined) throw noGroupSupport()
   const { checkpoint, lastLeaf, proof, entries, nodes } = await root.groups()
-  return create(GetGroupsResponseSchema, {
+  return {
     checkpoint,
     lastLeaf,
     proof: [...proof],
     entries: [...entries],
     nodes: nodes.map(({ peerId, apiAddress }) => ({ peerId, apiAddress })),
-  })
+  }
 }
 
 export async function getReceipt(
@@ -75,7 +55,7 @@ export async function getReceipt(
     signal,
     generationOf(generation),
   )
-  return create(GetReceiptResponseSchema, { receipt })
+  return { receipt }
 }
 
 export async function getLeaf(
@@ -87,7 +67,7 @@ export async function getLeaf(
     generationOf(generation),
     readerOf(reader),
   )
-  return create(GetLeafResponseSchema, { ...stored, withheld: [...withheld] })
+  return { ...stored, withheld: [...withheld] }
 }
 
 export async function getValue(
@@ -103,8 +83,8 @@ export async function getValue(
     reader: readerOf(reader),
   })
   const head = { found: value !== undefined, appliedLeafCount: BigInt(appliedLeafCount) }
-  if (value === undefined) return create(GetValueResponseSchema, head)
-  return create(GetValueResponseSchema, { ...head, ...value, leaf: BigInt(value.leaf) })
+  if (value === undefined) return head
+  return { ...head, ...value, leaf: BigInt(value.leaf) }
 }
 
 export async function getValues(
@@ -124,11 +104,11 @@ export async function getValues(
     knownLeaves,
     bytesMax,
   })
-  return create(GetValuesResponseSchema, {
+  return {
     found: toProvenCommands(values),
     answered: values.length,
     appliedLeafCount: BigInt(appliedLeafCount),
-  })
+  }
 }
 
 export async function listValues(
@@ -150,11 +130,11 @@ export async function listValues(
     knownLeaves,
     bytesMax,
   })
-  return create(ListValuesResponseSchema, {
+  return {
     found: toProvenCommands(values),
-    ...(next === undefined ? {} : { next }),
+    next,
     appliedLeafCount: BigInt(appliedLeafCount),
-  })
+  }
 }
 
 export async function getHistory(
@@ -183,13 +163,11 @@ export async function getHistory(
     withErased,
     bytesMax,
   })
-  return create(GetHistoryResponseSchema, {
+  return {
     found: toProvenCommands(values),
-    ...(next && {
-      next: { generation: BigInt(next.generation), leaf: BigInt(next.leaf), command: next.command },
-    }),
+    next: next && positionMessage(next),
     appliedLeafCount: BigInt(appliedLeafCount),
-  })
+  }
 }
 
 export async function getCell(
@@ -199,7 +177,7 @@ export async function getCell(
   checkNamespace(namespace)
   checkBytes('key', key, 0, keyBytesMax)
   const cell = await node.cell({ namespace, key, reader: readerOf(reader) })
-  return create(GetCellResponseSchema, { found: cell !== undefined, ...cell })
+  return { found: cell !== undefined, ...cell }
 }
 
 export async function listCells(
@@ -215,17 +193,17 @@ export async function listCells(
     linearizable,
     reader: readerOf(reader),
   })
-  return create(ListCellsResponseSchema, {
+  return {
     cells: cells.map(({ key, names }) => ({ key, names: [...names] })),
     more,
     appliedLeafCount: BigInt(appliedLeafCount),
-  })
+  }
 }
 
 export function getErasures(node: NodeApi): Promise<ResponseOf<'getErasures'>> {
   const { statement = new Uint8Array(0), step = '', leaves } = node.erasures()
   const [leavesDone, leavesTotal] = leaves.map(BigInt)
-  return Promise.resolve(create(GetErasuresResponseSchema, { statement, step, leavesDone, leavesTotal }))
+  return Promise.resolve({ statement, step, leavesDone, leavesTotal })
 }
 
 export async function getEnvelope(
@@ -233,7 +211,7 @@ export async function getEnvelope(
   node: NodeApi,
 ): Promise<ResponseOf<'getEnvelope'>> {
   checkBytes('id', id, 32, 32)
-  return create(GetEnvelopeResponseSchema, { ...(await node.envelope(id, readerOf(reader))) })
+  return await node.envelope(id, readerOf(reader))
 }
 
 export async function listEnvelopes(
@@ -249,14 +227,14 @@ export async function listEnvelopes(
     linearizable,
     reader: readerOf(reader),
   })
-  return create(ListEnvelopesResponseSchema, {
+  return {
     envelopes: envelopes.map(({ fixed, wraps, offered }) => ({
       fixed,
       wraps,
       ...(offered && { offered: offered.id, offeredWraps: offered.wraps, offeredBy: offered.madeBy }),
     })),
-    ...(next === undefined ? {} : { next }),
-  })
+    next,
+  }
 }
 
 export async function getSession(
@@ -270,14 +248,14 @@ export async function getSession(
   }
   const number = session === 0n ? undefined : safeNumber('session', session)
   const { highWaterMark, open, lastAnswer } = await node.session(client, number, ended.length === 0 ? undefined : ended)
-  return create(GetSessionResponseSchema, {
+  return {
     highWaterMark: BigInt(highWaterMark),
     open: (open ?? []).map(({ number, lastSequence }) => ({
       number: BigInt(number),
       lastSequence: BigInt(lastSequence),
     })),
-    ...(lastAnswer === undefined ? {} : { lastAnswer }),
-  })
+    lastAnswer,
+  }
 }
 
 export async function findCommand(
@@ -288,14 +266,11 @@ export async function findCommand(
   checkNamespace(namespace)
   checkBytes('idempotency_key', idempotencyKey, 32, 32)
   const position = await node.findCommand({ client, namespace, idempotencyKey })
-  if (position === undefined) return create(FindCommandResponseSchema, { found: false })
-  const { generation, leaf, command } = position
-  return create(FindCommandResponseSchema, {
-    found: true,
-    generation: BigInt(generation),
-    leaf: BigInt(leaf),
-    command,
-  })
+  return position === undefined ? { found: false } : { found: true, ...positionMessage(position) }
+}
+
+function positionMessage({ generation, leaf, command }: CommandPosition) {
+  return { generation: BigInt(generation), leaf: BigInt(leaf), command }
 }
 
 /** A request for 0 items asks for as many as the limit allows. */

@@ -1,4 +1,4 @@
-/** Converts the status of a node to its Protobuf message. */
+/** Converts the status of a node to its Protobuf message. A field with the same name and type in both is copied as it is. */
 import { create } from '@bufbuild/protobuf'
 import { ConfigurationSchema, StatusResponseSchema, type StatusResponse } from '@cipherlog/api'
 import { type DiskStatus, type NodePeerStatus, type NodeStatus } from '../../node-api.ts'
@@ -7,13 +7,8 @@ import { type Configuration } from '../../replicator.ts'
 export function statusMessage(status: NodeStatus): StatusResponse {
   const { paused, disk } = status
   return create(StatusResponseSchema, {
-    origin: status.origin,
-    cluster: status.cluster,
-    group: status.group,
+    ...status,
     generation: BigInt(status.generation),
-    peerId: status.peerId,
-    role: status.role,
-    leaderId: status.leaderId ?? '',
     term: BigInt(status.term),
     commitIndex: BigInt(status.commitIndex),
     appliedIndex: BigInt(status.appliedIndex),
@@ -22,28 +17,19 @@ export function statusMessage(status: NodeStatus): StatusResponse {
     registryNumber: BigInt(status.registryNumber),
     logTime: BigInt(status.logTime),
     peers: status.peers.map(peerMessage),
-    mode: status.mode,
     trailFrom: BigInt(status.trailFrom),
     olderGenerations: (status.olderGenerations ?? []).map(BigInt),
-    version: status.version,
-    provingKeys: status.provingKeys,
     configuration: configurationMessage(status.configuration),
-    membership: status.membership,
     compactedIndex: BigInt(status.compactedIndex),
     snapshotIndex: BigInt(status.snapshotIndex),
     damagedEntries: BigInt(status.damagedEntries),
-    inDoubt: status.inDoubt,
-    rulesVersion: status.rulesVersion,
-    rulesVersionMax: status.rulesVersionMax,
     clockMs: BigInt(Math.max(0, Math.floor(status.clockMs ?? 0))),
     warnings: [...(status.warnings ?? [])],
     keyUses: (status.keyUses ?? []).map(({ keyset, keyEpoch, entries, bytes, hasEnded: ended }) => ({
       ...{ keyset, keyEpoch, entries: BigInt(entries), bytes: BigInt(bytes), ended },
     })),
-    ...(disk === undefined ? {} : { disk: diskMessage(disk) }),
-    ...(paused === undefined
-      ? {}
-      : { paused: { index: BigInt(paused.index), kind: paused.kind, digest: paused.digest ?? '' } }),
+    disk: disk && diskMessage(disk),
+    paused: paused && { ...paused, index: BigInt(paused.index) },
   })
 }
 
@@ -51,8 +37,8 @@ function diskMessage({ sizeBytes, freeBytes, growthPerDay, fullAt }: DiskStatus)
   return {
     sizeBytes: BigInt(sizeBytes),
     freeBytes: BigInt(freeBytes),
-    ...(growthPerDay === undefined ? {} : { growthPerDay: BigInt(growthPerDay) }),
-    ...(fullAt === undefined ? {} : { fullAt: BigInt(Math.round(fullAt)) }),
+    growthPerDay: optionalBigInt(growthPerDay),
+    fullAt: fullAt === undefined ? undefined : BigInt(Math.round(fullAt)),
   }
 }
 
@@ -67,22 +53,14 @@ export function configurationMessage({ voters, learners, votersOutgoing, learner
 }
 
 function peerMessage(peer: NodePeerStatus) {
-  const { matchIndex, nextIndex, trailFrom } = peer
   return {
-    peerId: peer.peerId,
-    apiAddress: peer.apiAddress,
-    connected: peer.connected,
-    learner: peer.learner,
-    voter: peer.voter,
-    peersAddress: peer.peersAddress,
-    incarnation: peer.incarnation,
-    state: peer.state ?? '',
-    paused: peer.paused ?? false,
-    inflight: peer.inflight ?? 0,
-    pendingSnapshot: BigInt(peer.pendingSnapshot ?? 0),
-    rulesVersionMax: peer.rulesVersionMax ?? 0,
-    ...(matchIndex === undefined ? {} : { matchIndex: BigInt(matchIndex) }),
-    ...(nextIndex === undefined ? {} : { nextIndex: BigInt(nextIndex) }),
-    ...(trailFrom === undefined ? {} : { trailFrom: BigInt(trailFrom) }),
+    ...peer,
+    pendingSnapshot: optionalBigInt(peer.pendingSnapshot),
+    matchIndex: optionalBigInt(peer.matchIndex),
+    nextIndex: optionalBigInt(peer.nextIndex),
+    trailFrom: optionalBigInt(peer.trailFrom),
   }
 }
+
+const optionalBigInt = (value: number | undefined): bigint | undefined =>
+  value === undefined ? undefined : BigInt(value)
