@@ -8,7 +8,6 @@ import { join } from 'node:path'
 import { errorCode, silentLogger, systemRandom, toHex, type Logger } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { entryKinds, modes, roles, type Genesis, type KeyOperation, type NodeKeys } from '@cipherlog/format'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import {
   buildKeyEvent,
   clusterOf,
@@ -28,6 +27,7 @@ import { type NodeConfig } from './config/config.ts'
 import { freePorts } from './net/listen.ts'
 import { cosignerMemberOf, generateNodeKeys, writeNodeKeys } from './config/keys.ts'
 import { startNode, type NodeOptions, type RunningNode } from './node.ts'
+import { checkpointIn } from '../pipeline/publish/notes.ts'
 
 export interface NodePlace {
   readonly keys: NodeKeys
@@ -171,7 +171,7 @@ export class NodeCluster {
       () => leader.replica.status().publishedSize > 2 || leader.replica.status().treeSize === 2,
       'it publishes',
     )
-    const { size: treeSize, rootHash } = parseCheckpoint(parseNote((await leader.replica.checkpoint()).checkpoint).text)
+    const { size: treeSize, rootHash } = checkpointIn((await leader.replica.checkpoint()).checkpoint)
     const bytes = buildKeyEvent({
       after: this.#position,
       seen: { treeSize, rootHash },

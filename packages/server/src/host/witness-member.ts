@@ -2,14 +2,14 @@
 import { once } from 'node:events'
 import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from 'node:http'
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
-import { CipherlogError, every, toHex } from '@cipherlog/core'
+import { CipherlogError, every } from '@cipherlog/core'
 import { noteBytesMax } from '@cipherlog/merkle/verify'
-import { Gauge } from 'prom-client'
 import { type GroupMember } from '../pipeline/group-member.ts'
 import { type SendToWitness } from '../pipeline/publish/ask-witness.ts'
 import { WitnessClient } from '../pipeline/publish/witness-client.ts'
 import { type NodeContext } from './node-context.ts'
 import { witnessSettings } from './config/witness-settings.ts'
+import { scrapedGauge } from './telemetry/metrics.ts'
 
 const tickMs = 50
 const answerMsMax = 5_000
@@ -24,8 +24,7 @@ export function witnessMember(
   member: GroupMember,
   onFatal: (error: unknown) => void,
 ): { close(): Promise<void> } {
-  const { clock, logger, keys, metrics, findings } = context
-  const self = toHex(keys.peerId)
+  const { clock, logger, selfId, metrics, findings } = context
   const { send, close } = witnessRequests()
   const client = new WitnessClient({
     settings: () => witnessSettings(context.config),
@@ -41,7 +40,7 @@ export function witnessMember(
     },
     leader: () => {
       const { leaderId } = member.replicator.status()
-      return leaderId === self ? 'self' : leaderId
+      return leaderId === selfId ? 'self' : leaderId
     },
     noteOf: async (peer) => {
       const file = await member.trailOf(peer).file('checkpoint.witnessed')
@@ -54,15 +53,12 @@ export function witnessMember(
     onFatal,
   })
   findings.add(() => client.problems())
-  const registers = [metrics.registry]
-  new Gauge({
-    name: 'cipherlog_witnessed_size',
-    help: 'Size of the newest checkpoint that outside witnesses have signed; 0: none has, or there are none.',
-    registers,
-    collect() {
-      this.set(member.replica.witnessedReads.checkpoint.publishedSize)
-    },
-  })
+  scrapedGauge(
+    metrics.registry,
+    'cipherlog_witnessed_size',
+    'Size of the newest checkpoint that outside witnesses have signed; 0: none has, or there are none.',
+    () => member.replica.witnessedReads.checkpoint.publishedSize,
+  )
   const endTicks = every(clock, tickMs, () => client.tick())
   return {
     close: () => {

@@ -3,7 +3,7 @@ import { createPrivateKey, X509Certificate, type KeyObject } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { toHex } from '@cipherlog/core'
 import { type NodeKeys } from '@cipherlog/format'
-import { ConfigError, type NodeConfig } from '../config/config.ts'
+import { ConfigError, hostOf, type NodeConfig } from '../config/config.ts'
 import { browserTlsIdentity, pinnedTlsIdentity, type TlsIdentity } from '../net/tls.ts'
 
 /**
@@ -20,7 +20,7 @@ export async function apiIdentities(
     const given = await readIdentity(tls)
     return createPrivateKey(given.privateKey).asymmetricKeyType === 'ed25519' ? [given] : [pinned, given]
   }
-  const named = advertise?.api === undefined ? [] : [new URL(advertise.api).hostname.replace(/^\[|\]$/g, '')]
+  const named = advertise?.api === undefined ? [] : [hostOf(advertise.api)]
   const hosts = [...new Set([...named, listen.api.host, 'localhost'])]
   return [pinned, browserTlsIdentity(hosts)]
 }

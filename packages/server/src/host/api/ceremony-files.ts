@@ -12,8 +12,8 @@ import { type IncomingMessage } from 'node:http'
 import { get as httpsGet } from 'node:https'
 import { join } from 'node:path'
 import { type Readable } from 'node:stream'
-import { utf8, type Logger } from '@cipherlog/core'
-import { chunkBytes, type TrailResponse } from './trail-http.ts'
+import { type Logger } from '@cipherlog/core'
+import { chunkBytes, textResponse, type TrailResponse } from './trail-http.ts'
 
 /** The command that creates these files has the same limit. */
 const fileBytesMax = 16 * 1024 * 1024
@@ -50,20 +50,20 @@ export class CeremonyFiles {
 
   async #answer(method: string | undefined, sha256: string, body: Readable): Promise<TrailResponse> {
     const { directory, accepted } = this.#options
-    if (!accepted().includes(sha256)) return answer(404, 'the log names no ceremony with this hash')
+    if (!accepted().includes(sha256)) return textResponse(404, 'the log names no ceremony with this hash')
     const path = join(directory, sha256)
     const size = await sizeOf(path)
     if (method === 'GET' || method === 'HEAD') {
       return size === undefined
-        ? answer(404, 'the file was not uploaded to this replica; ask another replica')
+        ? textResponse(404, 'the file was not uploaded to this replica; ask another replica')
         : file(path, size)
     }
-    if (method !== 'PUT') return answer(405, 'use GET or PUT')
-    if (size !== undefined) return answer(204)
+    if (method !== 'PUT') return textResponse(405, 'use GET or PUT')
+    if (size !== undefined) return textResponse(204)
     if (this.#drafts.size >= receivedAtOnceMax)
-      return answer(503, 'too many uploads are in progress; try again in a minute')
+      return textResponse(503, 'too many uploads are in progress; try again in a minute')
     const problem = await this.#take(sha256, body)
-    return problem === undefined ? answer(201) : answer(400, problem)
+    return problem === undefined ? textResponse(201) : textResponse(400, problem)
   }
 
   /**
@@ -182,13 +182,4 @@ async function* readFrom(path: string, size: number): AsyncGenerator<Uint8Array>
   } finally {
     await file.close()
   }
-}
-
-function answer(status: number, text = ''): TrailResponse {
-  const headers = { 'content-type': 'text/plain', 'cache-control': 'no-cache' }
-  return { status, headers, body: lines(text) }
-}
-
-async function* lines(text: string): AsyncGenerator<Uint8Array> {
-  if (text !== '') yield utf8(`${text}\n`)
 }

@@ -4,7 +4,8 @@
  * `npm run page` builds it, and so does an installation.
  */
 import { readFile, stat } from 'node:fs/promises'
-import { chunkBytes, type TrailResponse } from './trail-http.ts'
+import { emptyBytes } from '@cipherlog/core'
+import { bodyOf, textResponse, type TrailResponse } from './trail-http.ts'
 
 /** The path is the same in a checkout and in an installation. */
 const folder = new URL('../../../../web/dist/', import.meta.url)
@@ -30,10 +31,7 @@ export const isPageFile = (path: string): boolean => Object.hasOwn(files, path)
 export async function pageResponse(path: string, known: string | undefined): Promise<TrailResponse> {
   const { name, type } = files[path]!
   const bytes = await read(name)
-  if (bytes === undefined) {
-    const text = new TextEncoder().encode('the page is not built; run `npm run page` in this checkout\n')
-    return { status: 404, headers: { 'content-type': 'text/plain', 'cache-control': 'no-cache' }, body: pieces(text) }
-  }
+  if (bytes === undefined) return textResponse(404, 'the page is not built; run `npm run page` in this checkout')
   const headers = {
     // After an update of the node the browser must fetch all files again.
     'cache-control': 'no-cache',
@@ -41,11 +39,11 @@ export async function pageResponse(path: string, known: string | undefined): Pro
     // The page itself contains the rest of its policy, for hosts that send no headers.
     'content-security-policy': "frame-ancestors 'none'",
   }
-  if (known === headers.etag) return { status: 304, headers, body: pieces(new Uint8Array(0)) }
+  if (known === headers.etag) return { status: 304, headers, body: bodyOf(emptyBytes) }
   return {
     status: 200,
     headers: { ...headers, 'content-type': type, 'content-length': String(bytes.length) },
-    body: pieces(bytes),
+    body: bodyOf(bytes),
   }
 }
 
@@ -60,8 +58,4 @@ async function read(name: string): Promise<Uint8Array | undefined> {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
     throw error
   }
-}
-
-async function* pieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  for (let at = 0; at < bytes.length; at += chunkBytes) yield bytes.subarray(at, at + chunkBytes)
 }

@@ -8,6 +8,7 @@
  *
  * Paths come from clients. Only paths of the trail's grammar pass this module, so none can leave the root folder.
  */
+import { emptyBytes, utf8 } from '@cipherlog/core'
 import { type NodeApi, type TrailFile } from '../../node-api.ts'
 import { isTrailPath } from '../../pipeline/repair/trail-path.ts'
 import { type TrailOfLog } from './trail-of-log.ts'
@@ -51,7 +52,7 @@ export async function trailResponse(
   if (part === 'unsatisfiable') {
     // A cache stores answers by URL, and may hold other ranges of this file.
     const size = { 'cache-control': 'no-cache', 'content-range': `bytes */${file.size}` }
-    return { status: 416, headers: { ...headers, ...size }, body: none() }
+    return { status: 416, headers: { ...headers, ...size }, body: bodyOf(emptyBytes) }
   }
   const { start, length } = part ?? { start: 0, length: file.size }
   headers['content-length'] = String(length)
@@ -60,7 +61,7 @@ export async function trailResponse(
   return { status: 206, headers, body: chunks(file, start, length) }
 }
 
-const notFound: TrailResponse = { status: 404, headers: { 'cache-control': 'no-cache' }, body: none() }
+const notFound: TrailResponse = { status: 404, headers: { 'cache-control': 'no-cache' }, body: bodyOf(emptyBytes) }
 
 function contentType(path: string): string {
   if (path.startsWith('checkpoint')) return 'text/plain; charset=utf-8'
@@ -89,10 +90,19 @@ function parseRange(
   return start >= size ? 'unsatisfiable' : { start, length: end - start + 1 }
 }
 
-async function* chunks(file: TrailFile, start: number, length: number): AsyncIterable<Uint8Array> {
+export async function* chunks(file: Pick<TrailFile, 'read'>, start: number, length: number): AsyncIterable<Uint8Array> {
   for (let at = 0; at < length; at += chunkBytes) {
     yield await file.read(start + at, Math.min(chunkBytes, length - at))
   }
 }
 
-async function* none(): AsyncIterable<Uint8Array> {}
+/** A body of bytes that are in memory. */
+export async function* bodyOf(bytes: Uint8Array): AsyncIterable<Uint8Array> {
+  for (let at = 0; at < bytes.length; at += chunkBytes) yield bytes.subarray(at, at + chunkBytes)
+}
+
+/** A response with one line of text, or without a body. */
+export function textResponse(status: number, line?: string): TrailResponse {
+  const headers = { 'content-type': 'text/plain', 'cache-control': 'no-cache' }
+  return { status, headers, body: bodyOf(line === undefined ? emptyBytes : utf8(`${line}\n`)) }
+}

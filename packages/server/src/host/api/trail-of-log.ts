@@ -4,10 +4,10 @@
  */
 import { Semaphore } from '@cipherlog/core'
 import { type TrailStore } from '@cipherlog/storage'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { type NodeApi } from '../../node-api.ts'
 import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { type GroupMember } from '../../pipeline/group-member.ts'
+import { checkpointIn } from '../../pipeline/publish/notes.ts'
 
 /** Reads of older trails at one time, over all clients. Each may hold a piece of a file in memory. */
 const readsAtOnceMax = 4
@@ -22,7 +22,7 @@ export function trailOfGroup(groups: Pick<NodeGroups, 'trailOf'>, log: string): 
   const trail = groups.trailOf(log.split('/').at(-2) ?? '')
   const note = trail?.checkpoint()
   if (trail === undefined || note === undefined) return undefined
-  const { origin } = parseCheckpoint(parseNote(note).text)
+  const { origin } = checkpointIn(note)
   return origin.endsWith(`/${log}`) ? { trailFile: (path) => trail.file(path) } : undefined
 }
 

@@ -3,9 +3,10 @@
  * backups stop.
  */
 import { utf8, utf8ToString } from '@cipherlog/core'
-import { Gauge, type Registry } from 'prom-client'
+import { type Registry } from 'prom-client'
 import { type Problem } from '../../problem.ts'
 import { readIfThere, replaceFile } from '../data/replace-file.ts'
+import { scrapedGauge } from '../telemetry/metrics.ts'
 
 /** Even frequent backups count as late only after a day. */
 const lateMsMin = 25 * 3_600_000
@@ -51,14 +52,11 @@ export class BackupAge {
   }
 
   observe(registry: Registry): void {
-    const newest = (): number | undefined => this.#times.at(-1)
-    new Gauge({
-      name: 'cipherlog_backup_timestamp_seconds',
-      help: 'Unix time of the newest backup that was reported to this replica; 0 if there is none.',
-      registers: [registry],
-      collect() {
-        this.set((newest() ?? 0) / 1000)
-      },
-    })
+    scrapedGauge(
+      registry,
+      'cipherlog_backup_timestamp_seconds',
+      'Unix time of the newest backup that was reported to this replica; 0 if there is none.',
+      () => (this.#times.at(-1) ?? 0) / 1000,
+    )
   }
 }

@@ -20,7 +20,7 @@ import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { isTrailPath } from '../../pipeline/repair/trail-path.ts'
 import { publicationAt, publishedOf, type Publication } from './group-backups.ts'
 import { olderTrailName } from '../data/older-trails.ts'
-import { chunkBytes, type TrailResponse } from '../api/trail-http.ts'
+import { bodyOf, chunks, type TrailResponse } from '../api/trail-http.ts'
 
 /** A log of a backup. */
 export interface PlannedLog {
@@ -84,11 +84,11 @@ export class BackupSource {
 
   async #planned(): Promise<Answer> {
     try {
-      return { status: 200, body: once(utf8(JSON.stringify(await this.#plan()))) }
+      return { status: 200, body: bodyOf(utf8(JSON.stringify(await this.#plan()))) }
     } catch (error) {
       const code = errorCode(error)
       if (code === undefined) throw error
-      return { status: 409, body: once(utf8(JSON.stringify({ code, message: (error as Error).message }))) }
+      return { status: 409, body: bodyOf(utf8(JSON.stringify({ code, message: (error as Error).message }))) }
     }
   }
 
@@ -153,12 +153,7 @@ export class BackupSource {
     const file = await this.#trailOf(folder)?.file(path)
     if (file === undefined) return notFound
     const headers = { 'content-length': String(file.size), ...(etag && { etag }) }
-    const body = async function* (): AsyncGenerator<Uint8Array> {
-      for (let at = 0; at < file.size; at += chunkBytes) {
-        yield await file.read(at, Math.min(chunkBytes, file.size - at))
-      }
-    }
-    return { status: 200, headers, body: body() }
+    return { status: 200, headers, body: chunks(file, 0, file.size) }
   }
 
   /**
@@ -190,10 +185,6 @@ export class BackupSource {
 }
 
 const notFound: Answer = { status: 404 }
-
-async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes
-}
 
 /** Encodes the envelopes in batches, each prefixed by its length as a u32. */
 async function* framed(envelopes: AsyncIterable<BackedUpEnvelope>): AsyncGenerator<Uint8Array> {

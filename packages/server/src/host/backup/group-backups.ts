@@ -11,7 +11,7 @@ import { join } from 'node:path'
 import { CipherlogError, decode, encode, toHex, utf8ToString } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import { groupsAtBackupPoint, hasDirectory, readBackupPoint } from '@cipherlog/machine'
-import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
+import { type Checkpoint } from '@cipherlog/merkle/verify'
 import {
   archivedDisk,
   copyFolderWithHoles,
@@ -23,6 +23,7 @@ import {
 import { openJoinNotes } from '../data/marker-files.ts'
 import { publishedSizeOf } from '../data/older-trails.ts'
 import { readIfThere } from '../data/replace-file.ts'
+import { checkpointIn } from '../../pipeline/publish/notes.ts'
 
 /** Copies the trail up to its checkpoint, without the leaves that were appended later. */
 export async function copyTrail(from: string, to: string, treeSize: number): Promise<void> {
@@ -205,8 +206,4 @@ async function policyChainAt(trail: string, cut: Pick<Checkpoint, 'origin' | 'si
 export function badTrail(problem: string, path: string): CipherlogError {
   const message = `The trail in ${path} ${problem}; take the backup of another replica.`
   return new CipherlogError('ERR_BACKUP_TRAIL', message, { details: { path } })
-}
-
-function checkpointIn(note: string): Checkpoint {
-  return parseCheckpoint(parseNote(note).text)
 }

@@ -33,13 +33,10 @@ export async function checkMember(
   const listed = members.find((member) => equalBytes(member.peerId, keys.peerId))
   const kinds = ['tlsKey', 'logKey', 'cosignerKey', 'answerKey'] as const
   if (listed !== undefined && kinds.every((kind) => equalBytes(listed[kind], own[kind]))) return
-  if (listed === undefined && (config.join || (await isThere(join(config.dataDir, 'identity.json'))))) return
+  const identityFile = join(config.dataDir, 'identity.json')
+  if (listed === undefined && (config.join || (await readIfThere(identityFile)) !== undefined)) return
   throw new CipherlogError(
     'ERR_NOT_A_MEMBER',
     `Replica ${toHex(keys.peerId)} is not listed in the genesis with these keys; use those that the genesis was made with, or set join for one that is added later.`,
   )
-}
-
-async function isThere(file: string): Promise<boolean> {
-  return (await readIfThere(file)) !== undefined
 }

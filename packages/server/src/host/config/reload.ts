@@ -3,6 +3,7 @@
  * knows which changes need a restart.
  */
 import { configKeys, type NodeConfig } from './config.ts'
+import { valueAt } from './toml-lines.ts'
 
 /** These settings are not agreed with other replicas, and no file depends on them. */
 const liveSettings: ReadonlySet<string> = new Set([
@@ -32,7 +33,7 @@ export function commonSettings({ tuning }: NodeConfig): Readonly<Record<string, 
 export function changedSettings(before: NodeConfig, after: NodeConfig): SettingsChange {
   const changed = configKeys
     .map(({ path }) => path)
-    .filter((path) => valueAt(before, path) !== valueAt(after, path))
+    .filter((path) => textOf(before, path) !== textOf(after, path))
     // The field of NodeConfig has the deprecated name of this setting.
     .map((path) => (path === 'archive.place' ? 'archive.location' : path))
   return {
@@ -57,10 +58,7 @@ export function reloaded(before: NodeConfig, after: NodeConfig): NodeConfig {
 }
 
 /** The value of a setting as text, so that it can be compared. */
-function valueAt(config: NodeConfig, path: string): string | undefined {
-  const names = path
-    .split('.')
-    .map((name) => name.replaceAll(/_(.)/g, (_match, letter: string) => letter.toUpperCase()))
-  const value = names.reduce<unknown>((at, name) => (at as Record<string, unknown> | undefined)?.[name], config)
-  return JSON.stringify(value)
+function textOf(config: NodeConfig, path: string): string | undefined {
+  const field = path.replaceAll(/_(.)/g, (_match, letter: string) => letter.toUpperCase())
+  return JSON.stringify(valueAt(config, field))
 }

@@ -1,6 +1,7 @@
 /** Settings of a node for outside witnesses: which ones it asks, and how many of them must sign a checkpoint. */
 import { CipherlogError } from '@cipherlog/core'
 import { cosignatureKeyType, parseVkey } from '@cipherlog/merkle/verify'
+import { majorityOf } from '@cipherlog/registry'
 import { z } from 'zod'
 import { type NodeConfig } from './config.ts'
 import { type WitnessSettings } from '../../pipeline/publish/witness-client.ts'
@@ -50,14 +51,10 @@ export const enoughWitnesses: [(data: WitnessNumbers) => boolean, { path: string
   { path: ['witnesses_required'], message: 'must not be above the number of witnesses' },
 ]
 
-/** Two groups of witnesses of this size have one in common, so no two histories can both have enough signatures. */
-function witnessMajority(count: number): number {
-  return Math.floor(count / 2) + 1
-}
-
 export function witnessSettings({ witnesses = [], witnessesRequired }: NodeConfig): WitnessSettings {
   return {
     witnesses: witnesses.map((each) => ({ key: parseVkey(each.vkey), url: each.url })),
-    required: witnessesRequired ?? witnessMajority(witnesses.length),
+    // Two majorities have a witness in common, so no two histories can both have enough signatures.
+    required: witnessesRequired ?? majorityOf(witnesses.length),
   }
 }

@@ -4,11 +4,11 @@
  */
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { fetchFileTrail, openFileTrail, type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { errorCode, utf8ToString } from '@cipherlog/core'
 import { type OlderTrails, type OlderTree } from '../../pipeline/repair/older-trails.ts'
 import { readIfThere } from './replace-file.ts'
+import { checkpointIn } from '../../pipeline/publish/notes.ts'
 
 /** Folder name of the trail of a generation. */
 export function olderTrailName(generation: number): string {
@@ -29,7 +29,7 @@ export async function olderTrailsIn(directory: string): Promise<{ generation: nu
 /** Size of the published tree. Undefined if no checkpoint was published. */
 export async function publishedSizeOf(trailDirectory: string): Promise<number | undefined> {
   const note = await readIfThere(join(trailDirectory, 'checkpoint'))
-  return note === undefined ? undefined : parseCheckpoint(parseNote(utf8ToString(note)).text).size
+  return note === undefined ? undefined : checkpointIn(utf8ToString(note)).size
 }
 
 /**

@@ -3,8 +3,9 @@
  * in the background. A write that hangs is reported before it ends.
  */
 import { type Clock } from '@cipherlog/core'
-import { Gauge, Histogram, type Registry } from 'prom-client'
+import { Histogram, type Registry } from 'prom-client'
 import { type Problem } from '../../problem.ts'
+import { durationBuckets, scrapedGauge } from '../telemetry/metrics.ts'
 
 export type WrittenStore = 'log' | 'trail' | 'state'
 
@@ -42,24 +43,20 @@ export class DiskLatency {
 
   constructor(options: DiskLatencyOptions) {
     this.#options = options
-    const registers = [options.registry]
     this.#durations = new Histogram({
       name: 'cipherlog_disk_write_duration_seconds',
       help: 'Time until a write is durable, by store: log, trail, or state, which is the database.',
       labelNames: ['store'],
-      buckets: Array.from({ length: 16 }, (_, i) => 0.0001 * 2 ** i),
-      registers,
+      buckets: durationBuckets,
+      registers: [options.registry],
     })
     for (const store of Object.keys(slowMs)) this.#durations.zero({ store })
-    const openMs = () => this.#oldest()?.ms ?? 0
-    new Gauge({
-      name: 'cipherlog_disk_write_open_seconds',
-      help: 'Age of the oldest write that has not ended; 0 if there is none. It grows while a disk hangs.',
-      registers,
-      collect() {
-        this.set(openMs() / 1000)
-      },
-    })
+    scrapedGauge(
+      options.registry,
+      'cipherlog_disk_write_open_seconds',
+      'Age of the oldest write that has not ended; 0 if there is none. It grows while a disk hangs.',
+      () => (this.#oldest()?.ms ?? 0) / 1000,
+    )
   }
 
   /** Wraps `write` so that its calls are timed. */

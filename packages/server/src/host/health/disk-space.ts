@@ -9,11 +9,12 @@ import { join } from 'node:path'
 import { RefusedError, type Clock } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
 import { groupFolders } from '@cipherlog/storage'
-import { Gauge, type Registry } from 'prom-client'
+import { type Registry } from 'prom-client'
 import { type DiskStatus } from '../../node-api.ts'
 import { type DiskUse } from '../../pipeline/placement/own-report.ts'
 import { admit, type Admitted } from '../../pipeline/propose/admission.ts'
 import { type Problem } from '../../problem.ts'
+import { scrapedGauge } from '../telemetry/metrics.ts'
 
 /** Space that stays free: enough for a snapshot and the log of a busy minute. */
 const reservedBytes = 512 * 1024 * 1024
@@ -150,31 +151,26 @@ export class DiskSpaceMonitor implements DiskUse {
   }
 
   observe(registry: Registry): void {
-    const gauge = (name: string, help: string, read: () => Promise<number | undefined> | number | undefined) =>
-      new Gauge({
-        name,
-        help,
-        registers: [registry],
-        async collect() {
-          this.set((await read()) ?? NaN)
-        },
-      })
-    gauge(
+    scrapedGauge(
+      registry,
       'cipherlog_disk_size_bytes',
       'Size of the file system that holds the data.',
       async () => (await this.#measure())?.sizeBytes,
     )
-    gauge(
+    scrapedGauge(
+      registry,
       'cipherlog_disk_free_bytes',
       'Bytes of that file system that this node can still use.',
       async () => (await this.#measure())?.freeBytes,
     )
-    gauge(
+    scrapedGauge(
+      registry,
       'cipherlog_disk_growth_bytes_per_day',
       'Daily decrease of the free space on the disk, averaged over the last week; NaN for the first hour.',
       () => this.status()?.growthPerDay,
     )
-    gauge(
+    scrapedGauge(
+      registry,
       'cipherlog_disk_full_time_seconds',
       'Unix time at which the disk will be full at its current rate of growth; NaN if its use does not grow.',
       () => {

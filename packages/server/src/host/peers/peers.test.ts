@@ -13,14 +13,8 @@ import { eventually } from '@cipherlog/testkit/eventually'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { type Address } from '../config/config.ts'
 import { createMetrics } from '../telemetry/metrics.ts'
-import { helloOf } from './peer-link.ts'
-import {
-  createPeerTransport,
-  type PeerHandlers,
-  type PeerMember,
-  type PeerMessageHeader,
-  type PeerTransportOptions,
-} from './peers.ts'
+import { helloOf, type PeerMember } from './peer-link.ts'
+import { createPeerTransport, type PeerHandlers, type PeerMessageHeader, type PeerTransportOptions } from './peers.ts'
 import { peerTlsOptions, pinnedTlsIdentity } from '../net/tls.ts'
 
 const cluster = new Uint8Array(32).fill(0xc1)

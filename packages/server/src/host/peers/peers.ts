@@ -8,7 +8,6 @@
  */
 import { equalBytes, fromHex, type Logger } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
 import { Gauge, type Registry } from 'prom-client'
 import { type Address } from '../config/config.ts'
 import { type Metrics } from '../telemetry/metrics.ts'
@@ -25,7 +24,6 @@ import {
 import { PeerListener, type PeerMessageHeader } from './peer-listener.ts'
 import { pinnedTlsIdentity } from '../net/tls.ts'
 
-export { type PeerMember, type PeerTiming } from './peer-link.ts'
 export { type PeerMessageHeader } from './peer-listener.ts'
 
 /**
@@ -107,7 +105,7 @@ export function createPeerTransport(options: PeerTransportOptions): PeerTranspor
   const { self, cluster, logger, metrics } = options
   const timing = { ...defaultPeerTiming, ...options.timing }
   const identity = pinnedTlsIdentity(self.tlsSeed, `cipherlog-peer-${self.peerId}`)
-  const hello: PeerHeader & { readonly type: 'hello' } = helloOf(cluster, fromHex(self.peerId), options.rulesVersionMax)
+  const hello = helloOf(cluster, fromHex(self.peerId), options.rulesVersionMax)
   const generations = new Map<string, number>()
   const links = new Map<string, PeerLink>()
   const rulesVersions = new Map<string, number>()

@@ -6,7 +6,7 @@ import { verdicts } from '@cipherlog/format'
 import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client'
 
 /** 0.1 ms to 3.3 s, doubling. The sync of a fast disk is at the low end, and a hanging one is above the high end. */
-const durationBuckets = Array.from({ length: 16 }, (_, i) => 0.0001 * 2 ** i)
+export const durationBuckets = Array.from({ length: 16 }, (_, i) => 0.0001 * 2 ** i)
 
 /**
  * The codes with which a leader refuses the proposals of writers. Each has a series from the start, so that an increase
@@ -122,4 +122,21 @@ export function createMetrics(options: { readonly process: boolean }) {
     ]),
     proofVerifications: counter('proof_verifications_total', 'Zero-knowledge proofs checked.', ['result']),
   }
+}
+
+/** Registers a gauge whose value is read at each scrape. It is NaN while `read` gives undefined. */
+export function scrapedGauge(
+  registry: Registry,
+  name: string,
+  help: string,
+  read: () => Promise<number | undefined> | number | undefined,
+): void {
+  new Gauge({
+    name,
+    help,
+    registers: [registry],
+    async collect() {
+      this.set((await read()) ?? NaN)
+    },
+  })
 }

@@ -7,7 +7,7 @@ import { type MemberObserver } from '../../pipeline/member-options.ts'
 import { type ReplicaObserver } from '../../pipeline/replica.ts'
 import { type Leadership } from '../../replicator.ts'
 import { type NodeLogger } from './logging.ts'
-import { type Metrics } from './metrics.ts'
+import { scrapedGauge, type Metrics } from './metrics.ts'
 import { nodeUses } from '../../pipeline/placement/cluster-view.ts'
 import { type PlacementDriverOptions } from '../../pipeline/placement/placement-driver.ts'
 
@@ -126,17 +126,14 @@ export function countingVerifier(verifier: ProofVerifier, metrics: Metrics): Pro
 
 /** Registers the series of the root log that are read at each scrape. */
 export function observeLog(registry: Registry, member: Pick<GroupMember, 'replica' | 'replicator'>): void {
-  const gauge = (name: string, help: string, read: () => number) =>
-    new Gauge({
-      name,
-      help,
-      registers: [registry],
-      collect() {
-        this.set(read())
-      },
-    })
-  gauge('cipherlog_term', 'Raft term. It grows with each election.', () => member.replicator.status().term)
-  gauge(
+  scrapedGauge(
+    registry,
+    'cipherlog_term',
+    'Raft term. It grows with each election.',
+    () => member.replicator.status().term,
+  )
+  scrapedGauge(
+    registry,
     'cipherlog_checkpoint_time_seconds',
     'Unix time at which a quorum had signed the newest published checkpoint. It is renewed every 20 s, and clients accept it for 60 s.',
     () => member.replica.checkpointTimeSeconds,

@@ -11,13 +11,13 @@
 import { equalBytes, toHex } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { type NodeApi, type PublishedCheckpoint } from '../../node-api.ts'
 import { type GroupMember } from '../group-member.ts'
 import { type GroupAnswer } from './group-questions.ts'
 import { groupEnded } from '../read/log-end.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
 import { memberApi } from '../node-facade.ts'
+import { checkpointIn } from '../publish/notes.ts'
 
 /**
  * Finds a member that has the trail of an ended group, and the generation of that trail.
@@ -43,7 +43,7 @@ async function lastCheckpoint({ olderTrails, replica }: GroupMember, generation:
   const trail = olderTrails.get(generation)
   const note = trail?.checkpoint()
   if (trail === undefined || note === undefined) throw groupEnded()
-  const checkpoint = parseCheckpoint(parseNote(note).text)
+  const checkpoint = checkpointIn(note)
   const last = checkpoint.size - 1
   const lastLeaf = await trail.readEntry(last)
   const proof = await proveLeaf(trail, last, lastLeaf, checkpoint)

@@ -5,9 +5,9 @@
 import { decode, type Clock } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { type TrailStore } from '@cipherlog/storage'
 import { type RootLog } from '../root/root-log.ts'
+import { checkpointIn } from './notes.ts'
 
 /** Number of closed batches for which the time until publication is measured. */
 const timedBatchesMax = 256
@@ -28,11 +28,6 @@ export async function resumedFrom(trail: TrailStore): Promise<Resumed> {
     checkpoint: trail.checkpoint(),
     transitions: links.flatMap(({ transitionCheckpoint: note }) => (note === undefined ? [] : [note])),
   }
-}
-
-/** The size of a checkpoint, from its note. */
-export function sizeOfNote(note: string): number {
-  return parseCheckpoint(parseNote(note).text).size
 }
 
 export interface PublicationOptions {
@@ -62,8 +57,8 @@ export class Publication {
   constructor(options: PublicationOptions, { checkpoint, transitions }: Resumed) {
     this.#options = options
     this.resumedAt = checkpoint
-    this.#transitions = new Map(transitions.map((note) => [sizeOfNote(note), note]))
-    const size = checkpoint === undefined ? undefined : sizeOfNote(checkpoint)
+    this.#transitions = new Map(transitions.map((note) => [checkpointIn(note).size, note]))
+    const size = checkpoint === undefined ? undefined : checkpointIn(checkpoint).size
     if (size !== undefined && size === options.ledger.backupPoint?.size) this.#transitions.set(size, checkpoint!)
   }
 

@@ -22,7 +22,7 @@ import {
   type Logger,
 } from '@cipherlog/core'
 import { type CosignerSet } from '@cipherlog/format'
-import { formatCheckpoint, openCheckpoint, parseCheckpoint, parseNote, ed25519KeyType } from '@cipherlog/merkle/verify'
+import { formatCheckpoint, openCheckpoint, ed25519KeyType } from '@cipherlog/merkle/verify'
 import { assembleNote } from '@cipherlog/merkle/tree'
 import { type Problem } from '../../problem.ts'
 import {
@@ -37,6 +37,7 @@ import {
 import { openPublishedNote, type PublishedNote } from './published-note.ts'
 import { SizeWaiters } from './size-waiters.ts'
 import { WrongSignatures } from './wrong-signatures.ts'
+import { checkpointIn } from './notes.ts'
 
 /** The newest size and root that this replica's keys have signed. It is lost only together with the keys. */
 export interface SignedHead {
@@ -194,7 +195,7 @@ export class Publisher {
   resume({ treeSize, checkpoint }: PublisherStart): void {
     this.#persistedSize = treeSize
     if (checkpoint !== undefined) {
-      this.#published.size = parseCheckpoint(parseNote(checkpoint).text).size
+      this.#published.size = checkpointIn(checkpoint).size
       // Above the tree in the database the governing sets are unknown: the database was lost, and the log is replayed.
       if (this.#published.size <= treeSize) this.#published.timeSeconds = this.#quorumTimeOf(checkpoint)
     }
@@ -290,7 +291,7 @@ export class Publisher {
     const { setsFor, logger } = this.#options
     let published: PublishedNote
     try {
-      if (parseCheckpoint(parseNote(note).text).size !== own.size) return
+      if (checkpointIn(note).size !== own.size) return
       published = openPublishedNote(note, this.#options, setsFor(own.size))
     } catch (error) {
       if (!(error instanceof CipherlogError)) throw error

@@ -11,8 +11,8 @@ import { type TrailStore } from '@cipherlog/storage'
 import { type MemberStores } from '../snapshots/installation.ts'
 import { type Problem } from '../../problem.ts'
 import { type Replica } from '../replica.ts'
-import { sizeOfNote } from './publication.ts'
 import { resumedWith } from './transition-notes.ts'
+import { checkpointIn } from './notes.ts'
 
 /** Milliseconds between two checks. */
 const lookMs = 1_000
@@ -86,7 +86,7 @@ export class PublishingMonitor {
     const { origin } = ledger()
     const due = this.#sizes.find((size) => size > this.#publishedSize)
     if (due !== undefined) {
-      const own = joinNotes.read().find((note) => note.startsWith(`${origin}\n`) && sizeOfNote(note) === due)
+      const own = joinNotes.read().find((note) => note.startsWith(`${origin}\n`) && checkpointIn(note).size === due)
       if (own !== undefined) replica().peerTransition(self, own)
     }
     this.#keepNotes()
@@ -118,7 +118,7 @@ export class PublishingMonitor {
     const before = joinNotes.read()
     const { transitions } = await resumedWith(trail(), origin, before)
     const notes = new Map(
-      [...transitions, replica().backupPointNote()].filter(isSet).map((note) => [sizeOfNote(note), note]),
+      [...transitions, replica().backupPointNote()].filter(isSet).map((note) => [checkpointIn(note).size, note]),
     )
     const others = before.filter((note) => !note.startsWith(`${origin}\n`))
     const kept = [...others, ...sizes.flatMap((size) => notes.get(size) ?? [])]

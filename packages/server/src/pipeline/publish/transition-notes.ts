@@ -7,11 +7,11 @@ import { CipherlogError, decode, DecodeError, InvariantViolation, type Logger } 
 import { policyChain } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { type Ledger } from '@cipherlog/machine'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openPolicyChain } from '@cipherlog/registry'
 import { type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { type MemberStores } from '../snapshots/installation.ts'
-import { resumedFrom, sizeOfNote, type Resumed } from './publication.ts'
+import { resumedFrom, type Resumed } from './publication.ts'
+import { checkpointIn } from './notes.ts'
 
 export interface ResumedNotes extends Resumed {
   /** Sizes of the transitions. */
@@ -22,10 +22,8 @@ export interface ResumedNotes extends Resumed {
 export async function resumedWith(trail: TrailStore, origin: string, notes: readonly string[]): Promise<ResumedNotes> {
   const { checkpoint, transitions } = await resumedFrom(trail)
   // The policy chain also contains notes of older generations. Their sizes belong to other trees.
-  const all = [...new Set([...notes, ...transitions])].filter(
-    (note) => parseCheckpoint(parseNote(note).text).origin === origin,
-  )
-  return { checkpoint, transitions: all, sizes: all.map((note) => sizeOfNote(note)) }
+  const all = [...new Set([...notes, ...transitions])].filter((note) => checkpointIn(note).origin === origin)
+  return { checkpoint, transitions: all, sizes: all.map((note) => checkpointIn(note).size) }
 }
 
 /** Fetches and keeps the notes that `ledger` needs and this replica lacks. False if no peer has them yet. */

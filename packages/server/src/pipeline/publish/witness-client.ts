@@ -11,7 +11,7 @@
 import { CipherlogError, errorCode, equalBytes, type Logger, type TimedClock } from '@cipherlog/core'
 import { type CosignerSet } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
-import { keyId, parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
+import { keyId, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { type TrailStore } from '@cipherlog/storage'
 import { type Problem } from '../../problem.ts'
 import { type CosigningNames } from './cosignatures.ts'
@@ -19,6 +19,7 @@ import { askWitness, type OfferedCheckpoint, type OutsideWitness, type SendToWit
 import { openPublishedNote, type PublishedNote } from './published-note.ts'
 import { linesIn, withLines, type WitnessLine, type WitnessLines } from './witness-lines.ts'
 import { type WitnessedCheckpoint } from './witnessed-checkpoint.ts'
+import { checkpointIn } from './notes.ts'
 
 export interface WitnessSettings {
   readonly witnesses: readonly OutsideWitness[]
@@ -109,7 +110,7 @@ export class WitnessClient {
     const note = trail.checkpoint()
     if (this.#isStopped || witnesses.length === 0 || note === undefined) return
     const now = clock.monotonic()
-    const isBehind = parseCheckpoint(parseNote(note).text).size > witnessed.publishedSize
+    const isBehind = checkpointIn(note).size > witnessed.publishedSize
     if (!isBehind) this.#behindSince = undefined
     else this.#behindSince ??= now
     this.#renewReplicas(note)
@@ -262,11 +263,11 @@ export class WitnessClient {
     const { settings, log } = this.#options
     const { trail, witnessed, setsFor, ...names } = log()
     const { witnesses, required } = settings()
-    const publishedSize = parsed(trail.checkpoint()!).size
+    const publishedSize = checkpointIn(trail.checkpoint()!).size
     let taken: PublishedNote
     try {
       // Attacker-controlled until it is verified. Here it only selects the sets.
-      const { size } = parsed(note)
+      const { size } = checkpointIn(note)
       if (size > publishedSize || size < witnessed.publishedSize) return
       taken = openPublishedNote(note, names, setsFor(size))
     } catch (cause) {
@@ -301,8 +302,4 @@ export class WitnessClient {
     if (!this.#isStopped) this.#options.onFatal(error)
     return false
   }
-}
-
-function parsed(note: string): Checkpoint {
-  return parseCheckpoint(parseNote(note).text)
 }

@@ -4,9 +4,9 @@
  * Invariant: its size is published, so that this replica can prove every leaf under it.
  */
 import { type TimedClock } from '@cipherlog/core'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { type TrailStore } from '@cipherlog/storage'
 import { SizeWaiters } from './size-waiters.ts'
+import { checkpointIn } from './notes.ts'
 
 export class WitnessedCheckpoint {
   readonly #trail: Pick<TrailStore, 'witnessed' | 'publishWitnessed'>
@@ -50,5 +50,5 @@ export class WitnessedCheckpoint {
 }
 
 function sizeOf(note: string | undefined): number {
-  return note === undefined ? 0 : parseCheckpoint(parseNote(note).text).size
+  return note === undefined ? 0 : checkpointIn(note).size
 }

@@ -3,9 +3,10 @@
  * to one checkpoint, which proves all its leaves.
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
-import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
+import { type Checkpoint } from '@cipherlog/merkle/verify'
 import { type TrailStore } from '@cipherlog/storage'
 import { type OlderTrails } from '../repair/older-trails.ts'
+import { checkpointIn } from '../publish/notes.ts'
 
 /** The trails of predecessors. More may be added later. */
 export type TrailsByGeneration = Pick<OlderTrails, 'get' | 'keys' | 'areWhole' | 'forget'>
@@ -38,7 +39,7 @@ export class EndedLogs {
     const note = trail?.checkpoint()
     // A trail without a published checkpoint proves nothing, so it is not served.
     if (trail === undefined || note === undefined) return undefined
-    const log = { generation, trail, note, checkpoint: parseCheckpoint(parseNote(note).text) }
+    const log = { generation, trail, note, checkpoint: checkpointIn(note) }
     this.#logs.set(generation, log)
     return log
   }

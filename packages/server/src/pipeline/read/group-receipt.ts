@@ -4,8 +4,9 @@
  */
 import { CipherlogError, decode, encode, equalBytes } from '@cipherlog/core'
 import { cosignerSet, groupEntry, groupReceipt, type CosignerSet } from '@cipherlog/format'
-import { parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
+import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { type RootLog } from '../root/root-log.ts'
+import { checkpointIn } from '../publish/notes.ts'
 
 export interface ProvenRecord {
   readonly leafRecord: Uint8Array
@@ -26,7 +27,7 @@ export async function groupReceiptOf(
 ): Promise<Uint8Array> {
   const { entry, batchRecord: rootBatchRecord, tlogProof: rootTlogProof, policyChain } = await root.attestation(group)
   if (entry === undefined) throw notYet('The root log does not name the group yet; ask again.')
-  const { size } = parseCheckpoint(parseNote(parseTlogProof(tlogProof).checkpoint).text)
+  const { size } = checkpointIn(parseTlogProof(tlogProof).checkpoint)
   const named = encode(cosignerSet, decode(groupEntry, entry.entry).members)
   if (setsFor?.(size).some((set) => equalBytes(encode(cosignerSet, set), named)) === false) {
     throw notYet('The group is moving, and the root log names other members than those who have signed; ask again.')

@@ -36,7 +36,7 @@ import {
   type CommandBundle,
 } from '@cipherlog/format'
 import { type ClosedBatch, type Ledger } from '@cipherlog/machine'
-import { formatTlogProof, parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
+import { formatTlogProof, type Checkpoint } from '@cipherlog/merkle/verify'
 import { bodiesOfLeaf, zeroedInLeaf, type TrailFile, type TrailStore } from '@cipherlog/storage'
 import {
   type EnvelopesRequest,
@@ -66,6 +66,7 @@ import { droppedIn, erasedIn, proveLeaf, readLeaf, unlessArchived, unlessErased 
 import { ValueLeaves } from './value-leaves.ts'
 import { ValueReads } from './value-reads.ts'
 import { steadyNow } from '../steady-clock.ts'
+import { checkpointIn } from '../publish/notes.ts'
 
 /** Concurrent reads of the trail, over all clients. Node has as many threads for files. Each read may take 9 MiB. */
 const readsAtOnceMax = 4
@@ -197,7 +198,7 @@ export class Reads {
     const { note: noteNow } = this.#proofs
     const note = noteNow()
     if (note === undefined) throw notPublished()
-    const checkpoint = parseCheckpoint(parseNote(note).text)
+    const checkpoint = checkpointIn(note)
     if (checkpoint.size > trail.size) throw replaying()
     return { note, checkpoint }
   }

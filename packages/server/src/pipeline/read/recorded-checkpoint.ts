@@ -4,8 +4,8 @@
  */
 import { decode, equalBytes, sleep, type TimedClock } from '@cipherlog/core'
 import { groupEntry, type Seen } from '@cipherlog/format'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { type RootLog, type RootAttestation } from '../root/root-log.ts'
+import { checkpointIn } from '../publish/notes.ts'
 
 const lookMs = 500
 
@@ -75,7 +75,7 @@ export class RecordedCheckpoint {
   #ownNote({ treeSize, rootHash }: Seen): string | undefined {
     const note = this.#options.newest()
     if (note === undefined) return undefined
-    const newest = parseCheckpoint(parseNote(note).text)
+    const newest = checkpointIn(note)
     return newest.size === treeSize && equalBytes(newest.rootHash, rootHash) ? note : undefined
   }
 

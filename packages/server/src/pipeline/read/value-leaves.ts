@@ -9,12 +9,13 @@ import { DecodeError, equalBytes, type Semaphore } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { splitBodies } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
-import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
+import { type Checkpoint } from '@cipherlog/merkle/verify'
 import { bundleOfLeaf, type TrailStore } from '@cipherlog/storage'
 import { type ProvenLeaf } from '../../node-api.ts'
 import { type Publisher } from '../publish/publisher.ts'
 import { type EndedLogs } from './ended-logs.ts'
 import { proveLeaf, readLeaf, unlessArchived, unlessErased } from './trail-leaves.ts'
+import { checkpointIn } from '../publish/notes.ts'
 
 /** The size limit of all cached leaves. */
 const bytesMax = 64 * 1024 * 1024
@@ -149,7 +150,7 @@ export class ValueLeaves {
       return { ...log, published: { note, checkpoint } }
     }
     const note = publisher.publishedSize <= trail.size ? noteNow() : undefined
-    const published = note === undefined ? undefined : { note, checkpoint: parseCheckpoint(parseNote(note).text) }
+    const published = note === undefined ? undefined : { note, checkpoint: checkpointIn(note) }
     return { trail, generation, published }
   }
 

@@ -11,11 +11,11 @@ import { type GroupCheckpoint, type GroupEntry } from '@cipherlog/format'
 import { type PeerHeader } from '@cipherlog/format/peer-frame'
 import { checkpointsProposal } from '@cipherlog/machine'
 import { consistencyProof } from '@cipherlog/merkle/tree'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { checkGroupCheckpoint } from '@cipherlog/registry'
 import { type GroupMember } from '../group-member.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
 import { WrongSignatures } from '../publish/wrong-signatures.ts'
+import { checkpointIn } from '../publish/notes.ts'
 
 const recordMs = 60_000
 /** Time until the next try after a failure, and until the next member is asked. */
@@ -279,7 +279,7 @@ function newestCheckpoint(
 ): Promise<GroupCheckpoint> | undefined {
   const note = trail.checkpoint()
   if (note === undefined) return undefined
-  const checkpoint = parseCheckpoint(parseNote(note).text)
+  const checkpoint = checkpointIn(note)
   const { size } = checkpoint
   if (size <= treeSize) return undefined
   const { answeredOrder: answered } = ledger.role

@@ -14,13 +14,14 @@ import {
   type GroupEntry,
   type Seen,
 } from '@cipherlog/format'
-import { formatCheckpoint, formatTlogProof, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { formatCheckpoint, formatTlogProof } from '@cipherlog/merkle/verify'
 import { originOfGroup } from '@cipherlog/registry'
 import { type TrailStore } from '@cipherlog/storage'
 import { type ProvenAnswers } from '../../node-api.ts'
 import { type ReplicaAddress } from '../../replicator.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
 import { type GroupMember } from '../group-member.ts'
+import { checkpointIn } from '../publish/notes.ts'
 
 /** Leaves that the trail searches at once. */
 const packLeaves = 256
@@ -102,7 +103,7 @@ export function rootLogOf(
   }
   const attestationFrom = async (answers: ProvenRoot, group: Uint8Array): Promise<RootAttestation> => {
     const { checkpoint, policyChain, lastLeaf, proof } = await answers.checkpoint()
-    const { size } = parseCheckpoint(parseNote(checkpoint).text)
+    const { size } = checkpointIn(checkpoint)
     const { registryHead, stateRoot } = decode(batchRecord, lastLeaf)
     const { directory } = member.ledger
     if (directory !== undefined && !equalBytes(stateRoot?.[1] ?? new Uint8Array(0), directory.root()[1])) {
@@ -190,7 +191,7 @@ export async function backupAttestation(
   const { checkpoint: newest, policyChain } = await replica.checkpoint()
   // A replica that joined later lacks the checkpoint of the backup point. The newest one proves the same leaf.
   const note = replica.backupPointNote() ?? newest
-  const checkpoint = parseCheckpoint(parseNote(note).text)
+  const checkpoint = checkpointIn(note)
   if (checkpoint.size < backupPoint.size) {
     throw new CipherlogError('ERR_NOT_PUBLISHED', 'The root log has not published the newest backup yet; ask again.')
   }
