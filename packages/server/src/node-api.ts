@@ -33,31 +33,7 @@ import {
   type WatchedLeaf,
 } from '@cipherlog/api'
 import { type Finding } from './problem.ts'
-import { type Configuration, type ReplicaAddress } from './replicator.ts'
-
-export {
-  type ClientSessions,
-  type CommandPosition,
-  type FoundValues,
-  type KeyHistory,
-  type KeyQuery,
-  type ListedCells,
-  type ListedEnvelope,
-  type ListedEnvelopes,
-  type ListedValues,
-  type Proposal,
-  type ProposalAnswer,
-  type ProvenCell,
-  type ProvenCommand,
-  type ProvenLeaf,
-  type PublishedCheckpoint,
-  type PublishedGroups,
-  type SignedReader,
-  type StatusQuery,
-  type StoredLeaf,
-  type StoredValue,
-  type WatchedLeaf,
-} from '@cipherlog/api'
+import { type Configuration, type MembershipChange } from './replicator.ts'
 
 export type NodeRole = 'leader' | 'follower' | 'candidate' | 'pre-candidate' | 'learner'
 
@@ -182,18 +158,23 @@ export interface NodeStatus {
   readonly warnings?: readonly string[] | undefined
 }
 
-export interface ValueQuery {
-  readonly namespace: string
-  readonly key: Uint8Array
-  readonly linearizable: boolean
+/** A request that its reader may have signed. */
+interface FromReader {
   /** Default: the request is not signed. */
   readonly reader?: SignedReader | undefined
 }
 
+export interface CellQuery extends FromReader {
+  readonly namespace: string
+  readonly key: Uint8Array
+}
+
+export interface ValueQuery extends CellQuery {
+  readonly linearizable: boolean
+}
+
 /** The reader and the size limit of a request for many values. */
-interface ManyValues {
-  /** Default: the request is not signed. */
-  readonly reader?: SignedReader | undefined
+interface ManyValues extends FromReader {
   /** The answer holds at least one value, and ends before it exceeds this size. */
   readonly bytesMax: number
 }
@@ -201,20 +182,8 @@ interface ManyValues {
 export interface ValuesRequest extends ValuesQuery, ManyValues {}
 export interface ListRequest extends ListQuery, ManyValues {}
 export interface HistoryRequest extends HistoryQuery, ManyValues {}
-
-export interface CellsRequest extends CellsQuery {
-  readonly reader?: SignedReader | undefined
-}
-
-export interface EnvelopesRequest extends EnvelopesQuery {
-  readonly reader?: SignedReader | undefined
-}
-
-export interface CellQuery {
-  readonly namespace: string
-  readonly key: Uint8Array
-  readonly reader?: SignedReader | undefined
-}
+export interface CellsRequest extends CellsQuery, FromReader {}
+export interface EnvelopesRequest extends EnvelopesQuery, FromReader {}
 
 /** A file of the trail at this moment. A growing file may be longer when it is requested again. */
 export interface TrailFile {
@@ -232,11 +201,7 @@ export interface Readiness {
 }
 
 /** A change of membership as an operator asks for it. */
-export interface RequestedChange {
-  readonly transition: 'auto' | 'jointImplicit' | 'jointExplicit'
-  readonly changes: readonly { readonly type: 'addVoter' | 'addLearner' | 'remove'; readonly peer: string }[]
-  /** Addresses of the replicas that it adds. */
-  readonly addresses: readonly ReplicaAddress[]
+export interface RequestedChange extends MembershipChange {
   /** Make the change although less than a majority would have the whole trail. */
   readonly force: boolean
 }
@@ -258,8 +223,7 @@ export interface ClusterApi {
   stepDown(): Promise<void>
 }
 
-export interface WatchQuery extends LeafRange {
-  readonly reader?: SignedReader | undefined
+export interface WatchQuery extends LeafRange, FromReader {
   /** Whether withheld bodies may be replaced by zeros one by one. Default: all bodies are sent, or none. */
   readonly singleBodies?: boolean | undefined
   /**

@@ -5,6 +5,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { type Proposal, type ProposalAnswer } from '@cipherlog/api'
 import { errorCode, silentLogger, systemRandom, toHex, type Logger } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { entryKinds, modes, roles, type Genesis, type KeyOperation, type NodeKeys } from '@cipherlog/format'
@@ -19,7 +20,6 @@ import {
   signKeyEvent,
   type ChainPosition,
 } from '@cipherlog/registry'
-import { type Proposal, type ProposalAnswer } from '../node-api.ts'
 import { appliedOf } from '../pipeline/fixtures/cluster.fixture.ts'
 import { until } from '../pipeline/replica.fixture.ts'
 import { connectCluster, type ClusterClient } from './admin/cluster-client.ts'

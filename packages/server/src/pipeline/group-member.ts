@@ -18,7 +18,7 @@ import { EarlyElection } from './consensus/early-election.ts'
 import { toRaftMessage } from './consensus/peer-messages.ts'
 import { type RaftReplicator } from './consensus/raft-replicator.ts'
 import { readRaftState } from './consensus/raft-state.ts'
-import { Eraser, inMemoryErasureMarker } from './erase/eraser.ts'
+import { Eraser } from './erase/eraser.ts'
 import { erasuresAnswer } from './erase/statement.ts'
 import { type GroupEndpoint, type GroupHeader } from './groups/group-router.ts'
 import { cleanUpState } from './groups/range-cleanup.ts'
@@ -42,6 +42,7 @@ import { RootSync } from './root/root-sync.ts'
 import { coreStart, emptyRaftState, openStores } from './snapshots/installation.ts'
 import { OwnSnapshots } from './snapshots/own-snapshots.ts'
 import { type SnapshotInstaller } from './snapshots/snapshot-installer.ts'
+import { inMemoryMarker } from './marker.ts'
 
 /** The parts that have to be read from the disk before a member can be built. */
 interface OpenedLog {
@@ -56,12 +57,12 @@ export class GroupMember implements GroupEndpoint {
   readonly #options: GroupMemberOptions
   readonly #node: NodeLinks
   readonly #members: Members
-  readonly #replicator: RaftReplicator
+  readonly replicator: RaftReplicator
   readonly #election: EarlyElection
   readonly #repair: PayloadRepair
   readonly #recovery: Recovery
   readonly #sharing: TrailSharing
-  readonly #ownSnapshots: OwnSnapshots
+  readonly ownSnapshots: OwnSnapshots
   readonly #installer: SnapshotInstaller
   readonly #eraser: Eraser
   readonly #publishing: PublishingMonitor
@@ -80,7 +81,7 @@ export class GroupMember implements GroupEndpoint {
     const { replicator, repair, addresses } = log
     this.#options = options
     this.#node = node
-    this.#replicator = replicator
+    this.replicator = replicator
     this.#repair = repair
     this.#applied = log.applied
     const selfId = toHex(keys.peerId)
@@ -103,7 +104,7 @@ export class GroupMember implements GroupEndpoint {
       onFilled: (trailFrom) => memberObserver.trailFrom(trailFrom),
       onFatal,
     })
-    this.#ownSnapshots = new OwnSnapshots({
+    this.ownSnapshots = new OwnSnapshots({
       applied,
       replicator,
       stores,
@@ -198,7 +199,7 @@ export class GroupMember implements GroupEndpoint {
     })
     if (created === undefined) {
       const newest = await member.#replica.resume()
-      if (node.role.needsSnapshot && stores.snapshots.list().length === 0) member.#ownSnapshots.batchClosed(newest)
+      if (node.role.needsSnapshot && stores.snapshots.list().length === 0) member.ownSnapshots.batchClosed(newest)
     } else member.#replica.begin(created.leaf, created.closed)
     return member
   }
@@ -212,7 +213,7 @@ export class GroupMember implements GroupEndpoint {
       trailOf: (peer) => this.trailOf(peer),
       leave: async () => {
         await this.#replica.stop()
-        await Promise.allSettled([this.#ownSnapshots.idle(), this.#sharing.backfill.idle(), this.#publishing.idle()])
+        await Promise.allSettled([this.ownSnapshots.idle(), this.#sharing.backfill.idle(), this.#publishing.idle()])
       },
       enter: (next) => {
         this.#applied = next
@@ -229,14 +230,14 @@ export class GroupMember implements GroupEndpoint {
       olderTrails: () => this.olderTrails,
       publishedSize: () => this.#replica.status().publishedSize,
       snapshots: stores.snapshots,
-      wantSnapshot: () => this.#ownSnapshots.request(true),
+      wantSnapshot: () => this.ownSnapshots.request(true),
       dropLog: async (index) => {
-        if (this.#replicator.isRecovering) return false
-        await this.#ownSnapshots.compact()
-        await this.#replicator.compactTo(index)
+        if (this.replicator.isRecovering) return false
+        await this.ownSnapshots.compact()
+        await this.replicator.compactTo(index)
         return stores.wal.purge()
       },
-      marker: stores.erasureMarker ?? inMemoryErasureMarker(),
+      marker: stores.erasureMarker ?? inMemoryMarker(),
       logger,
       onFatal: (error) => this.fail(error),
     })
@@ -244,7 +245,7 @@ export class GroupMember implements GroupEndpoint {
 
   #createRootSync(root: RootLog): RootSync {
     const { admit, clock, logger } = this.#options
-    const replicator = this.#replicator
+    const replicator = this.replicator
     return new RootSync({
       ledger: () => this.ledger,
       root,
@@ -277,7 +278,7 @@ export class GroupMember implements GroupEndpoint {
         ledgersOfNode,
         signedHead: stores.signedHead,
         applyMarker: options.applyMarker,
-        replicator: this.#replicator,
+        replicator: this.replicator,
         verifier: options.verifier,
         admit: this.#rootSync?.admit ?? options.admit,
         crossCheck: options.crossCheck,
@@ -295,14 +296,14 @@ export class GroupMember implements GroupEndpoint {
         condition: () => ({
           membership: this.membership,
           damagedEntries: stores.wal.holes(ledger.group).length,
-          inDoubt: this.#replicator.isRecovering,
+          inDoubt: this.replicator.isRecovering,
         }),
         clock: options.clock,
         logger: options.logger,
         observer: options.observer,
         onMembersChanged: options.onMembersChanged,
-        onClosed: (closed) => this.#ownSnapshots.batchClosed(closed),
-        onPersisted: (logIndex) => this.#ownSnapshots.persisted(logIndex),
+        onClosed: (closed) => this.ownSnapshots.batchClosed(closed),
+        onPersisted: (logIndex) => this.ownSnapshots.persisted(logIndex),
         onFatal: (error) => this.fail(error),
       },
       resumed,
@@ -345,10 +346,6 @@ export class GroupMember implements GroupEndpoint {
   /** As {@link Eraser.forget}. */
   forget(leaf: number): Promise<boolean> {
     return this.#eraser.forget(leaf)
-  }
-
-  get ownSnapshots(): OwnSnapshots {
-    return this.#ownSnapshots
   }
 
   /** The size of the newest snapshot, which a new member fetches before it can vote; 0 if there is none yet. */
@@ -397,10 +394,6 @@ export class GroupMember implements GroupEndpoint {
     return this.#phase === 'stopped'
   }
 
-  get replicator(): RaftReplicator {
-    return this.#replicator
-  }
-
   get ledger(): Ledger {
     return this.#applied.ledger
   }
@@ -435,7 +428,7 @@ export class GroupMember implements GroupEndpoint {
   /** Advances all timers by one tick. */
   tick(): void {
     if (this.#isStopped) return
-    this.#replicator.tick()
+    this.replicator.tick()
     this.#recovery.tick()
     this.#repair.tick()
     this.#installer.tick()
@@ -469,12 +462,7 @@ export class GroupMember implements GroupEndpoint {
     this.#endWork()
     await this.#replica.stop()
     const { backfill } = this.#sharing
-    await Promise.allSettled([
-      this.#ownSnapshots.ended(),
-      backfill.idle(),
-      this.#publishing.idle(),
-      this.#eraser.idle(),
-    ])
+    await Promise.allSettled([this.ownSnapshots.ended(), backfill.idle(), this.#publishing.idle(), this.#eraser.idle()])
     await this.#installer.ended()
     await this.#applied.trail.close()
     await this.#applied.state.close()
@@ -482,7 +470,7 @@ export class GroupMember implements GroupEndpoint {
 
   #endWork(): void {
     const { exchange, backfill } = this.#sharing
-    const parts = [this.#recovery, this.#replicator, this.#repair, this.#installer, exchange, this.#ownSnapshots]
+    const parts = [this.#recovery, this.replicator, this.#repair, this.#installer, exchange, this.ownSnapshots]
     for (const part of [...parts, backfill, this.#eraser]) part.stop()
   }
 
@@ -490,7 +478,7 @@ export class GroupMember implements GroupEndpoint {
   async #beginFromSnapshot(index: number): Promise<void> {
     const { stores, logger, memberObserver, onMembersChanged } = this.#options
     const { state, ledger, trail } = this.#applied
-    await this.#ownSnapshots.installed(index)
+    await this.ownSnapshots.installed(index)
     this.#members.learn(await readMemberAddresses(state))
     this.#replica = this.#createReplica(await resumedWith(trail, ledger.origin, stores.joinNotes.read()))
     await this.#replica.resume()
@@ -510,33 +498,29 @@ export class GroupMember implements GroupEndpoint {
     if ('term' in header) {
       const message = toRaftMessage(header, from, this.#members.selfId)
       const payloads = header.type === 'append' ? splitPayloads(header.entries, bodies) : []
-      if (message !== undefined) this.#replicator.receive(message, payloads)
+      if (message !== undefined) this.replicator.receive(message, payloads)
       return
     }
     switch (header.type) {
       case 'cosignatures':
-        this.#replica.peerSignatures(fromHex(from), header)
-        return
       case 'cosignatureRequest':
-        this.#replica.peerRequest(fromHex(from), header.size)
-        return
       case 'transitionCheckpoint':
-        this.#replica.peerTransition(fromHex(from), header.note)
+        this.#replica.receive(fromHex(from), header)
         return
       case 'snapshotQuery':
       case 'chunkRequest':
-        this.#ownSnapshots.receive(from, header)
+        this.ownSnapshots.receive(from, header)
         return
       case 'snapshotWish':
         // The sender has already checked that the snapshot is worth its cost.
-        this.#ownSnapshots.request(true).catch((error: unknown) => this.fail(error))
+        this.ownSnapshots.request(true).catch((error: unknown) => this.fail(error))
         return
       case 'snapshotAnswer':
       case 'chunk':
         this.#installer.receive(from, header, bodies)
         return
       case 'snapshotStatus':
-        this.#replicator.snapshotStatus(from, header.ok)
+        this.replicator.snapshotStatus(from, header.ok)
         return
       case 'payloadRequest':
       case 'payloads':
@@ -557,7 +541,7 @@ export class GroupMember implements GroupEndpoint {
   peerStateChanged(peerId: string, connected: boolean): void {
     if (this.#isStopped) return
     if (!connected) {
-      this.#replicator.unreachable(peerId)
+      this.replicator.unreachable(peerId)
       this.#election.peerDisconnected(peerId)
       return
     }

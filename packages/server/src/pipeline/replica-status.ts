@@ -1,10 +1,11 @@
 /** The status of a replica for operators and programs, and its readiness for clients. */
+import { type StatusQuery } from '@cipherlog/api'
 import { toHex } from '@cipherlog/core'
 import { modes, type NodeKeys } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { rulesVersionMax, type Registry } from '@cipherlog/registry'
 import { type TrailStore } from '@cipherlog/storage'
-import { type MembershipState, type NodeStatus, type StatusQuery } from '../node-api.ts'
+import { type MembershipState, type NodeStatus } from '../node-api.ts'
 import { type Problem, type ProblemCode, type Severity } from '../problem.ts'
 import { type Replicator } from '../replicator.ts'
 import { type PausedEntry } from './apply/apply-loop.ts'

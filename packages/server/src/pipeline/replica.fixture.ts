@@ -2,6 +2,7 @@
  * Replicas on disks in memory. Each has a real ledger, trail, state store and publisher, and uses the replicated log
  * that the test gives it. A disk outlives its replica: stop or crash one, and start the next on its disk.
  */
+import { type Proposal } from '@cipherlog/api'
 import { encode, silentLogger, toHex } from '@cipherlog/core'
 import { logEntry } from '@cipherlog/format'
 import { Ledger, type LedgerOptions } from '@cipherlog/machine'
@@ -15,14 +16,12 @@ import {
   type TrailStore,
 } from '@cipherlog/storage'
 import { patienceMs } from '@cipherlog/testkit/eventually'
-import { type Proposal } from '../node-api.ts'
 import { type Replicator } from '../replicator.ts'
 import { type Admitted } from './propose/admission.ts'
 import { createdAt, ledgerOptions, nodeKeysOf, type TestCluster } from './fixtures/cluster.fixture.ts'
 import { crossCheckTree } from './publish/cross-check.ts'
 import { MemoryReplicator, type MemoryLog } from './consensus/memory-replicator.fixture.ts'
 import { MemorySignedHead } from './publish/memory-signed-head.fixture.ts'
-import { type CosigningMessage } from './publish/publisher.ts'
 import { rootRole } from './member-role.ts'
 import { Replica, type ReplicaOptions } from './replica.ts'
 import { resumedFrom } from './publish/publication.ts'
@@ -77,12 +76,6 @@ export class CosigningNetwork {
   }
 }
 
-function hear(replica: Replica, from: Uint8Array, message: CosigningMessage): void {
-  if (message.type === 'cosignatures') replica.peerSignatures(from, message)
-  else if (message.type === 'cosignatureRequest') replica.peerRequest(from, message.size)
-  else replica.peerTransition(from, message.note)
-}
-
 const verifier = createInlineVerifier()
 const ignore = (): void => {}
 
@@ -130,14 +123,12 @@ export async function startReplica<R extends Replicator & { stop(): void }>(opti
       crossCheck: crossCheckTree,
       broadcast: (message) => {
         for (const to of network.names) {
-          network.deliver(name, to, (other) => {
-            hear(other, keys.peerId, message)
-          })
+          network.deliver(name, to, (other) => other.receive(keys.peerId, message))
         }
       },
       send: (to, message) => {
         const target = network.names.find((each) => toHex(nodeKeysOf(each).peerId) === toHex(to))
-        if (target !== undefined) network.deliver(name, target, (other) => hear(other, keys.peerId, message))
+        if (target !== undefined) network.deliver(name, target, (other) => other.receive(keys.peerId, message))
       },
       onMembersChanged: ignore,
       onFatal: (error) => {

@@ -1,3 +1,4 @@
+import { type ProposalAnswer, type WatchedLeaf } from '@cipherlog/api'
 import { decode, encode, equalBytes, errorCode, InvariantViolation, RefusedError, toHex, utf8 } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { publicKeyOf, verifyLabelled } from '@cipherlog/crypto/signature'
@@ -19,7 +20,6 @@ import { leafHash, parseCheckpoint, parseNote, parseTlogProof, verifyInclusion }
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { openPolicyChain, verifyReceipt } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { type ProposalAnswer, type WatchedLeaf } from '../node-api.ts'
 import { appliedOf, createdAt, nodeKeysOf, opaque, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from './consensus/memory-replicator.fixture.ts'
 import {

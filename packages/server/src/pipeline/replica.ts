@@ -6,6 +6,13 @@
  * writes nothing.
  */
 import {
+  type Proposal,
+  type ProposalAnswer,
+  type PublishedGroups,
+  type StatusQuery,
+  type WatchedLeaf,
+} from '@cipherlog/api'
+import {
   CipherlogError,
   DecodeError,
   equalBytes,
@@ -25,33 +32,22 @@ import { putMemberAddresses, type ClosedBatch, type Leaf } from '@cipherlog/mach
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { type StateStore } from '@cipherlog/storage'
-import {
-  type NodeApi,
-  type NodeStatus,
-  type Proposal,
-  type ProposalAnswer,
-  type PublishedGroups,
-  type Readiness,
-  type StatusQuery,
-  type WatchedLeaf,
-  type WatchQuery,
-} from '../node-api.ts'
+import { type NodeApi, type NodeStatus, type Readiness, type WatchQuery } from '../node-api.ts'
 import { readinessOf, type Problem } from '../problem.ts'
 import { type Replicator } from '../replicator.ts'
-import { type admit } from './propose/admission.ts'
-import { inMemoryApplyMarker, type ApplyMarker } from './apply/apply-guard.ts'
+import { type ApplyMarker } from './apply/apply-guard.ts'
 import { ApplyLoop, type AppliedEntry } from './apply/apply-loop.ts'
 import { Marks } from './propose/marks.ts'
 import { Persistence } from './apply/persistence.ts'
-import { Proposer } from './propose/proposer.ts'
+import { Proposer, type ProposerObserver, type ProposerOptions } from './propose/proposer.ts'
 import { Publication, type Resumed } from './publish/publication.ts'
-import { Publisher, type PublisherOptions } from './publish/publisher.ts'
-import { type SignatureLines } from './publish/cosignatures.ts'
+import { Publisher, type CosigningMessage, type PublisherOptions } from './publish/publisher.ts'
 import { type TrailsByGeneration } from './read/ended-logs.ts'
 import { Reads, type ReadsOptions } from './read/reads.ts'
 import { WitnessedReads } from './read/witnessed-reads.ts'
 import { type MemberRole } from './member-role.ts'
 import { problemsOf, statusOf, type ReplicaMoment, type ReplicaView } from './replica-status.ts'
+import { inMemoryMarker } from './marker.ts'
 
 /** Interval at which cosignatures are sent again, in case they were lost. */
 const cosignTickMs = 500
@@ -62,19 +58,16 @@ const fatalCodes = new Set(['ERR_INVARIANT', 'ERR_STORAGE_FAILED', 'ERR_TRAIL_DA
 export type TimedStage = 'admitted' | 'committed' | 'verified' | 'applied' | 'published'
 
 /** Events of the pipeline. A host turns them into metrics. */
-export interface ReplicaObserver {
-  refused(code: string): void
-  /** Signed bytes with this digest are about to be appended here. Called in the asynchronous context of their caller. */
-  admitted?(digest: Uint8Array): void
+export interface ReplicaObserver extends ProposerObserver {
   applied(entry: AppliedEntry): void
-  /** Proposals without an answer. */
-  pending(count: number): void
   stage(stage: TimedStage, durationMs: number): void
   treeSize(size: number): void
   published(size: number): void
 }
 
-export interface ReplicaOptions extends ReplicaView {
+type ProposerSettings = Pick<ProposerOptions, 'pendingProposalsMax' | 'unappliedCostMsMax' | 'votersSupport' | 'admit'>
+
+export interface ReplicaOptions extends ReplicaView, ProposerSettings {
   readonly role: MemberRole
   readonly keys: NodeKeys
   readonly replicator: Replicator
@@ -94,18 +87,12 @@ export interface ReplicaOptions extends ReplicaView {
   readonly onFatal: (error: unknown) => void
   readonly batchIntervalMs: number
   readonly idleMarkMs: number
-  readonly pendingProposalsMax: number
-  readonly unappliedCostMsMax: number
   /** The trails of this log's predecessors. */
   readonly olderTrails?: TrailsByGeneration | undefined
   /** The ledgers of all logs on this node. */
   readonly ledgersOfNode?: ReadsOptions['ledgersOfNode']
-  /** The newest rules that every voter claims to support. Default: the active rules, so that they cannot be raised. */
-  readonly votersSupport?: () => number
   /** Records the entry at which this replica has stopped. Default: in memory only. */
   readonly applyMarker?: ApplyMarker
-  /** The checks of the leader before it appends. Replicas repeat them, in case the leader is faulty. */
-  readonly admit?: typeof admit | undefined
   /**
    * Called before the next entry is applied: after a batch was closed, or if the log asks for a snapshot of the newest
    * batch.
@@ -222,7 +209,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       },
       onRefused: (code) => observer.refused(code),
       clock: this.#clock,
-      marker: options.applyMarker ?? inMemoryApplyMarker(),
+      marker: options.applyMarker ?? inMemoryMarker(),
       software: options.version,
     })
     const reading = {
@@ -347,13 +334,11 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     this.#persistence.closed()
   }
 
-  /** Signatures that a peer sent. Evidence of a fork goes to `onFatal`. */
-  peerSignatures(from: Uint8Array, lines: SignatureLines): void {
-    this.#publisher.received(from, lines)
-  }
-
-  peerRequest(from: Uint8Array, size: number): void {
-    this.#publisher.requested(from, size)
+  /** A peer's message about checkpoints. Evidence of a fork goes to `onFatal`. */
+  receive(from: Uint8Array, message: CosigningMessage): void {
+    if (message.type === 'cosignatures') this.#publisher.received(from, message)
+    else if (message.type === 'cosignatureRequest') this.#publisher.requested(from, message.size)
+    else this.#publisher.transitionPublished(from, message.note)
   }
 
   /**
@@ -364,11 +349,6 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     const { signers, backupPoint } = this.#options.ledger
     const sizes = [backupPoint?.size ?? 0, ...signers.sets.map(({ transitionSize }) => transitionSize ?? 0)]
     return this.#publisher.published(Math.max(...sizes.filter((size) => size <= treeSize)), waitMs)
-  }
-
-  /** A checkpoint of a transition size that a peer has published; evidence of a fork goes to `onFatal`. */
-  peerTransition(from: Uint8Array, note: string): void {
-    this.#publisher.transitionPublished(from, note)
   }
 
   peerConnected(): void {
@@ -485,8 +465,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   readonly trailFile: NodeApi['trailFile'] = (path) => this.#guarded(() => this.#reads.trailFile(path))
 
   async groups(): Promise<PublishedGroups> {
-    const { entries, ...published } = await this.#guarded(() => this.#reads.groups())
-    return { ...published, entries, nodes: this.#nodes() }
+    return { ...(await this.#guarded(() => this.#reads.groups())), nodes: this.#nodes() }
   }
 
   #nodes(): PublishedGroups['nodes'] {

@@ -8,6 +8,7 @@ import {
   type CipherlogService,
   followedHeader,
   groupHeader,
+  type ProposalAnswer,
   type ProposeResponseSchema,
   toConnectError,
   type WatchResponseSchema,
@@ -19,7 +20,7 @@ import {
 import { tracing } from '@cipherlog/api/tracing'
 import { CipherlogError, type Logger } from '@cipherlog/core'
 import { bodiesBytesMax, bundleBytesMax } from '@cipherlog/format'
-import { type NodeApi, type ProposalAnswer } from '../../node-api.ts'
+import { type NodeApi } from '../../node-api.ts'
 import { unreadAnswerKey } from './answer-budget.ts'
 import { badRequest, refusal, replicaStopping } from './api-errors.ts'
 import { followedOf } from './proposals-in-flight.ts'

@@ -4,9 +4,17 @@ import { type IncomingMessage } from 'node:http'
 import { request as httpsRequest, type RequestOptions } from 'node:https'
 import { createClient } from '@connectrpc/connect'
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from '@connectrpc/connect-node'
-import { CipherlogService, fromConnectError, Health } from '@cipherlog/api'
+import {
+  CipherlogService,
+  fromConnectError,
+  Health,
+  type KeyQuery,
+  type Proposal,
+  type ProposalAnswer,
+  type StatusQuery,
+} from '@cipherlog/api'
 import { CipherlogError, equalBytes, NotLeaderError, RefusedError, silentLogger, utf8 } from '@cipherlog/core'
-import { type KeyQuery, type NodeApi, type Proposal, type ProposalAnswer, type StatusQuery } from '../../node-api.ts'
+import { type NodeApi } from '../../node-api.ts'
 import { createApiServer, type ApiServerOptions } from './http.ts'
 import { createMetrics } from '../telemetry/metrics.ts'
 import { browserTlsIdentity, pinnedTlsIdentity } from '../net/tls.ts'

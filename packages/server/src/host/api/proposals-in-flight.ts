@@ -1,6 +1,6 @@
 /** The unanswered proposals of one stream, with the bounds above which its host stops reading. */
-import { toErrorDetail, type ProposeRequest, type ProposeResponse } from '@cipherlog/api'
-import { type NodeApi, type ProposalAnswer } from '../../node-api.ts'
+import { toErrorDetail, type ProposalAnswer, type ProposeRequest, type ProposeResponse } from '@cipherlog/api'
+import { type NodeApi } from '../../node-api.ts'
 
 /** More than the number of sessions that an application keeps open. */
 const countMax = 2048

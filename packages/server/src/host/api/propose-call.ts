@@ -11,10 +11,10 @@ import {
   readProposeRequest,
   writeEnd,
   writeProposeResponse,
+  type ProposalAnswer,
   type ProposeRequest,
   type ProposeResponse,
 } from '@cipherlog/api'
-import { type ProposalAnswer } from '../../node-api.ts'
 import { replicaStopping } from './api-errors.ts'
 import { ProposalsInFlight } from './proposals-in-flight.ts'
 import { type RequestBudget } from './request-budget.ts'

@@ -1,9 +1,8 @@
 import { create } from '@bufbuild/protobuf'
-import { ProposeRequestSchema, type ProposeRequest, type ProposeResponse } from '@cipherlog/api'
+import { ProposeRequestSchema, type ProposalAnswer, type ProposeRequest, type ProposeResponse } from '@cipherlog/api'
 import { RefusedError } from '@cipherlog/core'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { describe, expect, it } from 'vitest'
-import { type ProposalAnswer } from '../../node-api.ts'
 import { proposeStream } from './propose-stream.ts'
 
 const request = (tag: number, bytes = 1) =>

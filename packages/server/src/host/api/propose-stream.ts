@@ -3,8 +3,7 @@
  * are known, and their tags name the requests. When too many requests are in flight, reading stops, and the flow
  * control of HTTP/2 slows the client down.
  */
-import { type ProposeRequest, type ProposeResponse } from '@cipherlog/api'
-import { type ProposalAnswer } from '../../node-api.ts'
+import { type ProposalAnswer, type ProposeRequest, type ProposeResponse } from '@cipherlog/api'
 import { replicaStopping } from './api-errors.ts'
 import { ProposalsInFlight } from './proposals-in-flight.ts'
 

@@ -1,6 +1,5 @@
 /** Checks and converts the fields of requests. Each function throws `ERR_REQUEST_INVALID` for a value out of bounds. */
-import { knownLeavesMax, type GetCellRequest } from '@cipherlog/api'
-import { type SignedReader } from '../../node-api.ts'
+import { knownLeavesMax, type GetCellRequest, type SignedReader } from '@cipherlog/api'
 import { badRequest } from './api-errors.ts'
 
 export function checkBytes(field: string, value: Uint8Array, min: number, max: number): void {

@@ -2,15 +2,11 @@
 import { array, decode, DecodeError, encode, text, type Codec, type Logger } from '@cipherlog/core'
 import { applyNote, storedErasure } from '@cipherlog/format'
 import { readIfThere, replaceFile } from './replace-file.ts'
+import { type Marker } from '../../pipeline/marker.ts'
+import { type MemberStores } from '../../pipeline/snapshots/installation.ts'
 
 const joinNotes = array(text(65_536), 256)
 const joinNotesBytesMax = 17_000_000
-
-interface MarkerFile<T, Missing = undefined> {
-  read(): T | Missing
-  /** The value is durable when the promise resolves. */
-  write(value: T): Promise<void>
-}
 
 /**
  * Records where the replica stopped while it applied an entry (docs/reference/formats/apply-note.md). Nothing that is
@@ -38,7 +34,7 @@ export function openErasureMarker(file: string, logger: Logger) {
  * chain verifies them again.
  * @throws DecodeError if the file is damaged. Remove it, and let the replica fetch a snapshot again.
  */
-export async function openJoinNotes(file: string): Promise<MarkerFile<readonly string[], never>> {
+export async function openJoinNotes(file: string): Promise<MemberStores['joinNotes']> {
   const marker = await openMarkerFile(file, joinNotes, { bytesMax: joinNotesBytesMax })
   return { read: () => marker.read() ?? [], write: (notes) => marker.write([...notes]) }
 }
@@ -51,7 +47,7 @@ async function openMarkerFile<T>(
   file: string,
   codec: Codec<T>,
   { bytesMax, onDamage }: { readonly bytesMax?: number; readonly onDamage?: (error: DecodeError) => void },
-): Promise<MarkerFile<T>> {
+): Promise<Marker<T>> {
   const bytes = await readIfThere(file)
   let current: T | undefined
   try {

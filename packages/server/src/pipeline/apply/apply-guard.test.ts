@@ -1,6 +1,7 @@
 import { type ApplyNote } from '@cipherlog/format'
 import { beforeEach, describe, expect, it } from 'vitest'
-import { ApplyGuard, inMemoryApplyMarker, stopsMax, type ApplyMarker } from './apply-guard.ts'
+import { ApplyGuard, stopsMax, type ApplyMarker } from './apply-guard.ts'
+import { inMemoryMarker } from '../marker.ts'
 
 const entry = (index: number, digest = index) => ({ index, digest: new Uint8Array(32).fill(digest) })
 
@@ -9,7 +10,7 @@ describe('ApplyGuard', () => {
   let writes: ApplyNote[]
   let notes: ApplyMarker
   beforeEach(() => {
-    kept = inMemoryApplyMarker()
+    kept = inMemoryMarker()
     writes = []
     notes = {
       read: kept.read,

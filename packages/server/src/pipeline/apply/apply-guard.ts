@@ -10,6 +10,7 @@
  */
 import { equalBytes } from '@cipherlog/core'
 import { formatVersion, type ApplyNote, type StoppedEntry } from '@cipherlog/format'
+import { type Marker } from '../marker.ts'
 
 /**
  * Number of stops at an entry after which it is not tried again. Two stops may be a coincidence: a process can be
@@ -17,23 +18,7 @@ import { formatVersion, type ApplyNote, type StoppedEntry } from '@cipherlog/for
  */
 export const stopsMax = 3
 
-/** The store of the marker. A marker is durable when `write` resolves. */
-export interface ApplyMarker {
-  readonly read: () => ApplyNote | undefined
-  readonly write: (note: ApplyNote) => Promise<void>
-}
-
-/** A marker in memory, for replicas that do not outlive their process. */
-export function inMemoryApplyMarker(): ApplyMarker {
-  let note: ApplyNote | undefined
-  return {
-    read: () => note,
-    write: (next) => {
-      note = next
-      return Promise.resolve()
-    },
-  }
-}
+export type ApplyMarker = Marker<ApplyNote>
 
 /** A run of the apply loop. */
 export interface ApplyRun {
@@ -67,7 +52,6 @@ export class ApplyGuard {
     if (last?.entry !== undefined && last.entry.index > run.from) this.#entry = last.entry
   }
 
-  /** Begins a run. */
   static async begin(marker: ApplyMarker, run: ApplyRun): Promise<ApplyGuard> {
     const guard = new ApplyGuard(marker, run)
     await guard.#write(false)

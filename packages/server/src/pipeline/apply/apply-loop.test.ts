@@ -13,11 +13,11 @@ import { createMemoryState, Ledger, type ClosedBatch, type Leaf, type Proposal }
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { batchLeavesMax } from '@cipherlog/registry'
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { inMemoryApplyMarker } from './apply-guard.ts'
 import { ApplyLoop } from './apply-loop.ts'
 import { createdAt, ledgerOptions, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from '../consensus/memory-replicator.fixture.ts'
 import { PendingProposals, type ApplyOutcome } from '../propose/proposals.ts'
+import { inMemoryMarker } from '../marker.ts'
 
 let cluster: TestCluster
 beforeAll(async () => {
@@ -64,7 +64,7 @@ describe('ApplyLoop', () => {
       onApplied: () => {},
       onRefused: (code) => refused.push(code),
       clock: systemClock,
-      marker: inMemoryApplyMarker(),
+      marker: inMemoryMarker(),
       software: 'test',
     })
     replicator.lead()

@@ -16,6 +16,8 @@ import { type CommittedEntry, type Replicator } from '../../replicator.ts'
 import { ApplyGuard, type ApplyMarker } from './apply-guard.ts'
 import { proposalIn, tryDecode } from './log-entries.ts'
 import { type PendingProposals } from '../propose/proposals.ts'
+import { PositionWaiters } from '../position-waiters.ts'
+import { stopping } from '../unavailable.ts'
 
 /** How often a paused loop looks for a quarantine. */
 const pausedPollMs = 100
@@ -89,7 +91,7 @@ export interface PausedEntry {
 export class ApplyLoop {
   readonly #options: ApplyLoopOptions
   readonly #stopped = new AbortController()
-  #waiting: { index: number; resolve: () => void }[] = []
+  readonly #waiting: PositionWaiters
   /** Index up to which quarantines were read. */
   #lookedTo = 0
   #paused: PausedEntry | undefined
@@ -101,6 +103,7 @@ export class ApplyLoop {
 
   constructor(options: ApplyLoopOptions) {
     this.#options = options
+    this.#waiting = new PositionWaiters(options.clock)
     this.#reached = options.ledger.appliedIndex
   }
 
@@ -129,7 +132,7 @@ export class ApplyLoop {
         }
         replicator.appliedUpTo(entry.index)
         this.#reached = entry.index
-        this.#wake()
+        this.#waiting.reached(entry.index)
         await backpressure()
       }
       await guard.passed()
@@ -178,7 +181,7 @@ export class ApplyLoop {
       if (this.#ending) return false
       if (this.#paused === undefined) {
         this.#paused = { index: entry.index, kind: entry.kind, digest }
-        this.#wakeAll()
+        this.#waiting.reached(Infinity)
         logger.error(
           { logIndex: entry.index, kind: entry.kind, digest: digest && toHex(digest) },
           'applying has paused: this replica stopped three times at this entry; install a version that can apply it, or have operators quarantine it',
@@ -195,12 +198,7 @@ export class ApplyLoop {
 
   stop(): void {
     this.#stopped.abort()
-    this.#wakeAll()
-  }
-
-  #wakeAll(): void {
-    for (const { resolve } of this.#waiting) resolve()
-    this.#waiting = []
+    this.#waiting.reached(Infinity)
   }
 
   /**
@@ -209,19 +207,10 @@ export class ApplyLoop {
    */
   async reached(index: number): Promise<void> {
     if (this.#reached >= index) return
-    if (!this.#ending && this.#paused === undefined) {
-      await new Promise<void>((resolve) => this.#waiting.push({ index, resolve }))
-    }
-    if (this.#ending) throw new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; ask another one.')
+    if (!this.#ending && this.#paused === undefined) await this.#waiting.wait(index)
+    if (this.#ending) throw stopping()
     if (this.#paused === undefined || this.#reached >= index) return
     throw new CipherlogError('ERR_UNAVAILABLE', 'The replica has paused before an entry; ask another one.')
-  }
-
-  #wake(): void {
-    const ready = this.#waiting.filter(({ index }) => index <= this.#reached)
-    if (ready.length === 0) return
-    this.#waiting = this.#waiting.filter(({ index }) => index > this.#reached)
-    for (const { resolve } of ready) resolve()
   }
 
   async #apply(entry: CommittedEntry): Promise<void> {

@@ -3,10 +3,11 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { entryKinds, logEntry, suites, unsignedLeaf, verdicts } from '@cipherlog/format'
 import { builtInMachines, type Proposal, type StateMachine } from '@cipherlog/machine'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { inMemoryApplyMarker, stopsMax, type ApplyMarker } from './apply-guard.ts'
+import { stopsMax, type ApplyMarker } from './apply-guard.ts'
 import { appliedOf, createdAt, ledgerOptions, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from '../consensus/memory-replicator.fixture.ts'
 import { createReplicaDisk, startReplica, until, type ReplicaBench, type ReplicaDisk } from '../replica.fixture.ts'
+import { inMemoryMarker } from '../marker.ts'
 
 /** An application's machine with a fault: one key makes it throw. */
 const faulty: StateMachine = {
@@ -64,7 +65,7 @@ describe('a replica that stops again and again at one entry', () => {
     cluster = await TestCluster.build(['r1'], 'all', 2)
     log = { entries: [], term: 0 }
     disk = createReplicaDisk()
-    notes = inMemoryApplyMarker()
+    notes = inMemoryMarker()
     await start()
     for (const event of cluster.setup) await propose(event)
     await propose(cluster.event(cluster.applicationNamespace('bids', faulty)))
@@ -118,7 +119,7 @@ describe('a replica that stops again and again at one entry', () => {
     const record = await bench.trail.readEntry(treeSize - 1)
     await bench.stop()
     disk = createReplicaDisk()
-    notes = inMemoryApplyMarker()
+    notes = inMemoryMarker()
     await start()
     await until(() => bench.ledger.treeSize >= treeSize, 'the log is replayed')
     // A batch record covers the batch before it.
@@ -142,7 +143,7 @@ it('a leader that applies its log admits no quarantine, and one that did stops a
   const log: MemoryLog = { entries: [], term: 0 }
   const replicator = new MemoryReplicator({ log, id: 'me', now: () => createdAt })
   const disk = createReplicaDisk()
-  const notes = inMemoryApplyMarker()
+  const notes: ApplyMarker = inMemoryMarker()
   const bench = await startReplica({
     cluster,
     name: 'r1',

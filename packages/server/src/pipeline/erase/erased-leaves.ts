@@ -34,11 +34,8 @@ export async function patternsOf(
       const { verdicts: decided = [] } = decode(leafRecord, record)
       for (const [command, head] of bundle.heads.entries()) {
         if (head.op !== eraseOperation || decided[command] !== verdicts.applied) continue
-        const { key } = head
-        if (key !== undefined) patterns.push(field(fields.key, (writer) => writer.bytes(key)))
-        for await (const id of ledger.erasures.envelopesErasedBy(head)) {
-          patterns.push(field(fields.envelope, (writer) => writer.bytes(id)))
-        }
+        if (head.key !== undefined) patterns.push(keyPattern(head.key))
+        for await (const id of ledger.erasures.envelopesErasedBy(head)) patterns.push(envelopePattern(id))
       }
     }
   }
@@ -52,11 +49,14 @@ export async function patternsAtStart(
 ): Promise<Uint8Array[]> {
   const patterns: Uint8Array[] = []
   for await (const erased of erasedAtStart(state, ledger)) {
-    const [number, bytes] = 'key' in erased ? [fields.key, erased.key] : [fields.envelope, erased.envelope]
-    patterns.push(field(number, (writer) => writer.bytes(bytes)))
+    patterns.push('key' in erased ? keyPattern(erased.key) : envelopePattern(erased.envelope))
   }
   return patterns
 }
+
+/** A key as it is encoded in a command head. Without the field number and length, short keys would match too often. */
+export const keyPattern = (key: Uint8Array): Uint8Array => field(fields.key, (writer) => writer.bytes(key))
+const envelopePattern = (id: Uint8Array): Uint8Array => field(fields.envelope, (writer) => writer.bytes(id))
 
 function field(number: number, value: (writer: CborWriter) => void): Uint8Array {
   const writer = new CborWriter()

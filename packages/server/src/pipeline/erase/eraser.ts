@@ -28,6 +28,7 @@ import { type TrailsByGeneration } from '../read/ended-logs.ts'
 import { type EarlierErasures, type ErasedPack } from './earlier-logs.ts'
 import { patternsAtStart } from './erased-leaves.ts'
 import { OverwritePass } from './overwrite-pass.ts'
+import { type Marker } from '../marker.ts'
 
 /** Ticks until a step that has to wait is tried again. */
 const waitTicks = 10
@@ -45,23 +46,8 @@ export interface ErasingProgress {
   readonly leaves: readonly [done: number, total: number]
 }
 
-/** Stores the position of the newest erasure whose records are gone from the disk. Durable when `write` resolves. */
-export interface ErasureMarker {
-  read(): StoredErasure | undefined
-  write(done: StoredErasure): Promise<void>
-}
-
-/** In memory only. */
-export function inMemoryErasureMarker(): ErasureMarker {
-  let current: StoredErasure | undefined
-  return {
-    read: () => current,
-    write(done) {
-      current = done
-      return Promise.resolve()
-    },
-  }
-}
+/** Stores the position of the newest erasure whose records are gone from the disk. */
+export type ErasureMarker = Marker<StoredErasure>
 
 export interface EraserOptions {
   /** The current ledger and stores. They change when a snapshot is installed. */

@@ -8,10 +8,11 @@
  * Invariant: a replica leaves only when every other member that still needs the end of the log has it. No other node
  * could send the last entries, and without them that member could not begin the successor.
  */
+import { type PublishedCheckpoint } from '@cipherlog/api'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
-import { type NodeApi, type PublishedCheckpoint } from '../../node-api.ts'
+import { type NodeApi } from '../../node-api.ts'
 import { type GroupMember } from '../group-member.ts'
 import { type GroupAnswer } from './group-questions.ts'
 import { groupEnded } from '../read/log-end.ts'

@@ -74,8 +74,7 @@ export class JoiningMember implements GroupEndpoint {
     const replicator = createReplicator(options, root.registry, { group, state, onFatal })
     // The files of an earlier trail are kept, and the new trail reuses those that fit.
     let applied: AppliedState = { state: stores.state, trail: await openMemoryTrail(0), ledger: root }
-    let onJoined = (): void => {}
-    const joined = new Promise<void>((resolve) => (onJoined = resolve))
+    const { promise: joined, resolve: onJoined } = Promise.withResolvers<void>()
     const known = new Members({ selfId, replicator, addresses, connected, logger })
     const installer = createInstaller(options, {
       cluster: root.registry.cluster,

@@ -3,6 +3,7 @@
  *
  * Invariant: the admitted work never exceeds the budget.
  */
+import { type Proposal, type ProposalAnswer } from '@cipherlog/api'
 import {
   CipherlogError,
   DecodeError,
@@ -18,7 +19,6 @@ import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { applied, entryKinds, mark, markReasons, signedApplied } from '@cipherlog/format'
 import { type Ledger, type StoredAnswer } from '@cipherlog/machine'
 import { type ProofVerifier } from '@cipherlog/proof'
-import { type Proposal, type ProposalAnswer } from '../../node-api.ts'
 import { type ProposeOutcome, type Replicator } from '../../replicator.ts'
 import { signAnswer } from '../read/sign-answer.ts'
 import { admit, type Admitted, type Reserve } from './admission.ts'
@@ -31,6 +31,15 @@ import { PendingProposals, type ApplyOutcome, type PendingProposal } from './pro
 const answerMsMax = 15_000
 /** A new leader must apply the entries of earlier terms before it admits a proposal. Requests wait this long for it. */
 const leaderReadyMsMax = 3_000
+
+export interface ProposerObserver {
+  refused(code: string): void
+  /** Signed bytes with this digest are about to be appended. Called in the asynchronous context of their caller. */
+  admitted?(digest: Uint8Array): void
+  /** Proposals without an answer. */
+  pending(count: number): void
+  stage(stage: 'admitted' | 'committed' | 'applied', durationMs: number): void
+}
 
 export interface ProposerOptions {
   readonly ledger: Ledger
@@ -48,14 +57,7 @@ export interface ProposerOptions {
   readonly applying: () => Pick<ApplyLoop, 'paused' | 'digestAt'>
   /** A caller waits for a receipt. */
   readonly wantMark: () => void
-  readonly observer: {
-    refused(code: string): void
-    /** Signed bytes with this digest are about to be appended. Called in the asynchronous context of their caller. */
-    admitted?(digest: Uint8Array): void
-    /** Proposals without an answer. */
-    pending(count: number): void
-    stage(stage: 'admitted' | 'committed' | 'applied', durationMs: number): void
-  }
+  readonly observer: ProposerObserver
   readonly onFatal: (error: unknown) => void
 }
 

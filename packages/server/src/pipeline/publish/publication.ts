@@ -23,11 +23,12 @@ export interface Resumed {
 export async function resumedFrom(trail: TrailStore): Promise<Resumed> {
   const file = await trail.file('policy-chain')
   const chain = await file?.read(0, file.size)
-  const links = chain === undefined ? [] : decode(policyChain, chain)[1]
-  return {
-    checkpoint: trail.checkpoint(),
-    transitions: links.flatMap(({ transitionCheckpoint: note }) => (note === undefined ? [] : [note])),
-  }
+  return { checkpoint: trail.checkpoint(), transitions: chain === undefined ? [] : transitionNotesIn(chain) }
+}
+
+/** The checkpoints of transition sizes in a policy chain. */
+export function transitionNotesIn(chain: Uint8Array): string[] {
+  return decode(policyChain, chain)[1].flatMap(({ transitionCheckpoint: note }) => note ?? [])
 }
 
 export interface PublicationOptions {

@@ -35,7 +35,7 @@ import {
   type SignatureLines,
 } from './cosignatures.ts'
 import { openPublishedNote, type PublishedNote } from './published-note.ts'
-import { SizeWaiters } from './size-waiters.ts'
+import { PositionWaiters } from '../position-waiters.ts'
 import { WrongSignatures } from './wrong-signatures.ts'
 import { checkpointIn } from './notes.ts'
 
@@ -93,19 +93,13 @@ export interface PublisherStart {
   readonly checkpoint: string | undefined
 }
 
-interface Own {
-  readonly size: number
-  readonly rootHash: Uint8Array
-  readonly transition: boolean
+interface Own extends ClosedTree {
   /** Time of the next batch record, in milliseconds since the Unix epoch. Undefined for the newest batch. */
   supersededAt: number | undefined
 }
 
 /** A checkpoint that can be published. */
-interface Assembled extends Pick<PublishedNote, 'text' | 'timeSeconds'> {
-  /** Number of log keys that have signed it. */
-  readonly logLines: number
-}
+type Assembled = Pick<PublishedNote, 'text' | 'timeSeconds' | 'logLines'>
 
 /** The note that is published. */
 interface Published {
@@ -156,7 +150,7 @@ export class Publisher {
   /** The checkpoint of the next transition size, from a peer that published it. */
   #takenOver: PublishedNote | undefined
   #published: Published = { size: 0, timeSeconds: 0, logLines: 0, mayComplete: false }
-  readonly #waiting: SizeWaiters
+  readonly #waiting: PositionWaiters
   #working: Promise<void> | undefined
   /** Whether signatures have come since the last tick. */
   #hasNews = false
@@ -166,7 +160,7 @@ export class Publisher {
     this.#options = options
     this.#signatures = new Cosignatures(options, options.setsFor)
     this.#wrong = new WrongSignatures(options.clock)
-    this.#waiting = new SizeWaiters(options.clock)
+    this.#waiting = new PositionWaiters(options.clock)
   }
 
   problems(): readonly Problem[] {

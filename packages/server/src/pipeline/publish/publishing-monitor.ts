@@ -21,7 +21,7 @@ const behindMsMax = 60_000
 
 export interface PublishingMonitorOptions {
   readonly self: Uint8Array
-  readonly replica: () => Pick<Replica, 'status' | 'peerTransition' | 'backupPointNote'>
+  readonly replica: () => Pick<Replica, 'status' | 'receive' | 'backupPointNote'>
   readonly ledger: () => Ledger
   readonly trail: () => TrailStore
   readonly joinNotes: MemberStores['joinNotes']
@@ -87,7 +87,7 @@ export class PublishingMonitor {
     const due = this.#sizes.find((size) => size > this.#publishedSize)
     if (due !== undefined) {
       const own = joinNotes.read().find((note) => note.startsWith(`${origin}\n`) && checkpointIn(note).size === due)
-      if (own !== undefined) replica().peerTransition(self, own)
+      if (own !== undefined) replica().receive(self, { type: 'transitionCheckpoint', note: own })
     }
     this.#keepNotes()
   }

@@ -3,27 +3,21 @@
  * Any member can send them: they carry the signatures of both cosigner sets' quorums, so the sender need not be
  * trusted.
  */
-import { CipherlogError, decode, DecodeError, InvariantViolation, type Logger } from '@cipherlog/core'
-import { policyChain } from '@cipherlog/format'
+import { CipherlogError, DecodeError, InvariantViolation, type Logger } from '@cipherlog/core'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { type Ledger } from '@cipherlog/machine'
 import { openPolicyChain } from '@cipherlog/registry'
 import { type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { type MemberStores } from '../snapshots/installation.ts'
-import { resumedFrom, type Resumed } from './publication.ts'
+import { resumedFrom, transitionNotesIn, type Resumed } from './publication.ts'
 import { checkpointIn } from './notes.ts'
 
-export interface ResumedNotes extends Resumed {
-  /** Sizes of the transitions. */
-  readonly sizes: readonly number[]
-}
-
 /** The published state that a restart found, with the notes that this replica received when it joined. */
-export async function resumedWith(trail: TrailStore, origin: string, notes: readonly string[]): Promise<ResumedNotes> {
+export async function resumedWith(trail: TrailStore, origin: string, notes: readonly string[]): Promise<Resumed> {
   const { checkpoint, transitions } = await resumedFrom(trail)
   // The policy chain also contains notes of older generations. Their sizes belong to other trees.
   const all = [...new Set([...notes, ...transitions])].filter((note) => checkpointIn(note).origin === origin)
-  return { checkpoint, transitions: all, sizes: all.map((note) => checkpointIn(note).size) }
+  return { checkpoint, transitions: all }
 }
 
 /** Fetches and keeps the notes that `ledger` needs and this replica lacks. False if no peer has them yet. */
@@ -35,13 +29,13 @@ export async function learnTransitions({
   logger,
 }: {
   readonly ledger: Ledger
-  readonly known: ResumedNotes
+  readonly known: Resumed
   readonly joinNotes: MemberStores['joinNotes']
   readonly sources: readonly { readonly peer: string; readonly trail: TrailSource }[]
   readonly logger: Logger
 }): Promise<boolean> {
   const needed = ledger.signers.sets.flatMap(({ transitionSize: size }) => (size === undefined ? [] : [size]))
-  if (needed.every((size) => known.sizes.includes(size))) return true
+  if (needed.every((size) => known.transitions.some((note) => checkpointIn(note).size === size))) return true
   const { cluster } = ledger.registry
   const trustPolicy = {
     version: 1 as const,
@@ -60,7 +54,7 @@ export async function learnTransitions({
       const present = cosignerSets.filter(({ generation }) => generation === ledger.generation)
       const sizes = new Set(present.map(({ transitionSize }) => transitionSize))
       if (!needed.every((size) => sizes.has(size))) continue
-      await joinNotes.write(notesOf(bytes))
+      await joinNotes.write(transitionNotesIn(bytes))
       return true
     } catch (error) {
       if (!(error instanceof CipherlogError) || error instanceof InvariantViolation) throw error
@@ -68,10 +62,6 @@ export async function learnTransitions({
     }
   }
   return false
-}
-
-function notesOf(chain: Uint8Array): string[] {
-  return decode(policyChain, chain)[1].flatMap(({ transitionCheckpoint: note }) => (note === undefined ? [] : [note]))
 }
 
 async function readWhole(file: { readonly size: number; read(start: number, length: number): Promise<Uint8Array> }) {

@@ -5,18 +5,18 @@
  */
 import { type TimedClock } from '@cipherlog/core'
 import { type TrailStore } from '@cipherlog/storage'
-import { SizeWaiters } from './size-waiters.ts'
+import { PositionWaiters } from '../position-waiters.ts'
 import { checkpointIn } from './notes.ts'
 
 export class WitnessedCheckpoint {
   readonly #trail: Pick<TrailStore, 'witnessed' | 'publishWitnessed'>
-  readonly #waiting: SizeWaiters
+  readonly #waiting: PositionWaiters
   #size: number
   #isHalted = false
 
   constructor(trail: Pick<TrailStore, 'witnessed' | 'publishWitnessed'>, clock: TimedClock) {
     this.#trail = trail
-    this.#waiting = new SizeWaiters(clock)
+    this.#waiting = new PositionWaiters(clock)
     this.#size = sizeOf(trail.witnessed())
   }
 

@@ -1,8 +1,9 @@
 /** Lists the key envelopes of a keyset, for readers who encrypt their keys for a newer version (docs/reference/protocol.md "Rewrapping"). */
+import { type ListedEnvelope, type ListedEnvelopes } from '@cipherlog/api'
 import { encode, equalBytes } from '@cipherlog/core'
 import { keyEnvelope, readCalls } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
-import { type EnvelopesRequest, type ListedEnvelope, type ListedEnvelopes } from '../../node-api.ts'
+import { type EnvelopesRequest } from '../../node-api.ts'
 import { type ReadPermission } from './read-permission.ts'
 
 /** A page ends after this many bytes of wrapped keys. An envelope has up to 64 of them, 1.2 KB each. */

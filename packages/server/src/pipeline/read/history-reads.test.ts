@@ -1,7 +1,7 @@
+import { type CommandPosition, type KeyHistory } from '@cipherlog/api'
 import { toHex } from '@cipherlog/core'
 import { leafHash, parseCheckpoint, parseNote, verifyInclusion } from '@cipherlog/merkle/verify'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type CommandPosition, type KeyHistory } from '../../node-api.ts'
 import { appliedOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { createReplicaDisk, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'

@@ -5,25 +5,17 @@
  *
  * A search ends after a short time. Its answer says where the next request continues.
  */
-import { CborWriter, decode, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
+import { type CommandPosition, type KeyHistory, type ProvenCommand, type ProvenLeaf } from '@cipherlog/api'
+import { decode, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
 import { commandBundle, leafRecord, readCalls, signedCommandBundle, storedValue, verdicts } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
-import {
-  type CommandPosition,
-  type HistoryRequest,
-  type KeyHistory,
-  type ProvenCommand,
-  type ProvenLeaf,
-} from '../../node-api.ts'
+import { type HistoryRequest } from '../../node-api.ts'
 import { type EndedLogs } from './ended-logs.ts'
 import { type ReadPermission } from './read-permission.ts'
 import { type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
+import { keyPattern, packLeaves } from '../erase/erased-leaves.ts'
 
-/** Leaves that the trail searches at once. */
-const packLeaves = 256
 const searchMsMax = 200
-/** Field of a command head. */
-const keyField = 3
 
 export interface HistoryReadsOptions {
   readonly ledger: Ledger
@@ -77,7 +69,7 @@ export class HistoryReads {
     withErased: boolean,
   ): AsyncGenerator<{ readonly command?: ProvenCommand; readonly next: CommandPosition }> {
     const { ledger, leaves, semaphore } = this.#options
-    const wanted = encodedKey(key)
+    const wanted = keyPattern(key)
     let next: CommandPosition | undefined = this.#start(namespace, key, before)
     while (next !== undefined) {
       const { generation } = next
@@ -132,14 +124,6 @@ export class HistoryReads {
     const older = this.#options.ended.generations.findLast((kept) => kept < generation)
     return older === undefined ? undefined : { generation: older, leaf: this.#sizeOf(older), command: 0 }
   }
-}
-
-/** A key as it is encoded in a command head. Without the field number and length, short keys would match too often. */
-function encodedKey(key: Uint8Array): Uint8Array {
-  const writer = new CborWriter()
-  writer.uint(keyField)
-  writer.bytes(key)
-  return writer.finish()
 }
 
 /** The applied commands of a leaf that wrote the key, the last first. A value that retention has dropped counts as erased. */

@@ -10,10 +10,23 @@
  * This replica wrote all bytes that are decoded here, so a {@link DecodeError} means that its disk is damaged.
  */
 import {
+  type ListedEnvelopes,
+  type CommandPosition,
+  type KeyQuery,
+  type ProvenCell,
+  type PublishedCheckpoint,
+  type PublishedGroups,
+  type SignedReader,
+  type StoredLeaf,
+  type StoredValue,
+  type WatchedLeaf,
+} from '@cipherlog/api'
+import {
   CipherlogError,
   concatBytes,
   decode,
   DecodeError,
+  emptyBytes,
   encode,
   equalBytes,
   Semaphore,
@@ -34,26 +47,12 @@ import {
   splitBodies,
   storedValue,
   type CommandBundle,
+  type StoredValue as ValuePosition,
 } from '@cipherlog/format'
 import { type ClosedBatch, type Ledger } from '@cipherlog/machine'
-import { formatTlogProof, type Checkpoint } from '@cipherlog/merkle/verify'
+import { formatTlogProof } from '@cipherlog/merkle/verify'
 import { bodiesOfLeaf, zeroedInLeaf, type TrailFile, type TrailStore } from '@cipherlog/storage'
-import {
-  type EnvelopesRequest,
-  type ListedEnvelopes,
-  type CellQuery,
-  type CommandPosition,
-  type KeyQuery,
-  type ProvenCell,
-  type PublishedCheckpoint,
-  type PublishedGroups,
-  type SignedReader,
-  type StoredLeaf,
-  type StoredValue,
-  type ValueQuery,
-  type WatchedLeaf,
-  type WatchQuery,
-} from '../../node-api.ts'
+import { type EnvelopesRequest, type CellQuery, type ValueQuery, type WatchQuery } from '../../node-api.ts'
 import { listEnvelopes } from './envelope-reads.ts'
 import { EndedLogs, type EndedLog, type TrailsByGeneration } from './ended-logs.ts'
 import { type Publisher } from '../publish/publisher.ts'
@@ -77,8 +76,6 @@ const cellMsMax = 10_000
 const groupsMsMax = 5_000
 /** A reader that waits for a leaf checks at this interval, in case it missed a wake-up. */
 const watchMsMax = 1_000
-
-const nothing = new Uint8Array(0)
 
 export interface ReadsOptions {
   readonly ledger: Ledger
@@ -156,14 +153,13 @@ export class Reads {
   }
 
   async checkpoint(): Promise<PublishedCheckpoint> {
-    const { trail, policyChain } = this.#options
-    const { note, checkpoint } = this.#published()
-    const chain = policyChain()
+    const { trail, note, checkpoint } = this.#published()
+    const policyChain = this.#options.policyChain()
     const last = checkpoint.size - 1
     return this.#semaphore.take(async () => {
       const lastLeaf = await trail.readEntry(last)
       const proof = await proveLeaf(trail, last, lastLeaf, checkpoint)
-      return { checkpoint: note, policyChain: chain, lastLeaf, proof }
+      return { checkpoint: note, policyChain, lastLeaf, proof }
     })
   }
 
@@ -176,7 +172,7 @@ export class Reads {
       const { directory } = ledger
       if (directory === undefined) return { checkpoint, lastLeaf, proof, entries: [] }
       const { stateRoot } = decode(batchRecord, lastLeaf)
-      if (equalBytes(stateRoot?.[1] ?? nothing, directory.root()[1])) {
+      if (equalBytes(stateRoot?.[1] ?? emptyBytes, directory.root()[1])) {
         return { checkpoint, lastLeaf, proof, entries: directory.entries.map((entry) => encode(groupEntry, entry)) }
       }
       // The directory has changed since. Its batch record is published soon.
@@ -193,21 +189,13 @@ export class Reads {
    * The newest published checkpoint.
    * @throws CipherlogError `ERR_NOT_PUBLISHED`; `ERR_UNAVAILABLE` while the trail is shorter than its tree.
    */
-  #published(): { readonly note: string; readonly checkpoint: Checkpoint } {
+  #published(): PublishedTree {
     const { trail } = this.#options
-    const { note: noteNow } = this.#proofs
-    const note = noteNow()
+    const note = this.#proofs.note()
     if (note === undefined) throw notPublished()
     const checkpoint = checkpointIn(note)
     if (checkpoint.size > trail.size) throw replaying()
-    return { note, checkpoint }
-  }
-
-  /** A proof of a leaf's record in the newest published checkpoint, which must cover it. */
-  async #tlogProof(index: number, record: Uint8Array): Promise<string> {
-    const { note, checkpoint } = this.#published()
-    const proof = await proveLeaf(this.#options.trail, index, record, checkpoint)
-    return formatTlogProof({ index, proof, checkpoint: note })
+    return { trail, note, checkpoint }
   }
 
   #requireLeaf(leaf: number, { size }: TrailStore = this.#options.trail): void {
@@ -231,7 +219,7 @@ export class Reads {
     }
     const proven = await this.#semaphore.take(async () => {
       const leafRecord = await trail.readEntry(leaf)
-      return { leafRecord, tlogProof: await this.#tlogProof(leaf, leafRecord) }
+      return { leafRecord, tlogProof: await tlogProofIn(this.#published(), leaf, leafRecord) }
     })
     if (root !== undefined) {
       return groupReceiptOf(root, ledger.group, proven, (size) => ledger.signers.setsFor(size))
@@ -250,7 +238,7 @@ export class Reads {
     this.#requireLeaf(leaf, ended.trail)
     const proven = await this.#semaphore.take(async () => {
       const leafRecord = await ended.trail.readEntry(leaf)
-      return { leafRecord, tlogProof: await proofInEnded(ended, leaf, leafRecord) }
+      return { leafRecord, tlogProof: await tlogProofIn(ended, leaf, leafRecord) }
     })
     const group = groupOf(proven.leafRecord)
     if (root !== undefined && !equalBytes(group, group0)) return groupReceiptOf(root, group, proven)
@@ -264,7 +252,7 @@ export class Reads {
     this.#requireLeaf(index, trail)
     return this.#semaphore.take(async () => {
       const { record, signed, bundle } = await readLeaf(trail, index)
-      if (bundle === undefined) return { record, signed, body: nothing, wraps: nothing }
+      if (bundle === undefined) return { record, signed, body: emptyBytes, wraps: emptyBytes }
       const erased = erasedIn(this.#options, index, bundle)
       const refused = joined(this.#permission.withheld(asker, bundle.heads), erased)
       const { body, withheld } = await this.#bodies(trail, index, bundle, refused, erased)
@@ -301,15 +289,15 @@ export class Reads {
     const appliedLeafCount = ledger.treeSize
     const bytes = ledger.reads.value(namespace, key, steadyNow(clock))
     if (bytes === undefined) return { value: undefined, appliedLeafCount }
-    const { leaf, command, generation = 0, removed } = decode(storedValue, bytes)
-    const position = { leaf, command, removed }
+    const position = decode(storedValue, bytes)
+    const { leaf, generation = 0 } = position
     if (generation !== ledger.generation) {
       return { appliedLeafCount, value: await this.#writtenBefore(generation, position) }
     }
     const covered = leaf < publisher.publishedSize && publisher.publishedSize <= trail.size
     const value = await this.#semaphore.take(async () => {
       const value = await written(ledger, trail, position)
-      return { ...value, tlogProof: covered ? await this.#tlogProof(leaf, value.record) : '' }
+      return { ...value, tlogProof: covered ? await tlogProofIn(this.#published(), leaf, value.record) : '' }
     })
     return { appliedLeafCount, value }
   }
@@ -319,7 +307,7 @@ export class Reads {
     const ended = this.#ended.of(generation)
     return this.#semaphore.take(async () => {
       const value = await written(this.#options.ledger, ended.trail, position)
-      return { ...value, tlogProof: await proofInEnded(ended, position.leaf, value.record) }
+      return { ...value, tlogProof: await tlogProofIn(ended, position.leaf, value.record) }
     })
   }
 
@@ -350,7 +338,7 @@ export class Reads {
       throw new CipherlogError('ERR_NOT_PUBLISHED', 'The batch record has no quorum of signatures yet; try again.')
     }
     const { record, leafIndex } = closed.leaf
-    const tlogProof = await this.#semaphore.take(() => this.#tlogProof(leafIndex, record))
+    const tlogProof = await this.#semaphore.take(() => tlogProofIn(this.#published(), leafIndex, record))
     return { cellProof: cell, batchRecord: record, tlogProof }
   }
 
@@ -459,7 +447,7 @@ export class Reads {
       if (watched !== undefined) yield watched
     }
     if (isCutShort) throw groupEnded()
-    if (!isBackwards) yield { leaf: Math.max(fromLeaf, end), record: nothing, signed: nothing, body: nothing }
+    if (!isBackwards) yield { leaf: Math.max(fromLeaf, end), record: emptyBytes, signed: emptyBytes, body: emptyBytes }
   }
 
   /**
@@ -489,16 +477,17 @@ export class Reads {
   ): Promise<WatchedLeaf | undefined> {
     const { record, signed, bundle } = await readLeaf(trail, leaf)
     if (namespace !== undefined && !bundle?.heads.some((head) => head.namespace === namespace)) return undefined
-    if (bundle === undefined) return { leaf, record, signed, body: nothing }
+    if (bundle === undefined) return { leaf, record, signed, body: emptyBytes }
     const erased = erasedIn(this.#options, leaf, bundle)
     const withheld = joined(this.#permission.withheld(asker, bundle.heads, namespace), erased)
     const isWanted = (command: number): boolean =>
       namespace === undefined || bundle.heads[command]!.namespace === namespace
     // An older client expects all bodies or none. It would take zeros for a fault, and ask every replica again for each
     // such leaf.
-    if (singleBodies !== true && withheld.some(isWanted)) return { leaf, record, signed, body: nothing, withheld }
+    if (singleBodies !== true && withheld.some(isWanted)) return { leaf, record, signed, body: emptyBytes, withheld }
     const read = await this.#bodies(trail, leaf, bundle, withheld, erased)
-    if (singleBodies !== true && read.withheld.some(isWanted)) return { leaf, record, signed, ...read, body: nothing }
+    if (singleBodies !== true && read.withheld.some(isWanted))
+      return { leaf, record, signed, ...read, body: emptyBytes }
     return { leaf, record, signed, ...read }
   }
 
@@ -513,13 +502,13 @@ export class Reads {
     refused: readonly number[],
     erased: readonly number[],
   ): Promise<{ readonly body: Uint8Array; readonly withheld: readonly number[] }> {
-    if (refused.length === bundle.heads.length) return { body: nothing, withheld: refused }
+    if (refused.length === bundle.heads.length) return { body: emptyBytes, withheld: refused }
     const stored = await trail.readBody(leaf)
     const gone = joined(erased, droppedIn(this.#options.ledger, leaf, bundle, stored))
     unlessArchived(trail, leaf, () => bodiesOfLeaf(bundle, stored, undefined, gone))
     const withheld = joined(refused, gone)
     if (withheld.length === 0) return { body: stored, withheld }
-    if (withheld.length === bundle.heads.length) return { body: nothing, withheld }
+    if (withheld.length === bundle.heads.length) return { body: emptyBytes, withheld }
     const body = stored.slice()
     const parts = splitBodies(bundle.heads, body, ['ciphertext', 'proof'])
     for (const command of withheld) {
@@ -543,16 +532,11 @@ export class Reads {
   }
 }
 
+type PublishedTree = Omit<EndedLog, 'generation'>
+
 /** The sorted union of two lists. */
 function joined(a: readonly number[], b: readonly number[]): readonly number[] {
   return b.length === 0 ? a : [...new Set([...a, ...b])].sort((x, y) => x - y)
-}
-
-interface ValuePosition {
-  readonly leaf: number
-  readonly command: number
-  /** Set if the value is gone. The command proves that no older value counts. */
-  readonly removed: boolean | undefined
 }
 
 /** A value, with the proof that its writer signed it. */
@@ -562,7 +546,7 @@ async function written(
   { leaf, command, removed }: ValuePosition,
 ): Promise<Omit<StoredValue, 'tlogProof'>> {
   const { record, signed, bundle } = await readLeaf(trail, leaf)
-  if (removed === true) return { leaf, command, ciphertext: nothing, record, signed }
+  if (removed === true) return { leaf, command, ciphertext: emptyBytes, record, signed }
   const body = await trail.readBody(leaf)
   const ciphertext =
     bundle &&
@@ -581,7 +565,12 @@ function groupOf(record: Uint8Array): Uint8Array {
   return (isBatchRecord ? decode(batchRecord, record) : decode(leafRecord, record)).group
 }
 
-async function proofInEnded({ trail, note, checkpoint }: EndedLog, index: number, record: Uint8Array): Promise<string> {
+/** A proof of a leaf's record under a checkpoint, which must cover it. */
+async function tlogProofIn(
+  { trail, note, checkpoint }: PublishedTree,
+  index: number,
+  record: Uint8Array,
+): Promise<string> {
   const proof = await proveLeaf(trail, index, record, checkpoint)
   return formatTlogProof({ index, proof, checkpoint: note })
 }

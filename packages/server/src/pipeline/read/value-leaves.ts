@@ -5,13 +5,13 @@
  * Invariant: a ciphertext that is returned has the digest in its head, and its bundle has the digest in the leaf
  * record.
  */
-import { DecodeError, equalBytes, type Semaphore } from '@cipherlog/core'
+import { type ProvenLeaf } from '@cipherlog/api'
+import { DecodeError, emptyBytes, equalBytes, type Semaphore } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { splitBodies } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { type Checkpoint } from '@cipherlog/merkle/verify'
 import { bundleOfLeaf, type TrailStore } from '@cipherlog/storage'
-import { type ProvenLeaf } from '../../node-api.ts'
 import { type Publisher } from '../publish/publisher.ts'
 import { type EndedLogs } from './ended-logs.ts'
 import { proveLeaf, readLeaf, unlessArchived, unlessErased } from './trail-leaves.ts'
@@ -22,8 +22,6 @@ const bytesMax = 64 * 1024 * 1024
 /** A larger leaf is not kept: its values are large, and reading them costs more than finding them. */
 const leafBytesMax = 1024 * 1024
 const digestBytes = 32
-
-const nothing = new Uint8Array(0)
 
 /** Holds no decoded heads, which take several times as much memory. */
 export class ValueLeaf {
@@ -52,20 +50,13 @@ export class ValueLeaf {
   static async read(trail: TrailStore, index: number): Promise<ValueLeaf> {
     const { record, signed, bundle } = await readLeaf(trail, index)
     const heads = bundle?.heads ?? []
-    const bodies = splitBodies(heads, bundle === undefined ? new Uint8Array(0) : await trail.readBody(index), [
-      'ciphertext',
-      'proof',
-    ])
+    const body = bundle === undefined ? emptyBytes : await trail.readBody(index)
+    const ciphertexts = splitBodies(heads, body, ['ciphertext', 'proof']).map(({ ciphertext }) => ciphertext)
     const digests = new Uint8Array(heads.length * digestBytes)
     for (const [command, { ciphertext }] of heads.entries()) {
       if (ciphertext !== undefined) digests.set(ciphertext.sha256, command * digestBytes)
     }
-    return new ValueLeaf(
-      index,
-      { record, signed },
-      bodies.map(({ ciphertext }) => ciphertext),
-      digests,
-    )
+    return new ValueLeaf(index, { record, signed }, ciphertexts, digests)
   }
 
   /** @throws DecodeError if the disk has changed it, or if the command has none. */
@@ -157,7 +148,7 @@ export class ValueLeaves {
   /** A leaf as it is sent. @param isKnown - whether the client already has it. */
   async prove({ trail, generation, published }: ProvingTree, leaf: ValueLeaf, isKnown: boolean): Promise<ProvenLeaf> {
     const { index, record, signed } = leaf
-    if (isKnown) return { generation, leaf: index, record: nothing, signed: nothing, proof: undefined }
+    if (isKnown) return { generation, leaf: index, record: emptyBytes, signed: emptyBytes, proof: undefined }
     const isCovered = published !== undefined && index < published.checkpoint.size
     const proof = isCovered
       ? { hashes: await proveLeaf(trail, index, record, published.checkpoint), checkpoint: published.note }

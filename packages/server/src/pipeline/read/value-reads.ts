@@ -4,19 +4,17 @@
  *
  * An answer is bounded in bytes. It holds at least one value, and the reader asks again for the rest.
  */
-import { decode, emptyBytes, type Clock } from '@cipherlog/core'
-import { readCalls, storedValue } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
 import {
-  type CellsRequest,
   type FoundValues,
   type ListedCells,
   type ListedValues,
-  type ListRequest,
   type ProvenCommand,
   type ProvenLeaf,
-  type ValuesRequest,
-} from '../../node-api.ts'
+} from '@cipherlog/api'
+import { decode, emptyBytes, type Clock } from '@cipherlog/core'
+import { readCalls, storedValue, type StoredValue as ValuePosition } from '@cipherlog/format'
+import { type Ledger } from '@cipherlog/machine'
+import { type CellsRequest, type ListRequest, type ValuesRequest } from '../../node-api.ts'
 import { type ReadPermission } from './read-permission.ts'
 import { type ProvingTree, type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
 import { steadyNow } from '../steady-clock.ts'
@@ -30,16 +28,6 @@ export interface ValueReadsOptions {
 
 /** The number of values whose leaves are read ahead. Files are slow, so they are read concurrently. */
 const aheadMax = 16
-
-/** The position of a command in the log. */
-interface Position {
-  readonly leaf: number
-  readonly command: number
-  /** Absent: 0. */
-  readonly generation?: number | undefined
-  /** Set if the value is gone. The command proves that no older value counts. */
-  readonly removed?: boolean | undefined
-}
 
 export class ValueReads {
   readonly #options: ValueReadsOptions
@@ -68,7 +56,7 @@ export class ValueReads {
     const asked = { call: readCalls.list, namespace, key: prefix, after, max, linearizable }
     await permission.admit(reader, asked)
     const appliedLeafCount = ledger.treeSize
-    const found: { readonly key: Uint8Array; readonly position: Position }[] = []
+    const found: { readonly key: Uint8Array; readonly position: ValuePosition }[] = []
     for await (const [key, stored] of ledger.reads.values(namespace, { prefix, after }, steadyNow(clock))) {
       found.push({ key, position: decode(storedValue, stored) })
       if (found.length > max) break
@@ -92,7 +80,7 @@ export class ValueReads {
    * @param known - leaves of the current generation that the client has.
    */
   async #commands(
-    positions: readonly (Position | undefined)[],
+    positions: readonly (ValuePosition | undefined)[],
     bytesMax: number,
     known: ReadonlySet<number>,
   ): Promise<(ProvenCommand | undefined)[]> {
@@ -100,7 +88,7 @@ export class ValueReads {
     const trees = new Map<number, ProvingTree>()
     const proven = new Map<ValueLeaf, ProvenLeaf>()
     const commands: (ProvenCommand | undefined)[] = []
-    const treeOf = ({ generation = 0 }: Position): ProvingTree => {
+    const treeOf = ({ generation = 0 }: ValuePosition): ProvingTree => {
       let tree = trees.get(generation)
       if (tree === undefined) trees.set(generation, (tree = leaves.tree(generation)))
       return tree

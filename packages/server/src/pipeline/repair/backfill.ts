@@ -4,26 +4,21 @@
  * the other.
  */
 import { errorCode, type Logger } from '@cipherlog/core'
-import { type TrailSource, type TrailStore } from '@cipherlog/storage'
+import { type TrailStore } from '@cipherlog/storage'
 import { type OlderTrails, type OlderTree } from './older-trails.ts'
+import { type TrailHolders } from '../read/fetched-trail.ts'
 
 /** Ticks between attempts to backfill the trail from another peer, after one has failed. */
 const retryTicks = 10
 /** Ticks before all peers are asked again for an older trail that none of them had. */
 const olderRetryTicks = 600
 
-export interface BackfillOptions {
+export interface BackfillOptions extends TrailHolders {
   /** The current trail. It changes when a snapshot is installed. */
   readonly trail: () => TrailStore
   readonly olderTrails: OlderTrails | undefined
   /** Generations before the current one. */
   readonly olderTrees: () => readonly OlderTree[]
-  /** The peers that can be asked now. */
-  readonly peers: () => readonly string[]
-  /** First leaf of a peer's trail, as the peer claims. */
-  readonly trailFromOf: (peer: string) => number | undefined
-  /** @param generation - the generation of an older trail; default: the current one. */
-  readonly source: (peer: string, generation?: number) => TrailSource
   /** Called when the trail begins earlier than before. */
   readonly onFilled: (trailFrom: number) => void
   readonly onFatal: (error: unknown) => void

@@ -22,9 +22,8 @@ import { type ReplicaAddress } from '../../replicator.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
 import { type GroupMember } from '../group-member.ts'
 import { checkpointIn } from '../publish/notes.ts'
+import { packLeaves } from '../erase/erased-leaves.ts'
 
-/** Leaves that the trail searches at once. */
-const packLeaves = 256
 /** Packs that are searched for a group's checkpoint. Waiting clients cause the search, so it must not grow with the log. */
 const searchedPacksMax = 8
 

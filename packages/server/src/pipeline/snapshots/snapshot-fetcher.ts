@@ -94,14 +94,6 @@ export class SnapshotFetcher {
     this.#options = options
   }
 
-  /** The number of chunks here and in the whole snapshot; undefined if none is being fetched. */
-  get progress(): { readonly chunks: number; readonly of: number } | undefined {
-    const download = this.#fetch?.download
-    if (download === undefined) return undefined
-    const of = download.manifest.chunks.length
-    return { chunks: of - download.missing().length, of }
-  }
-
   /**
    * Resolves to true once the snapshot is complete and valid, and to false if it is not available. Only one snapshot is
    * fetched at a time: others are refused.
@@ -114,8 +106,7 @@ export class SnapshotFetcher {
       // The newer one is offered again when this fetch has ended.
       return current.offer.index === offer.index ? current.promise : Promise.resolve(false)
     }
-    let settle!: (ok: boolean) => void
-    const promise = new Promise<boolean>((resolve) => (settle = resolve))
+    const { promise, resolve: settle } = Promise.withResolvers<boolean>()
     logger.info({ index: offer.index, digest: toHex(offer.digest), from }, 'a snapshot is offered: fetching it')
     this.#fetch = {
       offer,

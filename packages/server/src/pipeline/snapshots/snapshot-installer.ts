@@ -5,7 +5,7 @@
  * The steps are, each durable before the next: the snapshot (whole, confirmed by a majority, checked), the state, the
  * trail's edge, the beginning of the log. A start that finds the first two without the last continues from there.
  */
-import { equalBytes, InvariantViolation, toHex, type Logger } from '@cipherlog/core'
+import { equalBytes, InvariantViolation, toHex } from '@cipherlog/core'
 import { fromStoredConfState } from '@cipherlog/format'
 import { type PeerSnapshotMeta } from '@cipherlog/format/peer-frame'
 import { openSnapshot, type Ledger, type LedgerOptions } from '@cipherlog/machine'
@@ -26,12 +26,11 @@ export interface SnapshotInstallerOptions extends Omit<SnapshotFetcherOptions, '
   /** Resolves when the current state is no longer read or written. */
   readonly leave: () => Promise<void>
   /** State and trail are now those of the snapshot, but the log is not yet. */
-  readonly enter: (next: AppliedState, index: number) => void
+  readonly enter: (next: AppliedState) => void
   /** Called when the log continues from the snapshot. */
   readonly begin: (index: number) => Promise<void>
   /** The trail of another member. */
   readonly trailOf: (peer: string) => TrailSource
-  readonly logger: Logger
 }
 
 /** A checked snapshot, with the state that was created from it. It is not active yet. */
@@ -168,7 +167,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
     await applied().trail.close()
     await replacement.commit()
     await stores.trail.install(snapshot.manifest, stores.snapshots.pairs(snapshot.digest))
-    enter({ ledger, state: replacement.store, trail: await stores.trail.open(ledger.treeSize) }, index)
+    enter({ ledger, state: replacement.store, trail: await stores.trail.open(ledger.treeSize) })
     this.#isReplacing = false
   }
 

@@ -1,5 +1,5 @@
 /** Sends this replica's snapshots to peers: the manifest and the chunks, by digest. */
-import { equalBytes, errorCode, toHex, type Logger } from '@cipherlog/core'
+import { errorCode, toHex, type Logger } from '@cipherlog/core'
 import { type PeerHeader } from '@cipherlog/format/peer-frame'
 import { type SnapshotStore } from '@cipherlog/storage'
 
@@ -82,11 +82,5 @@ export class SnapshotServer {
     const { group, send } = this.#options
     const number = chunk === undefined ? {} : { chunk }
     send(to, { type: 'chunk', group, digest, bytes: body?.length ?? 0, ...number }, body === undefined ? [] : [body])
-  }
-
-  /** Whether this replica has made that very snapshot. */
-  has(index: number, digest: Uint8Array): boolean {
-    const known = this.#made.get(index)
-    return known !== undefined && equalBytes(known, digest)
   }
 }
