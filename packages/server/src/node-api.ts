@@ -32,6 +32,7 @@ import {
   type ValuesQuery,
   type WatchedLeaf,
 } from '@cipherlog/api'
+import { type TrailFile } from '@cipherlog/storage'
 import { type Finding } from './problem.ts'
 import { type Configuration, type MembershipChange } from './replicator.ts'
 
@@ -185,15 +186,6 @@ export interface HistoryRequest extends HistoryQuery, ManyValues {}
 export interface CellsRequest extends CellsQuery, FromReader {}
 export interface EnvelopesRequest extends EnvelopesQuery, FromReader {}
 
-/** A file of the trail at this moment. A growing file may be longer when it is requested again. */
-export interface TrailFile {
-  readonly size: number
-  /** Its bytes will never change, so that caches may keep them forever. */
-  readonly immutable: boolean
-  /** `length` bytes from `start`; both within `size`. */
-  read(start: number, length: number): Promise<Uint8Array>
-}
-
 export interface Readiness {
   readonly ok: boolean
   /** The reasons why it is not ready, and remarks such as an incomplete trail. */
@@ -304,7 +296,8 @@ export interface NodeApi {
   witnessed?(): ProvenAnswers | undefined
   /**
    * A file of the trail, such as `checkpoint` or `tile/0/x001/067.p/4`; undefined if there is none. The path must
-   * follow the grammar of the trail. `tile/body` may be requested only if {@link NodeApi.bodiesArePublic}.
+   * follow the grammar of the trail. `tile/body` may be requested only if {@link NodeApi.bodiesArePublic}. A growing file
+   * may be longer when it is requested again.
    */
   trailFile(path: string): Promise<TrailFile | undefined>
   /** Whether every namespace is public, so that bodies can be served as files. */

@@ -5,29 +5,18 @@ import { modes, type NodeKeys } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { rulesVersionMax, type Registry } from '@cipherlog/registry'
 import { type TrailStore } from '@cipherlog/storage'
-import { type MembershipState, type NodeStatus } from '../node-api.ts'
+import { type NodeStatus } from '../node-api.ts'
 import { type Problem, type ProblemCode, type Severity } from '../problem.ts'
-import { type Replicator } from '../replicator.ts'
+import { type ReplicaAddress, type Replicator } from '../replicator.ts'
 import { type PausedEntry } from './apply/apply-loop.ts'
 import { pausedBefore } from './unavailable.ts'
 
-/** The facts about a member that are not in the log. */
-export interface MemberInfo {
-  readonly peerId: string
-  /** Base URL; empty if unknown. */
-  readonly api: string
-  /** `host:port`; empty if unknown. */
-  readonly peers: string
+/** The facts about a member that are not in the log. An address is empty if it is unknown. */
+export interface MemberInfo extends ReplicaAddress {
   readonly connected: boolean
   /** As the member claims; undefined until it has sent it. */
   readonly trailFrom: number | undefined
   readonly rulesVersionMax: number | undefined
-}
-
-export interface ReplicaCondition {
-  readonly membership: MembershipState
-  readonly damagedEntries: number
-  readonly inDoubt: boolean
 }
 
 export interface ReplicaView {
@@ -38,7 +27,7 @@ export interface ReplicaView {
   /** The members that the host knows, this replica included. */
   readonly members: () => readonly MemberInfo[]
   /** The role of this replica in the group, and the state of its log. */
-  readonly condition: () => ReplicaCondition
+  readonly condition: () => Pick<NodeStatus, 'membership' | 'damagedEntries' | 'inDoubt'>
   readonly version: string
 }
 

@@ -11,20 +11,16 @@ import {
   readProposeRequest,
   writeEnd,
   writeProposeResponse,
-  type ProposalAnswer,
-  type ProposeRequest,
   type ProposeResponse,
 } from '@cipherlog/api'
 import { replicaStopping } from './api-errors.ts'
 import { ProposalsInFlight } from './proposals-in-flight.ts'
 import { type RequestBudget } from './request-budget.ts'
+import { type ProposeStreamOptions } from './propose-stream.ts'
 
-export interface ProposeCallOptions {
-  readonly propose: (request: ProposeRequest) => Promise<ProposalAnswer>
+export interface ProposeCallOptions extends Pick<ProposeStreamOptions, 'propose' | 'draining'> {
   readonly messageBytesMax: number
   readonly budget: RequestBudget
-  /** Aborted when the host stops: the stream then reads no more requests, answers those in flight, and ends. */
-  readonly draining: AbortSignal
 }
 
 /** Serves `stream`, whose headers have been answered, until it ends. */

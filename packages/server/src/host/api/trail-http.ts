@@ -9,7 +9,8 @@
  * Paths come from clients. Only paths of the trail's grammar pass this module, so none can leave the root folder.
  */
 import { emptyBytes, utf8 } from '@cipherlog/core'
-import { type NodeApi, type TrailFile } from '../../node-api.ts'
+import { type TrailFile } from '@cipherlog/storage'
+import { type NodeApi } from '../../node-api.ts'
 import { isTrailPath } from '../../pipeline/repair/trail-path.ts'
 import { type TrailOfLog } from './trail-of-log.ts'
 

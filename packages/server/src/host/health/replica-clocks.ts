@@ -10,8 +10,8 @@ import { type PeerHeader } from '@cipherlog/format/peer-frame'
 import { Gauge } from 'prom-client'
 import { otherMembers } from '../../pipeline/membership/members.ts'
 import { replicaName, subjectOfTwo, type Problem } from '../../problem.ts'
-import { type Configuration } from '../../replicator.ts'
 import { type Metrics } from '../telemetry/metrics.ts'
+import { type PeerReachOptions } from './peer-reach.ts'
 
 /** A clock that is further off than this is reported as wrong. Clocks that NTP sets differ by milliseconds. */
 const toleranceMs = 10_000
@@ -24,13 +24,8 @@ const askEveryMs = 5_000
 /** A slower answer says too little about the clock. */
 const roundTripMsMax = 4_000
 
-export interface ReplicaClocksOptions {
-  readonly selfId: string
+export interface ReplicaClocksOptions extends Omit<PeerReachOptions, 'clock' | 'send'> {
   readonly clock: Clock
-  readonly configuration: () => Configuration
-  readonly connected: (peerId: string) => boolean
-  /** Base URL of a replica's API; empty if unknown. */
-  readonly apiOf: (peerId: string) => string
   readonly send: (to: string, header: ClockHeader) => void
   readonly metrics: Pick<Metrics, 'registry'>
 }

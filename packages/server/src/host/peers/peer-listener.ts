@@ -9,20 +9,19 @@
  */
 import { type Socket } from 'node:net'
 import { createServer, type Server, type TLSSocket } from 'node:tls'
-import { CipherlogError, equalBytes, InvariantViolation, toHex, type Logger } from '@cipherlog/core'
+import { CipherlogError, equalBytes, InvariantViolation, toHex } from '@cipherlog/core'
 import { encodePeerFrameHead, peerFrameBytesMax, PeerFrameReader, type PeerHeader } from '@cipherlog/format/peer-frame'
 import { type Address } from '../config/config.ts'
 import { listen } from '../net/listen.ts'
-import { type Metrics } from '../telemetry/metrics.ts'
 import {
   checkHello,
   shortFrameBytesMax,
   type Introduction,
   type NotMember,
+  type PeerLinkOptions,
   type PeerMember,
-  type PeerTiming,
 } from './peer-link.ts'
-import { peerTlsKey, peerTlsOptions, type PinnedTlsIdentity } from '../net/tls.ts'
+import { peerTlsKey, peerTlsOptions } from '../net/tls.ts'
 
 /** Open sockets at one time: one for each of the other nodes, and those of strangers during their handshake. */
 const connectionsMax = 512
@@ -38,9 +37,10 @@ export type PeerMessageHeader = Exclude<
   { readonly type: 'hello' | 'introduction' | 'ping' | 'pong' | 'notMember' }
 >
 
-export interface PeerListenerOptions {
-  readonly identity: PinnedTlsIdentity
-  readonly hello: PeerHeader & { readonly type: 'hello' }
+export interface PeerListenerOptions extends Pick<
+  PeerLinkOptions,
+  'identity' | 'hello' | 'timing' | 'logger' | 'metrics'
+> {
   /** Without this replica itself. */
   readonly members: () => readonly Pick<PeerMember, 'peerId' | 'tlsKey'>[]
   /** Replicas that the log lists. One that is not a member is told so. The connection of a stranger is closed. */
@@ -54,10 +54,7 @@ export interface PeerListenerOptions {
   /** Called with a connection of ALPN `h2` and its Ed25519 key. It comes from an administrator, and not from a peer. */
   readonly onAdmin: (socket: TLSSocket, key: Uint8Array) => void
   readonly listen: Address
-  readonly timing: PeerTiming
   readonly onFrame: (from: string, header: PeerMessageHeader, bodies: Uint8Array) => void
-  readonly logger: Logger
-  readonly metrics: Metrics | undefined
 }
 
 export class PeerListener {

@@ -1,11 +1,7 @@
 /** Announces each change of membership that has taken effect, with the addresses in its entry. */
-import { type Configuration, type ReplicaAddress } from '../../replicator.ts'
+import { type Configuration, type ReplicaAddress, type Replicator } from '../../replicator.ts'
 
-export type ConfigurationListener = (
-  configuration: Configuration,
-  index: number,
-  addresses: readonly ReplicaAddress[],
-) => void
+export type ConfigurationListener = Parameters<Replicator['onConfigurationChange']>[0]
 
 interface ActiveConfiguration {
   readonly index: number

@@ -46,7 +46,7 @@ import {
   type TermAndConfiguration,
 } from '../../replicator.ts'
 import { CommittedEntries } from './committed-entries.ts'
-import { Configurations } from './configurations.ts'
+import { Configurations, type ConfigurationListener } from './configurations.ts'
 import { LeadershipTracker } from './leadership.ts'
 import { Outbox } from './outbox.ts'
 import { dropped } from './outcomes.ts'
@@ -321,7 +321,7 @@ export class RaftReplicator implements Replicator {
     this.#leadership.onChange(listener)
   }
 
-  onConfigurationChange(listener: Parameters<Replicator['onConfigurationChange']>[0]): void {
+  onConfigurationChange(listener: ConfigurationListener): void {
     this.#configurations.onChange(listener)
   }
 

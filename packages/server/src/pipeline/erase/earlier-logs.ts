@@ -16,7 +16,7 @@ import { readLeaf } from '../read/trail-leaves.ts'
 /** The number of packs that are named to a node at a time. */
 const packsAtOnce = 64
 /** Transient errors: the trail is being replaced, or its last part has not arrived yet. */
-const transient = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER']
+export const transientCodes = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER']
 
 export type ErasureFrame = Extract<PeerHeader, { readonly type: 'erasedBodies' | 'bodiesGone' }>
 type Named = Extract<ErasureFrame, { readonly type: 'erasedBodies' }>
@@ -148,7 +148,7 @@ export class EarlierLogs {
       return
     }
     this.#follow(from, frame).catch((error: unknown) => {
-      if (!transient.includes(errorCode(error) ?? '')) this.#options.onFatal(error)
+      if (!transientCodes.includes(errorCode(error) ?? '')) this.#options.onFatal(error)
     })
   }
 

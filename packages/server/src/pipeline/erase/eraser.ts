@@ -25,7 +25,7 @@ import {
   type TrailStore,
 } from '@cipherlog/storage'
 import { type TrailsByGeneration } from '../read/ended-logs.ts'
-import { type EarlierErasures, type ErasedPack } from './earlier-logs.ts'
+import { transientCodes, type EarlierErasures, type ErasedPack } from './earlier-logs.ts'
 import { patternsAtStart } from './erased-leaves.ts'
 import { OverwritePass } from './overwrite-pass.ts'
 import { type Marker } from '../marker.ts'
@@ -108,8 +108,7 @@ export class Eraser {
     this.#working = this.#erase(this.#pass?.upTo ?? newest)
       .catch((error: unknown) => {
         // The trail was closed for a snapshot, or lacks a leaf that other replicas have.
-        const transient = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER']
-        if (!this.#stopped && !transient.includes(errorCode(error) ?? '')) this.#options.onFatal(error)
+        if (!this.#stopped && !transientCodes.includes(errorCode(error) ?? '')) this.#options.onFatal(error)
       })
       .finally(() => (this.#working = undefined))
   }

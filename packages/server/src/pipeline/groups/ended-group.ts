@@ -19,6 +19,7 @@ import { groupEnded } from '../read/log-end.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
 import { memberApi } from '../node-facade.ts'
 import { checkpointIn } from '../publish/notes.ts'
+import { type NodeView } from './group-steps.ts'
 
 /**
  * Finds a member that has the trail of an ended group, and the generation of that trail.
@@ -82,12 +83,8 @@ export interface EndedReplica {
   readonly replica: { status(): { readonly publishedSize: number } }
 }
 
-export interface EndedReplicaOptions {
-  /** Peer id of this node, in hex. */
-  readonly selfId: string
+export interface EndedReplicaOptions extends Pick<NodeView, 'selfId' | 'entries'> {
   readonly entry: GroupEntry
-  /** The directory. */
-  readonly entries: readonly GroupEntry[]
   readonly root: Pick<Ledger, 'logTime' | 'backupPoint'>
   /** The time on this node's clock. The time of the root log does not advance while nothing is written there. */
   readonly now: number

@@ -20,7 +20,9 @@ import { type OlderTrails } from '../repair/older-trails.ts'
 const lookMs = 1_000
 
 export interface NodeTrailsOptions
-  extends Pick<KeptTrailOptions, 'files' | 'logger' | 'onFatal'>, Pick<EarlierLogsOptions, 'selfId'> {
+  extends
+    Pick<KeptTrailOptions, 'files' | 'logger' | 'onFatal'>,
+    Pick<EarlierLogsOptions, 'selfId' | 'entries' | 'nodes'> {
   readonly send: KeptTrailOptions['send'] & EarlierLogsOptions['send']
   readonly questions: GroupQuestions
   readonly router: Pick<GroupRouter, 'add'>
@@ -28,10 +30,6 @@ export interface NodeTrailsOptions
   readonly running: () => readonly GroupMember[]
   /** @param group - its id in hex. */
   readonly find: (group: string) => GroupMember | undefined
-  /** The directory of the root log. */
-  readonly entries: () => readonly GroupEntry[]
-  /** The other nodes of the cluster. */
-  readonly nodes: () => readonly string[]
   /**
    * False if the write-ahead log is read-only, and until all groups are open: until then a replica could look as if it
    * had left.

@@ -20,12 +20,7 @@ const requestBytesMax = 4 * 1024 * 1024
 const progressTicks = 100
 
 /** Identifies one entry uniquely. */
-export interface EntryName {
-  readonly index: number
-  readonly term: number
-  /** SHA-256 of the payload, 32 bytes. */
-  readonly digest: Uint8Array
-}
+export type EntryName = Pick<EntryRef, 'index' | 'term' | 'digest'>
 
 export interface PayloadRepairOptions {
   readonly group: Uint8Array

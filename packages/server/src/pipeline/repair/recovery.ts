@@ -9,11 +9,16 @@
  * Invariant: a replica gives no vote and acknowledges no entry while it may have forgotten earlier ones.
  */
 import { errorCode, type Logger } from '@cipherlog/core'
-import { type PeerHeader, type PeerSnapshotMeta, splitPayloads } from '@cipherlog/format/peer-frame'
+import { type PeerHeader, splitPayloads } from '@cipherlog/format/peer-frame'
 import { type Ledger } from '@cipherlog/machine'
 import { type WalGroupContents } from '@cipherlog/storage'
 import { answerDoubt } from './doubt-answers.ts'
-import { DoubtSettlement, type DoubtfulContents, type DoubtQuestion } from './doubt-settlement.ts'
+import {
+  DoubtSettlement,
+  type DoubtfulContents,
+  type DoubtQuestion,
+  type DoubtSettlementOptions,
+} from './doubt-settlement.ts'
 import { coreStart, type MemberStores, emptyRaftState } from '../snapshots/installation.ts'
 import { LostEntries } from './lost-entries.ts'
 import { payloadAnswer, type PayloadAnswer } from './payload-answer.ts'
@@ -26,20 +31,13 @@ type RecoveryFrame = Extract<
   { readonly type: 'doubtQuestion' | 'doubtAnswer' | 'payloadRequest' | 'payloads' }
 >
 
-export interface RecoveryOptions {
-  readonly selfId: string
+export interface RecoveryOptions extends Pick<DoubtSettlementOptions, 'selfId' | 'peers' | 'install' | 'random'> {
   readonly stores: MemberStores
   /** The current ledger. */
   readonly ledger: () => Ledger
   readonly replicator: RaftReplicator
   readonly repair: PayloadRepair
-  /** Members that can be asked now. */
-  readonly peers: () => readonly string[]
   readonly send: (to: string, header: RecoveryFrame, bodies: readonly Uint8Array[]) => void
-  /** Fetches a snapshot, and installs it unless the state is ahead of it; false: it is not available now. */
-  readonly install: (meta: PeerSnapshotMeta, from: string) => Promise<boolean>
-  /** Uniform in [0, 1). */
-  readonly random: () => number
   readonly logger: Logger
   readonly onFatal: (error: unknown) => void
 }

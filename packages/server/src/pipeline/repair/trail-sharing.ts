@@ -1,26 +1,19 @@
 /** A member's trail among its peers: it tells them where the trail begins, serves its files, and backfills missing leaves. */
-import { type Logger } from '@cipherlog/core'
 import { type AppliedState } from '../applied-state.ts'
 import { type GroupHeader } from '../groups/group-router.ts'
 import { type MemberRole } from '../member-role.ts'
 import { type Members } from '../membership/members.ts'
 import { type TrailHolders } from '../read/fetched-trail.ts'
 import { droppedIn } from '../read/trail-leaves.ts'
-import { Backfill } from './backfill.ts'
-import { type OlderTrails } from './older-trails.ts'
+import { Backfill, type BackfillOptions } from './backfill.ts'
 import { TrailExchange } from './trail-exchange.ts'
 
-export interface TrailSharingOptions {
+export interface TrailSharingOptions extends Pick<BackfillOptions, 'olderTrails' | 'onFilled' | 'logger' | 'onFatal'> {
   readonly applied: () => AppliedState
-  readonly olderTrails: OlderTrails | undefined
   readonly role: Pick<MemberRole, 'trailPeers' | 'olderTrees'>
   readonly members: Members
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: GroupHeader, bodies: readonly Uint8Array[]) => boolean
-  readonly logger: Logger
-  /** Called when the trail begins earlier than before. */
-  readonly onFilled: (trailFrom: number) => void
-  readonly onFatal: (error: unknown) => void
 }
 
 export class TrailSharing {

@@ -28,6 +28,7 @@ import { joined, release } from './snapshot-pairs.ts'
 import { type SnapshotPauses } from './snapshot-pauses.ts'
 import { SnapshotServer, type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
 import { SnapshotQueue } from './snapshot-queue.ts'
+import { type MemberObserver } from '../member-options.ts'
 
 /**
  * Time for the newest cosigners to publish a checkpoint. After it the snapshot is given up, and the next one replaces
@@ -59,10 +60,7 @@ export interface OwnSnapshotsOptions {
   readonly send: (to: string, header: SnapshotReply | SnapshotWish, bodies: readonly Uint8Array[]) => void
   readonly clock: Pick<Clock, 'monotonic'>
   readonly logger: Logger
-  readonly observer: {
-    snapshotTaken(bytes: number, durationMs: number): void
-    compacted(index: number): void
-  }
+  readonly observer: Pick<MemberObserver, 'snapshotTaken' | 'compacted'>
   readonly onFatal: (error: unknown) => void
 }
 
