@@ -64,7 +64,10 @@ describe.each(Object.entries(methods))('%s', (handle, ofHandle) => {
 })
 
 test.each<[handle: string, method: string, args: unknown[], message: string]>([
-  ['kv', 'put', [42, 1], 'a name must be a string, not a number'],
+  ['kv', 'put', [42, 1], 'a name must be a string, not a number; convert it with String()'],
+  ['kv', 'put', ['a'], 'value is undefined, which cannot be stored; write null instead'],
+  ['kv', 'put', ['a', { total: () => 1 }], 'value.total is a function, which cannot be stored; write null,'],
+  ['kv', 'put', ['a', '\ud800'], 'value holds a lone surrogate; repair it with toWellFormed()'],
   ['kv', 'put', ['a', 1, { ifAbsend: true }], 'did you mean ifAbsent?'],
   ['kv', 'put', ['a', 1, { expiresAt: null }], 'expiresAt of put() must be a Date or a number, not null'],
   ['kv', 'put', ['a', 1, { toString: 1 }], 'has no option toString'],

@@ -114,7 +114,7 @@ describe('encodeContent()', () => {
   })
 
   test.each<[unknown, string]>([
-    [{ nicks: [undefined] }, 'value.nicks[0] is undefined; leave it out, or write null'],
+    [{ nicks: [undefined] }, 'value.nicks[0] is undefined, which cannot be stored; write null instead'],
     [[new Map()], 'value[0] is a Map; write Object.fromEntries(value[0])'],
     [new Set([1]), 'value is a Set; write [...value]'],
     [new Float64Array(1), 'value is a Float64Array; write a Uint8Array'],

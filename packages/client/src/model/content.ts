@@ -131,6 +131,7 @@ export function decodeContent(content: Uint8Array): Content {
 
 /** The name as it is stored ({@link composed}). @throws TypeError or RangeError unless it is 1 to 1,024 bytes of well-formed text. */
 export function checkedName(name: string, what = 'a name'): string {
+  if (typeof name === 'number') throw new TypeError(`${what} must be a string, not a number; convert it with String()`)
   if (typeof name !== 'string') checkArgument(what, name, 'string')
   if (!name.isWellFormed()) throw new TypeError(`${what} must be well-formed text`)
   // A UTF-16 unit has at most three bytes, so most names need no counting.
@@ -186,16 +187,18 @@ const untag: Convert = (value) => {
 
 /** Returns a copy that contains only what {@link Value} allows, with plain `Uint8Array`s for bytes. */
 function checkedValue(value: Value, path: string, depth: number, convert: Convert): unknown {
-  if (depth > depthMax) throw new RangeError(`${path} is nested deeper than ${depthMax}`)
+  if (depth > depthMax)
+    throw new RangeError(`${path} is nested deeper than ${depthMax} levels; flatten it, or remove its cycle`)
   switch (typeof value) {
     case 'boolean':
     case 'number':
       return value
     case 'bigint':
-      if (value > integerMax || value < -integerMax - 1n) throw new RangeError(`${path} does not fit 64 bits`)
+      if (value > integerMax || value < -integerMax - 1n)
+        throw new RangeError(`${path} does not fit 64 bits; write it as a string`)
       return convert(value, path)
     case 'string':
-      if (!value.isWellFormed()) throw new TypeError(`${path} holds a lone surrogate`)
+      if (!value.isWellFormed()) throw new TypeError(`${path} holds a lone surrogate; repair it with toWellFormed()`)
       return value
     case 'object':
       if (value === null) return null
@@ -208,10 +211,12 @@ function checkedValue(value: Value, path: string, depth: number, convert: Conver
       }
       return checkedObject(value as { readonly [name: string]: Value }, path, depth, convert)
     case 'undefined':
-      throw new TypeError(`${path} is undefined; leave it out, or write null`)
+      throw new TypeError(`${path} is undefined, which cannot be stored; write null instead`)
     case 'function':
     case 'symbol':
-      throw new TypeError(`${path} is ${typeof value}; seal null, booleans, numbers, text, bytes, arrays and objects`)
+      throw new TypeError(
+        `${path} is a ${typeof value}, which cannot be stored; write null, a boolean, a number, a string, bytes, an array or a plain object`,
+      )
   }
 }
 
@@ -228,7 +233,8 @@ function checkedObject(
   }
   const fields: [string, unknown][] = []
   for (const [name, item] of Object.entries(value)) {
-    if (!name.isWellFormed()) throw new TypeError(`${path} has a name with a lone surrogate`)
+    if (!name.isWellFormed())
+      throw new TypeError(`${path} has a name with a lone surrogate; repair it with toWellFormed()`)
     // Database drivers return such fields for empty columns. Reading a missing field gives undefined too.
     if (item !== undefined) fields.push([name, checkedValue(item, `${path}.${name}`, depth + 1, convert)])
   }

@@ -39,6 +39,14 @@ describe('a conditional write', () => {
     expect([(await orders.get('a'))!.value, (await orders.get('b'))!.value]).toEqual([1, 3])
   })
 
+  test('says that the name exists if it had to be absent, also in an atomic call', async () => {
+    const orders = log.kv('orders', { partition: 'web' })
+    await orders.put('a', 1)
+    const exists = { ...changed, message: expect.stringContaining('The name already exists. Use another name') }
+    await expect(orders.put('a', 2, { ifAbsent: true })).rejects.toMatchObject(exists)
+    await expect(log.atomic([orders.toPut('a', 2, { ifAbsent: true })])).rejects.toMatchObject(exists)
+  })
+
   test('lets one of many processes win each round', async () => {
     const handles = await Promise.all(Array.from({ length: 4 }, () => world.connect()))
     for (let round = 0; round < 5; round++) {

@@ -3,7 +3,7 @@ import { routingKeyOf } from '@cipherlog/registry'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
-import { testWorld } from '../fixtures/test-world.fixture.ts'
+import { everything, testWorld } from '../fixtures/test-world.fixture.ts'
 
 async function started(rulesVersion: number) {
   const world = await testWorld(await testGenesis({ rulesVersion }))
@@ -66,4 +66,14 @@ test('a value whose subject is erased while it is read counts as absent, unless 
   }
   expect(await readDuring(() => Promise.resolve())).toBeUndefined()
   expect(await readDuring(() => shop.kv('orders').put('1', 'anonymous'))).toBe('anonymous')
+})
+
+test('a client that may not erase everywhere is told which right it needs, and where', async () => {
+  const { operator, identity, dpo } = await started(4)
+  await operator.setGrants(identity.client, [{ ...everything, namespaces: 'orders' }])
+  await expect(dpo.eraseSubject(subject)).rejects.toMatchObject({
+    code: 'ERR_POLICY_GRANT',
+    message: expect.stringMatching(/erase in every namespace .* lacks it in audit\. Ask an operator/),
+    details: { namespace: 'audit', operation: 'erase' },
+  })
 })

@@ -6,7 +6,7 @@
  * Servers see which writes share a subject, but not the subject itself. It is blinded like a name, in the unnamed
  * namespace, which cannot hold values.
  */
-import { encode, equalBytes, toHex, utf8 } from '@cipherlog/core'
+import { encode, equalBytes, PolicyError, toHex, utf8 } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'
 import { commandArguments, suites } from '@cipherlog/format'
 import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
@@ -19,8 +19,9 @@ import { keyMissing } from '../model/errors.ts'
 import { parseSubjectId } from '../model/subject-id.ts'
 import { composed, nameBytesMax } from '../model/unicode-forms.ts'
 import { type OpenLog } from '../verify/logs.ts'
-import { activeVersion, checkGrant, requireRules } from '../verify/namespaces.ts'
+import { activeVersion, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
+import { type ProvenView } from '../verify/registry-view.ts'
 import { type Done } from '../write/done.ts'
 import { type Writer } from '../write/writer.ts'
 
@@ -138,12 +139,16 @@ async function eraseInLog(
 ): Promise<Done> {
   const { identity, view, random } = writer
   await checkMayWrite(identity, view)
-  const { registry, batchRecord } = view.current
-  const namespace = registry.namespace(name)!
-  for (const each of registry.namespaces()) {
-    if (!equalBytes(each.keyset, namespace.keyset)) continue
-    if (registry.grantFor(identity.client, each.name, eraseOperation, batchRecord.logTime) !== undefined) continue
-    await checkGrant(view, identity.client, each.name, eraseOperation)
+  const namespace = view.current.registry.namespace(name)!
+  for (const each of view.current.registry.namespaces()) {
+    const grantIn = ({ registry, batchRecord }: ProvenView) =>
+      registry.grantFor(identity.client, each.name, eraseOperation, batchRecord.logTime)
+    if (!equalBytes(each.keyset, namespace.keyset) || (grantIn(view.current) ?? (await view.find(grantIn)))) continue
+    throw new PolicyError(
+      'ERR_POLICY_GRANT',
+      `Erasing a subject requires the right to erase in every namespace with sealed values, and this client lacks it in ${each.name}. Ask an operator for the operation erase in all namespaces (*), then erase the subject again.`,
+      { details: { namespace: each.name, operation: eraseOperation } },
+    )
   }
   const { keyEpoch } = activeVersion(view.current, namespace.keyset)
   const args = encode(commandArguments, { subject })

@@ -5,7 +5,7 @@
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { commandArguments, signedCommandBundle, verdicts, type CommandHead } from '@cipherlog/format'
 import { type CallOptions } from '../model/deadline.ts'
-import { RejectedError } from '../model/errors.ts'
+import { RejectedError, requiresAbsence } from '../model/errors.ts'
 import { type Connection } from '../transport/connection.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import { BehindError, type Replicas } from '../transport/replicas.ts'
@@ -106,8 +106,10 @@ export async function earlier(
   { log, verdict, leaf, command }: CommandOutcome,
 ): Promise<FirstCommand> {
   const position = `${log.trusted.origin}#${leaf}.${command}`
-  const idempotencyKey = head.args && decode(commandArguments, head.args).idempotencyKey
-  if (verdict !== verdicts.repeated || idempotencyKey === undefined) throw new RejectedError(verdict, position)
+  const { idempotencyKey, condition } = head.args === undefined ? {} : decode(commandArguments, head.args)
+  if (verdict !== verdicts.repeated || idempotencyKey === undefined) {
+    throw new RejectedError(verdict, position, undefined, undefined, requiresAbsence(condition))
+  }
   const { key, content } = idempotencyKey
   const same = { key, contents: head.contents ?? [content] }
   // The log may have ended since it rejected the command.
