@@ -2,11 +2,11 @@
  * Puts of one client whose replica does nothing but answer, in this process: only the client's own work is measured.
  * Its parent (client.ts) asks for one window after another.
  */
+import { type Proposal, type ProposalAnswer } from '@cipherlog/api'
 import { encode, systemRandom } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import { applied, entryKinds, signedApplied } from '@cipherlog/format'
-import { type Proposal, type ProposalAnswer } from '../packages/client/src/transport/connection.ts'
 import { testWorld } from '../packages/client/src/fixtures/test-world.fixture.ts'
 import { type ClientWindow } from './client.ts'
 import { closedLoop } from './closed-loop.ts'

@@ -1,8 +1,8 @@
+import { type WatchedLeaf } from '@cipherlog/api'
 import { PolicyError, systemRandom } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
-import { type WatchedLeaf } from '../transport/connection.ts'
 import { type Call, type Intercept } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 

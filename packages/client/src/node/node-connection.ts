@@ -8,40 +8,19 @@ import {
   fromProvenCommands,
   groupHeader,
   witnessedHeader,
-  type GetValueResponse,
-  type StatusResponse,
-  type WatchResponse,
 } from '@cipherlog/api'
+import type * as api from '@cipherlog/api'
 import { tracing } from '@cipherlog/api/tracing'
 import { CipherlogError, DecodeError, emptyBytes, plainBytes, toHex } from '@cipherlog/core'
-import {
-  type Connection,
-  type DiskStatus,
-  type Dial,
-  type EnvelopesQuery,
-  type FoundCommand,
-  type FoundValues,
-  type HistoryQuery,
-  type KeyHistory,
-  type KeyQuery,
-  type CellsQuery,
-  type ListedCells,
-  type ListedEnvelopes,
-  type ListedValues,
-  type ListQuery,
-  type Proposal,
-  type ProposalAnswer,
-  type ProvenCommand,
-  type PublishedGroups,
-  type ReplicaStatus,
-  type SignRead,
-  type StatusQuery,
-  type StoredValue,
-  type ValuesQuery,
-  type RangeQuery,
-  type ReplicaErasures,
-  type WatchedLeaf,
-  type WatchQuery,
+import type {
+  Connection,
+  Dial,
+  DiskStatus,
+  RangeQuery,
+  ReplicaErasures,
+  ReplicaStatus,
+  SignRead,
+  WatchQuery,
 } from '../transport/connection.ts'
 import { Http2Session, type SessionTrust } from './http2-session.ts'
 import { ProposeStream } from './propose-stream.ts'
@@ -119,7 +98,7 @@ class NodeConnection implements Connection {
     return connection
   }
 
-  async groups(): Promise<PublishedGroups> {
+  async groups(): Promise<api.PublishedGroups> {
     const { checkpoint, lastLeaf, proof, entries, nodes } = await this.#call((options) =>
       this.#client.getGroups({}, options),
     )
@@ -132,7 +111,7 @@ class NodeConnection implements Connection {
     }
   }
 
-  async propose(proposal: Proposal): Promise<ProposalAnswer> {
+  async propose(proposal: api.Proposal): Promise<api.ProposalAnswer> {
     await this.#session.ready()
     if (this.#proposals === undefined || this.#proposals.ended) {
       this.#proposals = new ProposeStream(this.#session, this.#headers)
@@ -142,7 +121,7 @@ class NodeConnection implements Connection {
     return answer
   }
 
-  async status({ keyUses = false }: StatusQuery = {}): Promise<ReplicaStatus> {
+  async status({ keyUses = false }: api.StatusQuery = {}): Promise<ReplicaStatus> {
     return statusOf(await this.#call((options) => this.#client.status({ keyUses }, options)))
   }
 
@@ -186,9 +165,9 @@ class NodeConnection implements Connection {
   }
 
   async values(
-    { namespace, keys, linearizable, knownLeaves = [] }: ValuesQuery,
+    { namespace, keys, linearizable, knownLeaves = [] }: api.ValuesQuery,
     sign?: SignRead,
-  ): Promise<FoundValues> {
+  ): Promise<api.FoundValues> {
     const reader = await this.#signed(sign)
     const { found, answered, appliedLeafCount } = await this.#call((options) =>
       this.#client.getValues(
@@ -197,7 +176,7 @@ class NodeConnection implements Connection {
       ),
     )
     if (answered < 1 || answered > keys.length) throw malformed(`answers ${answered} of ${keys.length} keys`)
-    const values = new Array<ProvenCommand | undefined>(answered).fill(undefined)
+    const values = new Array<api.ProvenCommand | undefined>(answered).fill(undefined)
     for (const { key, found: value } of fromProvenCommands(found)) {
       if (key >= answered) throw malformed('answers a key that was not asked for')
       values[key] = value
@@ -205,7 +184,7 @@ class NodeConnection implements Connection {
     return { values, appliedLeafCount: safeNumber(appliedLeafCount) }
   }
 
-  async list({ knownLeaves = [], ...query }: ListQuery, sign?: SignRead): Promise<ListedValues> {
+  async list({ knownLeaves = [], ...query }: api.ListQuery, sign?: SignRead): Promise<api.ListedValues> {
     const reader = await this.#signed(sign)
     const { found, next, appliedLeafCount } = await this.#call((options) =>
       this.#client.listValues({ ...query, knownLeaves: [...knownLeaves], ...reader }, options),
@@ -217,7 +196,7 @@ class NodeConnection implements Connection {
     }
   }
 
-  async history({ before, knownLeaves = [], ...query }: HistoryQuery, sign?: SignRead): Promise<KeyHistory> {
+  async history({ before, knownLeaves = [], ...query }: api.HistoryQuery, sign?: SignRead): Promise<api.KeyHistory> {
     const reader = await this.#signed(sign)
     const position = before && { ...before, generation: BigInt(before.generation), leaf: BigInt(before.leaf) }
     const { found, next, appliedLeafCount } = await this.#call((options) =>
@@ -241,7 +220,7 @@ class NodeConnection implements Connection {
     return found ? { cellProof: copyOf(cellProof), batchRecord: copyOf(batchRecord), tlogProof } : undefined
   }
 
-  async cells(query: CellsQuery, sign?: SignRead): Promise<ListedCells> {
+  async cells(query: api.CellsQuery, sign?: SignRead): Promise<api.ListedCells> {
     const reader = await this.#signed(sign)
     const { cells, more, appliedLeafCount } = await this.#call((options) =>
       this.#client.listCells({ ...query, ...reader }, options),
@@ -253,7 +232,7 @@ class NodeConnection implements Connection {
     }
   }
 
-  async envelopes(query: EnvelopesQuery, sign?: SignRead): Promise<ListedEnvelopes> {
+  async envelopes(query: api.EnvelopesQuery, sign?: SignRead): Promise<api.ListedEnvelopes> {
     const reader = await this.#signed(sign)
     const { envelopes, next } = await this.#call((options) =>
       this.#client.listEnvelopes({ ...query, ...reader }, options),
@@ -298,18 +277,18 @@ class NodeConnection implements Connection {
     }
   }
 
-  async findCommand(query: KeyQuery): Promise<FoundCommand | undefined> {
+  async findCommand(query: api.KeyQuery): Promise<api.CommandPosition | undefined> {
     const { found, generation, leaf, command } = await this.#call((options) => this.#client.findCommand(query, options))
     return found ? { generation: safeNumber(generation), leaf: safeNumber(leaf), command } : undefined
   }
 
-  watch(query: WatchQuery, signal: AbortSignal, sign?: SignRead): AsyncGenerator<WatchedLeaf> {
+  watch(query: WatchQuery, signal: AbortSignal, sign?: SignRead): AsyncGenerator<api.WatchedLeaf> {
     return this.#leaves(signal, async (options) =>
       this.#client.watch({ ...(await this.#rangeOf(query, sign)), singleBodies: true }, options),
     )
   }
 
-  readLeaves(query: RangeQuery, signal: AbortSignal, sign?: SignRead): AsyncGenerator<WatchedLeaf> {
+  readLeaves(query: RangeQuery, signal: AbortSignal, sign?: SignRead): AsyncGenerator<api.WatchedLeaf> {
     return this.#leaves(signal, async (options) =>
       this.#client.readLeaves({ ...(await this.#rangeOf(query, sign)), lastLeaf: BigInt(query.lastLeaf) }, options),
     )
@@ -328,8 +307,8 @@ class NodeConnection implements Connection {
 
   async *#leaves(
     signal: AbortSignal,
-    open: (options: CallOptions) => Promise<AsyncIterable<WatchResponse>>,
-  ): AsyncGenerator<WatchedLeaf> {
+    open: (options: CallOptions) => Promise<AsyncIterable<api.WatchResponse>>,
+  ): AsyncGenerator<api.WatchedLeaf> {
     // A reader that stops early must end the stream, which the library would keep open.
     const left = new AbortController()
     const either = AbortSignal.any([signal, this.#abort.signal, left.signal])
@@ -434,7 +413,7 @@ function malformed(what: string): DecodeError {
   return new DecodeError('ERR_DECODE_VALUE', `The replica ${what}; ask another one.`)
 }
 
-function valueOf(response: GetValueResponse): StoredValue {
+function valueOf(response: api.GetValueResponse): api.StoredValue {
   return {
     leaf: safeNumber(response.leaf),
     command: response.command,
@@ -445,7 +424,7 @@ function valueOf(response: GetValueResponse): StoredValue {
   }
 }
 
-function statusOf(status: StatusResponse): ReplicaStatus {
+function statusOf(status: api.StatusResponse): ReplicaStatus {
   return {
     origin: status.origin,
     cluster: status.cluster,
@@ -483,7 +462,7 @@ function statusOf(status: StatusResponse): ReplicaStatus {
   }
 }
 
-function diskOf({ sizeBytes, freeBytes, growthPerDay, fullAt }: NonNullable<StatusResponse['disk']>): DiskStatus {
+function diskOf({ sizeBytes, freeBytes, growthPerDay, fullAt }: NonNullable<api.StatusResponse['disk']>): DiskStatus {
   return {
     sizeBytes: safeNumber(sizeBytes),
     freeBytes: safeNumber(freeBytes),

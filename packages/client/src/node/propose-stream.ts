@@ -10,10 +10,11 @@ import {
   proposeStreamPath,
   readProposeResponse,
   writeProposeRequest,
+  type Proposal,
+  type ProposalAnswer,
   type ProposeResponse,
 } from '@cipherlog/api'
 import { CipherlogError, ProposalOutcomeUnknownError } from '@cipherlog/core'
-import { type Proposal, type ProposalAnswer } from '../transport/connection.ts'
 import { type Http2Session } from './http2-session.ts'
 
 /** A replica that does not know the outcome says so within 15 s. A dead one never answers. */

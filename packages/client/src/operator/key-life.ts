@@ -42,11 +42,7 @@ export async function rotateDueKeys(
 export async function destroyKeyVersion(
   operator: Operator,
   log: Cipherlog,
-  {
-    keyset,
-    keyEpoch,
-    readers,
-  }: { readonly keyset: Uint8Array; readonly keyEpoch: number; readonly readers: readonly Keyring[] },
+  { keyset, keyEpoch, readers }: Parameters<Operator['destroyKeyVersion']>[0],
 ): Promise<AppliedEvent | undefined> {
   const { registry } = await log.view.refresh()
   const isDestroyed = registry.keyset(keyset)?.versions.get(keyEpoch)?.end === keyEnds.destroyed

@@ -25,6 +25,7 @@ import { type FollowingGroup } from '../verify/following.ts'
 import { type KeyAge } from '../verify/key-ages.ts'
 import { keyRulesFields, namespaceFields, optionsOf } from './definition-fields.ts'
 import { EventSender } from './event-sender.ts'
+import { type GenesisOptions } from './genesis.ts'
 import { enableGroups, setPlacement, type GroupsOptions } from './groups.ts'
 import { destroyKeyVersion, rotateDueKeys, type ReplacedKey } from './key-life.ts'
 import { activateKeyVersion, createKeyset, rotateKey } from './keysets.ts'
@@ -358,11 +359,7 @@ export class Operator {
     options: WaitOptions & {
       readonly members: readonly CosignerMember[]
       readonly quorum?: number
-      readonly answerPossession?: (claim: {
-        readonly cluster: Uint8Array
-        readonly member: CosignerMember
-        readonly index: number
-      }) => Uint8Array | Promise<Uint8Array>
+      readonly answerPossession?: GenesisOptions['answerPossession']
     },
   ): Promise<AppliedEvent> {
     return this.#limited(options, (operator) => setCosigners(operator.#events, options))

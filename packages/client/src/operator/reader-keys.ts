@@ -29,13 +29,8 @@ export async function asOnlyRotation<T>(
   rotate: () => Promise<T>,
 ): Promise<T> {
   if (keyring === undefined) return log.view.refresh().then(rotate)
-  return keyring.exclusively('rotate', () =>
-    asOnlyRotation(
-      log,
-      others.filter((other) => other !== keyring),
-      rotate,
-    ),
-  )
+  const unlocked = others.filter((other) => other !== keyring)
+  return keyring.exclusively('rotate', () => asOnlyRotation(log, unlocked, rotate))
 }
 
 /** The reader of a keyring. Adds an entry if there is none. */
@@ -93,7 +88,7 @@ export async function makeKeyVersion(input: {
   readonly cellNames?: boolean
   readonly random: Random
 }): Promise<KeyVersion> {
-  const { cluster, keyset, keyEpoch, suite, members, readers, shared = false, cellNames = false, random } = input
+  const { cluster, keyset, keyEpoch, suite, members, readers, shared = false, random } = input
   const keep = (keyring: Keyring, secret: Uint8Array) =>
     keyring.add({ type: 'keyVersion', cluster, keyset, keyEpoch, suite, secret })
   if (suite === suites.hpkeXwing && !shared) {
@@ -105,7 +100,7 @@ export async function makeKeyVersion(input: {
     }
     return { memberKeys }
   }
-  const made = await makeSharedKey({ cluster, keyset, keyEpoch, suite, cellNames, random })
+  const made = await makeSharedKey(input)
   const { secretKey } = made
   // A keyset names its first members itself.
   const publicPart = shared && keyEpoch > 1 ? { ...made.publicPart, members: [...members] } : made.publicPart
@@ -121,14 +116,9 @@ export async function makeKeyVersion(input: {
   return { ...publicPart, shares }
 }
 
-async function makeSharedKey(input: {
-  readonly cluster: Uint8Array
-  readonly keyset: Uint8Array
-  readonly keyEpoch: number
-  readonly suite: Suite
-  readonly cellNames: boolean
-  readonly random: Random
-}): Promise<{ readonly secretKey: Uint8Array; readonly publicPart: KeyVersion }> {
+async function makeSharedKey(
+  input: Parameters<typeof makeKeyVersion>[0],
+): Promise<{ readonly secretKey: Uint8Array; readonly publicPart: KeyVersion }> {
   const { cluster, keyset, keyEpoch, suite, random } = input
   if (suite === suites.hpkeXwing) {
     const { secretKey, publicKey } = await generateReaderKey(random)

@@ -3,19 +3,20 @@
  * it. Each version is proven, but that none is missing is only the replica's claim.
  */
 import { equalBytes, VerificationError } from '@cipherlog/core'
-import { valuesMax, type CommandPosition, type KeyHistory } from '@cipherlog/api'
+import { valuesMax, type CommandPosition, type HistoryQuery, type KeyHistory } from '@cipherlog/api'
 import { routingKeyOf } from '@cipherlog/registry'
+import { type NameScope } from '../keys/names.ts'
 import { type Value } from '../model/content.ts'
 import { type CallOptions } from '../model/deadline.ts'
 import { anotherCommand } from '../model/errors.ts'
 import { composed, readableForms } from '../model/unicode-forms.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
-import { type Connection, type HistoryQuery } from '../transport/connection.ts'
+import { type Connection } from '../transport/connection.ts'
 import { BehindError } from '../transport/replicas.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { parsePosition, watchStart } from '../verify/positions.ts'
 import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
-import { notKnown, type ListScope } from './listing.ts'
+import { notKnown } from './listing.ts'
 import {
   factsOf,
   readFrom,
@@ -55,7 +56,7 @@ export interface Version<T = Value> extends Omit<Read<T>, 'value' | 'newest'> {
  */
 export async function* versionsOf(
   context: ReadContext,
-  scope: ListScope,
+  scope: NameScope,
   name: string,
   { until, limit = Infinity, skip }: HistoryOptions & { readonly skip?: string | undefined },
 ): AsyncGenerator<Version> {
@@ -86,7 +87,7 @@ export async function* versionsOf(
 /** The value that a name had at a position; undefined if it had none, or if that value was erased. */
 export async function valueAt(
   context: ReadContext,
-  scope: ListScope,
+  scope: NameScope,
   name: string,
   position: string,
 ): Promise<Read | undefined> {
@@ -115,7 +116,7 @@ interface FoundCommand {
 
 /** Undefined if its subject was erased meanwhile. */
 async function openVersion(
-  { partition }: ListScope,
+  { partition }: NameScope,
   { reader, name, put }: FoundCommand,
 ): Promise<OpenedContent | undefined> {
   const content = await reader.openUnlessErased(put)
@@ -130,7 +131,7 @@ async function openVersion(
  */
 async function* commandsOf(
   context: ReadContext,
-  scope: ListScope,
+  scope: NameScope,
   name: string,
   until: string | undefined,
   { max, withErased }: Wanted,
@@ -158,7 +159,7 @@ async function* commandsOf(
 /** The commands of a name in one form, under all name keys. Everything under a later key was written later. */
 async function* searchAll(
   context: ReadContext,
-  scope: ListScope,
+  scope: NameScope,
   name: string,
   until: string | undefined,
   { max, withErased }: Wanted,

@@ -4,14 +4,14 @@
  * Replicas return pages in order of stored key. They cannot read blinded names, so names are opened and compared here.
  */
 import { CipherlogError, compareBytes, fromHex, toHex, utf8, VerificationError } from '@cipherlog/core'
-import { valuesMax } from '@cipherlog/api'
+import { valuesMax, type ListQuery } from '@cipherlog/api'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
+import { type NameScope } from '../keys/names.ts'
 import { type CallOptions } from '../model/deadline.ts'
-import { type ListQuery } from '../transport/connection.ts'
 import { type Value } from '../model/content.ts'
-import { isBefore } from '../verify/trusted-state.ts'
 import { keyBefore } from '../model/key-before.ts'
 import { findNamespace } from '../verify/namespaces.ts'
+import { isBefore } from '../verify/recent-keys.ts'
 import { isGone, type ProvenPut, type Read, type ReadContext, type Reader, wrongName } from './reader.ts'
 import { BehindError } from '../transport/replicas.ts'
 import { composed } from '../model/unicode-forms.ts'
@@ -72,19 +72,13 @@ export interface UnreadableValue {
 /** The part of a list to read. An iteration that resumes after a fault asks for the rest. */
 export type ListSlice = Pick<ListOptions, 'after' | 'limit'>
 
-/** A namespace, or one of its partitions. */
-export interface ListScope {
-  readonly namespace: string
-  readonly partition: string | undefined
-}
-
 /**
  * Yields the names in order of stored key. A name that exists throughout the listing appears exactly once, with its
  * newest value, at its stored key under the earliest name key that has a value.
  */
 export async function* listNames(
   context: ReadContext,
-  scope: ListScope,
+  scope: NameScope,
   options: Omit<ListOptions, keyof ListSlice>,
   slice: ListSlice,
 ): AsyncGenerator<Listed> {
@@ -124,7 +118,7 @@ interface KeyRange {
 /** The names whose stored keys begin with `prefix`. */
 async function* listUnder(
   context: ReadContext,
-  scope: ListScope,
+  scope: NameScope,
   { wanted, prefix, after, limit }: KeyRange,
   { from, to, linearizable = true, allPartitions, onProblem }: Omit<ListOptions, keyof ListSlice>,
 ): AsyncGenerator<Listed> {
@@ -176,7 +170,7 @@ async function* listUnder(
  */
 async function newestOf(
   { reader }: ReadContext,
-  scope: ListScope,
+  scope: NameScope,
   { put, entry }: { readonly put: ProvenPut; readonly entry: Listed },
   { linearizable, onProblem }: Pick<ListOptions, 'onProblem'> & { readonly linearizable: boolean },
 ): Promise<Listed | undefined> {
@@ -241,7 +235,7 @@ async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
  */
 async function openEntry(
   reader: Reader,
-  { namespace, partition }: ListScope,
+  { namespace, partition }: NameScope,
   put: ProvenPut,
   { allPartitions, onProblem }: Pick<ListOptions, 'allPartitions' | 'onProblem'>,
 ): Promise<Listed | undefined> {

@@ -1,4 +1,5 @@
 /** Reads values. A value is opened only after its command is proven, and its name is compared after opening. */
+import { type ProvenCommand } from '@cipherlog/api'
 import { decode, equalBytes, errorCode, VerificationError } from '@cipherlog/core'
 import { openValue } from '@cipherlog/crypto/seal'
 import { commandArguments, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
@@ -11,15 +12,15 @@ import { decodeContent, type Content, type Value } from '../model/content.ts'
 import { anotherCommand, keyMissing, logEnded } from '../model/errors.ts'
 import { subjectIdOf } from '../model/subject-id.ts'
 import { composed, readableForms } from '../model/unicode-forms.ts'
-import { type Connection, type ProvenCommand } from '../transport/connection.ts'
+import { type Connection } from '../transport/connection.ts'
 import { type ReplicasAsked } from '../transport/quorum-read.ts'
 import { BehindError, type Replicas } from '../transport/replicas.ts'
 import { LeafVerifier } from '../verify/leaf-verifier.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { findNamespace } from '../verify/namespaces.ts'
+import { isBefore, type Position } from '../verify/recent-keys.ts'
 import { bodyOf } from '../verify/stored-command.ts'
-import { isBefore, type Position } from '../verify/trusted-state.ts'
 import { newestValue } from './quorum-value.ts'
 import { ValueBatches } from './value-batches.ts'
 
@@ -32,9 +33,7 @@ export interface ReaderOptions {
 }
 
 /** The context of reads that return many values. */
-export interface ReadContext {
-  readonly view: LogView
-  readonly replicas: Replicas
+export interface ReadContext extends OpenLog {
   readonly reader: Reader
 }
 

@@ -5,10 +5,10 @@
  * batches grow with the load, and a single read never waits.
  */
 import { CipherlogError, Semaphore, toHex } from '@cipherlog/core'
-import { valuesMax } from '@cipherlog/api'
+import { valuesMax, type ProvenCommand, type StoredValue } from '@cipherlog/api'
 import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { type LeafVerifier } from '../verify/leaf-verifier.ts'
-import { type Connection, type ProvenCommand, type StoredValue } from '../transport/connection.ts'
+import { type Connection } from '../transport/connection.ts'
 
 /** Requests in flight for one namespace and replica. With two, client and replica work at the same time. */
 const requestsAtOnceMax = 2

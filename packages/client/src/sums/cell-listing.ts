@@ -3,19 +3,16 @@
  * with the stored keys, so neither a replica nor another writer can give a cell a wrong name. Sums are proven as in a
  * single read.
  */
-import { valuesMax } from '@cipherlog/api'
+import { valuesMax, type CellsQuery } from '@cipherlog/api'
 import { CipherlogError, compareBytes, decode, toHex, VerificationError } from '@cipherlog/core'
 import { sealedCellName } from '@cipherlog/format'
 import { type CallOptions } from '../model/deadline.ts'
 import { composed } from '../model/unicode-forms.ts'
 import { behind, checkedLimit, keyOfCursor, notKnown, outOfOrder, type ListSlice } from '../read/listing.ts'
-import { type Reader } from '../read/reader.ts'
-import { type CellsQuery } from '../transport/connection.ts'
-import { type Replicas } from '../transport/replicas.ts'
 import { findNamespace, type MachineName } from '../verify/namespaces.ts'
-import { type RegistryView } from '../verify/registry-view.ts'
-import { type CellNames, type GivenNames } from './cell-names.ts'
+import { type GivenNames } from './cell-names.ts'
 import { readCell } from './cell-proof.ts'
+import { type CellsContext } from './counter.ts'
 
 export interface CellListOptions extends CallOptions {
   /** Only names that start with this text. Names are filtered in the client, so all are still fetched. */
@@ -64,12 +61,7 @@ const problems: ReadonlySet<string> = new Set(['ERR_KEY_MISSING', 'ERR_CELL_FAIL
 /** Sums that are read at the same time. */
 const sumsTogether = 32
 
-export interface CellListContext {
-  readonly view: RegistryView
-  readonly replicas: Replicas
-  readonly names: CellNames
-  readonly reader: Reader
-}
+type CellListContext = Pick<CellsContext, 'view' | 'names' | 'reader'>
 
 interface NamedCell {
   /** All stored keys of its name, the newest first. */

@@ -14,25 +14,17 @@ import {
 import { suites, type CommandArguments, type NamespaceDefinition, type SealedCellName } from '@cipherlog/format'
 import { cellNamesSince } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
-import { type Keyring } from '../keys/keyring.ts'
-import { type Reader } from '../read/reader.ts'
 import { RecentKeys } from '../verify/recent-keys.ts'
-import { type RegistryView } from '../verify/registry-view.ts'
 import { type Done } from '../write/done.ts'
 import { type WriteTarget, type SealContext } from '../write/seal-context.ts'
-import { type Writer } from '../write/writer.ts'
+import { type CellsContext } from './counter.ts'
 
 /** The number of cells that are remembered as named, so that their names are not sent again. */
 const givenMax = 65_536
 /** Agreements in memory. A client has one for each key version, and computing it takes 2 ms. */
 const agreementsMax = 4096
 
-export interface CellNamesOptions {
-  readonly keyring: Keyring
-  readonly reader: Reader
-  readonly writer: Writer
-  readonly view: RegistryView
-}
+type CellNamesOptions = Pick<CellsContext, 'keyring' | 'reader' | 'writer' | 'view'>
 
 /** A cell with the names that clients have given it. Any of them may be wrong. */
 export interface GivenNames {

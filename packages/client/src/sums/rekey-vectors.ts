@@ -92,11 +92,9 @@ export async function makeKeySwitches(
  */
 export function openKeySwitches(
   bytes: Uint8Array,
-  {
-    keyring,
-    registry,
-    keyset,
-  }: { readonly keyring: Keyring; readonly registry: Registry; readonly keyset: Uint8Array },
+  keyring: Keyring,
+  registry: Registry,
+  keyset: Uint8Array,
 ): KeySwitches {
   const file = decode(keySwitches, bytes, fileBytesMax)
   const refuse = (why: string): never => {

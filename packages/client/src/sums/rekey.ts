@@ -91,7 +91,7 @@ export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyO
         `Sums of vectors are moved by two readers. Let another one run \`cipherlog keys rekey ${toHex(keyset)} --out FILE\`, and use that file.`,
       )
     }
-    const switches = isAmount ? [] : openKeySwitches(options.keySwitches!, { keyring, registry, keyset }).switches
+    const switches = isAmount ? [] : openKeySwitches(options.keySwitches!, keyring, registry, keyset).switches
     const canMove = ({ slice }: OldSlice): boolean =>
       isAmount || (switches.some(({ from }) => from === slice.keyEpoch) && isUsable(slice.sum))
     const seal = (batch: readonly OldSlice[], sealContext: SealContext): Promise<SealedCommand> => {

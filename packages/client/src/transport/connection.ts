@@ -5,64 +5,11 @@
  * All results are attacker-controlled until the caller has verified them. A connection checks types and sizes only.
  * Returned bytes are new plain `Uint8Array`s.
  */
-import {
-  type CellsQuery,
-  type ClientSessions,
-  type CommandPosition,
-  type EnvelopesQuery,
-  type FoundValues,
-  type HistoryQuery,
-  type KeyHistory,
-  type KeyQuery,
-  type LeafRange,
-  type ListedCells,
-  type ListedEnvelopes,
-  type ListedValues,
-  type ListQuery,
-  type Proposal,
-  type ProposalAnswer,
-  type ProvenCell,
-  type PublishedCheckpoint,
-  type PublishedGroups,
-  type SignedReader,
-  type StatusQuery,
-  type StoredLeaf,
-  type StoredValue,
-  type ValuesQuery,
-  type WatchedLeaf,
-} from '@cipherlog/api'
+import type * as api from '@cipherlog/api'
 import { type CipherlogError } from '@cipherlog/core'
 
-export {
-  type CellsQuery,
-  type ClientSessions,
-  type EnvelopesQuery,
-  type FoundValues,
-  type HistoryQuery,
-  type KeyHistory,
-  type KeyQuery,
-  type ListedCells,
-  type ListedEnvelope,
-  type ListedEnvelopes,
-  type ListedValues,
-  type ListQuery,
-  type Proposal,
-  type ProposalAnswer,
-  type ProvenCell,
-  type ProvenCommand,
-  type ProvenLeaf,
-  type PublishedCheckpoint,
-  type PublishedGroups,
-  type SignedReader,
-  type StatusQuery,
-  type StoredLeaf,
-  type StoredValue,
-  type ValuesQuery,
-  type WatchedLeaf,
-} from '@cipherlog/api'
-export type FoundCommand = CommandPosition
-export type WatchQuery = LeafRange
-export interface RangeQuery extends LeafRange {
+export type WatchQuery = api.LeafRange
+export interface RangeQuery extends api.LeafRange {
   readonly lastLeaf: number
 }
 
@@ -137,7 +84,7 @@ export interface ReplicaStatus {
  * Signs a request once its recipient is known. It is called with the {@link Connection.peerKey}, after the replica has
  * proven that it holds this key.
  */
-export type SignRead = (replica: Uint8Array | undefined) => SignedReader
+export type SignRead = (replica: Uint8Array | undefined) => api.SignedReader
 
 /** A replica's progress in removing erased records from its disk. */
 export interface ReplicaErasures {
@@ -158,37 +105,37 @@ export interface ReplicaErasures {
  * gives {@link ProposalOutcomeUnknownError}.
  */
 export interface Connection {
-  propose(proposal: Proposal): Promise<ProposalAnswer>
-  status(query?: StatusQuery): Promise<ReplicaStatus>
+  propose(proposal: api.Proposal): Promise<api.ProposalAnswer>
+  status(query?: api.StatusQuery): Promise<ReplicaStatus>
   /** Signed key events `from`, `from + 1`, …; 0 is the signed genesis. */
   keyEvents(from: number, max: number): Promise<Uint8Array[]>
-  checkpoint(): Promise<PublishedCheckpoint>
+  checkpoint(): Promise<api.PublishedCheckpoint>
   /** @param generation - the generation of the leaf; default: the newest. */
   receipt(leaf: number, waitMs: number, generation?: number): Promise<Uint8Array>
   /** @param generation - as for `receipt`. */
-  leaf(leaf: number, generation?: number): Promise<StoredLeaf>
+  leaf(leaf: number, generation?: number): Promise<api.StoredLeaf>
   /** @param sign - signs the request, here and in the methods below. Without it, only public data is returned. */
   value(
     query: { readonly namespace: string; readonly key: Uint8Array; readonly linearizable: boolean },
     sign?: SignRead,
-  ): Promise<{ readonly value: StoredValue | undefined; readonly appliedLeafCount: number }>
+  ): Promise<{ readonly value: api.StoredValue | undefined; readonly appliedLeafCount: number }>
   /**
    * The newest values of several keys. If the replica's software is too old, this method and the next two are missing
    * or reject with `ERR_UNIMPLEMENTED`.
    */
-  values?(query: ValuesQuery, sign?: SignRead): Promise<FoundValues>
+  values?(query: api.ValuesQuery, sign?: SignRead): Promise<api.FoundValues>
   /** A page of a kv namespace, in order of stored key. */
-  list?(query: ListQuery, sign?: SignRead): Promise<ListedValues>
+  list?(query: api.ListQuery, sign?: SignRead): Promise<api.ListedValues>
   /** The commands that wrote or deleted a key, the newest first. */
-  history?(query: HistoryQuery, sign?: SignRead): Promise<KeyHistory>
+  history?(query: api.HistoryQuery, sign?: SignRead): Promise<api.KeyHistory>
   cell(
     query: { readonly namespace: string; readonly key: Uint8Array },
     sign?: SignRead,
-  ): Promise<ProvenCell | undefined>
+  ): Promise<api.ProvenCell | undefined>
   /** A page of the cells of a namespace. Optional, like `values`. */
-  cells?(query: CellsQuery, sign?: SignRead): Promise<ListedCells>
+  cells?(query: api.CellsQuery, sign?: SignRead): Promise<api.ListedCells>
   /** A page of the key envelopes of a namespace's keyset. Optional, like `values`. */
-  envelopes?(query: EnvelopesQuery, sign?: SignRead): Promise<ListedEnvelopes>
+  envelopes?(query: api.EnvelopesQuery, sign?: SignRead): Promise<api.ListedEnvelopes>
   /** The replica's progress in removing erased records from its disk. Optional, like `values`. */
   erasures?(): Promise<ReplicaErasures>
   envelope(id: Uint8Array, sign?: SignRead): Promise<{ readonly fixed: Uint8Array; readonly wraps: Uint8Array }>
@@ -197,25 +144,25 @@ export interface Connection {
    * @param ended - the id of an ended predecessor of this log. The answer then has that log's sessions in their final
    *   state.
    */
-  session(client: Uint8Array, number?: number, ended?: Uint8Array): Promise<ClientSessions>
+  session(client: Uint8Array, number?: number, ended?: Uint8Array): Promise<api.ClientSessions>
   /**
    * The position of the command with an idempotency key, or undefined if the replica knows none. The method is missing
    * if the replica's software is too old.
    */
-  findCommand?(query: KeyQuery): Promise<FoundCommand | undefined>
+  findCommand?(query: api.KeyQuery): Promise<api.CommandPosition | undefined>
   /** Ends without an error only when `signal` aborts, or at the end of an older generation's log. */
-  watch(query: WatchQuery, signal: AbortSignal, sign?: SignRead): AsyncIterable<WatchedLeaf>
+  watch(query: WatchQuery, signal: AbortSignal, sign?: SignRead): AsyncIterable<api.WatchedLeaf>
   /**
    * The leaves from `fromLeaf` to `lastLeaf`, as far as they exist. If `lastLeaf` is the lower one, the newest comes
    * first. Otherwise the number of the next leaf comes last, without a record. `ERR_UNIMPLEMENTED` means that the
    * replica's software is too old. The method is missing if that is known in advance.
    */
-  readLeaves?(query: RangeQuery, signal: AbortSignal, sign?: SignRead): AsyncIterable<WatchedLeaf>
+  readLeaves?(query: RangeQuery, signal: AbortSignal, sign?: SignRead): AsyncIterable<api.WatchedLeaf>
   /**
    * The directory of the cluster's logs, from the root log. The method is missing if the transport supports only one
    * log.
    */
-  groups?(): Promise<PublishedGroups>
+  groups?(): Promise<api.PublishedGroups>
   /**
    * A connection to the same replica for the log of a group (16 bytes). It shares this connection and need not be
    * closed.

@@ -5,17 +5,8 @@
  *
  * A key is confirmed only if it fits the commitment of its envelope. So a reader who encrypts another key harms nobody.
  */
-import {
-  CipherlogError,
-  decode,
-  encode,
-  equalBytes,
-  errorCode,
-  PolicyError,
-  toHex,
-  type Random,
-  type TimedClock,
-} from '@cipherlog/core'
+import { type EnvelopesQuery, type ListedEnvelope, type ListedEnvelopes } from '@cipherlog/api'
+import { CipherlogError, decode, encode, equalBytes, errorCode, PolicyError, toHex } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
 import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
@@ -32,19 +23,16 @@ import {
   type Wrap,
 } from '@cipherlog/format'
 import { type Registry } from '@cipherlog/registry'
+import { type Cipherlog } from '../cipherlog.ts'
 import { Envelopes } from '../keys/envelopes.ts'
-import { type Identity } from '../keys/identity.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { type Keyring } from '../keys/keyring.ts'
 import { withBodies } from '../keys/seal-command.ts'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing, RejectedError } from '../model/errors.ts'
 import { holdsKey, isDamaged, wrapInfoOf } from '../read/damaged-envelopes.ts'
-import { type EnvelopesQuery, type ListedEnvelope, type ListedEnvelopes } from '../transport/connection.ts'
-import { type Replicas } from '../transport/replicas.ts'
 import { type OpenLog } from '../verify/logs.ts'
-import { type RegistryView } from '../verify/registry-view.ts'
-import { Bundler } from '../write/bundler.ts'
+import { Bundler, type CommandOutcome } from '../write/bundler.ts'
 import { type SealedCommand } from '../write/session.ts'
 
 /** The state of a keyset's content keys after {@link Cipherlog.rewrap}. */
@@ -74,18 +62,6 @@ export interface RewrapOptions extends CallOptions {
   readonly onProgress?: ((soFar: Rewrapped) => void) | undefined
 }
 
-/** The parts of a log handle that are needed. */
-export interface RewrapLog {
-  readonly cluster: Uint8Array
-  readonly keyring: Keyring
-  readonly view: RegistryView
-  readonly replicas: Replicas
-  readonly identity: Identity | undefined
-  readonly clock: TimedClock
-  readonly random: Random
-  readonly proposeMsMax: number
-}
-
 /** The inputs that all envelopes of a keyset share. */
 interface Task {
   readonly registry: Registry
@@ -102,7 +78,7 @@ interface Task {
 
 /** Rewraps what the log's keyring can open. `Cipherlog.rewrap` describes it. */
 export function rewrapKeyset(
-  log: RewrapLog,
+  log: Cipherlog,
   keyset: Uint8Array,
   options: RewrapOptions = {},
   envelopes: Pick<Envelopes, 'open'> = new Envelopes(log),
@@ -137,7 +113,7 @@ type Total = { -readonly [Name in keyof Rewrapped]: Rewrapped[Name] } & { readon
  * @param keyset - 16 bytes.
  */
 export async function envelopesUnder(
-  { view }: Pick<RewrapLog, 'view'>,
+  { view }: Pick<Cipherlog, 'view'>,
   keyset: Uint8Array,
 ): Promise<Map<number, number>> {
   const { registry } = await view.refresh()
@@ -161,7 +137,7 @@ export async function envelopesUnder(
 
 /** The number of content keys that would be lost with a key version. Damaged envelopes count only beside sound ones. */
 export function envelopesNeeding(
-  { view }: Pick<RewrapLog, 'view'>,
+  { view }: Pick<Cipherlog, 'view'>,
   keyset: Uint8Array,
   keyEpoch: number,
   keyrings: readonly Keyring[],
@@ -200,7 +176,7 @@ async function* envelopePages({ replicas }: OpenLog, namespace: string): AsyncGe
   }
 }
 
-function taskOf({ keyring }: RewrapLog, registry: Registry, keyset: Uint8Array, client: Uint8Array): Task {
+function taskOf({ keyring }: Cipherlog, registry: Registry, keyset: Uint8Array, client: Uint8Array): Task {
   const entry = registry.keyset(keyset)
   const keyEpoch = registry.activeEpoch(keyset)
   if (entry?.suite !== suites.hpkeXwing || keyEpoch === undefined) {
@@ -230,7 +206,7 @@ function taskOf({ keyring }: RewrapLog, registry: Registry, keyset: Uint8Array, 
 }
 
 interface PageContext {
-  readonly by: RewrapLog
+  readonly by: Cipherlog
   readonly envelopes: Pick<Envelopes, 'open'>
 }
 
@@ -258,7 +234,7 @@ class Page {
       isLast.push(...made.map(({ head }) => head.wraps === undefined))
     }
     if (commands.length === 0) return
-    const outcomes = await new Promise<Parameters<Parameters<Bundler['enqueue']>[1]>[0]>((resolve, reject) =>
+    const outcomes = await new Promise<CommandOutcome[]>((resolve, reject) =>
       bundler.enqueue(commands, resolve, reject),
     )
     for (const [i, { verdict, leaf, command, log }] of outcomes.entries()) {

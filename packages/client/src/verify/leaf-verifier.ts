@@ -6,12 +6,12 @@
  * holds up to 256 commands, and can only be verified as a whole.
  */
 import { DecodeError, decode } from '@cipherlog/core'
-import { knownLeavesMax } from '@cipherlog/api'
+import { knownLeavesMax, type ProvenCommand, type ProvenLeaf } from '@cipherlog/api'
 import { signedCommandBundle, type LeafRecord } from '@cipherlog/format'
 import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { type VerifiedCheckpoint } from '@cipherlog/registry'
 import { BundleHeads } from './bundle-heads.ts'
-import { type Connection, type ProvenCommand, type ProvenLeaf } from '../transport/connection.ts'
+import { type Connection } from '../transport/connection.ts'
 import { isSameLog, type LogView } from './log-view.ts'
 import { openBundle, proofIn, verifyRecord } from './stored-command.ts'
 

@@ -14,8 +14,6 @@ import {
   PolicyError,
   sleep,
   toHex,
-  type Random,
-  type TimedClock,
 } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
 import { rangeContains, routingKeyOf } from '@cipherlog/registry'
@@ -26,8 +24,8 @@ import { BehindError, Replicas } from '../transport/replicas.ts'
 import { Directory, hasDirectory } from './directory.ts'
 import { GroupView } from './group-view.ts'
 import { originOf, type LogId, type LogView } from './log-view.ts'
-import { type RegistryView } from './registry-view.ts'
-import { TrustedState, type ClientMemory } from './trusted-state.ts'
+import { type RegistryView, type RegistryViewOptions } from './registry-view.ts'
+import { TrustedState } from './trusted-state.ts'
 
 /** A log and the replicas that have it. */
 export interface OpenLog {
@@ -41,15 +39,8 @@ interface GroupLog extends OpenLog {
   readonly before: readonly OpenLog[]
 }
 
-export interface LogsOptions {
+export interface LogsOptions extends Omit<RegistryViewOptions, 'trustPolicy' | 'learn'> {
   readonly view: RegistryView
-  /** The replicas of the root log. */
-  readonly replicas: Replicas
-  readonly memory: ClientMemory
-  readonly random: Random
-  readonly readMsMax: number
-  readonly clock: TimedClock
-  readonly registryMaxAgeMs: number
 }
 
 export class Logs {

@@ -6,10 +6,10 @@ import { openReceipt, receiptBytesMax, type VerifiedReceipt } from '@cipherlog/r
 import { checkOptions } from '../model/arguments.ts'
 import { type CommandOutcome } from '../write/bundler.ts'
 import { type CallOptions } from '../model/deadline.ts'
-import { type LogView } from './log-view.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { publishingMs, type Replicas } from '../transport/replicas.ts'
+import { type OpenLog } from './logs.ts'
 
 /**
  * A receipt that can be stored. `verifyReceipt({ receipt: bytes, trustPolicy, bundle, command })` verifies it offline
@@ -23,9 +23,7 @@ export interface Receipt extends VerifiedReceipt {
   readonly verdict: Verdict
 }
 
-export interface ReceiptContext {
-  readonly replicas: Replicas
-  readonly view: LogView
+export interface ReceiptContext extends OpenLog {
   readonly trustPolicy: TrustPolicy
 }
 

@@ -10,8 +10,6 @@ import { array, bytes, constant, decode, encode, majorType, record, text, uint, 
 import { digest, namespaceName, type Seen } from '@cipherlog/format'
 import { RecentKeys, type Position } from './recent-keys.ts'
 
-export { isBefore, type Position } from './recent-keys.ts'
-
 /** The maximum number of keys with a position. The key that was unused for longest is removed first. */
 const keysMax = 65_536
 

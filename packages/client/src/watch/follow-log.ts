@@ -1,7 +1,8 @@
 /** Reads the leaves of one log. {@link file://./watch.ts} combines all logs. */
+import { type WatchedLeaf } from '@cipherlog/api'
 import { CipherlogError, errorCode, sleep, VerificationError } from '@cipherlog/core'
 import { logEnded } from '../model/errors.ts'
-import { type Connection, type RangeQuery, type WatchedLeaf, type WatchQuery } from '../transport/connection.ts'
+import { type Connection, type RangeQuery, type WatchQuery } from '../transport/connection.ts'
 import { isTransient } from '../transport/read-retries.ts'
 import { faultOf } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'

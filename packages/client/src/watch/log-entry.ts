@@ -3,6 +3,7 @@
  * if the keyring has the key. A replica cannot forge a command. Until a checkpoint covers them, it can forge verdicts
  * and the order, and can omit commands. An entry's `receipt` proves its position and verdict.
  */
+import { type WatchedLeaf } from '@cipherlog/api'
 import { CipherlogError, errorCode, VerificationError, type TimedClock } from '@cipherlog/core'
 import {
   readPolicies,
@@ -14,12 +15,9 @@ import {
   type Verdict,
 } from '@cipherlog/format'
 import { type CallOptions } from '../model/deadline.ts'
-import { type WatchedLeaf } from '../transport/connection.ts'
 import { type Value } from '../model/content.ts'
-import { type Reader } from '../read/reader.ts'
+import { type ReadContext } from '../read/reader.ts'
 import { fetchReceipt, receiptWithin, type Receipt } from '../verify/receipt.ts'
-import { type LogView } from '../verify/log-view.ts'
-import { type Replicas } from '../transport/replicas.ts'
 import { bodyOf, openBundle, type StoredBundle } from '../verify/stored-command.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
 
@@ -68,10 +66,7 @@ export interface WatchEntry {
   readonly caughtUp?: undefined
 }
 
-export interface LogContext {
-  readonly view: LogView
-  readonly replicas: Replicas
-  readonly reader: Reader
+export interface LogContext extends ReadContext {
   readonly trustPolicy: TrustPolicy
   readonly clock: TimedClock
 }

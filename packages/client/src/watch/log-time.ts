@@ -3,8 +3,7 @@
  * compared is proven, so a replica cannot mislead the search.
  */
 import { isDate } from '../model/realm.ts'
-import { type Replicas } from '../transport/replicas.ts'
-import { type LogView } from '../verify/log-view.ts'
+import { type OpenLog } from '../verify/logs.ts'
 import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
 
 /** A date, or milliseconds since 1970. */
@@ -23,7 +22,7 @@ export function millisecondsOf(name: string, moment: Moment): number {
  * @param generation - the generation of this log or of a predecessor.
  */
 export async function leafAt(
-  { view, replicas }: { readonly view: LogView; readonly replicas: Replicas },
+  { view, replicas }: OpenLog,
   generation: number,
   ms: number,
 ): Promise<{ readonly leaf: number; readonly isAhead: boolean }> {

@@ -13,7 +13,7 @@ import { partsOf, type LogPart, type PartEnd } from './log-parts.ts'
 import { type LogPage, type LogRange } from './read-log.ts'
 import { requireNamespace } from './watch.ts'
 
-export interface BackwardsOptions {
+export interface PageOptions {
   readonly namespace: string | undefined
   readonly cursor: string | undefined
   readonly limit: number
@@ -35,7 +35,7 @@ interface Begun extends Part {
 export async function readBackwards(
   whole: LogContext,
   range: LogRange,
-  { namespace, cursor, limit, signal }: BackwardsOptions,
+  { namespace, cursor, limit, signal }: PageOptions,
 ): Promise<LogPage> {
   await learnLogs(whole, range)
   await learnLogs(whole, { until: cursor })

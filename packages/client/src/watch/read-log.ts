@@ -7,7 +7,7 @@
 import { type CallOptions } from '../model/deadline.ts'
 import { type LogContext, type WatchEntry } from './log-entry.ts'
 import { type Moment } from './log-time.ts'
-import { readBackwards } from './read-backwards.ts'
+import { readBackwards, type PageOptions } from './read-backwards.ts'
 import { follow } from './watch.ts'
 
 /** Entries are in memory together, each with its value. */
@@ -70,14 +70,10 @@ export async function readLog(
   if (!Number.isInteger(limit) || limit < 1 || limit > limitMax) {
     throw new RangeError(`limit must be a whole number from 1 to ${limitMax}`)
   }
+  const paging = { namespace, cursor, limit, signal }
   const page = backwards
-    ? await context.view.logs.unlessEnded(() => readBackwards(context, range, { namespace, cursor, limit, signal }))
-    : await pageForwards(context, cursor === undefined ? range : { after: cursor, until }, {
-        namespace,
-        limit,
-        signal,
-        msMax,
-      })
+    ? await context.view.logs.unlessEnded(() => readBackwards(context, range, paging))
+    : await pageForwards(context, range, paging, msMax)
   // If the log was closed meanwhile, the page may lack entries.
   context.replicas.connection()
   return page
@@ -85,15 +81,11 @@ export async function readLog(
 
 async function pageForwards(
   context: LogContext,
-  range: LogRange,
-  options: {
-    readonly namespace: string | undefined
-    readonly limit: number
-    readonly signal: AbortSignal
-    readonly msMax: number
-  },
+  whole: LogRange,
+  { namespace, cursor, limit, signal }: PageOptions,
+  msMax: number,
 ): Promise<LogPage> {
-  const { namespace, limit, signal, msMax } = options
+  const range = cursor === undefined ? whole : { after: cursor, until: whole.until }
   const entries: WatchEntry[] = []
   for await (const entry of follow(context, { namespace, caughtUp: true, ...range }, signal, msMax)) {
     if (entry.caughtUp === true) break

@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import { type WatchedLeaf } from '@cipherlog/api'
 import { CipherlogError } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
-import { type WatchedLeaf } from '../transport/connection.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { type WatchOptions } from './watch.ts'
 

@@ -1,4 +1,5 @@
 import { afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { type Proposal } from '@cipherlog/api'
 import { CipherlogError, decode, encode, ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'
 import {
   commandBundle,
@@ -12,7 +13,6 @@ import {
 import { type Cipherlog } from '../cipherlog.ts'
 import { type Intercept } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
-import { type Proposal } from '../transport/connection.ts'
 import { type Done } from './done.ts'
 import { headBytesMax } from './seal-bundle.ts'
 

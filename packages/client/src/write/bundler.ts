@@ -59,7 +59,7 @@ interface Attempt {
 }
 
 /** Commands that stay together. */
-interface Unit {
+interface Unit extends Pick<QueuedCommands, 'resolve' | 'reject'> {
   commands: readonly Command[]
   readonly headBytes: number
   readonly bodyBytes: number
@@ -68,8 +68,6 @@ interface Unit {
    */
   readonly isAtomic: boolean
   readonly limits: Deadline | undefined
-  readonly resolve: (outcomes: CommandOutcome[]) => void
-  readonly reject: (error: unknown) => void
   /** The trace context of the span that lasts until the caller has its answer, if it is recorded. */
   readonly traceparent?: string | undefined
   /**

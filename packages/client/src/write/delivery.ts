@@ -3,6 +3,7 @@
  * leader changes and lost connections. An answer counts only if a replica that signs for the log has signed it for
  * exactly these bytes.
  */
+import { type Proposal } from '@cipherlog/api'
 import {
   CipherlogError,
   decode,
@@ -24,9 +25,9 @@ import {
   type CosignerSet,
 } from '@cipherlog/format'
 import { logEnded } from '../model/errors.ts'
-import { type Proposal } from '../transport/connection.ts'
-import { leaderIdOf, NoLeader, type Replicas } from '../transport/replicas.ts'
+import { leaderIdOf, NoLeader } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
+import { type OpenLog } from '../verify/logs.ts'
 
 export interface Delivered extends Applied {
   /** CBOR [applied, signature]: the answer that the replica signed, to be kept as evidence. */
@@ -35,9 +36,7 @@ export interface Delivered extends Applied {
   readonly duplicate: boolean
 }
 
-export interface DeliveryOptions {
-  readonly replicas: Replicas
-  readonly view: LogView
+export interface DeliveryOptions extends OpenLog {
   readonly clock: TimedClock
   /** How long the same bytes are resent, in milliseconds. */
   readonly deadlineMs: number

@@ -2,14 +2,16 @@
  * Converts a verdict into the result for a command's caller. If the idempotency key belongs to an earlier, equal command,
  * the result is that of the earlier command.
  */
+import { type CommandPosition } from '@cipherlog/api'
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { commandArguments, signedCommandBundle, verdicts, type CommandHead } from '@cipherlog/format'
 import { type CallOptions } from '../model/deadline.ts'
 import { RejectedError, requiresAbsence } from '../model/errors.ts'
 import { type Connection } from '../transport/connection.ts'
 import { retryTransient } from '../transport/read-retries.ts'
-import { BehindError, type Replicas } from '../transport/replicas.ts'
+import { BehindError } from '../transport/replicas.ts'
 import { originOf, type LogView } from '../verify/log-view.ts'
+import { type OpenLog } from '../verify/logs.ts'
 import { receiptWithin, type Receipt } from '../verify/receipt.ts'
 import { isSignedBy } from '../verify/stored-command.ts'
 import { type CommandOutcome } from './bundler.ts'
@@ -36,9 +38,7 @@ export interface Done {
   receipt(options?: CallOptions): Promise<Receipt>
 }
 
-export interface DoneContext {
-  readonly view: LogView
-  readonly replicas: Replicas
+export interface DoneContext extends OpenLog {
   /** How long a write is retried, in milliseconds. */
   readonly proposeMsMax: number
   /** As `fetchReceipt`. */
@@ -213,11 +213,6 @@ interface OwnBundle {
   readonly heads: readonly CommandHead[]
 }
 
-interface BundlePosition {
-  readonly generation: number
-  readonly leaf: number
-}
-
 /**
  * Bundles in the cache, of up to 1 MiB each. A job that runs again asks for every command of a bundle in turn, and
  * fetching and verifying the bundle for each of its 256 commands takes 20 ms a command.
@@ -232,7 +227,7 @@ async function ownBundleAt(
   connection: Connection,
   view: LogView,
   client: Uint8Array,
-  position: BundlePosition,
+  position: CommandPosition,
 ): Promise<OwnBundle | undefined> {
   const ofHandle = kept.get(view) ?? new Map<string, Promise<OwnBundle | undefined>>()
   kept.set(view, ofHandle)
@@ -256,7 +251,7 @@ async function fetchBundle(
   connection: Connection,
   view: LogView,
   client: Uint8Array,
-  { generation, leaf }: BundlePosition,
+  { generation, leaf }: CommandPosition,
 ): Promise<OwnBundle | undefined> {
   const { registry } = view.current
   const { signed } = await connection.leaf(leaf, ...(generation === view.generation ? [] : [generation]))

@@ -6,11 +6,10 @@ import { encode, utf8 } from '@cipherlog/core'
 import { blindIdempotencyKey, privateContentHash } from '@cipherlog/crypto/seal'
 import { commandArguments, idempotencyKeyBytesMax, type CommandArguments } from '@cipherlog/format'
 import { idempotencyKeysSince } from '@cipherlog/registry'
-import { type ContentSecrets } from '../keys/content-secrets.ts'
-import { type Names } from '../keys/names.ts'
 import { type CallOptions } from '../model/deadline.ts'
-import { type LogView } from '../verify/log-view.ts'
 import { requireRules } from '../verify/namespaces.ts'
+import { type WriteTarget } from './seal-context.ts'
+import { type Writer } from './writer.ts'
 
 /** Options of every write. */
 export interface WriteOptions extends CallOptions {
@@ -25,11 +24,7 @@ export interface WriteOptions extends CallOptions {
 }
 
 /** The content of a command under a key. Equal commands have equal bytes. */
-export interface KeyedCommand {
-  readonly namespace: string
-  readonly op: string
-  /** The name that the stored key blinds, if the command has one. */
-  readonly hides?: { readonly name: string; readonly partition?: string | undefined } | undefined
+export interface KeyedCommand extends Pick<WriteTarget, 'namespace' | 'op' | 'hides'> {
   readonly content: Uint8Array
 }
 
@@ -38,13 +33,6 @@ export interface KeyedArguments {
   readonly args: Uint8Array
   /** Every content hash that an earlier, equal command may carry. Computed on demand, because most commands are new. */
   readonly contents: Iterable<Uint8Array>
-}
-
-interface KeyedContext {
-  readonly names: Names
-  readonly view: LogView
-  readonly cluster: Uint8Array
-  readonly contentSecrets: ContentSecrets
 }
 
 /**
@@ -59,7 +47,7 @@ interface KeyedContext {
 export async function argumentsWith(
   idempotencyKey: string,
   { namespace, op, hides, content }: KeyedCommand,
-  { names, view, cluster, contentSecrets }: KeyedContext,
+  { names, view, cluster, contentSecrets }: Pick<Writer, 'names' | 'view' | 'cluster' | 'contentSecrets'>,
   others: CommandArguments = {},
 ): Promise<KeyedArguments> {
   checkText(idempotencyKey)

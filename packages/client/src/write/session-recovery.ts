@@ -10,17 +10,8 @@
  *
  * Invariant: `unused` means that none of these bytes was applied or ever will be.
  */
-import {
-  CipherlogError,
-  decode,
-  encode,
-  equalBytes,
-  NotLeaderError,
-  sleep,
-  toHex,
-  type Random,
-  type TimedClock,
-} from '@cipherlog/core'
+import { type Proposal } from '@cipherlog/api'
+import { CipherlogError, decode, encode, equalBytes, NotLeaderError, sleep, toHex } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import {
@@ -31,13 +22,13 @@ import {
   type Applied,
   type CommandBundle,
 } from '@cipherlog/format'
-import { findPresentKey, type Identity } from '../keys/identity.ts'
+import { findPresentKey } from '../keys/identity.ts'
 import { logEnded } from '../model/errors.ts'
-import { type Proposal } from '../transport/connection.ts'
 import { leaderIdOf, type Replicas } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { openApplied, type Delivered, type SessionRefusal } from './delivery.ts'
+import { type SessionOptions } from './session.ts'
 
 /** Time for which one round waits for replicas that do not answer. */
 const roundMsMax = 2_000
@@ -60,16 +51,7 @@ export function openSent(signed: Uint8Array): CommandBundle {
   return decode(commandBundle, decode(signedCommandBundle, signed, bundleBytesMax + 128)[0])
 }
 
-export interface AskOptions {
-  readonly replicas: Replicas
-  readonly view: LogView
-  readonly clock: TimedClock
-}
-
-interface SigningOptions {
-  readonly identity: Identity
-  readonly random: Random
-}
+type AskOptions = Pick<SessionOptions, 'replicas' | 'view' | 'clock'>
 
 /** `signed`: the bundle to which the answer belongs. */
 export type SequenceOutcome =
@@ -84,22 +66,14 @@ export type SequenceOutcome =
 type Claim = Exclude<SequenceOutcome, { outcome: 'unknown' }> | { readonly outcome: 'open' | 'forgotten' } | undefined
 
 /** Asks the replicas what became of refused bundles, until the outcome is certain or the deadline has passed. */
-export function resolveRefusal(
-  sent: Sent,
-  refusal: SessionRefusal,
-  options: AskOptions & SigningOptions,
-): Promise<SequenceOutcome> {
+export function resolveRefusal(sent: Sent, refusal: SessionRefusal, options: SessionOptions): Promise<SequenceOutcome> {
   return refusal.error.code === logEnded
     ? resolveInSuccessor(sent, refusal, options)
     : resolveInLog(sent, refusal, options)
 }
 
 /** In a cluster of one replica, that replica is asked only if the bytes were sent before without an answer. */
-async function resolveInLog(
-  sent: Sent,
-  refusal: SessionRefusal,
-  options: AskOptions & SigningOptions,
-): Promise<SequenceOutcome> {
+async function resolveInLog(sent: Sent, refusal: SessionRefusal, options: SessionOptions): Promise<SequenceOutcome> {
   const { replicas, view, clock, identity } = options
   const { address: refusedBy, maybeAppended, deadline } = refusal
   const question = questionOf(sent)
@@ -275,7 +249,7 @@ async function claimOf(
 }
 
 /** A bundle for the same sequence that must be rejected, because its `notAfter` has passed. */
-function blocking(signed: Uint8Array, { identity, random }: SigningOptions): Proposal | undefined {
+function blocking(signed: Uint8Array, { identity, random }: SessionOptions): Proposal | undefined {
   const { heads, ...bundle } = openSent(signed)
   if (!equalBytes(bundle.client, identity.client)) return undefined
   const { namespace, op, keyset, keyEpoch, suite } = heads[0]!
