@@ -7,15 +7,6 @@ import { contentSecretOf } from '@cipherlog/crypto/seal'
 import { type Identity } from './identity.ts'
 import { type Keyring } from './keyring.ts'
 
-const ofIdentity = new WeakMap<Identity, ContentSecrets>()
-
-/** The secrets of the identity of an open log. */
-export function contentSecrets(identity: Identity, keyring: Keyring, cluster: Uint8Array): ContentSecrets {
-  const secrets = ofIdentity.get(identity) ?? new ContentSecrets(identity, keyring, cluster)
-  ofIdentity.set(identity, secrets)
-  return secrets
-}
-
 export class ContentSecrets {
   readonly #identity: Identity
   readonly #keyring: Keyring

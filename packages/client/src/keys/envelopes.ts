@@ -221,7 +221,7 @@ export class Envelopes {
     const { memberKeys = [], publicKey: shared } = version
     for (const publicKey of shared === undefined ? memberKeys.map((member) => member.key) : [shared]) {
       const readerKey = readerKeyId(publicKey)
-      const info = infoOf(id, keyEpoch, readerKey)
+      const info = wrapInfoOf(id, keyEpoch, readerKey)
       const { enc, ciphertext } = await sealToReader({ publicKey, info, plaintext: key, random })
       list.push({ wrapEpoch: keyEpoch, readerKeyId: readerKey, enc, ciphertext })
     }
@@ -253,7 +253,7 @@ export class Envelopes {
       const secretKey = await this.#secretOf(keyset, wrap.wrapEpoch)
       if (secretKey === undefined) continue
       if (!equalBytes(await this.#readerKeyOf(secretKey), wrap.readerKeyId)) continue
-      const info = infoOf(id, wrap.wrapEpoch, wrap.readerKeyId)
+      const info = wrapInfoOf(id, wrap.wrapEpoch, wrap.readerKeyId)
       const contentKey = await openFromSender({ secretKey, enc: wrap.enc, info, ciphertext: wrap.ciphertext })
       const fits =
         contentKey.length === 32 &&
@@ -317,7 +317,8 @@ function idOf(fixed: Uint8Array): Uint8Array {
   return labelledHash(labels.envelopeId, fixed)
 }
 
-function infoOf(id: Uint8Array, wrapEpoch: number, readerKey: Uint8Array): Uint8Array {
+/** The HPKE `info` of a wrap. */
+export function wrapInfoOf(id: Uint8Array, wrapEpoch: number, readerKey: Uint8Array): Uint8Array {
   return encode(wrapInfo, [utf8(labels.envelopeInfo), id, wrapEpoch, readerKey])
 }
 

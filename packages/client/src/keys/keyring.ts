@@ -4,7 +4,7 @@
  * A keyring lives in memory, or in a file through {@link file://../node/keyring-file.ts}. Invariant: no two entries
  * have the same purpose, so a lookup finds at most one.
  */
-import { decode, encode, equalBytes, systemRandom, toHex, type Random } from '@cipherlog/core'
+import { decode, encode, equalBytes, Semaphore, systemRandom, toHex, type Random } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { keyringContent, type KeyringEntry } from '@cipherlog/format'
 import { type OperatorSigner } from '@cipherlog/registry'
@@ -57,8 +57,8 @@ export class Keyring {
   /** Number of changes to the entries, and number of saved ones. */
   #changes = 0
   #saved = 0
-  /** Settles when the last reload has. */
-  #reloading: Promise<unknown> = Promise.resolve()
+  /** A load that finds no change must not return before an earlier one has added what it found. */
+  readonly #reloads = new Semaphore(1)
 
   constructor(entries: readonly KeyringEntry[] = [], options: KeyringOptions = {}) {
     this.label = options.label ?? ''
@@ -79,13 +79,7 @@ export class Keyring {
     lock?: LockKeyring,
   ): Keyring {
     const { entries, label } = decode(keyringContent, content, keyringBytesMax)
-    return new Keyring(entries, {
-      label,
-      ...(save && { save }),
-      ...(load && { load }),
-      ...(token && { token }),
-      ...(lock && { lock }),
-    })
+    return new Keyring(entries, { label, save, load, token, lock })
   }
 
   /** Creates an Ed25519 key for an entry: in this keyring's token if there is one, and otherwise as a seed. */
@@ -121,20 +115,14 @@ export class Keyring {
    * replaced. Content keys are skipped, because one that was removed here may not be on any log.
    */
   reload(): Promise<void> {
-    // A load that finds no change must not return before an earlier one has added what it found.
-    const reloaded = this.#reloading.then(() => this.#reload())
-    // The caller gets the error. The next reload is not affected by it.
-    this.#reloading = reloaded.catch(() => undefined)
-    return reloaded
-  }
-
-  async #reload(): Promise<void> {
-    const content = await this.#load?.()
-    if (content === undefined) return
-    for (const entry of decode(keyringContent, content, keyringBytesMax).entries) {
-      const isNew = !this.#entries.has(purposeOf(entry)) && entry.type !== 'contentKey'
-      if (isNew || entry.type === 'client') this.add(entry)
-    }
+    return this.#reloads.take(async () => {
+      const content = await this.#load?.()
+      if (content === undefined) return
+      for (const entry of decode(keyringContent, content, keyringBytesMax).entries) {
+        const isNew = !this.#entries.has(purposeOf(entry)) && entry.type !== 'contentKey'
+        if (isNew || entry.type === 'client') this.add(entry)
+      }
+    })
   }
 
   /** Whether entries have changed since the keyring was opened or last saved. */

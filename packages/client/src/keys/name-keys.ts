@@ -2,11 +2,12 @@
  * Adds the name keys of a cluster to a keyring. The key event that replaces a name key contains the new one for each
  * reader, sealed to the reader's X-Wing key. All other clients get it with an invitation.
  */
-import { CipherlogError, encode, equalBytes, utf8, type Random } from '@cipherlog/core'
+import { encode, equalBytes, utf8, type Random } from '@cipherlog/core'
 import { blindName, generateReaderKey, openFromSender, readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
 import { wrapInfo } from '@cipherlog/format'
 import { type ReplaceNameKey } from '@cipherlog/format/name-key'
 import { type Registry } from '@cipherlog/registry'
+import { noResult } from '../model/errors.ts'
 import { type Keyring } from './keyring.ts'
 
 const infoLabel = utf8('cipherlog/v1/name-key-info')
@@ -57,28 +58,16 @@ export async function learnNameKeys(
       // X-Wing derives its public key from the seed, so generating a key from that seed returns it.
       const { publicKey } = await generateReaderKey({ bytes: () => secretKey.slice() })
       const share = event.shares.find(({ reader }) => equalBytes(reader, readerKeyId(publicKey)))
-      const key = share && (await open(secretKey, infoOf(cluster, event.version, publicKey), share))
+      if (share === undefined) continue
+      const info = infoOf(cluster, event.version, publicKey)
+      // If the share was sealed incorrectly, the key is missing, and a call that needs it reports that.
+      const key = await openFromSender({ secretKey, enc: share.enc, info, ciphertext: share.ciphertext }).catch(
+        noResult,
+      )
       if (key !== undefined && isRight(key, event)) {
         keyring.add({ type: 'nameKey', cluster, version: event.version, key, later: true })
       }
     }
-  }
-}
-
-/**
- * Returns undefined for a share that was sealed incorrectly. The key is then missing, and a call that needs it reports
- * that.
- */
-async function open(
-  secretKey: Uint8Array,
-  info: Uint8Array,
-  { enc, ciphertext }: ReplaceNameKey['shares'][number],
-): Promise<Uint8Array | undefined> {
-  try {
-    return await openFromSender({ secretKey, enc, info, ciphertext })
-  } catch (error) {
-    if (error instanceof CipherlogError) return undefined
-    throw error
   }
 }
 

@@ -19,7 +19,7 @@ import {
   utf8,
   type CipherlogError,
 } from '@cipherlog/core'
-import { padme } from '@cipherlog/crypto/seal'
+import { sealedBytes } from '@cipherlog/crypto/seal'
 import { checkArgument } from './arguments.ts'
 import { isBytes, isDate, isPlain, kindOf } from './realm.ts'
 import { composed, nameBytesMax } from './unicode-forms.ts'
@@ -168,9 +168,6 @@ export function checkFits({ length }: Uint8Array, bodiesBytesMax: number): void 
     `the value has ${length} bytes with its name, and the log accepts at most ${fits}; write it in several parts`,
   )
 }
-
-/** Salt, tag, and length with content, padded. */
-const sealedBytes = (contentBytes: number): number => 48 + padme(4 + contentBytes)
 
 /** Converts a value that CBOR has no type for, when encoding or decoding. Returns undefined to refuse it. */
 type Convert = (value: bigint | object, path: string) => unknown

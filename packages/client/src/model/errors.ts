@@ -92,3 +92,9 @@ export function anotherCommand(): VerificationError {
 export function identityMissing(): CipherlogError {
   return new CipherlogError('ERR_IDENTITY_MISSING', 'This log was opened read-only; connect with an identity.')
 }
+
+/** For `catch`, where a failed call means that there is no result. Any other error is a bug, and is thrown again. */
+export function noResult(error: unknown): undefined {
+  if (error instanceof CipherlogError) return undefined
+  throw error
+}

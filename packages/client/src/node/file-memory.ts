@@ -4,13 +4,13 @@
  */
 import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { array, bytes, decode, encode, systemRandom, text, toHex, tuple } from '@cipherlog/core'
+import { array, bytes, decode, encode, Semaphore, systemRandom, text, toHex, tuple } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { trustedStateBytesMax, type ClientMemory } from '../verify/trusted-state.ts'
 
 const originsMax = 64
-/** The last save of this process. Several clients may save to the same file, so saves are serialised. */
-let writing: Promise<void> = Promise.resolve()
+/** Several clients of this process may save to the same file, so saves are serialised. */
+const saves = new Semaphore(1)
 const memoryFile = array(tuple(text(256), bytes(1, trustedStateBytesMax)), originsMax)
 
 /**
@@ -24,18 +24,14 @@ export function fileMemory(path: string, temporary?: string): ClientMemory {
   const load = () => (contents ??= readContents(path))
   return {
     load: async (origin) => (await load()).get(origin),
-    save: (origin, saved) => {
-      const next = writing.then(async () => {
+    save: (origin, saved) =>
+      saves.take(async () => {
         const all = await load()
         all.delete(origin)
         all.set(origin, saved)
         if (all.size > originsMax) all.delete(originToForget([...all.keys()]))
         await replaceFile(path, encode(memoryFile, [...all]), temporary)
-      })
-      // The caller of a failed save gets its error. The next save is not affected by it.
-      writing = next.catch(() => undefined)
-      return next
-    },
+      }),
   }
 }
 

@@ -46,7 +46,7 @@ export async function createKeyringFile(
   if (exists) throw new CipherlogError('ERR_KEYRING_FILE', `${path} exists; open it, or choose another path.`)
   const token = await tokenOf(options)
   const { save, readChanged: load, lock } = new KeyringFile(path, options, token)
-  const keyring = new Keyring([], { label: options.label ?? '', save, load, lock, ...(token && { token }) })
+  const keyring = new Keyring([], { label: options.label ?? '', save, load, lock, token })
   await keyring.save()
   return keyring
 }
@@ -127,9 +127,8 @@ class KeyringFile {
 
   readonly save: SaveKeyring = (content) => {
     const { passphrase, random = systemRandom, logN = this.#logN } = this.#options
-    const cost = logN === undefined ? {} : { logN }
     const next = this.#last.then(async () => {
-      const sealed = await sealWithPassphrase({ passphrase, plaintext: content, random, ...cost })
+      const sealed = await sealWithPassphrase({ passphrase, plaintext: content, random, logN })
       // The next save overwrites what a crash has left under this name, so no forgotten copy keeps old secrets.
       const temporary = `${this.#path}${threadId === 0 ? '' : `.${threadId}`}.new`
       await replaceFile(this.#path, this.#token?.hasEd25519 === false ? this.#token.seal(sealed) : sealed, temporary)

@@ -151,7 +151,7 @@ export class EventSender {
       try {
         return await this.propose(signed, options)
       } catch (error) {
-        const code = error instanceof CipherlogError ? error.code : undefined
+        const code = errorCode(error)
         const overtaken = code === 'ERR_REGISTRY_NUMBER' || code === 'ERR_REGISTRY_PREVIOUS'
         if (!overtaken || attempt >= attemptsMax) throw error
         await this.log.view.refresh()

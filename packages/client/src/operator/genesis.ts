@@ -86,17 +86,10 @@ export async function createGenesis(options: GenesisOptions): Promise<CreatedGen
     name: options.name,
     rulesVersion: options.rulesVersion ?? rulesVersionMax,
     limits: { ...defaultLimits, ...options.limits },
-    operators: { threshold: operators.threshold, keys: operators.secretKeys.map(publicKeyOf) },
+    operators: quorumOf(operators),
     cosigners: { members: [...members], quorum: options.quorum ?? majorityOf(members.length) },
     circuits: [...(options.circuits ?? [])],
-    ...(recovery === undefined
-      ? {}
-      : {
-          recovery: {
-            keys: { threshold: recovery.threshold, keys: recovery.secretKeys.map(publicKeyOf) },
-            delayMs: recovery.delayMs,
-          },
-        }),
+    ...(recovery && { recovery: { keys: quorumOf(recovery), delayMs: recovery.delayMs } }),
   }
   const cluster = clusterOf(genesis)
   const ownPossessions = (role: 1 | 2, secretKeys: readonly Uint8Array[]) =>
@@ -123,4 +116,8 @@ export async function createGenesis(options: GenesisOptions): Promise<CreatedGen
     witnessesRequired: 0,
   }
   return { signedGenesis, genesis, cluster, trustPolicy }
+}
+
+function quorumOf({ threshold, secretKeys }: GenesisOptions['operators']): Genesis['operators'] {
+  return { threshold, keys: secretKeys.map(publicKeyOf) }
 }

@@ -3,10 +3,11 @@
  * the directory, and refuses data. So a client whose software supports only one log gets an error, and never a false
  * "absent".
  */
-import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
+import { CipherlogError, toHex } from '@cipherlog/core'
 import { type GroupEntry, type KeyOperation, type PlacementLimits } from '@cipherlog/format'
 import { withDeadline } from '../model/deadline.ts'
 import { type Cipherlog } from '../cipherlog.ts'
+import { noResult } from '../model/errors.ts'
 import { type ReplicaStatus } from '../transport/connection.ts'
 import { hasDirectory } from '../verify/directory.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
@@ -118,7 +119,7 @@ export async function listGroups(log: Cipherlog): Promise<GroupInfo[]> {
 
 async function groupInfo(log: Cipherlog, entry: GroupEntry): Promise<GroupInfo> {
   const { group, generation, from, to, members, successors = [] } = entry
-  const status = successors.length > 0 ? undefined : await statusOf(log, entry)
+  const status = successors.length > 0 ? undefined : await statusOf(log, entry).catch(noResult)
   return {
     group: toHex(group),
     generation,
@@ -131,12 +132,7 @@ async function groupInfo(log: Cipherlog, entry: GroupEntry): Promise<GroupInfo> 
   }
 }
 
-async function statusOf({ view, clock }: Cipherlog, entry: GroupEntry): Promise<ReplicaStatus | undefined> {
-  try {
-    const { replicas } = await view.logs.of(entry)
-    return await withDeadline(clock, { timeoutMs: answerMsMax }, () => replicas.read((replica) => replica.status()))
-  } catch (error) {
-    if (errorCode(error) === undefined) throw error
-    return undefined
-  }
+async function statusOf({ view, clock }: Cipherlog, entry: GroupEntry): Promise<ReplicaStatus> {
+  const { replicas } = await view.logs.of(entry)
+  return withDeadline(clock, { timeoutMs: answerMsMax }, () => replicas.read((replica) => replica.status()))
 }

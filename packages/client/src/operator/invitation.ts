@@ -31,6 +31,7 @@ import {
 } from '@cipherlog/format/invitation'
 import { possessionOf } from '@cipherlog/registry'
 import { type Keyring } from '../keys/keyring.ts'
+import { noResult } from '../model/errors.ts'
 import { memberOf, readerOf } from './reader-keys.ts'
 
 const requestPrefix = 'cipherlog-request:'
@@ -124,10 +125,7 @@ export async function acceptInvitation(keyring: Keyring, line: string): Promise<
   for (const { kemKey: secretKey } of keyring.of('reader', cluster)) {
     const { publicKey } = await generateReaderKey({ bytes: () => secretKey.slice() })
     const info = infoOf(cluster, publicKey)
-    const plaintext = await openFromSender({ secretKey, enc, info, ciphertext }).catch((error: unknown) => {
-      if (error instanceof CipherlogError) return undefined
-      throw error
-    })
+    const plaintext = await openFromSender({ secretKey, enc, info, ciphertext }).catch(noResult)
     if (plaintext === undefined) continue
     const content = decode(invitationContent, plaintext, lineBytesMax)
     if (!equalBytes(content.trustPolicy.cluster, cluster)) throw unfit('names two clusters; ask for another one')

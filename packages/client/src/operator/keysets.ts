@@ -1,6 +1,6 @@
 /** Creates keysets, and adds and activates their key versions (docs/reference/protocol.md "Keysets"). */
 import { CipherlogError, toHex } from '@cipherlog/core'
-import { suites, type KeyOperation, type KeysetMember } from '@cipherlog/format'
+import { suites, type KeyOperation, type KeysetMember, type KeyVersion } from '@cipherlog/format'
 import {
   cellNamesSince,
   endorseSignature,
@@ -10,6 +10,7 @@ import {
   type Registry,
 } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
+import { type Keyring } from '../keys/keyring.ts'
 import { keyMissing } from '../model/errors.ts'
 import { type EventSender } from './event-sender.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
@@ -20,28 +21,17 @@ type Rotation = Parameters<Operator['rotateKey']>[0]
 /** As {@link Operator.createKeyset}. */
 export async function createKeyset(
   operator: Operator,
-  { random, cluster, view }: Cipherlog,
+  log: Cipherlog,
   options: Parameters<Operator['createKeyset']>[0],
 ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent }> {
   const { suite, readers: keyrings, members: others = [], readyMin = 1, label } = options
+  const { random, cluster } = log
   const keyset = random.bytes(16)
   const members = await Promise.all(keyrings.map((keyring) => memberOf(keyring, cluster, random)))
   members.push(...others)
   const readers = keyrings.map((keyring, member) => ({ keyring, member }))
   const shared = others.length > 0
-  const cellNames = view.current.registry.rulesVersion >= cellNamesSince
-  const version = await makeKeyVersion({
-    cluster,
-    keyset,
-    keyEpoch: 1,
-    suite,
-    members,
-    readers,
-    shared,
-    cellNames,
-    random,
-  })
-  for (const keyring of keyrings) await keyring.save()
+  const version = await savedVersion(log, keyrings, { keyset, keyEpoch: 1, suite, members, readers, shared })
   const creation = { type: 'createKeyset', keyset, suite, members, readyMin, version } as const
   await operator.submit({ ...creation, ...(label === undefined ? {} : { label }) }, { inGroups: false })
   return { keyset, event: await operator.activateKeyVersion({ keyset, keyEpoch: 1, readers: keyrings, graceMs: 0 }) }
@@ -81,25 +71,25 @@ async function nextVersion(
   const readers = localReaders(keyrings, cluster, members)
   const { suite } = entry
   const shared = named !== undefined
-  const cellNames = view.current.registry.rulesVersion >= cellNamesSince
-  const version = await makeKeyVersion({
-    cluster,
-    keyset,
-    keyEpoch,
-    suite,
-    members,
-    readers,
-    shared,
-    cellNames,
-    random,
-  })
-  for (const keyring of keyrings) await keyring.save()
+  const version = await savedVersion(events.log, keyrings, { keyset, keyEpoch, suite, members, readers, shared })
   const { signingKey } = readerOf(endorser.keyring, cluster, random)
   const endorsement: [number, Uint8Array] = [
     endorser.member,
     endorseSignature(signingKey, { cluster, keyset, keyEpoch, version }),
   ]
   return { type: 'addKeyVersion', keyset, keyEpoch, version, endorsement }
+}
+
+/** Makes a key version, and saves its secrets in the keyrings before anything is sent. */
+async function savedVersion(
+  { cluster, random, view }: Cipherlog,
+  keyrings: readonly Keyring[],
+  parts: Omit<Parameters<typeof makeKeyVersion>[0], 'cluster' | 'cellNames' | 'random'>,
+): Promise<KeyVersion> {
+  const cellNames = view.current.registry.rulesVersion >= cellNamesSince
+  const version = await makeKeyVersion({ ...parts, cluster, cellNames, random })
+  for (const keyring of keyrings) await keyring.save()
+  return version
 }
 
 /** As {@link Operator.activateKeyVersion}. */

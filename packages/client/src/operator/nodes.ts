@@ -97,11 +97,6 @@ export async function setZone(
   return addNode(operator, { member, answerPossession, zone })
 }
 
-/** Throws as {@link Operator.retireNode}. */
-export function retireNode(operator: Operator, peerId: Uint8Array): Promise<AppliedEvent> {
-  return operator.submit({ type: 'nodes', retired: [peerId] })
-}
-
 function memberWithId(registry: Registry, peerId: Uint8Array): CosignerMember | undefined {
   const members = [...registry.cosignerSets.at(-1)!.set.members, ...registry.nodes().map(({ member }) => member)]
   return members.find((member) => equalBytes(member.peerId, peerId))

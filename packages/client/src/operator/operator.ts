@@ -30,7 +30,7 @@ import { enableGroups, setPlacement, type GroupsOptions } from './groups.ts'
 import { destroyKeyVersion, rotateDueKeys, type ReplacedKey } from './key-life.ts'
 import { activateKeyVersion, createKeyset, rotateKey } from './keysets.ts'
 import { replaceNameKey, type ReplacedNameKey } from './name-key.ts'
-import { addNode, retireNode, setCosigners, setZone, type NewNode } from './nodes.ts'
+import { addNode, setCosigners, setZone, type NewNode } from './nodes.ts'
 import { newOperators, recoverOperators, type NewOperatorsOptions } from './operators.ts'
 import { type PausedEntry } from './quarantine.ts'
 import { addClient, invite, removeReader, type Invited, type InviteOptions, type RemovedReader } from './readers.ts'
@@ -465,7 +465,7 @@ export class Operator {
    * @throws RefusedError `ERR_REGISTRY_*`.
    */
   retireNode(peerId: Uint8Array, options: CallOptions = {}): Promise<AppliedEvent> {
-    return this.#within(options, (operator) => retireNode(operator, peerId))
+    return this.#within(options, (operator) => operator.submit({ type: 'nodes', retired: [peerId] }))
   }
 
   /**

@@ -5,11 +5,12 @@
  * Invariant: a missing or wrong secret in a keyring never makes an envelope look damaged.
  */
 import { type ListedEnvelope } from '@cipherlog/api'
-import { decode, encode, equalBytes, errorCode, utf8 } from '@cipherlog/core'
+import { decode, equalBytes, errorCode } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { commitContentKey, generateReaderKey, openFromSender, readerKeyId } from '@cipherlog/crypto/seal'
-import { keyEnvelope, wrapInfo, wraps as wrapsCodec, type KeyEnvelope, type Wrap } from '@cipherlog/format'
+import { keyEnvelope, wraps as wrapsCodec, type KeyEnvelope, type Wrap } from '@cipherlog/format'
 import { type Registry } from '@cipherlog/registry'
+import { wrapInfoOf } from '../keys/envelopes.ts'
 import { type Keyring } from '../keys/keyring.ts'
 
 /** Whether the wrap for one of these keyrings does not hold the content key, or no wrap is for any reader at all. */
@@ -52,9 +53,4 @@ export async function holdsKey(
     if (errorCode(error) === 'ERR_OPEN_FAILED') return false
     throw error
   }
-}
-
-/** The HPKE `info` of a wrap. */
-export function wrapInfoOf(id: Uint8Array, wrapEpoch: number, readerKey: Uint8Array): Uint8Array {
-  return encode(wrapInfo, [utf8(labels.envelopeInfo), id, wrapEpoch, readerKey])
 }

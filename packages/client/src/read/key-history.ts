@@ -11,10 +11,9 @@ import { type CallOptions } from '../model/deadline.ts'
 import { anotherCommand } from '../model/errors.ts'
 import { composed, readableForms } from '../model/unicode-forms.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
-import { type Connection } from '../transport/connection.ts'
-import { BehindError } from '../transport/replicas.ts'
+import { olderState } from '../transport/replicas.ts'
 import { findNamespace } from '../verify/namespaces.ts'
-import { parsePosition, watchStart } from '../verify/positions.ts'
+import { locate, parsePosition } from '../verify/positions.ts'
 import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
 import { notKnown } from './listing.ts'
 import {
@@ -227,18 +226,15 @@ async function readPage(reader: Reader, name: string, query: HistoryQuery, until
   const { view, replicas } = reader.context
   const { namespace, key } = query
   if (until !== undefined) await view.logs.trace({ view })
-  const start = until === undefined ? undefined : watchStart(view.lineage, { after: until })
-  const before =
-    query.before ?? (start && { generation: start.generation, leaf: start.leaf, command: start.commandsDone })
-  const seenSize = Math.max(view.trusted.head!.treeSize, start?.generation === view.generation ? start.knownSize : 0)
+  const end = until === undefined ? undefined : locate(view.lineage, until)
+  const before = query.before ?? (end && positionAfter(end))
+  const seenSize = Math.max(view.trusted.head!.treeSize, end?.generation === view.generation ? end.leaf + 1 : 0)
   return replicas.read(async (connection) => {
     if (connection.history === undefined) throw notKnown('search for older values')
     const answer: KeyHistory = await reader.verifier.ask((knownLeaves) =>
       connection.history!({ ...query, before, knownLeaves }),
     )
-    if (answer.appliedLeafCount < seenSize) {
-      throw new BehindError(`The replica has an older state of ${namespace} than this client has seen.`)
-    }
+    if (answer.appliedLeafCount < seenSize) throw olderState(namespace)
     const found: FoundCommand[] = []
     for (const command of answer.values) {
       const isErased = query.withErased === true && command.ciphertext.length === 0
@@ -262,11 +258,9 @@ async function readPage(reader: Reader, name: string, query: HistoryQuery, until
 async function logTimeAt({ view: { logs } }: ReadContext, position: string): Promise<number> {
   return logs.readingSuccessorOf(await logs.require(parsePosition(position).origin), async ({ view, replicas }) => {
     await logs.trace({ view })
-    const { generation, knownSize } = watchStart(view.lineage, { after: position })
-    const leaf = knownSize - 1
-    return replicas.read(async (connection: Connection) => {
-      const answer = await connection.receipt(leaf, publishedMsMax, generation)
-      const { leafRecord: record, tlogProof } = proofIn(answer)
+    const { generation, leaf } = locate(view.lineage, position)
+    return replicas.read(async (connection) => {
+      const { leafRecord: record, tlogProof } = proofIn(await connection.receipt(leaf, publishedMsMax, generation))
       await proveLeaf(view, connection, { index: leaf, record, tlogProof })
       return logTimeOf(record)
     })
@@ -275,6 +269,11 @@ async function logTimeAt({ view: { logs } }: ReadContext, position: string): Pro
 
 /** Time to wait until a leaf is published. */
 const publishedMsMax = 5_000
+
+/** A position without a command stands for all commands of its leaf. */
+function positionAfter({ generation, leaf, command }: ReturnType<typeof locate>): CommandPosition {
+  return command === undefined ? { generation, leaf: leaf + 1, command: 0 } : { generation, leaf, command: command + 1 }
+}
 
 function isBefore(a: CommandPosition, b: CommandPosition): boolean {
   return (a.generation - b.generation || a.leaf - b.leaf || a.command - b.command) < 0

@@ -13,7 +13,7 @@ import { keyBefore } from '../model/key-before.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { isBefore } from '../verify/recent-keys.ts'
 import { isGone, type ProvenPut, type Read, type ReadContext, type Reader, wrongName } from './reader.ts'
-import { BehindError } from '../transport/replicas.ts'
+import { olderState } from '../transport/replicas.ts'
 import { composed } from '../model/unicode-forms.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
 
@@ -219,12 +219,12 @@ async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
     for (const { head, leaf, command, origin } of puts) {
       const known = trusted.position(namespace, head.key!)
       if (known !== undefined && (origin !== trusted.origin || isBefore({ leaf, command }, known)))
-        throw behind(namespace)
+        throw olderState(namespace)
       // Otherwise a replica could repeat entries forever.
       if (compareBytes(head.key!, last) <= 0) throw outOfOrder()
       last = head.key!
     }
-    if (appliedLeafCount < seenSize) throw behind(namespace)
+    if (appliedLeafCount < seenSize) throw olderState(namespace)
     if (next !== undefined && (compareBytes(next, last) < 0 || compareBytes(next, after) <= 0)) throw outOfOrder()
     return { reader, puts, next: next ?? lastOfLog }
   })
@@ -275,10 +275,6 @@ export function keyOfCursor(cursor: string): Uint8Array {
 /** The error for a replica that does not support a call. Another replica may run newer software. */
 export function notKnown(what: string): CipherlogError {
   return new CipherlogError('ERR_UNIMPLEMENTED', `The replica's version cannot ${what}; upgrade the cluster.`)
-}
-
-export function behind(namespace: string): BehindError {
-  return new BehindError(`The replica has an older state of ${namespace} than this client has seen.`)
 }
 
 export function outOfOrder(): VerificationError {

@@ -14,7 +14,7 @@ import { subjectIdOf } from '../model/subject-id.ts'
 import { composed, readableForms } from '../model/unicode-forms.ts'
 import { type Connection } from '../transport/connection.ts'
 import { type ReplicasAsked } from '../transport/quorum-read.ts'
-import { BehindError, type Replicas } from '../transport/replicas.ts'
+import { BehindError, olderState, type Replicas } from '../transport/replicas.ts'
 import { LeafVerifier } from '../verify/leaf-verifier.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
@@ -223,7 +223,7 @@ export class Reader {
         appliedLeafCount < seenSize ||
         (value !== undefined && known !== undefined && isBefore(positionOf(value), known))
       ) {
-        throw new BehindError(`The replica has an older state of ${namespace} than this client has seen.`)
+        throw olderState(namespace)
       }
       if (value === undefined) return undefined
       const proven = await this.#proveNewest(connection, namespace, value)

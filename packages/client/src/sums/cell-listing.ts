@@ -8,7 +8,8 @@ import { CipherlogError, compareBytes, decode, toHex, VerificationError } from '
 import { sealedCellName } from '@cipherlog/format'
 import { type CallOptions } from '../model/deadline.ts'
 import { composed } from '../model/unicode-forms.ts'
-import { behind, checkedLimit, keyOfCursor, notKnown, outOfOrder, type ListSlice } from '../read/listing.ts'
+import { checkedLimit, keyOfCursor, notKnown, outOfOrder, type ListSlice } from '../read/listing.ts'
+import { olderState } from '../transport/replicas.ts'
 import { findNamespace, type MachineName } from '../verify/namespaces.ts'
 import { type GivenNames } from './cell-names.ts'
 import { readCell } from './cell-proof.ts'
@@ -141,7 +142,7 @@ async function readPage(context: CellListContext, query: CellsQuery): Promise<Pa
       last = key
     }
     if (more && cells.length === 0) throw outOfOrder()
-    if (appliedLeafCount < seenSize) throw behind(namespace)
+    if (appliedLeafCount < seenSize) throw olderState(namespace)
     const decoded = cells.map(({ key, names }) => ({ key, names: names.map((name) => decode(sealedCellName, name)) }))
     return { cells: decoded, next: more ? decoded.at(-1)!.key : lastOfLog }
   })

@@ -20,7 +20,7 @@ import { leafHash, parseTlogProof, rootFromInclusionProof } from '@cipherlog/mer
 import { routingKeyOf } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { type Keyring } from '../keys/keyring.ts'
-import { BehindError, publishingMs } from '../transport/replicas.ts'
+import { olderState, publishingMs } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { proveLeaf } from '../verify/stored-command.ts'
@@ -120,24 +120,20 @@ async function readCellOf({ view, replicas }: OpenLog, wanted: WantedCell): Prom
     async (connection) => {
       const proven = await connection.cell({ namespace, key })
       if (proven === undefined) {
-        if (known !== undefined) throw behind(namespace)
+        if (known !== undefined) throw olderState(namespace)
         return undefined
       }
       const { cell, record } = verifyCellProof(proven, wanted, view.group)
       const { index } = parseTlogProof(proven.tlogProof)
       const { batchRecord, tlogProof } = proven
       const checkpoint = await proveLeaf(view, connection, { index, record: batchRecord, tlogProof })
-      if (known !== undefined && index < known.leaf) throw behind(namespace)
+      if (known !== undefined && index < known.leaf) throw olderState(namespace)
       return { cell, log: view, batchLeaf: index, batchRecord: record, treeSize: checkpoint.size }
     },
     { worksMs: publishingMs },
   )
   if (state !== undefined) view.trusted.record(namespace, key, { leaf: state.batchLeaf, command: 0 })
   return state
-}
-
-function behind(namespace: string): BehindError {
-  return new BehindError(`The replica has an older state of ${namespace} than this client has seen.`)
 }
 
 function badCell(what: string, cause?: unknown): VerificationError {

@@ -66,6 +66,10 @@ export class BehindError extends CipherlogError {
   }
 }
 
+export function olderState(namespace: string): BehindError {
+  return new BehindError(`The replica has an older state of ${namespace} than this client has seen.`)
+}
+
 export class Replicas {
   /** Code that calls a replica without going through this class reports the outcome here. */
   readonly events: ConnectionEvents

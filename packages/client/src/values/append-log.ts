@@ -1,11 +1,13 @@
 /** `log`: sealed records in order. They are read with `watch`. */
+import { erasuresSince } from '@cipherlog/registry'
 import { checkOptions } from '../model/arguments.ts'
 import { type Sealable, type Value } from '../model/content.ts'
 import { optionKinds } from '../option-kinds.ts'
+import { requireRules } from '../verify/namespaces.ts'
 import { type Done } from '../write/done.ts'
 import { type WriteOptions } from '../write/idempotency-key.ts'
 import { type Writer } from '../write/writer.ts'
-import { withSubject, type SubjectOptions } from './subject.ts'
+import { subjectOfWrite, type SubjectOptions } from './subject.ts'
 
 /**
  * A handle for a `log` namespace, which holds sealed records of type `T` in order. Read them with `watch` or `read`.
@@ -28,11 +30,15 @@ export class AppendLog<T = Value> {
   async append(value: Sealable<T>, options: WriteOptions & SubjectOptions = {}): Promise<Done> {
     checkOptions('append', options, optionKinds.append)
     const content = this.#writer.encode('', value as Value)
-    return withSubject(this.#writer, options, (subject) => {
-      const target = { namespace: this.namespace, machine: 'log', op: 'append', subject } as const
-      return this.#writer.within(options, target, (limited) =>
-        this.#writer.writeContent(limited, content, options.idempotencyKey),
-      )
-    })
+    const subject = subjectOfWrite(this.#writer, options)
+    const { view } = this.#writer
+    // Awaits only if necessary, so that writes keep the order of their calls.
+    if (subject !== undefined && view.current.registry.rulesVersion < erasuresSince) {
+      await requireRules(view, erasuresSince, 'subjects')
+    }
+    const target = { namespace: this.namespace, machine: 'log', op: 'append', subject } as const
+    return this.#writer.within(options, target, (limited) =>
+      this.#writer.writeContent(limited, content, options.idempotencyKey),
+    )
   }
 }

@@ -106,7 +106,7 @@ export async function untilErased(
 async function statusOf(context: ErasureContext, position: string): Promise<ReplicaErasure[]> {
   const { logs } = context.view
   const { origin, leaf } = parsePosition(position)
-  if (logs.named(origin) === undefined) await logs.learn()
+  if (logs.named(origin) === undefined) await logs.newestDirectory()
   const id = logs.named(origin)
   if (id === undefined) {
     throw new PolicyError('ERR_POLICY_ORIGIN', `${position} is a position of another cluster's log.`)

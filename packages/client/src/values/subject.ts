@@ -6,18 +6,18 @@
  * Servers see which writes share a subject, but not the subject itself. It is blinded like a name, in the unnamed
  * namespace, which cannot hold values.
  */
-import { encode, equalBytes, PolicyError, toHex, utf8 } from '@cipherlog/core'
+import { encode, equalBytes, PolicyError, toHex } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'
 import { commandArguments, suites } from '@cipherlog/format'
 import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
 import { checkMayWrite } from '../keys/identity.ts'
-import { type Entry, type Keyring } from '../keys/keyring.ts'
+import { type Entry } from '../keys/keyring.ts'
 import { type Names } from '../keys/names.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
+import { checkedName } from '../model/content.ts'
 import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
 import { parseSubjectId } from '../model/subject-id.ts'
-import { composed, nameBytesMax } from '../model/unicode-forms.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { activeVersion, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
@@ -42,31 +42,12 @@ export interface SubjectOptions {
   readonly subjectId?: string | undefined
 }
 
-/** @throws TypeError, RangeError if the text cannot name a subject. */
-export function checkedSubject(subject: string): string {
-  if (typeof subject !== 'string' || !subject.isWellFormed()) throw new TypeError('a subject must be well-formed text')
-  const { length } = utf8(subject)
-  if (length < 1 || length > nameBytesMax)
-    throw new RangeError(`a subject must have 1 to ${nameBytesMax} bytes, not ${length}`)
-  return composed(subject)
-}
-
-/**
- * The blinded forms of a subject under each name key of the keyring, newest first.
- * @throws CipherlogError `ERR_KEY_MISSING` without a name key.
- */
-export function blindedSubjects(keyring: Keyring, cluster: Uint8Array, subject: string): Uint8Array[] {
-  const nameKeys = keyring.nameKeys(cluster)
-  if (nameKeys.length === 0) throw keyMissing('a name key of this cluster, which blinds subjects')
-  return nameKeys.map((nameKey) => blindedUnder(nameKey, subject))
-}
-
 /**
  * The blinded form of a subject for new envelopes, under the current name key. This keyring may have a newer key, but
  * other clients that erase the subject may not.
  * @throws CipherlogError `ERR_KEY_MISSING` without that name key.
  */
-export function blindedSubject(names: Names, subject: string): Uint8Array {
+function blindedSubject(names: Names, subject: string): Uint8Array {
   return blindedUnder(names.nameKey(names.versionsOf('').current), subject)
 }
 
@@ -84,21 +65,24 @@ export function subjectOfWrite(
 }
 
 function blindedUnder({ key, version, cluster }: Entry<'nameKey'>, subject: string): Uint8Array {
-  const name = checkedSubject(subject)
+  const name = checkedName(subject, 'a subject')
   return blindName({ nameKey: key, nameKeyVersion: version, cluster, namespace: '', name })
 }
 
 /**
  * Erases everything that was written under a subject, in every log of the cluster.
  * @returns the applied commands, at least one for each log.
- * @throws as {@link withSubject}; PolicyError `ERR_POLICY_GRANT`; RejectedError.
+ * @throws CipherlogError `ERR_KEY_MISSING`; PolicyError `ERR_POLICY_RULES`, `ERR_POLICY_GRANT`; RejectedError.
  */
 export async function eraseSubject(writer: Writer, subject: string, options: CallOptions): Promise<Done[]> {
   const { keyring, cluster, view, names } = writer
   // Another client may have replaced the name key, and written under the new one.
   await withDeadline(writer.clock, options, () => view.refresh())
   for (const { version } of view.current.registry.nameKeys) names.nameKey(version)
-  return eraseBlindedSubjects(writer, blindedSubjects(keyring, cluster, subject), options)
+  const nameKeys = keyring.nameKeys(cluster)
+  if (nameKeys.length === 0) throw keyMissing('a name key of this cluster, which blinds subjects')
+  const blinded = nameKeys.map((nameKey) => blindedUnder(nameKey, subject))
+  return eraseBlindedSubjects(writer, blinded, options)
 }
 
 /** As {@link eraseSubject}, for subjects in blinded form. */
@@ -172,21 +156,4 @@ function erasableKeysets(registry: Pick<Registry, 'namespaces'>): Map<string, st
     if (suite === suites.hpkeXwing && application === undefined) found.set(toHex(keyset), name)
   }
   return found
-}
-
-/**
- * Calls `write` with the blinded subject of a write. It is called at once if nothing must be asked, so that writes keep
- * the order of their calls.
- * @throws as {@link blindedSubject}; PolicyError `ERR_POLICY_RULES`.
- */
-export async function withSubject<T>(
-  writer: Pick<Writer, 'view' | 'names' | 'cluster'>,
-  options: SubjectOptions,
-  write: (subject: Uint8Array | undefined) => Promise<T>,
-): Promise<T> {
-  const blinded = subjectOfWrite(writer, options)
-  if (blinded === undefined) return write(undefined)
-  const { view } = writer
-  if (view.current.registry.rulesVersion < erasuresSince) await requireRules(view, erasuresSince, 'subjects')
-  return write(blinded)
 }

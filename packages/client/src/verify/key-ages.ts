@@ -1,7 +1,7 @@
 /**
  * The age and usage of active key versions, and which of them are due for rotation under the rules of their keysets.
  */
-import { CipherlogError, equalBytes, toHex, type TimedClock } from '@cipherlog/core'
+import { equalBytes, toHex, type TimedClock } from '@cipherlog/core'
 import { type Suite } from '@cipherlog/format'
 import {
   activeVersionOf,
@@ -15,7 +15,7 @@ import {
   type Registry,
 } from '@cipherlog/registry'
 import { type Identity } from '../keys/identity.ts'
-import { keyMissing } from '../model/errors.ts'
+import { keyMissing, noResult } from '../model/errors.ts'
 import { type Connection } from '../transport/connection.ts'
 import { quorumRead } from '../transport/quorum-read.ts'
 import { type Replicas } from '../transport/replicas.ts'
@@ -160,10 +160,8 @@ export class DueKeys {
     // The clock may have been set back meanwhile.
     if (Math.abs(now - this.#checkedAt) < pollMs) return
     this.#checkedAt = now
-    this.#find().catch((error: unknown) => {
-      // No replica answers, and the application's own calls report that. The next check finds the same keys.
-      if (!(error instanceof CipherlogError)) throw error
-    })
+    // If no replica answers, the application's own calls report that. The next check finds the same keys.
+    this.#find().catch(noResult)
   }
 
   async #find(): Promise<void> {

@@ -17,7 +17,7 @@ import {
 } from '@cipherlog/core'
 import { type GroupEntry } from '@cipherlog/format'
 import { rangeContains, routingKeyOf } from '@cipherlog/registry'
-import { logEnded } from '../model/errors.ts'
+import { logEnded, noResult } from '../model/errors.ts'
 import { keyBefore } from '../model/key-before.ts'
 import { type Connection, type Dial } from '../transport/connection.ts'
 import { BehindError, Replicas } from '../transport/replicas.ts'
@@ -140,11 +140,6 @@ export class Logs {
     return this.areMany ? (await this.renew()).entries.filter(({ successors }) => successors === undefined) : []
   }
 
-  /** Asks the root log which logs there are. */
-  async learn(): Promise<void> {
-    await this.#newest()
-  }
-
   /**
    * The known log with an origin, ended or not. Undefined if this client knows none, as for another cluster's origin.
    */
@@ -163,7 +158,7 @@ export class Logs {
     // A request that is already in flight may predate the origin, so there is one more attempt than there are replicas.
     for (let asked = 0; this.named(origin) === undefined && asked <= replicas.addresses.length; asked++) {
       if (asked > 1) replicas.next(replicas.preferred)
-      await this.#newest()
+      await this.newestDirectory()
     }
     return this.named(origin)
   }
@@ -217,7 +212,7 @@ export class Logs {
       } catch (error) {
         if (errorCode(error) !== logEnded) throw error
         const before = this.#directory
-        const directory = await this.#newest()
+        const directory = await this.newestDirectory()
         if (directory === undefined || (before !== undefined && sameGroups(before, directory))) {
           // The successors are there as soon as the root log has recorded the end.
           const pause = replicas.backoff(attempt)
@@ -236,7 +231,7 @@ export class Logs {
 
   /** The log of an id, ended or not. @throws BehindError if the newest directory has none. */
   async of(log: LogId): Promise<OpenLog> {
-    if (toHex(log.group) === toHex(this.root.view.group)) return this.root
+    if (equalBytes(log.group, this.root.view.group)) return this.root
     const entry = this.#directory?.of(log) ?? (await this.renew()).of(log)
     if (entry === undefined) throw new BehindError(`The root log names no group ${toHex(log.group)}; ask again.`)
     return this.#open(entry)
@@ -244,17 +239,12 @@ export class Logs {
 
   /** Whether other logs have the data of this one now. False if no replica can say. */
   async hasEnded(log: LogId): Promise<boolean> {
-    try {
-      return (await this.#newest())?.of(log)?.successors !== undefined
-    } catch (error) {
-      if (error instanceof CipherlogError) return false
-      throw error
-    }
+    return (await this.newestDirectory().catch(noResult))?.of(log)?.successors !== undefined
   }
 
   /** The logs that now have the data of this one: the log itself, or its successors if it has ended. */
   async successorsOf(log: LogId): Promise<readonly LogId[]> {
-    const directory = await this.#newest()
+    const directory = await this.newestDirectory()
     const entry = directory?.of(log)
     return entry === undefined ? [log] : directory!.successorsOf(entry)
   }
@@ -275,7 +265,7 @@ export class Logs {
   /**
    * The newest directory. Undefined if the newest checkpoint shows a cluster with one log, which has none to wait for.
    */
-  async #newest(): Promise<Directory | undefined> {
+  async newestDirectory(): Promise<Directory | undefined> {
     const isOne = this.#directory === undefined && !hasDirectory((await this.#options.view.refresh()).batchRecord)
     return isOne ? undefined : this.renew()
   }
@@ -334,7 +324,7 @@ export class Logs {
     const name = toHex(entry.group)
     let opening = this.#opening.get(name)
     if (opening === undefined) {
-      opening = this.#opened.has(name) ? Promise.resolve(this.#opened.get(name)!) : this.#begin(entry)
+      opening = this.#begin(entry)
       this.#opening.set(name, opening)
       opening.then(
         (opened) => void this.#opened.set(name, opened),

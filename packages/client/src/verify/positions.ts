@@ -1,5 +1,5 @@
 /**
- * Finds the first leaf for a reader of the log: at the beginning, at a given leaf, or after a saved position.
+ * Parses positions, and locates them in the logs of a cluster.
  *
  * Every generation numbers its leaves from 0, so a number alone is ambiguous after a restore. A position also names its
  * log. The proven policy chain then locates it, and no replica has to be trusted.
@@ -7,51 +7,17 @@
 import { PolicyError } from '@cipherlog/core'
 import { type Lineage } from './lineage.ts'
 
-export interface WatchStart {
-  readonly generation: number
-  readonly leaf: number
-  /** Number of that leaf's commands that were already read. */
-  readonly commandsDone: number
-  /** Number of leaves that its log must have. */
-  readonly knownSize: number
-  /** The reader wants everything that is available, so a generation that no replica has kept is skipped. */
-  readonly fromOldest: boolean
-}
-
 /** All generations, oldest first. */
 export function generationsOf({ groupStarts }: Lineage): number[] {
   return [0, ...groupStarts.map(({ start }) => start.generation)]
 }
 
 /**
- * @throws TypeError, RangeError on invalid arguments.
+ * Locates a position in a lineage.
+ * @throws RangeError if the text is not a position.
  * @throws PolicyError `ERR_POLICY_RESTORED` if a restore removed the position, `ERR_POLICY_ORIGIN` if it is of another
  *   log, `ERR_POLICY_GENERATION` if it is of a later generation than this client knows.
  */
-export function watchStart(
-  lineage: Lineage,
-  { from, after }: { readonly from?: number | undefined; readonly after?: string | undefined },
-): WatchStart {
-  if (from !== undefined && (!Number.isSafeInteger(from) || from < 0)) {
-    throw new RangeError('from must be the number of a leaf, 0 or above')
-  }
-  if (after !== undefined) {
-    if (from !== undefined) throw new TypeError('give from or after, not both')
-    return startAfter(lineage, after)
-  }
-  const whole = { commandsDone: 0, leaf: from ?? 0, knownSize: from ?? 0 }
-  // Leaf 0 never holds a command. A reader that wants only the newest generation says 1.
-  if (whole.leaf === 0) return { ...whole, generation: generationsOf(lineage)[0]!, fromOldest: true }
-  return { ...whole, generation: lineage.generation, fromOldest: false }
-}
-
-function startAfter(lineage: Lineage, after: string): WatchStart {
-  const { generation, leaf, command } = locate(lineage, after)
-  const begun = command === undefined ? { leaf: leaf + 1, commandsDone: 0 } : { leaf, commandsDone: command + 1 }
-  return { generation, ...begun, knownSize: leaf + 1, fromOldest: false }
-}
-
-/** Locates a position in a lineage. Throws as {@link watchStart}. */
 export function locate(
   lineage: Lineage,
   position: string,

@@ -106,10 +106,7 @@ export class RegistryView implements LogView {
 
   /** The last proven view. @throws CipherlogError `ERR_KEY_UNPROVEN` before the first proof. */
   get current(): ProvenView {
-    if (this.#view === undefined) {
-      throw new PolicyError('ERR_KEY_UNPROVEN', 'The registry is not proven yet; connect first.')
-    }
-    return this.#view
+    return this.#view ?? notProven()
   }
 
   get generation(): number {
@@ -132,10 +129,7 @@ export class RegistryView implements LogView {
 
   /** What the client has verified in the root log. It exists after the first proof. */
   get trusted(): TrustedState {
-    if (this.#trusted === undefined) {
-      throw new PolicyError('ERR_KEY_UNPROVEN', 'The registry is not proven yet; connect first.')
-    }
-    return this.#trusted
+    return this.#trusted ?? notProven()
   }
 
   /** @deprecated Use {@link RegistryView.trusted}. */
@@ -420,6 +414,10 @@ export class RegistryView implements LogView {
     }
     return this.#policyChain.policy
   }
+}
+
+function notProven(): never {
+  throw new PolicyError('ERR_KEY_UNPROVEN', 'The registry is not proven yet; connect first.')
 }
 
 function offersOlderLog(error: unknown): error is BehindError {

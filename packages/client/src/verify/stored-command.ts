@@ -89,15 +89,11 @@ export async function proveLeaf(
   if (index !== leaf.index) throw badLeaf(`is proven at ${index}, not at ${leaf.index}`)
   const seenSize = view.trusted.head!.treeSize
   const checkpoint = await view.open(connection, note)
-  checkNotOlder(view, checkpoint, seenSize)
+  if (checkpoint.size < seenSize && checkpoint.origin === view.trusted.origin) {
+    throw new BehindError(`The replica proves under ${checkpoint.size} leaves, ${seenSize} were seen; ask another one.`)
+  }
   verifyRecord(checkpoint, index, leaf.record, proof)
   return checkpoint
-}
-
-/** @param seenSize - the largest tree that was known when the replica was asked. @throws BehindError */
-export function checkNotOlder(view: LogView, { size, origin }: VerifiedCheckpoint, seenSize: number): void {
-  if (size >= seenSize || origin !== view.trusted.origin) return
-  throw new BehindError(`The replica proves under ${size} leaves, ${seenSize} were seen; ask another one.`)
 }
 
 /** @throws VerificationError `ERR_VERIFY_INCLUSION` */

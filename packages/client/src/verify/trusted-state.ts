@@ -103,6 +103,7 @@ export class TrustedState {
   #head: ProvenHead | undefined
   #session = 0
   #next: number | undefined
+  /** Positions are saved with other changes, or on close. No guarantee depends on the most recent ones. */
   #dirty = false
   #saving: Promise<void> | undefined
 
@@ -155,7 +156,7 @@ export class TrustedState {
   setCheckpoint(checkpoint: Seen & { readonly checkpoint: string }): void {
     if (this.#head === undefined || checkpoint.treeSize <= this.#head.treeSize) return
     this.#head = { ...this.#head, ...checkpoint }
-    this.#saveSoon()
+    this.#dirty = true
   }
 
   setSession(number: number): Promise<void> {
@@ -173,7 +174,7 @@ export class TrustedState {
    */
   record(namespace: string, key: Uint8Array, position: Position): void {
     this.#keys.record(namespace, key, position)
-    this.#saveSoon()
+    this.#dirty = true
   }
 
   /** Saves all changes. */
@@ -191,11 +192,6 @@ export class TrustedState {
 
   async flush(): Promise<void> {
     if (this.#dirty || this.#saving !== undefined) await this.save()
-  }
-
-  /** Positions are saved with other changes, or on close. No guarantee depends on the most recent ones. */
-  #saveSoon(): void {
-    this.#dirty = true
   }
 
   #encode(): Uint8Array {

@@ -4,8 +4,8 @@
  * Entries are delivered at least once. An entry counts as processed when the next one is requested, and the offset is
  * stored within a second. So after a crash, about a second's worth of entries is delivered again.
  */
-import { CipherlogError } from '@cipherlog/core'
 import { eachWithDeadline, withDeadline } from '../model/deadline.ts'
+import { noResult } from '../model/errors.ts'
 import { ConsumerOffset, type StoredOffset, type ConsumerStart } from './consumer-offset.ts'
 import { type Kv } from '../values/kv.ts'
 import { type LogContext, type WatchEntry } from './log-entry.ts'
@@ -57,13 +57,8 @@ export class Consumers {
     this.#closing.abort()
     if (ended.length === 0) return undefined
     const stored = withDeadline(this.#context.clock, { timeoutMs: closeMsMax }, () => Promise.all(ended))
-    return stored.then(
-      () => undefined,
-      (error: unknown) => {
-        // The log is closed anyway, and the entries come again, as after a crash.
-        if (!(error instanceof CipherlogError)) throw error
-      },
-    )
+    // After a failure the log is closed anyway, and the entries come again, as after a crash.
+    return stored.then(() => undefined, noResult)
   }
 
   async *#consume(

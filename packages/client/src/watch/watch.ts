@@ -62,7 +62,11 @@ export async function* follow(
   const ended = new AbortController()
   const signal = AbortSignal.any([whole.replicas.closed, ended.signal, stop])
   const persistently = <T>(work: () => Promise<T>): Promise<T | undefined> =>
-    unlessAborted(signal, () => retryTransient(whole.replicas, { timeoutMs: idleMsMax, signal }, work))
+    retryTransient(whole.replicas, { timeoutMs: idleMsMax, signal }, work).catch((error: unknown) => {
+      // After an abort nobody waits for the work, so its error is dropped.
+      if (signal.aborted) return undefined
+      throw error
+    })
   let tellsEnd = options.caughtUp === true
   /** The logs that are being read, and finished logs that have no successor among them. */
   let legs: Leg[] = []
@@ -193,14 +197,4 @@ export async function requireNamespace(view: LogView, name: string): Promise<voi
     'ERR_POLICY_NAMESPACE',
     `The log has no namespace ${name}; check the name, or wait for it with waitForNamespace.`,
   )
-}
-
-/** After an abort nobody waits for the work, so its error is dropped. */
-async function unlessAborted<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T | undefined> {
-  try {
-    return await work()
-  } catch (error) {
-    if (!signal.aborted) throw error
-    return undefined
-  }
 }

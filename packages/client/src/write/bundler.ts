@@ -11,7 +11,7 @@ import { commandsPerBundleMax, entryKinds, splitBodies, type Verdict } from '@ci
 import { type Deadline } from '../model/deadline.ts'
 import { logEnded } from '../model/errors.ts'
 import { type LogView } from '../verify/log-view.ts'
-import { deliver, outcomeUnknown, type Delivered } from './delivery.ts'
+import { deliver, endsSession, outcomeUnknown, type Delivered } from './delivery.ts'
 import { sizeOf, type Command } from './seal-bundle.ts'
 import { openSent, resolveRefusal } from './session-recovery.ts'
 import { ClientSession, type SealedCommand, type SessionOptions, type SignedBundle } from './session.ts'
@@ -268,7 +268,7 @@ export class Bundler {
         if (attempt !== undefined) keepSealed(attempt)
         const code = errorCode(error)
         if (code === logEnded && this.#moveOn(units)) break
-        if (code !== undefined && gone.has(code) && reopened < reopenedMax) {
+        if (code !== undefined && endsSession.has(code) && reopened < reopenedMax) {
           // The bundle was refused and never applied, so its commands count as unsent.
           reopened++
           this.#end()
@@ -372,12 +372,6 @@ export class Bundler {
   }
 }
 
-/** Errors that say that the session has ended and these bytes were not applied in it. */
-const gone: ReadonlySet<string> = new Set([
-  ...['ERR_SESSION_EXPIRED', 'ERR_SESSION_UNKNOWN', 'ERR_SEQUENCE_CONFLICT', 'ERR_SEQUENCE_PAST'],
-  // The client has changed its key.
-  'ERR_SIGNATURE',
-])
 const ofOneCommand: ReadonlySet<string> = new Set(['ERR_PROOF', 'ERR_GATE', 'ERR_BODY_DIGEST'])
 
 /** Keeps the commands sealed as they were sent, so that another bundle contains the same commands. */

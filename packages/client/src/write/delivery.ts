@@ -61,7 +61,7 @@ export interface BundleDelivery {
 }
 
 /** Refusals which say that the session no longer accepts these bytes. */
-const endsSession: ReadonlySet<string> = new Set([
+export const endsSession: ReadonlySet<string> = new Set([
   ...['ERR_SESSION_EXPIRED', 'ERR_SESSION_UNKNOWN', 'ERR_SEQUENCE_CONFLICT', 'ERR_SEQUENCE_PAST'],
   // The client has changed its key since it signed the bytes.
   'ERR_SIGNATURE',

@@ -38,11 +38,6 @@ export class Router {
     return new Promise((resolve, reject) => this.enqueue(commands, resolve, reject, options))
   }
 
-  /** As {@link Router.add}, for a bundle that is applied as a whole or not at all. */
-  addAtomic(commands: readonly SealedCommand[], limits?: Deadline): Promise<CommandOutcome[]> {
-    return new Promise((resolve, reject) => this.enqueue(commands, resolve, reject, { isAtomic: true, limits }))
-  }
-
   /** Enqueues a command for the given log, whatever keys that log serves. */
   addTo(log: OpenLog, command: SealedCommand, limits?: Deadline): Promise<CommandOutcome[]> {
     return new Promise((resolve, reject) => this.#bundlerOf(log).enqueue([command], resolve, reject, { limits }))

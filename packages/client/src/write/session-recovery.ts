@@ -23,10 +23,9 @@ import {
   type CommandBundle,
 } from '@cipherlog/format'
 import { findPresentKey } from '../keys/identity.ts'
-import { logEnded } from '../model/errors.ts'
+import { logEnded, noResult } from '../model/errors.ts'
 import { leaderIdOf, type Replicas } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
-import { type OpenLog } from '../verify/logs.ts'
 import { openApplied, type Delivered, type SessionRefusal } from './delivery.ts'
 import { type SessionOptions } from './session.ts'
 
@@ -122,7 +121,8 @@ async function resolveInSuccessor(
 ): Promise<SequenceOutcome> {
   const question = { ...questionOf(sent), ended: view }
   for (let attempt = 0; !replicas.closed.aborted; attempt++) {
-    const successor = await successorOf(view)
+    // No replica may be able to name a successor, or the successor may not answer yet.
+    const successor = await view.logs.successorOf(view).catch(noResult)
     if (successor !== undefined) {
       const claimsNeeded = Math.floor(successor.view.signers.members.length / 2) + 1
       const rules = { claimsNeeded, maybeOld: refusal.maybeAppended }
@@ -134,16 +134,6 @@ async function resolveInSuccessor(
     await sleep(clock, pause)
   }
   return { outcome: 'unknown' }
-}
-
-/** Returns undefined if no replica could name a successor, or if the successor does not answer yet. */
-async function successorOf(view: LogView): Promise<OpenLog | undefined> {
-  try {
-    return await view.logs.successorOf(view)
-  } catch (error) {
-    if (error instanceof CipherlogError) return undefined
-    throw error
-  }
 }
 
 /** The replicas' answer for these bytes, without any change to the log; undefined if none of them knows it. */

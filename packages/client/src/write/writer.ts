@@ -8,7 +8,7 @@
 import { encode, type Random, type TimedClock } from '@cipherlog/core'
 import { commandArguments, verdicts, type CommandArguments, type TrustPolicy } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
-import { contentSecrets, type ContentSecrets } from '../keys/content-secrets.ts'
+import { ContentSecrets } from '../keys/content-secrets.ts'
 import { type ContentKey, type Envelopes } from '../keys/envelopes.ts'
 import { requireIdentity, type Identity } from '../keys/identity.ts'
 import { type Keyring } from '../keys/keyring.ts'
@@ -98,6 +98,7 @@ export class Writer {
    * Settles once all earlier contents are enqueued, so that a later one cannot overtake them. Undefined if they are.
    */
   #enqueueing: Promise<void> | undefined
+  #contentSecrets: ContentSecrets | undefined
 
   constructor(options: WriterOptions) {
     this.#options = options
@@ -145,7 +146,7 @@ export class Writer {
 
   /** @throws as {@link Writer.identity}. */
   get contentSecrets(): ContentSecrets {
-    return contentSecrets(this.identity, this.#options.keyring, this.cluster)
+    return (this.#contentSecrets ??= new ContentSecrets(this.identity, this.keyring, this.cluster))
   }
 
   /** Encodes a value in a form that the readers of this log support. Throws as {@link encodeContent}. */
@@ -329,7 +330,7 @@ export class Writer {
           // No await from here on, as in `#prepareContent`.
           for (const contentKey of contentKeys) this.#enqueueEnvelope(active, contentKey)
           const commands = writes.map((write, i) => sealedCommand(write, contexts[i]!, contentKeys[i]!, this.random))
-          answer = this.#options.router!.addAtomic(commands, writes[0]!.target.limits)
+          answer = this.#options.router!.add(commands, { isAtomic: true, limits: writes[0]!.target.limits })
         } finally {
           enqueued()
         }

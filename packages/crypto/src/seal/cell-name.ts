@@ -9,8 +9,9 @@
  */
 import { aesGcmOpen, aesGcmSeal } from '#symmetric'
 import { babyjubjub } from '@noble/curves/misc.js'
-import { CborWriter, CipherlogError, emptyBytes, majorType, utf8, utf8ToString } from '@cipherlog/core'
+import { CipherlogError, emptyBytes, utf8, utf8ToString } from '@cipherlog/core'
 import { checkElgamalPublicKey, encodeElgamalPoint } from '../evaluate/elgamal/index.ts'
+import { cborArray } from '../hash/cbor-array.ts'
 import { labelledMac, labels, sha256 } from '../hash/index.ts'
 import { isExternalKey, signLabelled } from '../signature/index.ts'
 import { type ElgamalKeyPair, elgamalSecretScalar, generateElgamalKey } from './elgamal.ts'
@@ -64,7 +65,7 @@ export function cellNameKeyOf(secretKey: Uint8Array): ElgamalKeyPair {
 }
 
 function derivedKey(secret: Uint8Array, context: readonly Uint8Array[]): ElgamalKeyPair {
-  const bytes = labelledMac(secret, labels.cellName, arrayOf(context))
+  const bytes = labelledMac(secret, labels.cellName, cborArray(...context))
   // Below 2^250, as the randomness of a ciphertext.
   bytes[0]! &= 0x03
   return generateElgamalKey({ bytes: () => bytes })
@@ -101,12 +102,5 @@ export function openCellName(agreement: CellNameAgreement, key: Uint8Array, seal
 }
 
 function keyOf({ ephemeral, shared }: CellNameAgreement, key: Uint8Array): Uint8Array {
-  return labelledMac(shared, labels.cellName, arrayOf([ephemeral, key]))
-}
-
-function arrayOf(items: readonly Uint8Array[]): Uint8Array {
-  const writer = new CborWriter(768)
-  writer.head(majorType.array, items.length)
-  for (const item of items) writer.bytes(item)
-  return writer.finish()
+  return labelledMac(shared, labels.cellName, cborArray(ephemeral, key))
 }

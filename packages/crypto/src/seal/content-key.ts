@@ -4,6 +4,7 @@
  */
 import { native } from '#symmetric'
 import { CborWriter, emptyBytes, majorType } from '@cipherlog/core'
+import { cborArray } from '../hash/cbor-array.ts'
 import { hmacSha256, labelledBytes, labelledMac, labels } from '../hash/index.ts'
 
 /** The key itself. @throws RangeError unless it is 32 bytes. */
@@ -30,14 +31,12 @@ export function commitContentKey(input: {
   /** The unit of erasure, 1 to 64 bytes; absent means empty. */
   readonly subject?: Uint8Array | undefined
 }): Uint8Array {
-  const writer = new CborWriter(192)
-  writer.head(majorType.array, 5)
-  writer.bytes(input.cluster)
-  writer.bytes(input.client)
-  writer.bytes(input.keyset)
-  writer.uint(input.keyEpoch)
-  writer.bytes(input.subject ?? emptyBytes)
-  return labelledMac(checkedContentKey(input.contentKey), labels.commit, writer.finish())
+  const { contentKey, cluster, client, keyset, keyEpoch, subject = emptyBytes } = input
+  return labelledMac(
+    checkedContentKey(contentKey),
+    labels.commit,
+    cborArray(cluster, client, keyset, keyEpoch, subject),
+  )
 }
 
 /** All names share this writer, because making one costs more than the rest of {@link blindName}. */

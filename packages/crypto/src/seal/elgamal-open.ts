@@ -1,9 +1,8 @@
 /** Opens exponential ElGamal: M = c2 − sk·c1 = m·G, from which a search finds m. */
-import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { CipherlogError } from '@cipherlog/core'
 import { decodeElgamalCiphertext } from '../evaluate/elgamal/index.ts'
-import { elgamalSecretScalar } from './elgamal.ts'
+import { elgamalSecretScalar, secretMultiple } from './elgamal.ts'
 import { findSum } from './find-sum.ts'
 
 const { Point } = babyjubjub
@@ -48,9 +47,4 @@ export async function openElgamal(input: {
     'ERR_OPEN_OUT_OF_RANGE',
     'No amount between the given bounds fits; raise the maximum, or check that this is the key of the slice.',
   )
-}
-
-/** sk·point by noble's multiplication for secrets, which does not accept the identity. */
-function secretMultiple(point: EdwardsPoint, sk: bigint): EdwardsPoint {
-  return point.is0() ? Point.ZERO : point.multiply(sk)
 }

@@ -1,5 +1,4 @@
 /** The part of a rekey that needs both secret keys (evaluate/elgamal/rekey.ts has the protocol). */
-import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { concatBytes, type Random } from '@cipherlog/core'
 import {
@@ -10,7 +9,7 @@ import {
   encodeRekeyProof,
   rekeyBatch,
 } from '../evaluate/elgamal/index.ts'
-import { elgamalSecretScalar, randomScalar } from './elgamal.ts'
+import { elgamalSecretScalar, randomScalar, secretMultiple } from './elgamal.ts'
 
 const { Point } = babyjubjub
 const { Fn } = Point
@@ -47,17 +46,12 @@ export function rekeyElgamal(input: {
   const shifts = concatBytes(
     ...sums.flatMap((sum) => {
       const c1 = Point.fromAffine(decodeElgamalPoint(sum))
-      return [sum.subarray(0, elgamalPointBytes), encodeElgamalPoint(multiple(c1, eighth).toAffine())]
+      return [sum.subarray(0, elgamalPointBytes), encodeElgamalPoint(secretMultiple(c1, eighth).toAffine())]
     }),
   )
   const keys = concatBytes(...[from, to].map((secret) => encodeElgamalPoint(Point.BASE.multiply(secret).toAffine())))
   const { a, challenge } = rekeyBatch({ keys, context, shifts })
   const k = randomScalar(random)
-  const e = challenge(Point.BASE.multiply(k), multiple(a, k))
+  const e = challenge(Point.BASE.multiply(k), secretMultiple(a, k))
   return { shifts, proof: encodeRekeyProof(e, (k + e * difference) % babyJubjubOrder) }
-}
-
-/** By noble's multiplication for secrets, which does not accept the identity. */
-function multiple(point: EdwardsPoint, scalar: bigint): EdwardsPoint {
-  return point.is0() ? Point.ZERO : point.multiply(scalar)
 }

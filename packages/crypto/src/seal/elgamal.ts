@@ -2,6 +2,7 @@
  * The part of exponential ElGamal on Baby Jubjub that needs secrets or hides amounts (docs/reference/protocol.md "ElGamal"): c1 =
  * r·G, c2 = m·G + r·PK. The functions of servers are in evaluate/elgamal.
  */
+import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { bigintToBytes, bytesToBigint, concatBytes, type Random } from '@cipherlog/core'
 import {
@@ -84,6 +85,11 @@ export function encryptElgamal(input: {
 /** scalar·G for 1 ≤ scalar < L, by noble's multiplication for secrets. */
 function multipleOfG(scalar: bigint): Uint8Array {
   return encodeElgamalPoint(Point.BASE.multiply(scalar).toAffine())
+}
+
+/** scalar·point by noble's multiplication for secrets, which does not accept the identity. */
+export function secretMultiple(point: EdwardsPoint, scalar: bigint): EdwardsPoint {
+  return point.is0() ? Point.ZERO : point.multiply(scalar)
 }
 
 /** Uniform in [1, L). */

@@ -9,7 +9,7 @@
  */
 import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
-import { fromBase64, sleep, systemClock } from '@cipherlog/core'
+import { fromBase64, Semaphore, sleep, systemClock } from '@cipherlog/core'
 import { program } from './find-sum-program.ts'
 import { fieldBytes, montgomeryForms, timesG, writeField, writePoint } from './montgomery-form.ts'
 import { type SumRange, SumWalks } from './sum-walks.ts'
@@ -151,7 +151,7 @@ class SumFinder {
 let finder: { readonly windows: number; readonly made: Promise<SumFinder> } | undefined
 let walks: Promise<SumWalks> | undefined
 /** Each program has one work area, so searches run one at a time. */
-let before: Promise<unknown> = Promise.resolve()
+const searches = new Semaphore(1)
 
 /**
  * Finds m, `from` ≤ m ≤ `max`, in `message` = m·G. The tables of a search are kept for the next one.
@@ -163,14 +163,11 @@ export function findSum(
   range: SumRange,
   onProgress?: (fraction: number) => void,
 ): Promise<bigint | undefined> {
-  const search = async (): Promise<bigint | undefined> => {
+  return searches.take(async () => {
     if (range.max - range.from <= babyStepsMax) return findByBabySteps(message, range, onProgress)
     walks ??= SumWalks.create()
     return (await walks).find(message, range, (near) => findByBabySteps(message, near), onProgress)
-  }
-  const found = before.then(search)
-  before = found.catch(() => undefined)
-  return found
+  })
 }
 
 /** The table suits the largest range so far. */

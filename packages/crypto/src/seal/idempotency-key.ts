@@ -3,7 +3,8 @@
  * within a namespace, and whether two commands under one key are the same. The hash of the text is keyed by the name
  * key, so every writer can test guesses of it. The hash of the content is also keyed by a secret of the client.
  */
-import { CborWriter, emptyBytes, majorType } from '@cipherlog/core'
+import { emptyBytes } from '@cipherlog/core'
+import { cborArray } from '../hash/cbor-array.ts'
 import { labelledMac, labels, sha256 } from '../hash/index.ts'
 import { isExternalKey, signLabelled } from '../signature/index.ts'
 
@@ -26,21 +27,9 @@ export function blindIdempotencyKey(input: {
 }): { readonly key: Uint8Array; readonly content: Uint8Array } {
   const { nameKey, cluster, namespace, idempotencyKey, op } = input
   if (nameKey.length !== 32) throw new RangeError(`a name key is 32 bytes, not ${nameKey.length}`)
-  const keyWriter = new CborWriter(256)
-  keyWriter.head(majorType.array, 3)
-  keyWriter.bytes(cluster)
-  keyWriter.text(namespace)
-  keyWriter.text(idempotencyKey)
-  const key = labelledMac(nameKey, labels.idempotencyKey, keyWriter.finish())
-  const contentWriter = new CborWriter(256)
-  contentWriter.head(majorType.array, 6)
-  contentWriter.bytes(cluster)
-  contentWriter.text(namespace)
-  contentWriter.bytes(key)
-  contentWriter.text(op)
-  contentWriter.bytes(input.key ?? emptyBytes)
-  contentWriter.bytes(sha256(input.content))
-  return { key, content: labelledMac(nameKey, labels.idempotentContent, contentWriter.finish()) }
+  const key = labelledMac(nameKey, labels.idempotencyKey, cborArray(cluster, namespace, idempotencyKey))
+  const command = cborArray(cluster, namespace, key, op, input.key ?? emptyBytes, sha256(input.content))
+  return { key, content: labelledMac(nameKey, labels.idempotentContent, command) }
 }
 
 /**
@@ -49,10 +38,7 @@ export function blindIdempotencyKey(input: {
  * @throws CipherlogError `ERR_TOKEN` if the token is not open or no longer has the key.
  */
 export function contentSecretOf(signingKey: Uint8Array, cluster: Uint8Array): Uint8Array {
-  const writer = new CborWriter(64)
-  writer.head(majorType.array, 1)
-  writer.bytes(cluster)
-  const input = writer.finish()
+  const input = cborArray(cluster)
   // A reference follows from the public key. Ed25519 signatures are deterministic, and this one is never published.
   if (isExternalKey(signingKey)) return sha256(signLabelled(signingKey, labels.contentSecret, input))
   return labelledMac(signingKey, labels.contentSecret, input)
@@ -64,9 +50,5 @@ export function contentSecretOf(signingKey: Uint8Array, cluster: Uint8Array): Ui
  * @param content - from {@link blindIdempotencyKey}.
  */
 export function privateContentHash(secret: Uint8Array, idempotencyKey: string, content: Uint8Array): Uint8Array {
-  const writer = new CborWriter(128)
-  writer.head(majorType.array, 2)
-  writer.text(idempotencyKey)
-  writer.bytes(content)
-  return labelledMac(secret, labels.privateContent, writer.finish())
+  return labelledMac(secret, labels.privateContent, cborArray(idempotencyKey, content))
 }

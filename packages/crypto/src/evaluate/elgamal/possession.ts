@@ -5,7 +5,8 @@
  * key version only.
  */
 import { babyjubjub } from '@noble/curves/misc.js'
-import { BoundedCache, bytesToBigint, CborWriter, CipherlogError, equalBytes, majorType } from '@cipherlog/core'
+import { BoundedCache, bytesToBigint, CipherlogError, equalBytes } from '@cipherlog/core'
+import { cborArray } from '../../hash/cbor-array.ts'
 import { labelledHash, labels } from '../../hash/index.ts'
 import { babyJubjubOrder, checkElgamalPublicKey, elgamalPointBytes, encodeElgamalPoint } from './point.ts'
 
@@ -32,14 +33,9 @@ const proven = new BoundedCache<string, true>(1024)
 
 /** e, the challenge for commitment T (64 bytes). */
 export function elgamalPopChallenge(statement: ElgamalPopStatement, commitment: Uint8Array): bigint {
-  const writer = new CborWriter()
-  writer.head(majorType.array, 5)
-  writer.bytes(statement.cluster)
-  writer.bytes(statement.keyset)
-  writer.uint(statement.keyEpoch)
-  writer.bytes(statement.publicKey)
-  writer.bytes(commitment)
-  return bytesToBigint(labelledHash(labels.elgamalPop, writer.finish())) % babyJubjubOrder
+  const { cluster, keyset, keyEpoch, publicKey } = statement
+  const hashed = cborArray(cluster, keyset, keyEpoch, publicKey, commitment)
+  return bytesToBigint(labelledHash(labels.elgamalPop, hashed)) % babyJubjubOrder
 }
 
 /**
