@@ -13,7 +13,7 @@ import { olderState } from '../transport/replicas.ts'
 import { findNamespace, type MachineName } from '../verify/namespaces.ts'
 import { type GivenNames } from './cell-names.ts'
 import { readCell } from './cell-proof.ts'
-import { type CellsContext } from './counter.ts'
+import type { CellsContext } from './counter.ts'
 
 export interface CellListOptions extends CallOptions {
   /** Only names that start with this text. Names are filtered in the client, so all are still fetched. */

@@ -16,8 +16,11 @@ import { cellNamesSince } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { RecentKeys } from '../verify/recent-keys.ts'
 import { type Done } from '../write/done.ts'
+import { underNameKey } from '../write/name-key-barrier.ts'
 import { type WriteTarget, type SealContext } from '../write/seal-context.ts'
-import { type CellsContext } from './counter.ts'
+import { type SealedCommand } from '../write/session.ts'
+import { type Keyed } from '../write/writer.ts'
+import type { CellsContext } from './counter.ts'
 
 /** The number of cells that are remembered as named, so that their names are not sent again. */
 const givenMax = 65_536
@@ -47,23 +50,30 @@ export class CellNames {
     this.#options = options
   }
 
-  /** @param write - writes a contribution with these arguments. */
-  async give(
-    target: WriteTarget & { readonly key: Uint8Array },
+  /** Writes a contribution to the cell of a name, and adds the sealed name if readers may not know it yet. */
+  contribute(
+    target: WriteTarget,
     name: string,
-    write: (others: CommandArguments | undefined) => Promise<Done>,
+    keyed: Omit<Keyed, 'others'>,
+    seal: (key: Uint8Array, context: SealContext, args: Uint8Array | undefined) => Promise<SealedCommand>,
   ): Promise<Done> {
     const { writer, view } = this.#options
-    const { namespace, key } = target
-    const isKnown = this.#given.get(namespace, key) !== undefined
-    // Readers know the stored key of the empty name.
-    if (name === '' || isKnown || view.current.registry.rulesVersion < cellNamesSince) return write(undefined)
-    const cellName = await this.sealed(await writer.contexts.of(target), key, name)
-    if (cellName === undefined) return write(undefined)
-    const done = await write({ cellName })
-    // An earlier command of another process may have had no name.
-    if (!done.duplicate) this.#given.record(namespace, key, done)
-    return done
+    const { namespace } = target
+    return underNameKey(writer, async () => {
+      const key = writer.names.keyOf(namespace, name)
+      const cell = { ...target, key }
+      const write = (others?: CommandArguments) =>
+        writer.write(cell, (context, args) => seal(key, context, args), { ...keyed, others })
+      const isKnown = this.#given.get(namespace, key) !== undefined
+      // Readers know the stored key of the empty name.
+      if (name === '' || isKnown || view.current.registry.rulesVersion < cellNamesSince) return write()
+      const cellName = await this.sealed(await writer.contexts.of(cell), key, name)
+      if (cellName === undefined) return write()
+      const done = await write({ cellName })
+      // An earlier command of another process may have had no name.
+      if (!done.duplicate) this.#given.record(namespace, key, done)
+      return done
+    })
   }
 
   /** Seals a name for the readers of the active key. Undefined for BFV keys that predate cell names. */

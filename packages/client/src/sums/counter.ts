@@ -20,7 +20,6 @@ import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
 import { type Done } from '../write/done.ts'
 import { type WriteOptions } from '../write/idempotency-key.ts'
-import { underNameKey } from '../write/name-key-barrier.ts'
 import { type SealContext } from '../write/seal-context.ts'
 import { type SealedCommand } from '../write/session.ts'
 import { type Writer } from '../write/writer.ts'
@@ -91,28 +90,17 @@ export class Counter {
   ): Promise<Done> {
     checkOptions('add', options, optionKinds.addAmount)
     const { writer, view, names } = this.#context
+    const { idempotencyKey, onProgress } = options
     const op = amount < 0n || options.hideSign === true ? 'adjust' : 'add'
     checkAmount(amount, op, 32)
     const name = checkedCellName(options.cell ?? '')
     const target = { namespace: this.namespace, machine: 'counter', op, hides: { name } } as const
     return writer.within(options, target, async (limited) => {
       if (op === 'adjust') await requireRules(view, adjustmentsSince, 'negative amounts')
-      return underNameKey(writer, () => {
-        const key = writer.names.keyOf(this.namespace, name)
-        const keyed = { ...limited, key }
-        return names.give(keyed, name, (others) =>
-          writer.write(
-            keyed,
-            (sealContext, args) =>
-              this.#seal(amount, op, key, sealContext, {
-                onProgress: options.onProgress,
-                limits: limited.limits,
-                args,
-              }),
-            { idempotencyKey: options.idempotencyKey, content: () => utf8(String(amount)), others },
-          ),
-        )
-      })
+      const keyed = { idempotencyKey, content: () => utf8(String(amount)) }
+      return names.contribute(limited, name, keyed, (key, sealContext, args) =>
+        this.#seal(amount, op, key, sealContext, { onProgress, limits: limited.limits, args }),
+      )
     })
   }
 

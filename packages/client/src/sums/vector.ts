@@ -16,7 +16,6 @@ import { readEachWithDeadline, readWithDeadline } from '../transport/read-retrie
 import { findNamespace } from '../verify/namespaces.ts'
 import { type Done } from '../write/done.ts'
 import { type WriteOptions } from '../write/idempotency-key.ts'
-import { underNameKey } from '../write/name-key-barrier.ts'
 import { type SealContext } from '../write/seal-context.ts'
 import { type SealedCommand } from '../write/session.ts'
 import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
@@ -54,23 +53,16 @@ export class Vector {
   async add(values: readonly number[], options: WriteOptions & { readonly cell?: string } = {}): Promise<Done> {
     if (!ArrayBuffer.isView(values)) checkArgument('the values of add()', values, 'Array')
     checkOptions('add', options, optionKinds.addVector)
-    const { writer, names } = this.#context
+    const { writer, names, random } = this.#context
     // `every` skips holes, but the copy has undefined in them.
     if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector must hold integers')
     const name = checkedCellName(options.cell ?? '')
     const target = { namespace: this.namespace, machine: 'vector', op: 'add', hides: { name } } as const
+    const keyed = { idempotencyKey: options.idempotencyKey, content: () => utf8(JSON.stringify(values)) }
     return writer.within(options, target, (limited) =>
-      underNameKey(writer, () => {
-        const key = writer.names.keyOf(this.namespace, name)
-        const keyed = { ...limited, key }
-        return names.give(keyed, name, (others) =>
-          writer.write(
-            keyed,
-            (sealContext, args) => sealVector(values, key, sealContext, { random: this.#context.random, args }),
-            { idempotencyKey: options.idempotencyKey, content: () => utf8(JSON.stringify(values)), others },
-          ),
-        )
-      }),
+      names.contribute(limited, name, keyed, (key, sealContext, args) =>
+        sealVector(values, key, sealContext, { random, args }),
+      ),
     )
   }
 
@@ -164,7 +156,8 @@ export class Vector {
     if (state === undefined) return undefined
     const { cell, log, batchLeaf, batchRecord, treeSize } = state
     const secrets = await secretsOfSlices(this.#context.keyring, log, namespace.keyset, cell.slices, batchLeaf)
-    const { length } = limitsOf(namespace)
+    // The registry refuses vector namespaces without limits.
+    const { length } = namespace.vector!
     const values = new Array<number>(length).fill(0)
     let count = 0
     for (const [i, slice] of cell.slices.entries()) {
@@ -193,7 +186,7 @@ async function sealVector(
   { namespace, active }: SealContext,
   { random, args }: { readonly random: Random; readonly args: Uint8Array | undefined },
 ): Promise<SealedCommand> {
-  const { length, maxAbs } = limitsOf(namespace)
+  const { length, maxAbs } = namespace.vector!
   if (values.length > length) throw new RangeError(`a vector of ${namespace.name} has at most ${length} values`)
   const outside = values.find((value) => Math.abs(value) > maxAbs)
   if (outside !== undefined) {
@@ -210,7 +203,7 @@ async function openSlice(
   { count, sum, bound }: StoredSlice,
   secretKey: Uint8Array,
 ): Promise<number[]> {
-  const { length, maxAbs, maxCount } = limitsOf(namespace)
+  const { length, maxAbs, maxCount } = namespace.vector!
   if (count > maxCount || bound !== count * maxAbs) throw cellFailed()
   const client = await loadBfvClient(namespace.suite as BfvSuiteNumber)
   let slots: BigInt64Array
@@ -237,9 +230,4 @@ function cellFailed(): CipherlogError {
     'ERR_CELL_FAILED',
     'The cell does not open to a sum within its declared bounds: a writer broke them. Show nothing of it; have its writers checked and the key rotated.',
   )
-}
-
-function limitsOf(namespace: NamespaceDefinition) {
-  // The registry refuses vector namespaces without limits.
-  return namespace.vector!
 }

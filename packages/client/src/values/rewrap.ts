@@ -23,7 +23,7 @@ import {
   type Wrap,
 } from '@cipherlog/format'
 import { type Registry } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { Envelopes, wrapInfoOf } from '../keys/envelopes.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { type Keyring } from '../keys/keyring.ts'

@@ -9,7 +9,7 @@ import { type CallOptions } from '../model/deadline.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { publishingMs, type Replicas } from '../transport/replicas.ts'
-import { type OpenLog } from './logs.ts'
+import type { OpenLog } from './logs.ts'
 
 /**
  * A receipt that can be stored. `verifyReceipt({ receipt: bytes, trustPolicy, bundle, command })` verifies it offline

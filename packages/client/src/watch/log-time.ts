@@ -3,7 +3,7 @@
  * compared is proven, so a replica cannot mislead the search.
  */
 import { isDate } from '../model/realm.ts'
-import { type OpenLog } from '../verify/logs.ts'
+import type { OpenLog } from '../verify/logs.ts'
 import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
 
 /** A date, or milliseconds since 1970. */

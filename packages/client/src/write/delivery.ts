@@ -27,7 +27,7 @@ import {
 import { logEnded } from '../model/errors.ts'
 import { leaderIdOf, NoLeader } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
-import { type OpenLog } from '../verify/logs.ts'
+import type { OpenLog } from '../verify/logs.ts'
 
 export interface Delivered extends Applied {
   /** CBOR [applied, signature]: the answer that the replica signed, to be kept as evidence. */

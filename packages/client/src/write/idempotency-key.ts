@@ -8,8 +8,8 @@ import { commandArguments, idempotencyKeyBytesMax, type CommandArguments } from 
 import { idempotencyKeysSince } from '@cipherlog/registry'
 import { type CallOptions } from '../model/deadline.ts'
 import { requireRules } from '../verify/namespaces.ts'
-import { type WriteTarget } from './seal-context.ts'
-import { type Writer } from './writer.ts'
+import type { WriteTarget } from './seal-context.ts'
+import type { Writer } from './writer.ts'
 
 /** Options of every write. */
 export interface WriteOptions extends CallOptions {

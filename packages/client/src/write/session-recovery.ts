@@ -27,7 +27,7 @@ import { logEnded, noResult } from '../model/errors.ts'
 import { leaderIdOf, type Replicas } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { openApplied, type Delivered, type SessionRefusal } from './delivery.ts'
-import { type SessionOptions } from './session.ts'
+import type { SessionOptions } from './session.ts'
 
 /** Time for which one round waits for replicas that do not answer. */
 const roundMsMax = 2_000
