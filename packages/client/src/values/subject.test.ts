@@ -1,4 +1,5 @@
 /** The erasure of a subject holds from its own position on, whichever handle erases and whichever writes. */
+import { suites } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
@@ -76,4 +77,16 @@ test('a client that may not erase everywhere is told which right it needs, and w
     message: expect.stringMatching(/erase in every namespace .* lacks it in audit\. Ask an operator/),
     details: { namespace: 'audit', operation: 'erase' },
   })
+})
+
+test('a client that may not erase in one keyset erases nothing in the others', async () => {
+  const { operator, keyring, identity, shop, dpo } = await started(4)
+  const suite = suites.hpkeXwing
+  const { keyset } = await operator.createKeyset({ suite, readers: [keyring] })
+  await operator.createNamespace({ name: 'visits', machine: 'log', suite, keyset })
+  await shop.kv('orders').put('1', 'old', { subject })
+  const grants = ['orders', 'audit'].map((namespaces) => ({ ...everything, namespaces }))
+  await operator.setGrants(identity.client, grants)
+  await expect(dpo.eraseSubject(subject)).rejects.toMatchObject({ details: { namespace: 'visits' } })
+  expect(await shop.kv('orders').get('1')).toMatchObject({ value: 'old' })
 })

@@ -6,7 +6,7 @@
  * Servers see which writes share a subject, but not the subject itself. It is blinded like a name, in the unnamed
  * namespace, which cannot hold values.
  */
-import { encode, equalBytes, PolicyError, toHex } from '@cipherlog/core'
+import { encode, PolicyError, toHex } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'
 import { commandArguments, suites } from '@cipherlog/format'
 import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
@@ -100,7 +100,9 @@ export async function eraseBlindedSubjects(
     // Logs may end meanwhile. The successors of a log that has erased the subject inherit the erasure.
     for (let missing = await view.logs.newestOf(); missing.length > 0;) {
       for (const log of missing) {
-        for (const namespace of erasableKeysets(view.current.registry).values()) {
+        const keysets = erasableKeysets(view.current.registry)
+        await checkMayErase(writer, [...keysets.keys()])
+        for (const namespace of keysets.values()) {
           for (const each of blinded) done.push(await eraseInLog(writer, log, namespace, each, limits))
         }
         erased.add(toHex(log.view.group))
@@ -113,27 +115,31 @@ export async function eraseBlindedSubjects(
   })
 }
 
+/** @param keysets - their ids in hex. @throws PolicyError `ERR_POLICY_GRANT` unless all their namespaces may be erased. */
+async function checkMayErase({ identity, view }: Writer, keysets: readonly string[]): Promise<void> {
+  await checkMayWrite(identity, view)
+  for (const { name, keyset } of view.current.registry.namespaces()) {
+    const grantIn = ({ registry, batchRecord }: ProvenView) =>
+      registry.grantFor(identity.client, name, eraseOperation, batchRecord.logTime)
+    if (!keysets.includes(toHex(keyset)) || (grantIn(view.current) ?? (await view.find(grantIn)))) continue
+    throw new PolicyError(
+      'ERR_POLICY_GRANT',
+      `Erasing a subject requires the right to erase in every namespace with sealed values, and this client lacks it in ${name}. Ask an operator for the operation erase in all namespaces (*), then erase the subject again.`,
+      { details: { namespace: name, operation: eraseOperation } },
+    )
+  }
+}
+
 /** Erases a blinded subject of a namespace's keyset in one log. */
-async function eraseInLog(
+function eraseInLog(
   writer: Writer,
   log: OpenLog,
   name: string,
   subject: Uint8Array,
   limits: Deadline | undefined,
 ): Promise<Done> {
-  const { identity, view, random } = writer
-  await checkMayWrite(identity, view)
+  const { view, random } = writer
   const namespace = view.current.registry.namespace(name)!
-  for (const each of view.current.registry.namespaces()) {
-    const grantIn = ({ registry, batchRecord }: ProvenView) =>
-      registry.grantFor(identity.client, each.name, eraseOperation, batchRecord.logTime)
-    if (!equalBytes(each.keyset, namespace.keyset) || (grantIn(view.current) ?? (await view.find(grantIn)))) continue
-    throw new PolicyError(
-      'ERR_POLICY_GRANT',
-      `Erasing a subject requires the right to erase in every namespace with sealed values, and this client lacks it in ${each.name}. Ask an operator for the operation erase in all namespaces (*), then erase the subject again.`,
-      { details: { namespace: each.name, operation: eraseOperation } },
-    )
-  }
   const { keyEpoch } = activeVersion(view.current, namespace.keyset)
   const args = encode(commandArguments, { subject })
   const command = withBodies(startHead({ namespace, op: eraseOperation, keyEpoch, random, args }), {})
