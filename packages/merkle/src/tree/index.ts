@@ -1,5 +1,5 @@
 /** Functions with which a replica extends a tree, proves its leaves and signs its checkpoints. */
-export { CompactRange, type VisitNode } from './compact-range.ts'
+export { CompactRange } from './compact-range.ts'
 export { consistencyProof, InclusionProofs, inclusionProof, rootFromTiles, type ReadTile } from './tile-proofs.ts'
-export { assembleNote, cosignCheckpoint, signCheckpoint, type SigningKey } from './sign-checkpoint.ts'
-export { tileBytes, tileHeight, tileSlot, tileWidth, type TileSlot } from './tile-hashes.ts'
+export { assembleNote, cosignCheckpoint, signCheckpoint } from './sign-checkpoint.ts'
+export { tileBytes, tileHeight, tileSlot, tileWidth } from './tile-hashes.ts'

@@ -8,6 +8,7 @@ import { DecodeError, fromBase64, toBase64, utf8ToString } from '@cipherlog/core
 import { formatDecimal, parseDecimal } from './decimal.ts'
 import { hashBytes } from './hashing.ts'
 import { noteBytesMax } from './note.ts'
+import { decodePart } from './decode-part.ts'
 
 /** Hashes of a consistency proof in a request. */
 export const addCheckpointHashesMax = 63
@@ -36,12 +37,7 @@ export function parseAddCheckpoint(request: Uint8Array): AddCheckpoint {
   if (request.length > addCheckpointBytesMax) {
     throw new DecodeError('ERR_DECODE_LIMIT', `The request has over ${addCheckpointBytesMax} bytes.`)
   }
-  let text: string
-  try {
-    text = utf8ToString(request)
-  } catch (cause) {
-    throw malformed('is not UTF-8', cause)
-  }
+  const text = decodePart(utf8ToString, request, malformed, 'is not UTF-8')
   // The first blank line ends the proof. The note after it has its own.
   const end = text.indexOf('\n\n')
   if (end < 0) throw malformed('has no blank line before its checkpoint')
@@ -53,12 +49,7 @@ export function parseAddCheckpoint(request: Uint8Array): AddCheckpoint {
 }
 
 function parseHash(line: string): Uint8Array {
-  let hash: Uint8Array
-  try {
-    hash = fromBase64(line)
-  } catch (cause) {
-    throw malformed('has a hash that is not canonical base64', cause)
-  }
+  const hash = decodePart(fromBase64, line, malformed, 'has a hash that is not canonical base64')
   if (hash.length !== hashBytes) throw malformed(`has a hash that is not ${hashBytes} bytes`)
   return hash
 }

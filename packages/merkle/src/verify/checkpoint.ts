@@ -7,6 +7,7 @@ import { DecodeError, equalBytes, fromBase64, toBase64 } from '@cipherlog/core'
 import { formatDecimal, parseDecimal } from './decimal.ts'
 import { emptyRoot, hashBytes } from './hashing.ts'
 import { isNoteText } from './note.ts'
+import { decodePart } from './decode-part.ts'
 
 export interface Checkpoint {
   /** The id of the log, not empty. Its keys have the same note name. */
@@ -33,12 +34,7 @@ export function parseCheckpoint(text: string): Checkpoint {
   if (origin === '') throw malformed('has no origin')
   const size = parseDecimal(sizeText)
   if (size === undefined) throw malformed('has a size that is not a decimal without leading zeros, at most 2^53-1')
-  let rootHash: Uint8Array
-  try {
-    rootHash = fromBase64(rootText)
-  } catch (cause) {
-    throw malformed('has a root that is not canonical base64', cause)
-  }
+  const rootHash = decodePart(fromBase64, rootText, malformed, 'has a root that is not canonical base64')
   if (rootHash.length !== hashBytes) throw malformed('has a root that is not 32 bytes')
   if (size === 0 && !equalBytes(rootHash, emptyRoot)) throw malformed('has a root that no empty tree has')
   if (extensions.includes('')) throw malformed('has an empty extension line')

@@ -5,6 +5,7 @@
  * not use the text before `openNote` has verified it.
  */
 import { concatBytes, DecodeError, fromBase64, fromHex, toBase64, toHex, utf8, utf8ToString } from '@cipherlog/core'
+import { decodePart } from './decode-part.ts'
 
 /** Bytes of a whole note. Sixteen lines of the largest signature in use (ML-DSA-44, 3.3 kB) fit. */
 export const noteBytesMax = 65_536
@@ -62,12 +63,12 @@ export function parseSignatureLine(line: string): NoteSignature {
   const space = line.indexOf(' ', linePrefix.length)
   const name = line.slice(linePrefix.length, space)
   if (space < 0 || !isKeyName(name)) throw malformed('has a signature line without a valid key name')
-  let payload: Uint8Array
-  try {
-    payload = fromBase64(line.slice(space + 1, -1))
-  } catch (cause) {
-    throw malformed('has a signature that is not canonical base64', cause)
-  }
+  const payload = decodePart(
+    fromBase64,
+    line.slice(space + 1, -1),
+    malformed,
+    'has a signature that is not canonical base64',
+  )
   if (payload.length <= keyIdBytes) throw malformed('has a signature line without a signature')
   return { name, keyId: toHex(payload.subarray(0, keyIdBytes)), signature: payload.slice(keyIdBytes) }
 }
@@ -115,11 +116,7 @@ function noteString(note: string | Uint8Array): string {
     if (!text.isWellFormed()) throw malformed('is not well-formed Unicode')
     if (utf8(text).length > noteBytesMax) throw tooLarge()
   } else {
-    try {
-      text = utf8ToString(note)
-    } catch (cause) {
-      throw malformed('is not UTF-8', cause)
-    }
+    text = decodePart(utf8ToString, note, malformed, 'is not UTF-8')
   }
   if (hasControlCharacter(text)) throw malformed('contains a control character')
   return text

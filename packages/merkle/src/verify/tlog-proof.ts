@@ -9,6 +9,7 @@ import { hashBytes } from './hashing.ts'
 import { verifyInclusion } from './inclusion-proof.ts'
 import { noteBytesMax, parseNote } from './note.ts'
 import { type CheckpointKeys, openCheckpoint, type OpenedCheckpoint } from './open-checkpoint.ts'
+import { decodePart } from './decode-part.ts'
 
 /** Hashes of an inclusion proof. A tree of 2^63 leaves, the largest in C2SP, takes 63. */
 export const proofHashesMax = 63
@@ -101,11 +102,7 @@ export function verifyTlogProof(
 function fileString(file: string | Uint8Array): string {
   if (file.length > tlogProofBytesMax) throw tooLarge(`a file takes at most ${tlogProofBytesMax} bytes`)
   if (typeof file !== 'string') {
-    try {
-      return utf8ToString(file)
-    } catch (cause) {
-      throw malformed('is not UTF-8', cause)
-    }
+    return decodePart(utf8ToString, file, malformed, 'is not UTF-8')
   }
   if (!file.isWellFormed()) throw malformed('is not well-formed Unicode')
   if (utf8(file).length > tlogProofBytesMax) throw tooLarge(`a file takes at most ${tlogProofBytesMax} bytes`)
@@ -113,11 +110,7 @@ function fileString(file: string | Uint8Array): string {
 }
 
 function base64Line(line: string): Uint8Array {
-  try {
-    return fromBase64(line)
-  } catch (cause) {
-    throw malformed('has a line that is not canonical base64', cause)
-  }
+  return decodePart(fromBase64, line, malformed, 'has a line that is not canonical base64')
 }
 
 function malformed(what: string, cause?: unknown): DecodeError {

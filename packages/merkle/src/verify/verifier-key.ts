@@ -7,6 +7,7 @@
 import { concatBytes, DecodeError, fromBase64, toBase64, toHex, utf8 } from '@cipherlog/core'
 import { sha256Of } from '@cipherlog/crypto/hash'
 import { isKeyName } from './note.ts'
+import { decodePart } from './decode-part.ts'
 
 /** Ed25519 signature of the note text. */
 export const ed25519KeyType = 0x01
@@ -47,12 +48,7 @@ export function parseVkey(text: string): VerifierKey {
   if (match === null) throw malformed('is not name+id+base64')
   const [, name, id, base64] = match
   if (!isKeyName(name!)) throw malformed('has an invalid name')
-  let bytes: Uint8Array
-  try {
-    bytes = fromBase64(base64!)
-  } catch (cause) {
-    throw malformed('has a key that is not canonical base64', cause)
-  }
+  const bytes = decodePart(fromBase64, base64!, malformed, 'has a key that is not canonical base64')
   const type = bytes[0]
   if (type === mlDsaKeyType) {
     throw new DecodeError(
