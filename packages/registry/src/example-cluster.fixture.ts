@@ -32,12 +32,12 @@ import {
   formatVkey,
   keyId,
   leafHash,
-  nodeHash,
   type NoteSignature,
   origin as originOf,
   type VerifierKey,
 } from '@cipherlog/merkle/verify'
 import { cosignerSetOf, idOf, keyOf, opaque, seedOf } from '@cipherlog/testkit/paper-keys'
+import { recursiveConsistency, recursivePath, recursiveRoot } from '@cipherlog/merkle/recursive-twin'
 import { endorseSignature, possessionOf, readySignature } from './model/claims.ts'
 import { clusterOf, defaultLimits, signGenesis } from './model/genesis.ts'
 import { buildKeyEvent, type ChainPosition, signKeyEvent } from './events/key-event.ts'
@@ -338,7 +338,7 @@ export class ExampleCluster {
   }
 
   inclusionProof(leafIndex: number, size = this.leaves.length): Uint8Array[] {
-    return auditPath(this.leaves.slice(0, size).map(leafHash), leafIndex)
+    return auditPath(this.leaves.slice(0, size), leafIndex)
   }
 }
 
@@ -347,42 +347,19 @@ function cosignerKeyOf(replica: string): VerifierKey {
   return { name: cosignerName(name, toHex(idOf(replica))), type: cosignatureKeyType, publicKey }
 }
 
-/** RFC 6962 §2.1, as it is written. */
+/** The root of a tree of these leaves. */
 export function rootOf(leaves: readonly Uint8Array[]): Uint8Array {
-  return treeHash(leaves.map(leafHash))
+  return recursiveRoot(leaves.map(leafHash))
 }
 
-function treeHash(hashes: readonly Uint8Array[]): Uint8Array {
-  if (hashes.length === 1) return hashes[0]!
-  const k = splitAt(hashes.length)
-  return nodeHash(treeHash(hashes.slice(0, k)), treeHash(hashes.slice(k)))
+/** The inclusion proof of a leaf in a tree of these leaves. */
+export function auditPath(leaves: readonly Uint8Array[], index: number): Uint8Array[] {
+  return recursivePath(index, leaves.map(leafHash))
 }
 
-/** RFC 6962 §2.1.1. */
-export function auditPath(hashes: readonly Uint8Array[], index: number): Uint8Array[] {
-  if (hashes.length === 1) return []
-  const k = splitAt(hashes.length)
-  return index < k
-    ? [...auditPath(hashes.slice(0, k), index), treeHash(hashes.slice(k))]
-    : [...auditPath(hashes.slice(k), index - k), treeHash(hashes.slice(0, k))]
-}
-
-/** RFC 6962 §2.1.2 for a tree of `size1` leaves inside this one. */
+/** The consistency proof for a tree of `size1` leaves inside this one. */
 export function consistencyPath(leaves: readonly Uint8Array[], size1: number): Uint8Array[] {
-  const subproof = (m: number, hashes: readonly Uint8Array[], complete: boolean): Uint8Array[] => {
-    if (m === hashes.length) return complete ? [] : [treeHash(hashes)]
-    const k = splitAt(hashes.length)
-    return m <= k
-      ? [...subproof(m, hashes.slice(0, k), complete), treeHash(hashes.slice(k))]
-      : [...subproof(m - k, hashes.slice(k), false), treeHash(hashes.slice(0, k))]
-  }
-  return subproof(size1, leaves.map(leafHash), true)
-}
-
-function splitAt(n: number): number {
-  let k = 1
-  while (k * 2 < n) k *= 2
-  return k
+  return recursiveConsistency(size1, leaves.map(leafHash))
 }
 
 /** The `code` of the error that an action throws; undefined if it throws none. */

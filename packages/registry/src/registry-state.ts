@@ -37,6 +37,9 @@ import {
   withVersion,
 } from './model/key-versions.ts'
 
+/** The key operation of one type. */
+export type Operation<T extends KeyOperation['type']> = Extract<KeyOperation, { type: T }>
+
 export interface ClientEntry {
   /** 16 bytes. */
   readonly id: Uint8Array
@@ -270,10 +273,7 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
       const { listed = [], retired = [] } = operation
       for (const node of listed) state.nodes.set(toHex(node.member.peerId), { ...node, retired: false })
       for (const id of retired.map(toHex)) state.nodes.set(id, { ...nodeWithId(state, id)!, retired: true })
-      return claimKeys(
-        state,
-        listed.flatMap(({ member }) => usesOfCosignerSet({ members: [member], quorum: 1 })),
-      )
+      return claimKeys(state, usesOfCosignerSet({ members: listed.map(({ member }) => member) }))
     }
     case 'groups': {
       const { type: _, ...settings } = operation

@@ -10,27 +10,25 @@
 import { encode, toHex } from '@cipherlog/core'
 import { labels, type Label } from '@cipherlog/crypto/hash'
 import { signLabelled, verifyLabelled } from '@cipherlog/crypto/signature'
-import { roles, type KeyOperation, type KeysetMember } from '@cipherlog/format'
+import { roles, type KeysetMember } from '@cipherlog/format'
 import { clientKeyClaim } from '@cipherlog/format/client-key'
 import { type EventStamp } from '../model/key-versions.ts'
 import { provesPossession } from '../model/claims.ts'
 import { problemOfKeyUses, useOfClient, useOfReader, type KeyUse } from '../model/key-uses.ts'
 import { refuse } from '../model/refusal.ts'
-import { type ClientEntry, type RegistryState } from '../registry-state.ts'
-import { clientKeysChangeSince, requireReadersChange } from '../model/rules.ts'
+import { type ClientEntry, type RegistryState, type Operation } from '../registry-state.ts'
+import { clientKeysChangeSince, requireReadersChange, requireRules } from '../model/rules.ts'
 import { checkGrantsKeepWritersTogether } from './check-namespace.ts'
-
-type Operation<T extends KeyOperation['type']> = Extract<KeyOperation, { type: T }>
 
 export function checkAddClient(state: RegistryState, operation: Operation<'addClient'>): void {
   const { client, publicKey, possession, grants, reader, kemKey } = operation
   if (state.clients.has(toHex(client))) {
     refuse('ERR_REGISTRY_ID_USED', `The client id ${toHex(client)} is or was in use; choose a new one.`)
   }
-  if (kemKey !== undefined) requireReadersChange(state.rulesVersion)
+  if (kemKey !== undefined) requireReadersChange(state)
   if (reader === undefined) checkKeyUses(state, [useOfClient(client, publicKey)])
   else {
-    requireReadersChange(state.rulesVersion)
+    requireReadersChange(state)
     checkReaders(state, [reader], [useOfClient(client, publicKey)])
   }
   if (!provesPossession(publicKey, roles.client, state.cluster, possession)) {
@@ -42,19 +40,15 @@ export function checkAddClient(state: RegistryState, operation: Operation<'addCl
 export function checkSetGrants(state: RegistryState, operation: Operation<'setGrants'>): void {
   const { client, grants, reader, kemKey } = operation
   const known = checkLiveClient(state, client)
-  if (kemKey !== undefined) requireReadersChange(state.rulesVersion)
+  if (kemKey !== undefined) requireReadersChange(state)
   if (reader !== undefined) {
-    requireReadersChange(state.rulesVersion)
+    requireReadersChange(state)
     if (known.reader !== undefined) {
       refuse('ERR_REGISTRY_KEY_USED', `The client ${toHex(client)} has its reader keys, and keeps them for ever.`)
     }
     checkReaders(state, [reader])
   }
   checkGrantsKeepWritersTogether(state, grants)
-}
-
-export function checkRevokeClient(state: RegistryState, operation: Operation<'revokeClient'>): void {
-  checkLiveClient(state, operation.client)
 }
 
 /** @throws {@link RefusedError} `ERR_REGISTRY_PUBLIC_KEY`, `ERR_REGISTRY_KEY_USED`. */
@@ -82,7 +76,7 @@ export function checkReaders(
 }
 
 /** @throws {@link RefusedError} `ERR_REGISTRY_UNKNOWN`, `ERR_REGISTRY_REVOKED`. */
-function checkLiveClient(state: RegistryState, id: Uint8Array): ClientEntry {
+export function checkLiveClient(state: RegistryState, id: Uint8Array): ClientEntry {
   const entry = state.clients.get(toHex(id))
   if (entry === undefined) refuse('ERR_REGISTRY_UNKNOWN', `There is no client ${toHex(id)}; add it first.`)
   if (entry.revoked !== undefined) {
@@ -90,8 +84,6 @@ function checkLiveClient(state: RegistryState, id: Uint8Array): ClientEntry {
   }
   return entry
 }
-
-type ChangeClientKey = Extract<KeyOperation, { type: 'changeClientKey' }>
 
 /**
  * The least log time between two key changes that a client signs alone, in milliseconds. Each event stays on the log
@@ -114,14 +106,9 @@ export function clientKeySignature(secretKey: Uint8Array, claim: ClientKeyClaim)
   return signLabelled(secretKey, labels.clientKey, claimBytes(claim))
 }
 
-export function checkChangeClientKey(state: RegistryState, operation: ChangeClientKey): void {
+export function checkChangeClientKey(state: RegistryState, operation: Operation<'changeClientKey'>): void {
   const { client, publicKey, possession, signature } = operation
-  if (state.rulesVersion < clientKeysChangeSince) {
-    refuse(
-      'ERR_REGISTRY_RULES',
-      `Rules ${state.rulesVersion} keep the first key of a client; raise them with \`cipherlog cluster rules ${clientKeysChangeSince}\`.`,
-    )
-  }
+  requireRules(state, clientKeysChangeSince, 'keep the first key of a client')
   const entry = checkLiveClient(state, client)
   // A key that the client had before may be stolen by now.
   checkKeyUses(state, [{ publicKey, use: `${useOfClient(client, publicKey).use} from now on` }])

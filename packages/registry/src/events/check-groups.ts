@@ -2,15 +2,13 @@
  * Rules of clusters with many logs: which nodes can be members of groups, and when the root log hands its data over.
  */
 import { toHex } from '@cipherlog/core'
-import { roles, type CosignerMember, type CosignerSet, type KeyOperation } from '@cipherlog/format'
+import { roles, type CosignerMember, type CosignerSet } from '@cipherlog/format'
 import { checkKeyUses } from './check-client.ts'
 import { provesPossession } from '../model/claims.ts'
 import { usesOfCosignerSet } from '../model/key-uses.ts'
 import { refuse } from '../model/refusal.ts'
-import { newestCosignerSet, nodeWithId, type RegistryState } from '../registry-state.ts'
-import { groupsSince } from '../model/rules.ts'
-
-type Operation<T extends KeyOperation['type']> = Extract<KeyOperation, { type: T }>
+import { newestCosignerSet, nodeWithId, type RegistryState, type Operation } from '../registry-state.ts'
+import { groupsSince, requireRules } from '../model/rules.ts'
 
 /** A node that operators have listed, or a replica of the root log that has retired. */
 export interface NodeEntry {
@@ -34,10 +32,7 @@ export function checkNodes(state: RegistryState, { listed = [], retired = [] }: 
   if (new Set(ids).size !== ids.length) {
     refuse('ERR_REGISTRY_ID_USED', 'The event names a node twice; name each once.')
   }
-  checkKeyUses(
-    state,
-    listed.flatMap(({ member }) => usesOfCosignerSet({ members: [member], quorum: 1 })),
-  )
+  checkKeyUses(state, usesOfCosignerSet({ members: listed.map(({ member }) => member) }))
   for (const { member, possession } of listed) {
     const id = toHex(member.peerId)
     if (state.nodes.get(id)?.retired === true) {
@@ -87,10 +82,6 @@ export function zonesOf(members: CosignerSet['members'], nodes: readonly NodeEnt
   return new Set(members.map(({ peerId }) => zones.get(toHex(peerId)) ?? '')).size
 }
 
-function requireGroups({ rulesVersion }: RegistryState): void {
-  if (rulesVersion >= groupsSince) return
-  refuse(
-    'ERR_REGISTRY_RULES',
-    `Rules ${rulesVersion} know one log only; raise them with \`cipherlog cluster rules ${groupsSince}\`.`,
-  )
+function requireGroups(state: RegistryState): void {
+  requireRules(state, groupsSince, 'know one log only')
 }

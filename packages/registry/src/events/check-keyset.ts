@@ -7,16 +7,14 @@
  */
 import { DecodeError, equalBytes, toHex } from '@cipherlog/core'
 import { checkElgamalPublicKey, elgamalPopBytes, verifyElgamalPop } from '@cipherlog/crypto/evaluate/elgamal'
-import { suiteNames, suites, type KeyOperation, type KeyVersion, type Suite } from '@cipherlog/format'
+import { suiteNames, suites, type KeyVersion, type Suite } from '@cipherlog/format'
 import { membersMax } from '@cipherlog/format/key-event'
 import { checkReaders } from './check-client.ts'
 import { endorses, type KeyVersionClaim, saysReady } from '../model/claims.ts'
 import { keysetOf, readersOf, versionOf, type KeysetEntry } from '../model/key-versions.ts'
 import { refuse } from '../model/refusal.ts'
-import { type RegistryState, sealingKeyIds } from '../registry-state.ts'
+import { type RegistryState, sealingKeyIds, type Operation } from '../registry-state.ts'
 import { cellNamesSince, readersChangeSince, requireReadersChange } from '../model/rules.ts'
-
-type Operation<T extends KeyOperation['type']> = Extract<KeyOperation, { type: T }>
 
 /** The properties of a keyset that a version must fit. */
 type KeysetShape = Pick<KeysetEntry, 'id' | 'suite' | 'members' | 'readyMin'>
@@ -58,7 +56,7 @@ export function checkAddKeyVersion(state: RegistryState, operation: Operation<'a
 /** Checks a further reader of the current version. */
 export function checkAddReader(state: RegistryState, operation: Operation<'addReader'>): void {
   const { reader, endorsement } = operation
-  requireReadersChange(state.rulesVersion)
+  requireReadersChange(state)
   const keyset = keysetOf(state, operation.keyset)
   const { keyEpoch, members } = keyset.current
   checkReaders(state, [reader])
@@ -130,7 +128,7 @@ export function checkCompromise(state: RegistryState, operation: Operation<'comp
 
 /** Checks a version that has its own list of members. */
 function checkNewMembers(state: RegistryState, keyset: KeysetShape, keyEpoch: number, version: KeyVersion): void {
-  requireReadersChange(state.rulesVersion)
+  requireReadersChange(state)
   checkReaders(state, keyset.members)
   checkVersion(state, keyset, keyEpoch, version)
   if (readersOf(keyset.suite, version).length !== keyset.members.length) {

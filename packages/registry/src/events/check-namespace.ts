@@ -9,18 +9,11 @@
  * other.
  */
 import { equalBytes, toHex } from '@cipherlog/core'
-import {
-  suiteNames,
-  suites,
-  type Grant,
-  type KeyOperation,
-  type NamespaceDefinition,
-  type Suite,
-} from '@cipherlog/format'
+import { suiteNames, suites, type Grant, type NamespaceDefinition, type Suite } from '@cipherlog/format'
 import { covers } from '../model/grants.ts'
 import { refuse } from '../model/refusal.ts'
-import { type RegistryState } from '../registry-state.ts'
-import { applicationMachinesSince, orderedNamespacesSince, retentionSince } from '../model/rules.ts'
+import { type RegistryState, type Operation } from '../registry-state.ts'
+import { applicationMachinesSince, orderedNamespacesSince, requireRules, retentionSince } from '../model/rules.ts'
 
 /** Which suites each built-in state machine computes on. */
 const suitesOfMachine: ReadonlyMap<string, readonly Suite[]> = new Map([
@@ -58,8 +51,8 @@ export function checkCreateNamespace(state: RegistryState, definition: Namespace
     )
   }
   checkMachine(state.rulesVersion, definition)
-  checkOrdered(state.rulesVersion, definition)
-  checkRetention(state.rulesVersion, definition)
+  checkOrdered(state, definition)
+  checkRetention(state, definition)
   checkCircuit(state, suite, circuit)
   checkVector(suite, vector)
   checkSameWriters(state, definition)
@@ -93,23 +86,15 @@ function checkMachine(rulesVersion: number, { machine, suite, application }: Nam
   }
 }
 
-export function checkSetRetention(
-  state: RegistryState,
-  { namespace, retention }: Extract<KeyOperation, { type: 'setRetention' }>,
-): void {
+export function checkSetRetention(state: RegistryState, { namespace, retention }: Operation<'setRetention'>): void {
   const definition = state.namespaces.get(namespace)
   if (definition === undefined) refuse('ERR_REGISTRY_UNKNOWN', `There is no namespace ${namespace}.`)
-  checkRetention(state.rulesVersion, { ...definition, retention })
+  checkRetention(state, { ...definition, retention })
 }
 
-function checkRetention(rulesVersion: number, { retention, machine, application }: NamespaceDefinition): void {
+function checkRetention(state: RegistryState, { retention, machine, application }: NamespaceDefinition): void {
   if (retention === undefined) return
-  if (rulesVersion < retentionSince) {
-    refuse(
-      'ERR_REGISTRY_NAMESPACE',
-      `Rules ${rulesVersion} keep everything; raise them with \`cipherlog cluster rules ${retentionSince}\`.`,
-    )
-  }
+  requireRules(state, retentionSince, 'keep everything', 'ERR_REGISTRY_NAMESPACE')
   const isSealed = (machine === 'kv' || machine === 'log') && application === undefined
   if (!isSealed)
     refuse('ERR_REGISTRY_NAMESPACE', 'Only namespaces of the machines kv and log can have a retention period.')
@@ -121,14 +106,9 @@ function checkRetention(rulesVersion: number, { retention, machine, application 
   }
 }
 
-function checkOrdered(rulesVersion: number, { ordered, machine, application }: NamespaceDefinition): void {
+function checkOrdered(state: RegistryState, { ordered, machine, application }: NamespaceDefinition): void {
   if (ordered === undefined) return
-  if (rulesVersion < orderedNamespacesSince) {
-    refuse(
-      'ERR_REGISTRY_NAMESPACE',
-      `Rules ${rulesVersion} know no ordered namespaces; raise them with \`cipherlog cluster rules ${orderedNamespacesSince}\`.`,
-    )
-  }
+  requireRules(state, orderedNamespacesSince, 'know no ordered namespaces', 'ERR_REGISTRY_NAMESPACE')
   if (machine !== 'kv' || application !== undefined || !ordered) {
     refuse('ERR_REGISTRY_NAMESPACE', 'Only namespaces of the machine kv are ordered; leave `ordered` out of others.')
   }
@@ -174,7 +154,7 @@ export function checkVector(suite: number, vector: NamespaceDefinition['vector']
 
 /** Whether contributions under this suite can attack the reader's key. */
 function isBfv(suite: number): boolean {
-  return suite === suites.bfv2048 || suite === suites.bfv4096 || suite === suites.bfv8192
+  return bfvParameters.has(suite)
 }
 
 /** @throws {@link RefusedError} `ERR_REGISTRY_WRITERS` if a grant splits the namespaces of a BFV keyset. */

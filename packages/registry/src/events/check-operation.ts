@@ -3,7 +3,7 @@
  * each.
  */
 import { type KeyOperation } from '@cipherlog/format'
-import { checkAddClient, checkChangeClientKey, checkRevokeClient, checkSetGrants } from './check-client.ts'
+import { checkAddClient, checkChangeClientKey, checkLiveClient, checkSetGrants } from './check-client.ts'
 import { checkCosignerSet } from './check-cosigner-set.ts'
 import { checkBackup, checkGroups, checkRestoreGroup, checkNodes } from './check-groups.ts'
 import {
@@ -30,7 +30,7 @@ export function checkOperation(state: RegistryState, operation: KeyOperation): v
     case 'changeClientKey':
       return checkChangeClientKey(state, operation)
     case 'revokeClient':
-      return checkRevokeClient(state, operation)
+      return void checkLiveClient(state, operation.client)
     case 'createKeyset':
       return checkCreateKeyset(state, operation)
     case 'addKeyVersion':

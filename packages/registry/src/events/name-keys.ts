@@ -7,7 +7,7 @@
  */
 import { type ReplaceNameKey } from '@cipherlog/format/name-key'
 import { refuse } from '../model/refusal.ts'
-import { nameKeysSince } from '../model/rules.ts'
+import { nameKeysSince, requireRules } from '../model/rules.ts'
 
 /** A name key that an event has made current. */
 export interface NameKeyEntry extends ReplaceNameKey {
@@ -30,17 +30,9 @@ interface NameKeyState {
   readonly firstNameKeys: ReadonlyMap<string, number>
 }
 
-export function checkReplaceNameKey(
-  { rulesVersion, nameKeys }: NameKeyState,
-  { version, check }: ReplaceNameKey,
-): void {
-  if (rulesVersion < nameKeysSince) {
-    refuse(
-      'ERR_REGISTRY_RULES',
-      `Rules ${rulesVersion} keep the first name key; raise them with \`cipherlog cluster rules ${nameKeysSince}\`.`,
-    )
-  }
-  const last = nameKeys.at(-1)?.version
+export function checkReplaceNameKey(state: NameKeyState, { version, check }: ReplaceNameKey): void {
+  requireRules(state, nameKeysSince, 'keep the first name key')
+  const last = state.nameKeys.at(-1)?.version
   if (last !== undefined && version !== last + 1) {
     refuse('ERR_REGISTRY_KEY_STATE', `Version ${last} of the name key is current; the next one is ${last + 1}.`)
   }

@@ -16,7 +16,7 @@ import { type KeyUse } from '../model/key-uses.ts'
 import { checkSignedBy, problemOfQuorum, type SigningRole } from '../model/operator-signatures.ts'
 import { refuse } from '../model/refusal.ts'
 import { type RegistryState } from '../registry-state.ts'
-import { operatorsChangeSince } from '../model/rules.ts'
+import { operatorsChangeSince, requireRules } from '../model/rules.ts'
 import { checkSignedAlone, isByClient, type SoleSigners } from './signed-alone.ts'
 
 type NewOperators = Extract<KeyOperation, { type: 'setOperators' | 'announceOperators' }>
@@ -77,12 +77,7 @@ export function isByRecovery({ signatures }: Pick<OpenedKeyEvent, 'signatures'>)
 
 /** Checks new operators by themselves: a quorum that can sign, keys of their own, and proofs of possession. */
 export function checkNewOperators(state: RegistryState, { operators, recovery, possessions }: NewOperators): void {
-  if (state.rulesVersion < operatorsChangeSince) {
-    refuse(
-      'ERR_REGISTRY_RULES',
-      `Rules ${state.rulesVersion} keep the first operators; raise them with \`cipherlog cluster rules ${operatorsChangeSince}\`.`,
-    )
-  }
+  requireRules(state, operatorsChangeSince, 'keep the first operators')
   const problem =
     problemOfQuorum('operators', operators) ?? (recovery && problemOfQuorum('recovery keys', recovery.keys))
   if (problem !== undefined) refuse('ERR_REGISTRY_OPERATOR_SET', problem)

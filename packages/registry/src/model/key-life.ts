@@ -4,14 +4,12 @@
  *
  * Invariant: no rule replaces a version by itself, because only a reader can make the next one.
  */
-import { suites, type KeyOperation } from '@cipherlog/format'
+import { suites } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { keysetOf, versionOf, type KeysetEntry } from './key-versions.ts'
 import { refuse } from './refusal.ts'
-import { type RegistryState } from '../registry-state.ts'
-import { keyLifeSince } from './rules.ts'
-
-type Operation<T extends KeyOperation['type']> = Extract<KeyOperation, { type: T }>
+import { type RegistryState, type Operation } from '../registry-state.ts'
+import { keyLifeSince, requireRules } from './rules.ts'
 
 export function checkSetKeyRules(state: RegistryState, operation: Operation<'setKeyRules'>): void {
   requireKeyLife(state)
@@ -66,12 +64,8 @@ export function checkEndKeyVersion(
   }
 }
 
-function requireKeyLife({ rulesVersion }: RegistryState): void {
-  if (rulesVersion >= keyLifeSince) return
-  refuse(
-    'ERR_REGISTRY_RULES',
-    `Rules ${rulesVersion} keep old key versions for ever; raise them with \`cipherlog cluster rules ${keyLifeSince}\`.`,
-  )
+function requireKeyLife(state: RegistryState): void {
+  requireRules(state, keyLifeSince, 'keep old key versions for ever')
 }
 
 /** The usage of a key version. */

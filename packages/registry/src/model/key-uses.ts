@@ -52,7 +52,7 @@ export function problemOfKeyUses(uses: KeyUses, wanted: readonly KeyUse[]): KeyU
 }
 
 /** The four keys of each replica. The peer id is part of the use: another incarnation has other keys. */
-export function usesOfCosignerSet({ members }: CosignerSet): KeyUse[] {
+export function usesOfCosignerSet({ members }: Pick<CosignerSet, 'members'>): KeyUse[] {
   return members.flatMap(({ peerId, tlsKey, logKey, cosignerKey, answerKey }) => {
     const replica = `replica ${toHex(peerId)}`
     return [

@@ -14,7 +14,7 @@
  */
 import { CipherlogError, equalBytes } from '@cipherlog/core'
 import { modes, type Circuit, type Genesis, type KeyOperation } from '@cipherlog/format'
-import { refuse } from './refusal.ts'
+import { refuse, type RegistryRefusalCode } from './refusal.ts'
 
 /** The newest rules that this software knows. It knows all earlier ones too. */
 export const rulesVersionMax = 4
@@ -80,13 +80,24 @@ export function knowsRules(rulesVersion: number): boolean {
   return rulesVersion >= 1 && rulesVersion <= rulesVersionMax
 }
 
+/**
+ * Refuses an operation unless the rules are at least `since`.
+ * @param limit - what the older rules do, such as `keep the first operators`.
+ * @throws {@link RefusedError} with `code`.
+ */
+export function requireRules(
+  { rulesVersion }: { readonly rulesVersion: number },
+  since: number,
+  limit: string,
+  code: RegistryRefusalCode = 'ERR_REGISTRY_RULES',
+): void {
+  if (rulesVersion >= since) return
+  refuse(code, `Rules ${rulesVersion} ${limit}; raise them with \`cipherlog cluster rules ${since}\`.`)
+}
+
 /** @throws {@link RefusedError} `ERR_REGISTRY_RULES` under rules that keep the readers of a keyset forever. */
-export function requireReadersChange(rulesVersion: number): void {
-  if (rulesVersion >= readersChangeSince) return
-  refuse(
-    'ERR_REGISTRY_RULES',
-    `Rules ${rulesVersion} keep the first readers of a keyset; raise them with \`cipherlog cluster rules ${readersChangeSince}\`.`,
-  )
+export function requireReadersChange(state: { readonly rulesVersion: number }): void {
+  requireRules(state, readersChangeSince, 'keep the first readers of a keyset')
 }
 
 /**

@@ -68,7 +68,7 @@ function receiptOf(
     leafRecord: leaves[5]!,
     tlogProof: formatTlogProof({
       index: 5,
-      proof: auditPath(leaves.map(leafHash), 5),
+      proof: auditPath(leaves, 5),
       checkpoint: root.note(9, {
         ...{ replicas: options.signers ?? ['r3', 'r4'], origin: groupOrigin },
         rootHash: options.rootHash ?? rootHash,

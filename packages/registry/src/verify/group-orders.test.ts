@@ -8,7 +8,7 @@ import {
   type GroupEntry,
   type KeyOperation,
 } from '@cipherlog/format'
-import { leafHash, origin as originOf } from '@cipherlog/merkle/verify'
+import { origin as originOf } from '@cipherlog/merkle/verify'
 import { describe, expect, test } from 'vitest'
 import {
   auditPath,
@@ -55,7 +55,7 @@ describe('a checkpoint of a group', () => {
     consistency: consistencyPath(leaves.slice(0, size), 5),
     ...changes,
   })
-  const answer = { leafRecord: leaves[7]!, signed, path: auditPath(leaves.map(leafHash), 7) }
+  const answer = { leafRecord: leaves[7]!, signed, path: auditPath(leaves, 7) }
 
   test('is recorded if its tree begins with the recorded one, with the answer at its end', () => {
     const recorded = { treeSize: 9, rootHash: rootOf(leaves) }
@@ -70,13 +70,13 @@ describe('a checkpoint of a group', () => {
     ['it is the recorded one', checkpointOf({ consistency: [] }, { size: 5 }), 'ERR_GROUP_CHECKPOINT'],
     [
       'leaves follow the answer',
-      checkpointOf({ answer: { ...answer, leafRecord: leaves[6]!, path: auditPath(leaves.map(leafHash), 6) } }),
+      checkpointOf({ answer: { ...answer, leafRecord: leaves[6]!, path: auditPath(leaves, 6) } }),
       'ERR_VERIFY_INCLUSION',
     ],
     [
       'leaves follow the answer, as it says itself',
       checkpointOf({
-        answer: { ...answer, leafIndex: 2, leafRecord: leaves[2]!, path: auditPath(leaves.map(leafHash), 2) },
+        answer: { ...answer, leafIndex: 2, leafRecord: leaves[2]!, path: auditPath(leaves, 2) },
       }),
       'ERR_GROUP_CHECKPOINT',
     ],
@@ -209,7 +209,7 @@ describe('a move', () => {
   test('is recorded with any later checkpoint that the old and the new members have signed', () => {
     const number = 3
     const open = { ...entry, order: openedOrder({ ...order('r5', 'r2'), number }, registry) }
-    const answer = { leafRecord: leaves[6]!, signed, path: auditPath(leaves.map(leafHash), 6), leafIndex: 6 }
+    const answer = { leafRecord: leaves[6]!, signed, path: auditPath(leaves, 6), leafIndex: 6 }
     const checkpointBy = (...replicas: string[]) => ({
       group,
       checkpoint: root.note(9, {
