@@ -4,7 +4,7 @@
  * A cache by statement alone would be wrong. A leader that once saw a good proof would then accept garbage for the same
  * statement, and its followers would disagree (docs/reference/protocol.md "Cached checks").
  */
-import { concatBytes, toHex, writeU32 } from '@cipherlog/core'
+import { BoundedCache, concatBytes, toHex, writeU32 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { verificationKeyDigest } from './groth16/engine.ts'
 import { verifierVersion, type ProofCheck, type ProofVerifier } from './verifier.ts'
@@ -16,14 +16,7 @@ import { verifierVersion, type ProofCheck, type ProofVerifier } from './verifier
 export function cachedVerifier(verifier: ProofVerifier, entriesMax: number): ProofVerifier {
   if (!Number.isSafeInteger(entriesMax) || entriesMax < 1)
     throw new RangeError(`not a number of entries: ${entriesMax}`)
-  const answers = new Map<string, boolean>()
-
-  const remember = (key: string, answer: boolean) => {
-    // A Map keeps the order of insertion, so deleting an entry first moves it to the end.
-    answers.delete(key)
-    if (answers.size >= entriesMax) answers.delete(answers.keys().next().value!)
-    answers.set(key, answer)
-  }
+  const answers = new BoundedCache<string, boolean>(entriesMax)
 
   return {
     async verify(checks, options = {}) {
@@ -44,7 +37,7 @@ export function cachedVerifier(verifier: ProofVerifier, entriesMax: number): Pro
       const out: boolean[] = []
       for (let i = 0; i < end; i++) {
         const answer = known[i]!
-        remember(keys[i]!, answer)
+        answers.set(keys[i]!, answer)
         out.push(answer)
         if (!answer && options.stopAtFirstFailure) break
       }

@@ -24,7 +24,7 @@ export const publicSignalsMax = 16
 
 /** p, the order of the field of G1's coordinates. */
 export const baseFieldOrder: bigint = bn254.fields.Fp.ORDER
-const halfOrder = (baseFieldOrder - 1n) / 2n
+export const halfOrder = (baseFieldOrder - 1n) / 2n
 
 /** An element c0 + c1·u of Fp2, as circom and noble write it. */
 export interface Fp2 {
@@ -197,9 +197,7 @@ function largerYOf(first: number, what: string): boolean {
 function coordinate(bytes: Uint8Array, at: number, hasFlags: boolean, what: string): bigint {
   const word = bytesToBigint(bytes.subarray(at, at + 32))
   const value = hasFlags ? BigInt.asUintN(254, word) : word
-  if (value >= baseFieldOrder) {
-    throw new DecodeError('ERR_PROOF_COORDINATE', `A coordinate of ${what} is not below the field's order; reduce it.`)
-  }
+  checkCoordinate(value, what)
   return value
 }
 
@@ -219,7 +217,7 @@ function rootOf<T extends Fp2 | bigint>(
   try {
     y = field.sqrt(ySquared)
   } catch (cause) {
-    throw new DecodeError('ERR_PROOF_POINT', `${what} is not on the curve; send a proof made for BN254.`, { cause })
+    throw offCurve(what, cause)
   }
   return isLarger(y) === largerY ? y : field.neg(y)
 }
@@ -237,43 +235,37 @@ function liftG2({ x, largerY }: CompressedG2, what: string): G2Affine {
 
 /** G1 has cofactor 1, so every point of the curve is in the subgroup. The twist of G2 has a large cofactor. */
 function checkG2(point: G2Affine, what: string): G2Affine {
-  if (!bn254.G2.Point.fromAffine(point).isTorsionFree()) {
-    throw new DecodeError(
-      'ERR_PROOF_SUBGROUP',
-      `${what} is outside the prime-order subgroup; send a proof made for BN254.`,
-    )
-  }
+  if (!bn254.G2.Point.fromAffine(point).isTorsionFree()) throw offSubgroup(what)
   return point
 }
 
-function checkCoordinates(what: string, ...values: readonly bigint[]): void {
-  for (const value of values) {
-    if (value < 0n || value >= baseFieldOrder) {
-      throw new DecodeError(
-        'ERR_PROOF_COORDINATE',
-        `A coordinate of ${what} is not below the field's order; reduce it.`,
-      )
-    }
-  }
+function checkCoordinate(value: bigint, what: string): void {
+  if (value >= 0n && value < baseFieldOrder) return
+  throw new DecodeError('ERR_PROOF_COORDINATE', `A coordinate of ${what} is not below the field's order; reduce it.`)
 }
 
 function writeG1(out: Uint8Array, at: number, point: G1Affine, what: string): void {
-  checkCoordinates(what, point.x, point.y)
+  for (const value of [point.x, point.y]) checkCoordinate(value, what)
   const largerY = isLarger(point.y)
-  if (liftG1({ x: point.x, largerY }, what).y !== point.y) {
-    throw new DecodeError('ERR_PROOF_POINT', `${what} is not on the curve; send a proof made for BN254.`)
-  }
+  if (liftG1({ x: point.x, largerY }, what).y !== point.y) throw offCurve(what)
   out.set(bigintToBytes(point.x, 32), at)
   out[at]! |= largerY ? 0xc0 : 0x80
 }
 
 function writeG2(out: Uint8Array, at: number, point: G2Affine, what: string): void {
-  checkCoordinates(what, point.x.c0, point.x.c1, point.y.c0, point.y.c1)
+  for (const value of [point.x.c0, point.x.c1, point.y.c0, point.y.c1]) checkCoordinate(value, what)
   const largerY = isLarger(point.y)
-  if (!bn254.fields.Fp2.eql(liftG2({ x: point.x, largerY }, what).y, point.y)) {
-    throw new DecodeError('ERR_PROOF_POINT', `${what} is not on the curve; send a proof made for BN254.`)
-  }
+  if (!bn254.fields.Fp2.eql(liftG2({ x: point.x, largerY }, what).y, point.y)) throw offCurve(what)
   out.set(bigintToBytes(point.x.c1, 32), at)
   out.set(bigintToBytes(point.x.c0, 32), at + 32)
   out[at]! |= largerY ? 0xc0 : 0x80
+}
+
+export function offCurve(what: string, cause?: unknown): DecodeError {
+  return new DecodeError('ERR_PROOF_POINT', `${what} is not on the curve; send a proof made for BN254.`, { cause })
+}
+
+export function offSubgroup(what: string): DecodeError {
+  const message = `${what} is outside the prime-order subgroup; send a proof made for BN254.`
+  return new DecodeError('ERR_PROOF_SUBGROUP', message)
 }

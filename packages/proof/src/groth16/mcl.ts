@@ -6,10 +6,18 @@
  * {@link loadMclEngine} runs once per thread, refuses if mcl was started before, and checks known vectors before it
  * returns. Every use asserts that the instance is still the checked one.
  */
-import { bigintToBytes, bytesToBigint, DecodeError, invariant, toHex } from '@cipherlog/core'
+import { bigintToBytes, bytesToBigint, invariant, toHex } from '@cipherlog/core'
 import { bn254 } from '@noble/curves/bn254.js'
 import mcl, { type Fp, type Fp2, type Fr, type G1, type G2, type PrecomputedG2 } from 'mcl-wasm'
-import { baseFieldOrder, cutProof, cutVerificationKey, type CompressedG1, type CompressedG2 } from './encoding.ts'
+import {
+  cutProof,
+  cutVerificationKey,
+  halfOrder,
+  offCurve,
+  offSubgroup,
+  type CompressedG1,
+  type CompressedG2,
+} from './encoding.ts'
 import { icScalars, verificationKeyDigest, type Groth16Engine } from './engine.ts'
 import { selfTest } from './self-test.ts'
 
@@ -28,7 +36,6 @@ export interface MclProof {
 
 /** Decoded keys kept per thread. A cluster has few, and each holds memory of the instance until it is destroyed. */
 const keysMax = 16
-const halfOrder = (baseFieldOrder - 1n) / 2n
 
 /**
  * Starts mcl in this thread and returns its engine.
@@ -157,15 +164,6 @@ function liftG2({ x, largerY }: CompressedG2, what: string): G2 {
   point.setX(px)
   point.setY(toBigint(deciding) > halfOrder === largerY ? y : mcl.neg(y))
   point.setZ(fp2({ c0: 1n, c1: 0n }))
-  if (!point.isValidOrder()) {
-    throw new DecodeError(
-      'ERR_PROOF_SUBGROUP',
-      `${what} is outside the prime-order subgroup; send a proof made for BN254.`,
-    )
-  }
+  if (!point.isValidOrder()) throw offSubgroup(what)
   return point
-}
-
-function offCurve(what: string): DecodeError {
-  return new DecodeError('ERR_PROOF_POINT', `${what} is not on the curve; send a proof made for BN254.`)
 }
