@@ -1,14 +1,12 @@
 /** The replicated state, as a pure function of the log. */
 export { type OpenedBundle } from './plan/open-bundle.ts'
-export { groupsAtBackupPoint, groupsIn, hasDirectory, hasEnded, readBackupPoint } from './logs/backup-point.ts'
-export { type Directory } from './logs/directory.ts'
+export { groupsAtBackupPoint, groupsIn, hasDirectory, readBackupPoint } from './logs/backup-point.ts'
 export { type LogRole, type LogSigners, type Successor } from './logs/log-role.ts'
 export { handOverProposal, membersProposal } from './plan/order-answer.ts'
 export { checkpointsProposal, orderProposal } from './plan/order.ts'
 export { registryProposal } from './plan/root-sync.ts'
 export { type SplitPoint } from './logs/split-point.ts'
-export { Ledger, type BegunLedger, type LedgerOptions, type LedgerSnapshot } from './ledger.ts'
-export { type LedgerReads } from './ledger-reads.ts'
+export { Ledger, type BegunLedger, type LedgerOptions } from './ledger.ts'
 export { type RightGroup } from './logs/merge-states.ts'
 export { valueKeys } from './logs/successors.ts'
 export { restoredSuccessor, successorBy } from './logs/lost-group.ts'
@@ -17,22 +15,12 @@ export { openSnapshot } from './open-snapshot.ts'
 export { putMemberAddresses, readMemberAddresses } from './state/member-addresses.ts'
 export { envelopeOperation, fillWraps, storedEnvelopes } from './state/envelopes.ts'
 export { rewrapIn } from './plan/rewrap.ts'
-export { erasedAtStart, eraseOperation, type BundleOfLeaf, type Erasures } from './state/erasures.ts'
+export { erasedAtStart, eraseOperation, type BundleOfLeaf } from './state/erasures.ts'
 export { type UsedVersion } from './state/version-uses.ts'
-export { type Retention } from './state/retention.ts'
 export { builtInMachines } from './machines/built-in.ts'
-export { type NamedEntry } from './state/quarantines.ts'
 export { neededProof } from './plan/bundle.ts'
-export {
-  type Admission,
-  type ClosedBatch,
-  type EntryStamp,
-  type Leaf,
-  type NeededProof,
-  type Plan,
-  type Proposal,
-} from './state/entry.ts'
-export { type CommandContext, type StateMachine } from './machines/state-machine.ts'
+export { type Admission, type ClosedBatch, type EntryStamp, type Leaf, type Proposal } from './state/entry.ts'
+export { type StateMachine } from './machines/state-machine.ts'
 export { createMemoryState, type State } from './state/state.ts'
 export { cellDigest, type CellEvaluator } from './cells/cells.ts'
 export { type StoredAnswer } from './state/sessions.ts'

@@ -5,7 +5,7 @@
 import { encode, equalBytes } from '@cipherlog/core'
 import { sealedCellName, storedCellNames, type CommandHead, type SealedCellName } from '@cipherlog/format'
 import { stateKeys } from '../state/state-keys.ts'
-import { decodeStored, type State } from '../state/state.ts'
+import { readStored, type State } from '../state/state.ts'
 
 /**
  * The most names that one cell keeps. This many clients would have to give it a wrong name to keep the right one out.
@@ -43,6 +43,5 @@ export function givenNames(state: Pick<State, 'get'>, namespace: string, key: Ui
 }
 
 function namesAt(state: Pick<State, 'get'>, stateKey: Uint8Array) {
-  const stored = state.get(stateKey)
-  return stored === undefined ? [] : decodeStored(storedCellNames, stored)
+  return readStored(state, stateKey, storedCellNames) ?? []
 }

@@ -8,17 +8,11 @@ import { type GroupEntry } from '@cipherlog/format'
 import { storedCut, type StoredCut } from '@cipherlog/format/group-state'
 import { groupKeys } from '../state/state-keys.ts'
 import { Directory } from './directory.ts'
-import { decodeStored, type State } from '../state/state.ts'
+import { readStored, type State } from '../state/state.ts'
 
 /** Undefined if no backup was made since the cluster changed to many logs. */
 export function readBackupPoint(state: Pick<State, 'get'>): StoredCut | undefined {
-  const bytes = state.get(groupKeys.backupPoint)
-  return bytes === undefined ? undefined : decodeStored(storedCut, bytes)
-}
-
-/** Whether a state is that of a log which has handed its data over. */
-export function hasEnded(state: Pick<State, 'get'>): boolean {
-  return state.get(groupKeys.successors) !== undefined
+  return readStored(state, groupKeys.backupPoint, storedCut)
 }
 
 /** Whether a state is that of the root log of a cluster with many logs. */

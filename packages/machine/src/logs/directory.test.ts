@@ -41,9 +41,6 @@ test('a directory proves its entries as of the newest batch record, and opens ag
       expect(openEntry(each.prove(entry.number)!, { stateRoot: each.root() })).toEqual(entry)
     }
     expect(each.prove(3)).toBeUndefined()
-    expect(
-      [routingKeyOf('a'), middle, routingKeyOf('z')].map((routingKey) => each.groupAt(routingKey)?.number),
-    ).toEqual([1, 2, 2])
   }
   directory.record(state)
   expect(directory.root()[1]).toEqual(nodeHash(nodeHash(a, hashOf(changed)), c))

@@ -7,7 +7,6 @@
  */
 import { encode, equalBytes, invariant } from '@cipherlog/core'
 import { directoryRootAlgorithm, groupEntry, type EntryProof, type GroupEntry } from '@cipherlog/format'
-import { rangeContains } from '@cipherlog/registry'
 import { CellTree } from '../cells/cell-tree.ts'
 import { groupKeys, groupPrefixes } from '../state/state-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
@@ -44,11 +43,6 @@ export class Directory {
   prove(number: number): EntryProof | undefined {
     const entry = this.#encoded[number]
     return entry && { entry, entryCount: this.#tree.size, path: this.#tree.path(number) }
-  }
-
-  /** The entry of the group that serves a routing key, or that served it last if no successor is recorded yet. */
-  groupAt(routingKey: Uint8Array): GroupEntry | undefined {
-    return this.#entries.find((entry) => entry.successors === undefined && rangeContains(entry, routingKey))
   }
 
   /** All entries, including those of the open batch, by number. */

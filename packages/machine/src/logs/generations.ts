@@ -20,7 +20,7 @@ import { checkCircuits } from '../state/circuits.ts'
 import { inheritKeyUses, keyUseLogs } from '../state/idempotency-keys.ts'
 import { type Ledger } from '../ledger.ts'
 import { groupPrefixes, stateKeys, statePrefixes } from '../state/state-keys.ts'
-import { decodeStored, type State } from '../state/state.ts'
+import { clear, decodeStored, pairs, type State } from '../state/state.ts'
 
 /** The registry of a state. @throws CipherlogError `ERR_RULES_UNKNOWN` if it needs an unknown circuit. */
 export async function openRegistry(state: State): Promise<Registry> {
@@ -87,16 +87,6 @@ export async function endGeneration(
     const { highWaterMark } = decodeStored(storedClientSessions, value)
     state.put(key, encode(storedClientSessions, { highWaterMark, open: [] }))
   }
-}
-
-export async function clear(state: State, prefix: Uint8Array): Promise<void> {
-  for (const [key] of await pairs(state, prefix)) state.delete(key)
-}
-
-export async function pairs(state: Pick<State, 'iterate'>, prefix: Uint8Array): Promise<[Uint8Array, Uint8Array][]> {
-  const found: [Uint8Array, Uint8Array][] = []
-  for await (const pair of state.iterate(prefix)) found.push(pair)
-  return found
 }
 
 /**

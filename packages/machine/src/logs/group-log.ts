@@ -32,7 +32,7 @@ import {
 import { type Cells } from '../cells/cells.ts'
 import { groupKeys } from '../state/state-keys.ts'
 import { type BatchEnd, type LogRole, type LogSigners, type Successor } from './log-role.ts'
-import { decodeStored, type State } from '../state/state.ts'
+import { decodeStored, readStored, type State } from '../state/state.ts'
 import { readSuccessors, writeSuccessors } from './successors.ts'
 
 export class GroupLog implements LogRole {
@@ -70,8 +70,8 @@ export class GroupLog implements LogRole {
 
   /** The group whose state this is; undefined if it is that of a root log. */
   static open(registry: Registry, state: State): GroupLog | undefined {
-    const bytes = state.get(groupKeys.group)
-    return bytes === undefined ? undefined : new GroupLog(registry, state, decodeStored(storedGroup, bytes))
+    const stored = readStored(state, groupKeys.group, storedGroup)
+    return stored && new GroupLog(registry, state, stored)
   }
 
   get range(): KeyRange | undefined {

@@ -4,19 +4,16 @@
  * Both may have data outside their ranges, which their replicas delete at different times. So values, names of cells
  * and cells are taken by range alone. Records of common predecessors are equal in both.
  */
-import { concatBytes, emptyBytes, encode, readU64, utf8, writeU64 } from '@cipherlog/core'
+import { emptyBytes, encode, readU64, utf8 } from '@cipherlog/core'
 import { storedCell, storedEnvelope, storedErasure, type StoredCell, type StoredErasure } from '@cipherlog/format'
 import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
 import { dropStrayRewraps } from '../state/envelopes.ts'
 import { isAfter } from '../state/erasures.ts'
 import { keyUsesMissing } from '../state/idempotency-keys.ts'
-import { pairs } from './generations.ts'
 import { pairsInRange } from './served-pairs.ts'
 import { groupPrefixes, stateKeys, statePrefixes } from '../state/state-keys.ts'
-import { decodeStored, type State } from '../state/state.ts'
+import { decodeStored, pairs, type State, type ReadableState } from '../state/state.ts'
 import { mergeVersionUses } from '../state/version-uses.ts'
-
-type ReadableState = Pick<State, 'get' | 'iterate'>
 
 /** The right group of a merge. */
 export interface RightGroup {
@@ -55,7 +52,7 @@ export async function mergeStates(
     }
   }
   const cells = [...(await cellsOf(left)), ...(await cellsOf(right))]
-  await renumber(state, statePrefixes.cells, cellValues(cells))
+  await renumberCells(state, cells)
 
   for (const letter of right.isJoined === true ? [] : [letters.values, letters.cellNames, letters.erasures]) {
     for await (const [key] of pairsInRange(state, letter, emptyBytes, right.range)) state.delete(key)
@@ -82,27 +79,18 @@ export async function mergeStates(
 
 const erasureIn = (bytes: Uint8Array): StoredErasure => decodeStored(storedErasure, bytes)
 
-/** Replaces all records of a kind by these, whose keys count from 0. */
-async function renumber(state: State, prefix: Uint8Array, values: Iterable<Uint8Array>): Promise<void> {
-  const before = await pairs(state, prefix)
-  let count = 0
-  for (const value of values) state.put(numbered(prefix, count++), value)
-  for (const [key] of before) if (readU64(key, prefix.length) >= count) state.delete(key)
+/**
+ * Replaces all cells by these, numbered from 0 without tombstones. Otherwise the number of tombstones would double with
+ * each split and merge.
+ */
+async function renumberCells(state: State, cells: readonly StoredCell[]): Promise<void> {
+  const before = await pairs(state, statePrefixes.cells)
+  for (const [number, cell] of cells.entries())
+    state.put(stateKeys.cell(number), encode(storedCell, { ...cell, number }))
+  for (const [key] of before) if (readU64(key, statePrefixes.cells.length) >= cells.length) state.delete(key)
 }
 
 async function cellsOf({ state, range }: JoinedLog): Promise<StoredCell[]> {
   const cells = (await pairs(state, statePrefixes.cells)).map(([, value]) => decodeStored(storedCell, value))
   return cells.filter(({ namespace, key }) => rangeContains(range, routingKeyOf(namespace, key)))
-}
-
-/**
- * Renumbers the cells without tombstones. Otherwise the number of tombstones would double with each split and merge.
- */
-const cellValues = (cells: readonly StoredCell[]): Uint8Array[] =>
-  cells.map((cell, number) => encode(storedCell, { ...cell, number }))
-
-function numbered(prefix: Uint8Array, number: number): Uint8Array {
-  const key = concatBytes(prefix, new Uint8Array(8))
-  writeU64(key, prefix.length, number)
-  return key
 }

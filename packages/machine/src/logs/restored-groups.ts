@@ -18,10 +18,9 @@ import {
 import { storedGroup, storedLastOrder } from '@cipherlog/format/group-state'
 import { openGroupStart, originOfGroup, successorId, type Registry } from '@cipherlog/registry'
 import { type Directory } from './directory.ts'
-import { clear } from './generations.ts'
 import { type Successor } from './log-role.ts'
 import { groupKeys, groupPrefixes, stateKeys, statePrefixes } from '../state/state-keys.ts'
-import { decodeStored, type State } from '../state/state.ts'
+import { clear, decodeStored, type State } from '../state/state.ts'
 import { readSuccessors, writeSuccessors } from './successors.ts'
 
 /**

@@ -12,7 +12,7 @@ import { type Cells } from '../cells/cells.ts'
 import { groupKeys } from '../state/state-keys.ts'
 import { Directory } from './directory.ts'
 import { type BatchEnd, type LogRole, type LogSigners, type Successor } from './log-role.ts'
-import { decodeStored, type State } from '../state/state.ts'
+import { readStored, type State } from '../state/state.ts'
 import { readSuccessors, writeSuccessors } from './successors.ts'
 
 const everything: KeyRange = { from: emptyBytes }
@@ -43,8 +43,7 @@ export class RootLog implements LogRole {
     this.#state = state
     this.#directory = directory
     this.#successors = readSuccessors(state) ?? []
-    const lastOrder = state.get(groupKeys.lastOrder)
-    this.#lastOrder = lastOrder === undefined ? 0 : decodeStored(storedLastOrder, lastOrder)[0]
+    this.#lastOrder = readStored(state, groupKeys.lastOrder, storedLastOrder)?.[0] ?? 0
   }
 
   static async open(registry: Registry, state: State): Promise<RootLog> {

@@ -10,9 +10,8 @@ import { withoutExpired } from '../state/retention.ts'
 import { groupKeys } from '../state/state-keys.ts'
 import { type LogRole } from './log-role.ts'
 import { stateLetters } from './state-records.ts'
-import { decodeStored, type State } from '../state/state.ts'
+import { decodeStored, type ReadableState } from '../state/state.ts'
 
-type ReadableState = Pick<State, 'get' | 'iterate'>
 type Pairs = Iterable<SnapshotPair> | AsyncIterable<SnapshotPair>
 
 /** Kinds of records that are stored under their routing key: values, names of cells, erasures. */

@@ -20,16 +20,14 @@ import { storedGroup, storedSuccessors, type StoredSuccessor } from '@cipherlog/
 import { type KeyRange } from '@cipherlog/registry'
 import { inheritKeyUses, keyUseLogs, keyUsesMissing } from '../state/idempotency-keys.ts'
 import { putMemberAddresses } from '../state/member-addresses.ts'
-import { clear, pairs } from './generations.ts'
 import { type Successor } from './log-role.ts'
 import { groupKeys, groupPrefixes, stateKeys, statePrefixes } from '../state/state-keys.ts'
-import { decodeStored, type State } from '../state/state.ts'
+import { clear, decodeStored, pairs, readStored, type State } from '../state/state.ts'
 import { mergeStates, type RightGroup } from './merge-states.ts'
 
 /** The successors of an ended log; undefined while it serves. */
 export function readSuccessors(state: Pick<State, 'get'>): readonly Successor[] | undefined {
-  const bytes = state.get(groupKeys.successors)
-  return bytes && decodeStored(storedSuccessors, bytes).map(opened)
+  return readStored(state, groupKeys.successors, storedSuccessors)?.map(opened)
 }
 
 /** Writes the successors of a log that ends with the batch that is being closed. All have the same members at first. */
@@ -38,10 +36,9 @@ export function writeSuccessors(
   starts: readonly SuccessorStart[],
   { members, cellCount }: { readonly members: CosignerSet; readonly cellCount: number },
 ): readonly Successor[] {
-  const addresses = members.members.flatMap(({ peerId }) => {
-    const address = state.get(stateKeys.memberAddress(peerId))
-    return address === undefined ? [] : [decodeStored(memberAddress, address)]
-  })
+  const addresses = members.members.flatMap(
+    ({ peerId }) => readStored(state, stateKeys.memberAddress(peerId), memberAddress) ?? [],
+  )
   const stored = starts.map((start): StoredSuccessor => {
     return { start: encode(successorStart, start), members, addresses, cellCount }
   })

@@ -16,7 +16,8 @@ import { isGone } from '../state/newest-value.ts'
 import { mayBeDeleted } from '../state/retention.ts'
 import { stateKeys } from '../state/state-keys.ts'
 import { type CommandContext, type StateMachine } from './state-machine.ts'
-import { decodeStored } from '../state/state.ts'
+import { readStored } from '../state/state.ts'
+import { isAfter } from '../state/erasures.ts'
 
 export const kvMachine: StateMachine = {
   name: 'kv',
@@ -73,7 +74,7 @@ function holds({ position, otherKey, unwrittenUntil }: Condition, key: Uint8Arra
     return value === undefined || isGone(value, context.logTime, context.envelopes) ? undefined : value
   }
   const [own, other] = [valueAt(key), otherKey && valueAt(otherKey)]
-  const newest = own === undefined || (other !== undefined && isBefore(own, other)) ? other : own
+  const newest = own === undefined || (other !== undefined && isAfter(other, own)) ? other : own
   if (newest === undefined || position === undefined) return newest === position
   const { generation = 0, leaf, command } = newest
   return generation === position.generation && leaf === position.leaf && command === position.command
@@ -85,11 +86,6 @@ function holds({ position, otherKey, unwrittenUntil }: Condition, key: Uint8Arra
  */
 function storedAt({ state, namespace, kept, logTime }: CommandContext, key: Uint8Array): StoredValue | undefined {
   if (kept !== undefined && !rangeContains(kept, routingKeyOf(namespace.name, key))) return undefined
-  const bytes = state.get(stateKeys.value(namespace.name, key))
-  const value = bytes && decodeStored(storedValue, bytes)
+  const value = readStored(state, stateKeys.value(namespace.name, key), storedValue)
   return value === undefined || mayBeDeleted(value, logTime) ? undefined : value
-}
-
-function isBefore(a: StoredValue, b: StoredValue): boolean {
-  return ((a.generation ?? 0) - (b.generation ?? 0) || a.leaf - b.leaf || a.command - b.command) < 0
 }

@@ -37,7 +37,7 @@ import {
 } from '@cipherlog/format'
 import { storedSlicesMax } from '@cipherlog/format/cell'
 import { findCircuit } from '@cipherlog/proof'
-import { erasureEndsBatchSince, type Registry } from '@cipherlog/registry'
+import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
 import { argumentsOf, headForMachine } from '../state/command-arguments.ts'
 import { keepCellName } from '../cells/cell-names.ts'
 import {
@@ -50,7 +50,6 @@ import {
 import {
   acceptsErasure,
   applyErasure,
-  erasuresSince,
   eraseOperation,
   isErasure,
   isOfAny,

@@ -5,6 +5,7 @@
 import { DecodeError, encode, RefusedError } from '@cipherlog/core'
 import { leafRecord, type LeafRecord } from '@cipherlog/format'
 import { type KeyRange, type Registry } from '@cipherlog/registry'
+import { sha256 } from '@cipherlog/crypto/hash'
 import { type Cells } from '../cells/cells.ts'
 import { type Admission, type Effect, type LeafContent, type NeededProof, type Proposal } from '../state/entry.ts'
 import { type EnvelopeOwners } from '../state/envelopes.ts'
@@ -101,5 +102,22 @@ export function leafWithoutBody(signed: Uint8Array, record: LeafRecord): LeafCon
     trailBody: new Uint8Array(0),
     digest: record.digest,
     verdicts: record.verdicts ?? [],
+  }
+}
+
+/** The plan of an unsigned entry about groups. @param change - changes the state when the entry is applied. */
+export function acceptUnsigned(
+  { group }: PlanContext,
+  { kind, signed }: Proposal,
+  change: (leafIndex: number) => void,
+): Planned {
+  return {
+    outcome: 'accepted',
+    proofs: [],
+    admission: operatorsWork,
+    run: (_proofs, stamp, leafIndex) => {
+      change(leafIndex)
+      return leafWithoutBody(signed, { kind, group, ...stamp, digest: sha256(signed) })
+    },
   }
 }

@@ -6,11 +6,10 @@
  * the end of the right one. Otherwise one of them could have ended for a successor that never begins.
  */
 import { decode, emptyBytes, encode, RefusedError } from '@cipherlog/core'
-import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds, orderAnswer, unsignedLeaf, type OrderAnswer } from '@cipherlog/format'
 import { answerKind, isRightOf } from '@cipherlog/registry'
 import { type Proposal } from '../state/entry.ts'
-import { checkNoBody, leafWithoutBody, operatorsWork, type PlanContext, type Planned } from './context.ts'
+import { acceptUnsigned, checkNoBody, type PlanContext, type Planned } from './context.ts'
 
 /** The proposal of a `handOver` entry. */
 export function handOverProposal(answer: OrderAnswer): Proposal {
@@ -29,7 +28,8 @@ function answerProposal(kind: number, answer: OrderAnswer): Proposal {
   return { kind, signed: encode(unsignedLeaf, [encode(orderAnswer, answer)]), body: emptyBytes }
 }
 
-export function planAnswer({ log, group }: PlanContext, proposal: Proposal): Planned {
+export function planAnswer(context: PlanContext, proposal: Proposal): Planned {
+  const { log, group } = context
   checkNoBody(proposal)
   if (log.kind !== 'group') throw new RefusedError('ERR_OTHER_GROUP', 'The root log gets no orders.')
   const { kind, signed } = proposal
@@ -53,13 +53,5 @@ export function planAnswer({ log, group }: PlanContext, proposal: Proposal): Pla
       { details: { order: answer.order } },
     )
   }
-  return {
-    outcome: 'accepted',
-    proofs: [],
-    admission: operatorsWork,
-    run: (_proofs, stamp, leafIndex) => {
-      log.answer(answer, leafIndex)
-      return leafWithoutBody(signed, { kind, group, ...stamp, digest: sha256(signed) })
-    },
-  }
+  return acceptUnsigned(context, proposal, (leafIndex) => log.answer(answer, leafIndex))
 }

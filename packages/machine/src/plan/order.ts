@@ -2,8 +2,16 @@
  * Plans the entries that the root log's leader proposes about groups: `order` asks a group for a change, and
  * `checkpoints` records the progress of groups. These entries are unsigned: every replica checks their content.
  */
-import { decode, encode, equalBytes, PolicyError, RefusedError, toHex, VerificationError } from '@cipherlog/core'
-import { sha256 } from '@cipherlog/crypto/hash'
+import {
+  decode,
+  emptyBytes,
+  encode,
+  equalBytes,
+  PolicyError,
+  RefusedError,
+  toHex,
+  VerificationError,
+} from '@cipherlog/core'
 import {
   groupCheckpoints,
   groupOrder,
@@ -14,10 +22,9 @@ import {
   type GroupOrder,
 } from '@cipherlog/format'
 import { afterAnswer, checkGroupCheckpoint, openedOrder, problemOfOrder, type GroupsAfter } from '@cipherlog/registry'
-import { emptyBytes } from '@cipherlog/core'
 import { type Proposal } from '../state/entry.ts'
 import { type Directory } from '../logs/directory.ts'
-import { checkNoBody, leafWithoutBody, operatorsWork, type PlanContext, type Planned } from './context.ts'
+import { acceptUnsigned, checkNoBody, type PlanContext, type Planned } from './context.ts'
 import { type RootLog } from '../logs/root-log.ts'
 
 /** The proposal of an `order` entry. */
@@ -44,7 +51,7 @@ export function planOrder(context: PlanContext, proposal: Proposal): Planned {
   const problem = problemOfOrder(entry, order, context.registry, neighbour)
   if (problem !== undefined) throw badOrder(problem)
   const opened = openedOrder(order, context.registry, directory.nextGeneration)
-  return changing(context, proposal, () => {
+  return acceptUnsigned(context, proposal, () => {
     log.recordOrder(order.number)
     for (const asked of neighbour === undefined ? [entry] : [entry, neighbour])
       directory.put({ ...asked, order: opened })
@@ -70,7 +77,7 @@ export function planCheckpoints(context: PlanContext, proposal: Proposal): Plann
     for (const each of after.changed) changed.set(toHex(each.group), each)
     begun.push(...after.begun)
   }
-  return changing(context, proposal, () => {
+  return acceptUnsigned(context, proposal, () => {
     for (const entry of changed.values()) directory.put(entry)
     for (const next of begun) directory.put({ ...next, number: directory.presentSize })
   })
@@ -98,19 +105,6 @@ function recorded(
   } catch (cause) {
     if (!(cause instanceof VerificationError || cause instanceof PolicyError)) throw cause
     throw badCheckpoint(`A checkpoint of group ${toHex(entry.group)} is not valid: ${cause.message}`, cause)
-  }
-}
-
-/** A plan that changes the directory. */
-function changing({ group }: PlanContext, { kind, signed }: Proposal, change: () => void): Planned {
-  return {
-    outcome: 'accepted',
-    proofs: [],
-    admission: operatorsWork,
-    run: (_proofs, stamp) => {
-      change()
-      return leafWithoutBody(signed, { kind, group, ...stamp, digest: sha256(signed) })
-    },
   }
 }
 

@@ -5,12 +5,11 @@
  * Operators cannot quarantine such an entry, because the key events of later ones build on it.
  */
 import { decode, emptyBytes, encode, equalBytes, PolicyError, RefusedError, VerificationError } from '@cipherlog/core'
-import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds, registryLeaf, unsignedLeaf, type GroupEntry, type RegistryLeaf } from '@cipherlog/format'
 import { followedEvents } from '@cipherlog/format/group-leaves'
 import { syncRegistry, type SyncedRegistry } from '@cipherlog/registry'
 import { type Proposal } from '../state/entry.ts'
-import { leafWithoutBody, operatorsWork, type PlanContext, type Planned, type PlanMode } from './context.ts'
+import { acceptUnsigned, type PlanContext, type Planned, type PlanMode } from './context.ts'
 import { checkKnown } from './key-event.ts'
 
 /** The proposal of a `registry` entry. @param events - the signed key events since the last one, in order. */
@@ -22,7 +21,8 @@ export function registryProposal(leaf: RegistryLeaf, events: readonly Uint8Array
   }
 }
 
-export function planRegistry(context: PlanContext, { signed, body }: Proposal, { logTime }: PlanMode): Planned {
+export function planRegistry(context: PlanContext, proposal: Proposal, { logTime }: PlanMode): Planned {
+  const { signed, body } = proposal
   const { log, registry, machines, group } = context
   if (log.kind !== 'group') {
     throw new RefusedError('ERR_OTHER_GROUP', 'The root log does not sync with another log; send the entry to a group.')
@@ -43,15 +43,7 @@ export function planRegistry(context: PlanContext, { signed, body }: Proposal, {
     throw new RefusedError('ERR_GROUP_WORD', 'Key events follow a backup in the root log attestation; send them later.')
   }
   for (const { event } of synced.events) checkKnown(event.operation, machines)
-  return {
-    outcome: 'accepted',
-    proofs: [],
-    admission: operatorsWork,
-    run: (_proofs, stamp, leafIndex) => {
-      log.sync(synced, stamp.logTime, leafIndex)
-      return leafWithoutBody(signed, { kind: leafKinds.registry, group, ...stamp, digest: sha256(signed) })
-    },
-  }
+  return acceptUnsigned(context, proposal, (leafIndex) => log.sync(synced, logTime, leafIndex))
 }
 
 /** Whether an order merges another group into this one. */

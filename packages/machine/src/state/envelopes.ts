@@ -17,17 +17,13 @@ import {
 } from '@cipherlog/format'
 import { hasExactly } from './command-arguments.ts'
 import { stateKeys, statePrefixes } from './state-keys.ts'
-import { decodeStored, mapKey, type State, type Transaction } from './state.ts'
+import { decodeStored, mapKey, pairs, readStored, type State, type Transaction } from './state.ts'
 
 /** The operation that writes an envelope, in any namespace of its keyset. */
 export const envelopeOperation = 'envelope'
 
-export function storedEnvelopeOf(
-  state: { get(key: Uint8Array): Uint8Array | undefined },
-  id: Uint8Array,
-): StoredEnvelope | undefined {
-  const bytes = state.get(stateKeys.envelope(id))
-  return bytes === undefined ? undefined : decodeStored(storedEnvelope, bytes)
+export function storedEnvelopeOf(state: Pick<State, 'get'>, id: Uint8Array): StoredEnvelope | undefined {
+  return readStored(state, stateKeys.envelope(id), storedEnvelope)
 }
 
 /** Whether the head of an envelope command has the right parts. Pure. */
@@ -170,9 +166,7 @@ export async function* storedEnvelopes(
  *   signed.
  */
 export async function fillWraps(state: State, wrapsOf: (id: Uint8Array) => Promise<Uint8Array>): Promise<void> {
-  const found: [Uint8Array, Uint8Array][] = []
-  for await (const pair of state.iterate(statePrefixes.envelopes)) found.push(pair)
-  for (const [key, value] of found) {
+  for (const [key, value] of await pairs(state, statePrefixes.envelopes)) {
     const { erased, rewrapped } = decodeStored(storedEnvelope, value)
     if (erased !== undefined || rewrapped !== undefined) continue
     const wraps = await wrapsOf(key.slice(statePrefixes.envelopes.length))

@@ -37,9 +37,8 @@ import {
 import { argumentsOf, hasExactly } from './command-arguments.ts'
 import { storedEnvelopeOf, type EnvelopeOwners } from './envelopes.ts'
 import { stateKeys } from './state-keys.ts'
-import { decodeStored, mapKey, type State, type Transaction } from './state.ts'
+import { decodeStored, mapKey, readStored, type State, type Transaction } from './state.ts'
 
-export { erasuresSince }
 export const eraseOperation = 'erase'
 
 /** A subject of a keyset. */
@@ -143,8 +142,7 @@ export class Erasures {
 
   /** Position of the newest erasure; undefined if the log has none. */
   get newest(): StoredErasure | undefined {
-    const bytes = this.#state.get(stateKeys.newestErasure)
-    return bytes && decodeStored(storedErasure, bytes)
+    return readStored(this.#state, stateKeys.newestErasure, storedErasure)
   }
 
   /** Records the subjects that an applied bundle erases. */

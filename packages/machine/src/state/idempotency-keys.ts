@@ -16,7 +16,7 @@ import {
 import { storedGroup } from '@cipherlog/format/group-state'
 import { idempotencyKeyMs } from '@cipherlog/registry'
 import { groupKeys, stateKeys } from './state-keys.ts'
-import { decodeStored, mapKey, type State } from './state.ts'
+import { decodeStored, mapKey, readStored, type State } from './state.ts'
 
 interface KeyUse {
   readonly namespace: string
@@ -36,8 +36,7 @@ export const isFree = (usedAt: number, logTime: number): boolean => logTime - us
 
 /** The ended logs whose keys a log knows, in order of generation. */
 export function keyUseLogs(state: Pick<State, 'get'>): readonly StoredKeyUseLog[] {
-  const bytes = state.get(stateKeys.keyUseLogs)
-  return bytes === undefined ? [] : decodeStored(storedKeyUseLogs, bytes)
+  return readStored(state, stateKeys.keyUseLogs, storedKeyUseLogs) ?? []
 }
 
 /** Lets a log know the keys of ended ones. It drops logs whose keys have all expired. */
@@ -78,8 +77,7 @@ export class IdempotencyKeys {
   firstUse(client: Uint8Array, namespace: string, key: Uint8Array, logTime: number): StoredKeyUse | undefined {
     let newest: StoredKeyUse | undefined
     for (const generation of this.#generations) {
-      const bytes = this.#state.get(stateKeys.keyUse(generation, client, namespace, key))
-      const use = bytes && decodeStored(storedKeyUse, bytes)
+      const use = readStored(this.#state, stateKeys.keyUse(generation, client, namespace, key), storedKeyUse)
       // Two groups that were merged may both have one. The later one expires later.
       if (use !== undefined && use.logTime > (newest?.logTime ?? -1)) newest = use
     }

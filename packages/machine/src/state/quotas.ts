@@ -8,12 +8,8 @@
  */
 import { encode } from '@cipherlog/core'
 import { storedQuota, type CommandHead, type Grant } from '@cipherlog/format'
-import { decodeStored } from './state.ts'
+import { readStored, type State } from './state.ts'
 import { stateKeys } from './state-keys.ts'
-
-interface QuotaState {
-  get(key: Uint8Array): Uint8Array | undefined
-}
 
 const minuteMs = 60_000
 
@@ -24,13 +20,11 @@ export class QuotaUse {
   #proofs = 0
   #bytes = 0
 
-  constructor(state: QuotaState, client: Uint8Array, logTime: number) {
+  constructor(state: Pick<State, 'get'>, client: Uint8Array, logTime: number) {
     this.#client = client
     this.#minute = Math.floor(logTime / minuteMs)
-    const bytes = state.get(stateKeys.quota(client))
-    if (bytes === undefined) return
-    const stored = decodeStored(storedQuota, bytes)
-    if (stored.minute === this.#minute) {
+    const stored = readStored(state, stateKeys.quota(client), storedQuota)
+    if (stored?.minute === this.#minute) {
       this.#proofs = stored.proofs
       this.#bytes = stored.bytes
     }
@@ -47,7 +41,7 @@ export class QuotaUse {
     return true
   }
 
-  save(state: { put(key: Uint8Array, value: Uint8Array): void }): void {
+  save(state: Pick<State, 'put'>): void {
     state.put(
       stateKeys.quota(this.#client),
       encode(storedQuota, { client: this.#client, minute: this.#minute, proofs: this.#proofs, bytes: this.#bytes }),

@@ -23,7 +23,7 @@ import { type LogRole } from '../logs/log-role.ts'
 import { isFree } from './idempotency-keys.ts'
 import { hasExpired, isGone } from './newest-value.ts'
 import { stateKeys } from './state-keys.ts'
-import { decodeStored, type State } from './state.ts'
+import { decodeStored, readStored, type State } from './state.ts'
 
 interface CommandPosition {
   readonly generation: number
@@ -104,9 +104,8 @@ export class Retention {
 
   /** Also true for a command that was rejected. */
   #isReplaced({ namespace, key }: CommandHead, at: CommandPosition): boolean {
-    const bytes = key && this.#context.state.get(stateKeys.value(namespace, key))
-    if (bytes === undefined) return true
-    const value = decodeStored(storedValue, bytes)
+    const value = key && readStored(this.#context.state, stateKeys.value(namespace, key), storedValue)
+    if (value === undefined) return true
     // Where an older value of the name would come back, the record stays.
     if (isGone(value, this.#context.logTime, undefined)) return true
     const { generation = 0, leaf, command } = value

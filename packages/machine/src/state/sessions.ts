@@ -7,16 +7,8 @@
  */
 import { encode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
 import { group0, storedClientSessions, storedSession, type StoredSession } from '@cipherlog/format'
-import { decodeStored } from './state.ts'
+import { readStored, type State } from './state.ts'
 import { groupKeys, stateKeys } from './state-keys.ts'
-
-interface ReadState {
-  get(key: Uint8Array): Uint8Array | undefined
-}
-interface WriteState extends ReadState {
-  put(key: Uint8Array, value: Uint8Array): void
-  delete(key: Uint8Array): void
-}
 
 /** The client and the log of a session. */
 export interface SessionOwner {
@@ -38,19 +30,17 @@ export interface StoredAnswer {
   readonly verdicts: readonly number[]
 }
 
-export function clientSessions(state: ReadState, owner: SessionOwner): { highWaterMark: number; open: number[] } {
-  const bytes = state.get(ownerKeys.clientSessions(owner))
-  return bytes === undefined ? { highWaterMark: 0, open: [] } : decodeStored(storedClientSessions, bytes)
+export function clientSessions(state: State, owner: SessionOwner): { highWaterMark: number; open: number[] } {
+  return readStored(state, ownerKeys.clientSessions(owner), storedClientSessions) ?? { highWaterMark: 0, open: [] }
 }
 
-export function session(state: ReadState, owner: SessionOwner, number: number): StoredSession | undefined {
-  const bytes = state.get(ownerKeys.session(owner, number))
-  return bytes === undefined ? undefined : decodeStored(storedSession, bytes)
+export function session(state: State, owner: SessionOwner, number: number): StoredSession | undefined {
+  return readStored(state, ownerKeys.session(owner, number), storedSession)
 }
 
 /** The highest session number of a client, and its open sessions with their last sequence. */
 export function openSessions(
-  state: ReadState,
+  state: State,
   owner: SessionOwner,
 ): { highWaterMark: number; open: { number: number; lastSequence: number }[] } {
   const { highWaterMark, open } = clientSessions(state, owner)
@@ -67,7 +57,7 @@ export function openSessions(
  * @throws RefusedError `ERR_SESSION_EXPIRED`
  */
 export function checkOpening(
-  state: ReadState,
+  state: State,
   owner: SessionOwner,
   number: number,
   digest: Uint8Array,
@@ -90,7 +80,7 @@ export function checkOpening(
  *   `ERR_SEQUENCE_GAP`
  */
 export function checkSequence(
-  state: ReadState,
+  state: State,
   owner: SessionOwner,
   number: number,
   firstSequence: number,
@@ -162,7 +152,7 @@ export class EndedSessions {
  * @returns the session that was evicted for it.
  */
 export function recordOpening(
-  state: WriteState,
+  state: State,
   owner: SessionOwner,
   number: number,
   answer: StoredAnswer,
@@ -193,7 +183,7 @@ export function recordOpening(
 
 /** Records a bundle as its session's last. */
 export function recordBundle(
-  state: WriteState,
+  state: State,
   owner: SessionOwner,
   number: number,
   firstSequence: number,

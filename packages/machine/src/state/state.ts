@@ -18,6 +18,8 @@ export interface State {
   ): Iterable<[Uint8Array, Uint8Array]> | AsyncIterable<[Uint8Array, Uint8Array]>
 }
 
+export type ReadableState = Pick<State, 'get' | 'iterate'>
+
 /**
  * Decodes a record of the state. Bytes that do not decode are damage on this replica's disk. If they counted as a fault
  * of the proposal, this replica would refuse a proposal that the others apply.
@@ -30,6 +32,23 @@ export function decodeStored<T>(codec: Codec<T>, bytes: Uint8Array): T {
     if (!(error instanceof DecodeError)) throw error
     throw new InvariantViolation(`The state store holds a damaged record: ${error.message}`)
   }
+}
+
+/** The record under a key; undefined if there is none. @throws as {@link decodeStored}. */
+export function readStored<T>(state: Pick<State, 'get'>, key: Uint8Array, codec: Codec<T>): T | undefined {
+  const bytes = state.get(key)
+  return bytes && decodeStored(codec, bytes)
+}
+
+/** Deletes all records whose key starts with `prefix`. */
+export async function clear(state: State, prefix: Uint8Array): Promise<void> {
+  for (const [key] of await pairs(state, prefix)) state.delete(key)
+}
+
+export async function pairs(state: Pick<State, 'iterate'>, prefix: Uint8Array): Promise<[Uint8Array, Uint8Array][]> {
+  const found: [Uint8Array, Uint8Array][] = []
+  for await (const pair of state.iterate(prefix)) found.push(pair)
+  return found
 }
 
 /** Bytes as a string of the same length: a map key that compares by content. Use it for short keys. */

@@ -11,7 +11,7 @@ import { verdicts, type CommandHead } from '@cipherlog/format'
 import { storedVersionUse, type StoredVersionUse } from '@cipherlog/format/state'
 import { endOfUse, keyLifeSince, type KeysetEntry, type Registry, type VersionUse } from '@cipherlog/registry'
 import { stateKeys, statePrefixes } from './state-keys.ts'
-import { decodeStored, type State } from './state.ts'
+import { decodeStored, type State, type ReadableState } from './state.ts'
 
 /** A key version and its usage. */
 export interface UsedVersion extends VersionUse {
@@ -116,8 +116,6 @@ function isUsedUp(entry: KeysetEntry, use: StoredVersionUse): boolean {
   const end = endOfUse(entry, writtenBefore(use, entry.rules.setBy))
   return use.entries >= end.entries || use.bytes >= end.bytes
 }
-
-type ReadableState = Pick<State, 'get' | 'iterate'>
 
 /** Adds up the usage of two groups that merge. @param state - the left group's, which becomes the merged state. */
 export async function mergeVersionUses(state: State, right: ReadableState): Promise<void> {
