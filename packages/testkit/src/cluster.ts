@@ -8,7 +8,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { systemRandom, toHex } from '@cipherlog/core'
+import { pollUntil, systemClock, systemRandom, toHex } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { group0, modes, type Circuit, type Limits, type TrustPolicy } from '@cipherlog/format'
 import {
@@ -199,12 +199,9 @@ class Replica implements TestReplica {
 }
 
 async function ready(replicas: readonly Replica[]): Promise<void> {
-  const deadline = Date.now() + 30_000
   const isReady = (): boolean =>
     replicas.some(({ node }) => node?.replica.status().role === 'leader') &&
     replicas.every(({ node }) => (node?.replica.status().publishedSize ?? 0) >= 2)
-  while (!isReady()) {
-    if (Date.now() > deadline) throw new Error('The test cluster did not come up in 30 s.')
-    await new Promise((resolve) => setTimeout(resolve, 20))
-  }
+  const isUp = await pollUntil(systemClock, { msMax: 30_000, pollMs: 20 }, isReady)
+  if (isUp === undefined) throw new Error('The test cluster did not come up in 30 s.')
 }

@@ -1,9 +1,6 @@
 /** Internal tools for tests: seeded randomness, a simulated Raft cluster with checkers. */
 export { Prng } from './prng.ts'
-export { type RaftDisk } from './raft/disk.ts'
-export { noRaftFaults, type RaftFaults, type RaftNetworkCounts } from './raft/faults.ts'
 export { RaftNetwork } from './raft/network.ts'
-export { raftNetworkConfig, type RaftNetworkOptions } from './raft/options.ts'
 export { runRaftSeed } from './raft/seed.ts'
 export { type ElectionTimeouts, timeWithoutLeader } from './raft/election-times.ts'
 export { type Exploration, exploreRaft } from './explorer/explore-raft.ts'

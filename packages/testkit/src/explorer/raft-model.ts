@@ -14,17 +14,18 @@
 import { toHex } from '@cipherlog/core'
 import {
   confStateOf,
-  type Effect,
   type EntryRef,
   type HardState,
   type Input,
   type Message,
   type PeerId,
   Raft,
+  type RaftDump,
 } from '@cipherlog/raft'
 import { raftNetworkConfig } from '../raft/options.ts'
 import { canonical, permuted } from './canonical.ts'
 import { Interned } from './interned.ts'
+import { partsOf, type RaftWrite, type WritePart } from '../raft/disk.ts'
 
 export interface RaftBounds {
   readonly nodes: number
@@ -65,15 +66,12 @@ export interface Steps {
   readonly caught: readonly Outcome[]
 }
 
-type Write = Extract<Effect, { type: 'append' }>
-type Dump = ReturnType<Raft['dump']>
-
 /** One node: the core, its disk, and the writes between them. */
 interface Local {
   readonly id: PeerId
-  readonly dump: Dump
+  readonly dump: RaftDump
   readonly disk: { readonly hardState: HardState; readonly refs: readonly EntryRef[] }
-  readonly writes: readonly Write[]
+  readonly writes: readonly RaftWrite[]
 }
 
 /** The part of a node's state that checkers read. */
@@ -266,19 +264,7 @@ export class RaftModel {
   }
 }
 
-/** The steps in which a write reaches the disk. */
-function partsOf({ hardState, truncateFrom, entries }: Write): Omit<Write, 'type' | 'ioId'>[] {
-  return [
-    ...(hardState === undefined ? [] : [{ hardState, entries: [] }]),
-    ...(truncateFrom === undefined ? [] : [{ truncateFrom, entries: [] }]),
-    ...entries.map((entry) => ({ entries: [entry] })),
-  ]
-}
-
-function writePart(
-  disk: Local['disk'],
-  { hardState, truncateFrom, entries }: Omit<Write, 'type' | 'ioId'>,
-): Local['disk'] {
+function writePart(disk: Local['disk'], { hardState, truncateFrom, entries }: WritePart): Local['disk'] {
   const kept = truncateFrom === undefined ? disk.refs : disk.refs.slice(0, truncateFrom - 1)
   return { hardState: hardState ?? disk.hardState, refs: [...kept, ...entries.map(({ ref }) => ref)] }
 }

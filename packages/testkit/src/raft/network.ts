@@ -34,6 +34,7 @@ import {
   refAt,
   stateIn,
   writePart,
+  type WritePart,
 } from './disk.ts'
 import { noCounts, noRaftFaults, strike, type RaftFaults, type RaftNetworkCounts } from './faults.ts'
 import { converge } from './convergence.ts'
@@ -277,10 +278,7 @@ export class RaftNetwork {
     const parts = node.diskHangs ? [] : node.writes.flatMap(({ effect }) => partsOf(effect))
     const done = this.prng.between(0, parts.length)
     if (done > 0 && done < parts.length) this.counts['tornWrites']!++
-    for (const part of parts.slice(0, done)) {
-      if (part.truncateFrom !== undefined) this.#truncating(node.disk, part.truncateFrom)
-      writePart(node.disk, part)
-    }
+    for (const part of parts.slice(0, done)) this.#writePart(node.disk, part)
     node.raft = undefined
     node.writes = []
     node.fetch = undefined
@@ -466,14 +464,7 @@ export class RaftNetwork {
       })
     }
     const confIndex = Math.min(before.commit, before.durableIndex)
-    if (node.raft === raft) {
-      this.counts['committed']! += this.checker.checkCommit(
-        { id, raft, disk: node.disk },
-        node.checkedCommit,
-        confIndex,
-      )
-      node.checkedCommit = Math.max(node.checkedCommit, raft.status.commit)
-    }
+    if (node.raft === raft) this.counts['committed']! += this.#checkCommit(node, raft, confIndex)
     return effects
   }
 
@@ -488,8 +479,7 @@ export class RaftNetwork {
       case 'committed':
         return this.#apply(node, effect.index)
       case 'confChanged':
-        this.checker.checkCommit({ id: node.id, raft, disk: node.disk }, node.checkedCommit, node.applied)
-        node.checkedCommit = Math.max(node.checkedCommit, raft.status.commit)
+        this.#checkCommit(node, raft, node.applied)
         this.checker.checkConf(effect.index, effect.confState)
         node.confs.push({ index: effect.index, conf: effect.confState })
         return this.#countConf(effect.confState)
@@ -525,6 +515,13 @@ export class RaftNetwork {
     }
   }
 
+  /** Checks the entries that the node has committed since the last check, and returns their number. */
+  #checkCommit(node: Node, raft: Raft, confIndex: number): number {
+    const count = this.checker.checkCommit({ id: node.id, raft, disk: node.disk }, node.checkedCommit, confIndex)
+    node.checkedCommit = Math.max(node.checkedCommit, raft.status.commit)
+    return count
+  }
+
   #countConf({ votersOutgoing, learners, voters }: ConfState): void {
     this.counts['confChanges']!++
     if (votersOutgoing.length > 0) this.counts['jointConfs']!++
@@ -541,8 +538,7 @@ export class RaftNetwork {
       node.applied = next
     }
     // The announcement comes first, because the checks of this step may be the first to see these entries committed.
-    this.checker.checkCommit({ id: node.id, raft: node.raft!, disk: node.disk }, node.checkedCommit, node.applied)
-    node.checkedCommit = Math.max(node.checkedCommit, node.raft!.status.commit)
+    this.#checkCommit(node, node.raft!, node.applied)
     this.checker.checkState(node.applied, node.state)
     this.#step(node, { type: 'applied', index })
   }
@@ -568,10 +564,7 @@ export class RaftNetwork {
     let ioId = 0
     while (node.writes.length > 0 && node.writes[0]!.due <= this.#round) {
       const { effect } = node.writes.shift()!
-      for (const part of partsOf(effect)) {
-        if (part.truncateFrom !== undefined) this.#truncating(node.disk, part.truncateFrom)
-        writePart(node.disk, part)
-      }
+      for (const part of partsOf(effect)) this.#writePart(node.disk, part)
       if (effect.snapshot !== undefined) this.#installed(node, effect.snapshot)
       ioId = effect.ioId
     }
@@ -591,9 +584,12 @@ export class RaftNetwork {
     this.checker.checkState(meta.index, node.state)
   }
 
-  #truncating(disk: RaftDisk, from: number): void {
-    this.counts['truncations']!++
-    this.checker.checkTruncation(disk, from)
+  #writePart(disk: RaftDisk, part: WritePart): void {
+    if (part.truncateFrom !== undefined) {
+      this.counts['truncations']!++
+      this.checker.checkTruncation(disk, part.truncateFrom)
+    }
+    writePart(disk, part)
   }
 
   // Network

@@ -11,15 +11,13 @@ import { Prng } from '../prng.ts'
 import { coup, disturb, type RaftNetworkCounts } from './faults.ts'
 import { RaftNetwork } from './network.ts'
 import { operate } from './operator.ts'
-import { type RaftNetworkOptions } from './options.ts'
+import { roundMs, type RaftNetworkOptions } from './options.ts'
 
 /** Rounds with faults, and sizes of clusters. */
 const scales = {
   short: { phases: 1, rounds: 400, nodes: [1, 2, 3, 3, 3, 4, 5, 5], roundsToConverge: 1000 },
   long: { phases: 4, rounds: 200, nodes: [1, 2, 3, 3, 4, 5, 5, 6, 7], roundsToConverge: 1500 },
 } as const
-
-const roundMs = 50
 
 /**
  * Runs `seed` to its end: faults, then calm, then convergence. `long` has larger clusters and several phases, which

@@ -31,7 +31,7 @@ import { addressOf } from './world/simulated-replica.ts'
 import { olderSoftware, presentSoftware, type Software } from './world/software.ts'
 import { Upgrade } from './actors/upgrade.ts'
 import { WireCheck } from './checkers/wire-check.ts'
-import { canaryText, SimulatedClient, type WorkloadWorld } from './actors/workload.ts'
+import { canaryText, SimulatedClient, type WorkloadWorld, type OperatorWorld } from './actors/workload.ts'
 
 export interface SimulationResult {
   readonly seed: number
@@ -48,9 +48,6 @@ export interface SimulationResult {
 
 /** Virtual time that the set-up may take at most. */
 const setUpMsMax = 60_000
-
-/** Mean time between two steps of the operator who gives a cluster many logs. */
-const manyLogsStepMs = 700
 
 /** Time after the faults in which each group serves again and has receipts for all of its leaves. */
 const serviceMsMax = 60_000
@@ -212,6 +209,10 @@ class SimulationWorld {
     return new Prng(this.prng.uint32())
   }
 
+  #operatorWorld(): OperatorWorld {
+    return { ...this.#workload, prng: this.#fork(), fleet: this.#fleet, faults: this.#faults }
+  }
+
   #client(name: string, identityAt: number | undefined): SimulatedClient {
     const process = new SimulatedProcess(name, this.#fork())
     const identity = identityAt === undefined ? undefined : this.#blueprint.clients[identityAt]
@@ -267,19 +268,7 @@ class SimulationWorld {
   /** @returns the check to run once the faults have ended. */
   #giveManyLogs(): (hasSlept: boolean) => Promise<void> {
     const client = this.#client('many logs', undefined)
-    const manyLogs = new ManyLogs(
-      {
-        scheduler: this.#scheduler,
-        counts: this.counts,
-        blueprint: this.#blueprint,
-        prng: this.#fork(),
-        stepMs: manyLogsStepMs,
-        busy: () => this.#busy,
-        fleet: this.#fleet,
-        suffice: (members) => this.#faults.suffice(members),
-      },
-      client,
-    )
+    const manyLogs = new ManyLogs(this.#operatorWorld(), client)
     client.start(() => manyLogs.work())
     const sleeper = this.#client('laptop', undefined)
     const laptop = new Laptop(this.#workload, this.#fleet, sleeper)
@@ -330,26 +319,7 @@ class SimulationWorld {
     const excursions = this.prng.chance(0.25) && !this.#workload.manyLogs ? 1 : 0
     if (replacements + excursions === 0) return
     const client = this.#client('administrator', undefined)
-    const administrator = new Administrator(
-      {
-        scheduler: this.#scheduler,
-        counts: this.counts,
-        blueprint: this.#blueprint,
-        prng: this.#fork(),
-        busy: () => this.#busy,
-        living: () => this.#fleet.living,
-        movable: () =>
-          this.#fleet.isWhole ? this.#fleet.living.filter((replica) => !this.#faults.isUnlucky(replica)) : [],
-        spareDisks: (spared) => (this.#faults.sparesDisks = spared),
-        replaceable: () => this.#faults.replaceable,
-        replace: (old) => {
-          this.#faults.replaced(old)
-          return this.#fleet.replace(old)
-        },
-        upgrade: (replica) => this.#fleet.install(replica, presentSoftware),
-      },
-      client,
-    )
+    const administrator = new Administrator(this.#operatorWorld(), client)
     client.start(() => administrator.work(replacements, excursions))
   }
 
@@ -357,19 +327,8 @@ class SimulationWorld {
   #upgrade(): void {
     if (this.#software === presentSoftware) return
     const client = this.#client('upgrade', undefined)
-    const upgrade = new Upgrade(
-      {
-        counts: this.counts,
-        blueprint: this.#blueprint,
-        prng: this.#fork(),
-        busy: () => this.#busy,
-        stepMs: this.#stormMs / (2 * this.#fleet.replicas.length),
-        replicas: this.#fleet.replicas,
-        older: this.#software,
-        install: (replica, software) => this.#fleet.install(replica, software),
-      },
-      client,
-    )
+    const stepMs = this.#stormMs / (2 * this.#fleet.replicas.length)
+    const upgrade = new Upgrade({ ...this.#operatorWorld(), stepMs, older: this.#software }, client)
     client.start(() => upgrade.work())
   }
 
@@ -377,7 +336,7 @@ class SimulationWorld {
   #quarantine(): void {
     if (this.#run.seed % 8 !== 5 || this.#software !== presentSoftware) return
     const client = this.#client('quarantine', undefined)
-    client.start(() => this.#poison.setAside({ ...this.#workload, replicas: this.#fleet.replicas }, client))
+    client.start(() => this.#poison.setAside(this.#workload, this.#fleet.replicas, client))
   }
 
   /** Proposes the key events that make clients, keysets and namespaces. */

@@ -9,43 +9,20 @@ import { roles } from '@cipherlog/format'
 import { confStateOf } from '@cipherlog/raft'
 import { cosignerMemberOf, possessionOf } from '@cipherlog/registry'
 import { type Configuration, type GroupMember, type MembershipChange } from '@cipherlog/server/pipeline'
-import { type Prng } from '../../prng.ts'
-import { type Blueprint } from '../world/blueprint.ts'
-import { type Counts } from '../world/counts.ts'
-import { type Scheduler } from '../world/scheduler.ts'
 import { type SimulatedReplica } from '../world/simulated-replica.ts'
-import { type SimulatedClient } from './workload.ts'
+import { type SimulatedClient, type OperatorWorld } from './workload.ts'
+import { presentSoftware } from '../world/software.ts'
 
 /** An answer that has not come by then never comes, because its replica has ended. */
 const answerMsMax = 25_000
 const pauseMs = 300
 
-export interface AdministratorWorld {
-  readonly scheduler: Scheduler
-  readonly counts: Counts
-  readonly blueprint: Blueprint
-  readonly prng: Prng
-  readonly busy: () => boolean
-  /** Replicas in service: neither lost nor replaced. */
-  readonly living: () => readonly SimulatedReplica[]
-  /** Replicas that may leave and come back: their disk stays whole, and the others suffice without them. */
-  readonly movable: () => readonly SimulatedReplica[]
-  /** While a voter is out, no disk may be damaged. */
-  readonly spareDisks: (spared: boolean) => void
-  /** A replica whose disk may be lost; together such replicas are a minority. */
-  readonly replaceable: () => SimulatedReplica | undefined
-  /** Takes a replica out of service forever, and starts another on an empty disk in its place. */
-  readonly replace: (old: SimulatedReplica) => SimulatedReplica
-  /** Installs the present software, if the replica runs older software. */
-  readonly upgrade: (replica: SimulatedReplica) => void
-}
-
 export class Administrator {
-  readonly #world: AdministratorWorld
+  readonly #world: OperatorWorld
   readonly #client: SimulatedClient
   #known: { readonly appliedIndex: number; readonly configuration: Configuration }
 
-  constructor(world: AdministratorWorld, client: SimulatedClient) {
+  constructor(world: OperatorWorld, client: SimulatedClient) {
     this.#world = world
     this.#client = client
     this.#known = { appliedIndex: 0, configuration: confStateOf([]) }
@@ -58,7 +35,7 @@ export class Administrator {
     while (busy()) {
       await this.#client.sleep(500 + prng.float() * 2500)
       if (!busy()) return
-      const old = this.#world.replaceable()
+      const old = this.#world.faults.replaceable
       if (replaced < replacements && old !== undefined) {
         replaced++
         await this.#replace(old)
@@ -70,10 +47,11 @@ export class Administrator {
   }
 
   async #replace(old: SimulatedReplica): Promise<void> {
-    const { counts, blueprint, living, replace } = this.#world
+    const { counts, blueprint, fleet, faults } = this.#world
     counts.add('disk wiped')
-    const joiner = replace(old)
-    const keys = [...living().map((replica) => replica.keys)]
+    faults.replaced(old)
+    const joiner = fleet.replace(old)
+    const keys = fleet.living.map((replica) => replica.keys)
     await this.#until('cosigner set changed', async () => {
       const operator = new Operator(await this.#client.log(), { signers: [blueprint.operator] })
       await operator.cosignerSet({
@@ -98,33 +76,30 @@ export class Administrator {
 
   /** A voter leaves the group and keeps its disk, and then comes back. */
   async #takeOutAndIn(): Promise<void> {
-    const { prng, movable, upgrade, spareDisks } = this.#world
-    const candidates = movable()
+    const { prng, fleet, faults } = this.#world
+    // The voter's disk must stay whole, and the others must suffice without it.
+    const candidates = fleet.isWhole ? fleet.living.filter((replica) => !faults.isUnlucky(replica)) : []
     if (candidates.length === 0) return
-    spareDisks(true)
+    faults.sparesDisks = true
     const replica = prng.pick(candidates)
     const { id, name, address } = replica
     const addresses = [{ peerId: id, peers: `${name}.simulation:7000`, api: address }]
     await this.#change('voter removed', [{ type: 'remove', peer: id }], [], ({ voters }) => !voters.includes(id))
     // A replica outside the group is not asked which rules it knows. So it comes back with software that knows all.
-    upgrade(replica)
+    fleet.install(replica, presentSoftware)
     await this.#client.sleep(prng.float() * 1000)
     await this.#change('learner added', [{ type: 'addLearner', peer: id }], addresses, ({ learners, voters }) =>
       [...learners, ...voters].includes(id),
     )
     await this.#change('voter added', [{ type: 'addVoter', peer: id }], addresses, ({ voters }) => voters.includes(id))
-    spareDisks(false)
+    faults.sparesDisks = false
   }
 
   async #change(
     what: string,
     changes: MembershipChange['changes'],
     addresses: MembershipChange['addresses'],
-    isDone: (configuration: {
-      readonly voters: readonly string[]
-      readonly learners: readonly string[]
-      readonly votersOutgoing: readonly string[]
-    }) => boolean,
+    isDone: (configuration: Configuration) => boolean,
   ): Promise<void> {
     const { prng } = this.#world
     await this.#until(what, async () => {
@@ -156,13 +131,15 @@ export class Administrator {
   }
 
   #members(): readonly GroupMember[] {
-    return this.#world.living().flatMap(({ running }) => (running?.process.paused === false ? [running.member] : []))
+    return this.#world.fleet.living.flatMap(({ running }) =>
+      running?.process.paused === false ? [running.member] : [],
+    )
   }
 
   /** Asks the present leader. It may end before it answers. */
   #ask<T>(ask: () => Promise<T>): Promise<T> {
     const { scheduler } = this.#world
-    const leader = this.#world.living().find(({ running }) => running?.member === this.#leader())
+    const leader = this.#world.fleet.living.find(({ running }) => running?.member === this.#leader())
     return new Promise<T>((resolve, reject) => {
       const timeout = scheduler.after(answerMsMax, this.#client.process, 'no answer', () =>
         reject(new CipherlogError('ERR_TIMEOUT', 'No answer came.')),

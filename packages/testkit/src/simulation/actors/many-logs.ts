@@ -10,15 +10,12 @@ import { Operator } from '@cipherlog/client/operator'
 import { type GroupEntry, type KeyOperation } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { type NodeGroups } from '@cipherlog/server/pipeline'
-import { type Prng } from '../../prng.ts'
-import { namespaces, type Blueprint } from '../world/blueprint.ts'
-import { type Counts } from '../world/counts.ts'
-import { type Fleet } from '../world/fleet.ts'
-import { type Scheduler } from '../world/scheduler.ts'
-import { type SimulatedReplica } from '../world/simulated-replica.ts'
-import { type SimulatedClient } from './workload.ts'
+import { namespaces } from '../world/blueprint.ts'
+import { type SimulatedClient, type OperatorWorld } from './workload.ts'
 
 const pauseMs = 300
+/** Mean time before each step. */
+const stepMs = 700
 const registryAgeMsMax = 60_000
 const membersMin = 3
 /** Groups that serve at once. Each costs time in every run. */
@@ -27,19 +24,6 @@ const groupsMax = 4
 const ordersMax = 2
 /** Blinded names begin with this byte, the version of their key. A hash follows. */
 const nameKeyVersion = 1
-
-export interface ManyLogsWorld {
-  readonly scheduler: Scheduler
-  readonly counts: Counts
-  readonly blueprint: Blueprint
-  readonly prng: Prng
-  /** Mean time before each step, in ms. */
-  readonly stepMs: number
-  readonly busy: () => boolean
-  readonly fleet: Pick<Fleet, 'living' | 'directory' | 'membersOf' | 'replacedIn' | 'isReplaced'>
-  /** Whether these nodes can be the members of a group. */
-  readonly suffice: (members: readonly SimulatedReplica[]) => boolean
-}
 
 interface Order {
   readonly what: string
@@ -51,13 +35,13 @@ interface Order {
 }
 
 export class ManyLogs {
-  readonly #world: ManyLogsWorld
+  readonly #world: OperatorWorld
   readonly #client: SimulatedClient
   /** Numbers of the groups that get an order, or have one. */
   readonly #ordered = new Set<number>()
   #isMarking = false
 
-  constructor(world: ManyLogsWorld, client: SimulatedClient) {
+  constructor(world: OperatorWorld, client: SimulatedClient) {
     this.#world = world
     this.#client = client
   }
@@ -88,7 +72,7 @@ export class ManyLogs {
   }
 
   #pause(): Promise<void> {
-    return this.#client.sleep(this.#world.prng.float() * 2 * this.#world.stepMs)
+    return this.#client.sleep(this.#world.prng.float() * 2 * stepMs)
   }
 
   /** Another such event changes nothing. */
@@ -112,7 +96,7 @@ export class ManyLogs {
    * open.
    */
   async #markBackups(): Promise<void> {
-    const { busy, prng, stepMs, counts, fleet } = this.#world
+    const { busy, prng, counts, fleet } = this.#world
     for (;;) {
       await this.#client.sleep(prng.float() * 8 * stepMs)
       if (!busy()) return
@@ -176,7 +160,7 @@ export class ManyLogs {
   }
 
   #move(entry: GroupEntry): Order | undefined {
-    const { prng, fleet, suffice } = this.#world
+    const { prng, fleet, faults } = this.#world
     const present = fleet.membersOf(entry)
     const others = fleet.living.filter((replica) => !present.includes(replica))
     const replaced = fleet.replacedIn(entry)
@@ -189,7 +173,7 @@ export class ManyLogs {
       })),
     )
     const possible = exchanges.filter(
-      ({ comes, goes, after }) => (comes ?? goes) !== undefined && after.length >= membersMin && suffice(after),
+      ({ comes, goes, after }) => (comes ?? goes) !== undefined && after.length >= membersMin && faults.suffice(after),
     )
     if (possible.length === 0) return undefined
     const { after: _, ...change } = prng.pick(possible)

@@ -7,24 +7,13 @@ import { Operator } from '@cipherlog/client/operator'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { entryKinds, group0, logEntry } from '@cipherlog/format'
 import { type CommittedEntry, type GroupMember } from '@cipherlog/server/pipeline'
-import { type Blueprint } from '../world/blueprint.ts'
-import { type Counts } from '../world/counts.ts'
 import { type SimulatedReplica } from '../world/simulated-replica.ts'
-import { type SimulatedClient } from './workload.ts'
+import { type SimulatedClient, type WorkloadWorld } from './workload.ts'
 
 const pauseMs = 300
 
 /** The software's error at the entry. */
 export class PoisonError extends Error {}
-
-export interface PoisonWorld {
-  readonly counts: Counts
-  readonly blueprint: Blueprint
-  readonly busy: () => boolean
-  readonly replicas: readonly SimulatedReplica[]
-  /** The entry is in the log of a group. */
-  readonly manyLogs: boolean
-}
 
 export class Poison {
   #wanted: 'nowhere' | 'in the root log' | 'in a group' = 'nowhere'
@@ -55,7 +44,8 @@ export class Poison {
   }
 
   /** Runs until the entry is quarantined, if needed after the faults have ended. */
-  async setAside({ counts, blueprint, busy, replicas, manyLogs }: PoisonWorld, client: SimulatedClient): Promise<void> {
+  async setAside(world: WorkloadWorld, replicas: readonly SimulatedReplica[], client: SimulatedClient): Promise<void> {
+    const { counts, blueprint, busy, manyLogs } = world
     this.#wanted = manyLogs ? 'in a group' : 'in the root log'
     while (busy() || this.#entry !== undefined) {
       await client.sleep(pauseMs)

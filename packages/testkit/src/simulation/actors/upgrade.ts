@@ -5,27 +5,15 @@
  */
 import { errorCode } from '@cipherlog/core'
 import { Operator } from '@cipherlog/client/operator'
-import { type Prng } from '../../prng.ts'
-import { type Blueprint } from '../world/blueprint.ts'
-import { type Counts } from '../world/counts.ts'
-import { type SimulatedReplica } from '../world/simulated-replica.ts'
 import { presentSoftware, type Software } from '../world/software.ts'
-import { type SimulatedClient } from './workload.ts'
+import { type SimulatedClient, type OperatorWorld } from './workload.ts'
 
 const pauseMs = 300
 
-export interface UpgradeWorld {
-  readonly counts: Counts
-  readonly blueprint: Blueprint
-  readonly prng: Prng
-  readonly busy: () => boolean
+export interface UpgradeWorld extends OperatorWorld {
   /** Mean time between two steps, in ms. */
   readonly stepMs: number
-  /** All replicas of the run. */
-  readonly replicas: readonly SimulatedReplica[]
   readonly older: Software
-  /** Restarts a replica with other software, unless it already runs it. */
-  readonly install: (replica: SimulatedReplica, software: Software) => void
 }
 
 export class Upgrade {
@@ -39,11 +27,12 @@ export class Upgrade {
 
   /** Finishes the present step, if needed after the faults have ended. */
   async work(): Promise<void> {
-    const { prng, replicas, install, older, busy } = this.#world
+    const { prng, fleet, older, busy } = this.#world
+    const { replicas } = fleet
     for (const replica of prng.shuffle(replicas)) {
       await this.#pause()
       if (prng.chance(0.3)) await this.#raise()
-      install(replica, presentSoftware)
+      fleet.install(replica, presentSoftware)
     }
     while (!(await this.#raise())) {
       // A voter that does not come back cannot report its rules. Operators would have to replace it first.
@@ -52,7 +41,7 @@ export class Upgrade {
     }
     if (!busy() || prng.chance(0.5)) return
     const back = prng.pick(replicas.filter(({ lost }) => !lost))
-    install(back, older)
+    fleet.install(back, older)
   }
 
   async #pause(): Promise<void> {

@@ -27,6 +27,8 @@ import { type ClientHistory } from '../checkers/client-history.ts'
 import { simulatedDial, type LinkWorld } from '../world/client-link.ts'
 import { type Counts } from '../world/counts.ts'
 import { type SimulatedProcess } from '../world/scheduler.ts'
+import { type Fleet } from '../world/fleet.ts'
+import { type FaultInjector } from './faults.ts'
 
 /** No answer, no quorum, no fresh checkpoint: the errors that faults cause in an honest cluster. */
 const unavailable: ReadonlySet<string> = new Set([
@@ -63,6 +65,14 @@ export interface WorkloadWorld extends LinkWorld {
   /** Some disk was damaged: its replica may serve data that does not verify. */
   readonly damaged: () => boolean
   readonly onFailure: (error: unknown) => void
+}
+
+/** The world of an actor that operates the cluster. */
+export interface OperatorWorld extends WorkloadWorld {
+  /** The actor's own generator. */
+  readonly prng: Prng
+  readonly fleet: Fleet
+  readonly faults: FaultInjector
 }
 
 /** A text in every planted name and value, so that one search finds them all. */

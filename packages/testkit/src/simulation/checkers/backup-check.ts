@@ -10,18 +10,11 @@ import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { buildGroupStart, cosignerMemberOf, majorityOf, possessionOf, signGroupStart } from '@cipherlog/registry'
 import { createMemoryDisk, createMemoryStateStore, openMemoryTrail, type MemoryDisk } from '@cipherlog/storage'
 import { ledgerOptions, nodeKeysOf, type Blueprint } from '../world/blueprint.ts'
-import { type ClientHistory } from './client-history.ts'
-import { type Counts } from '../world/counts.ts'
 import { filesOf } from './final-checks.ts'
 import { checkRanges } from './logs-checker.ts'
 import { oracleVerifier } from '../world/oracle-verifier.ts'
 import { type SimulatedReplica } from '../world/simulated-replica.ts'
-
-export interface BackupWorld {
-  readonly blueprint: Blueprint
-  readonly counts: Counts
-  readonly history: ClientHistory
-}
+import { type WorkloadWorld } from '../actors/workload.ts'
 
 interface CutTrail {
   readonly files: TrailSource
@@ -31,7 +24,7 @@ interface CutTrail {
 /** @param replicas - the running replicas with undamaged disks. */
 export async function checkBackup(
   replicas: readonly SimulatedReplica[],
-  { blueprint, counts, history }: BackupWorld,
+  { blueprint, counts, history }: WorkloadWorld,
 ): Promise<void> {
   const [first] = replicas
   const { backupPoint, directory } = first?.running?.member.ledger ?? {}

@@ -4,25 +4,18 @@ import { invariant, toHex, utf8ToString } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openMemoryTrail, type MemoryDisk, type StateMemory } from '@cipherlog/storage'
-import { type Blueprint } from '../world/blueprint.ts'
 import { type Checkers } from './checkers.ts'
 import { type Counts } from '../world/counts.ts'
 import { type Fleet } from '../world/fleet.ts'
 import { LogsChecker } from './logs-checker.ts'
 import { oracleVerifier } from '../world/oracle-verifier.ts'
 import { type SimulatedReplica } from '../world/simulated-replica.ts'
-import { type WireCheck } from './wire-check.ts'
-
-export interface FinalWorld {
-  readonly blueprint: Blueprint
-  readonly counts: Counts
-  readonly wire: WireCheck
-}
+import { type WorkloadWorld } from '../actors/workload.ts'
 
 export async function checkDisk(
   replica: SimulatedReplica,
   fleet: Pick<Fleet, 'directory' | 'living' | 'membersOf'>,
-  { blueprint, counts, wire }: FinalWorld,
+  { blueprint, counts, wire }: WorkloadWorld,
 ): Promise<void> {
   const { name, disk } = replica
   const folders = [disk, ...disk.groups.values()]

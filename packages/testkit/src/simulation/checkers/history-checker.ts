@@ -43,7 +43,7 @@ export function checkRegister(key: string, operations: readonly Operation[], ord
     if (position === undefined) {
       // A write that was never applied must not have been acknowledged or read.
       invariant(kind === 'write' && returnedAt === Infinity, 'An operation speaks of a value that the log lacks.', {
-        ...describe(operation),
+        ...operation,
       })
       continue
     }
@@ -52,7 +52,7 @@ export function checkRegister(key: string, operations: readonly Operation[], ord
     invariant(
       write === undefined || operation.returnedAt >= write.invokedAt,
       'A read saw a value before it was written.',
-      { ...describe(operation) },
+      { ...operation },
     )
   }
   // The latest invocation in earlier clusters. No later operation may have returned before it.
@@ -62,14 +62,10 @@ export function checkRegister(key: string, operations: readonly Operation[], ord
       invariant(
         latest === undefined || operation.returnedAt >= latest.invokedAt,
         'Not linearizable: an operation returned before another began that the log puts before it.',
-        { key, returned: describe(operation), began: latest === undefined ? '' : describe(latest) },
+        { key, returned: operation, began: latest ?? '' },
       )
     }
     for (const operation of cluster)
       if (latest === undefined || operation.invokedAt > latest.invokedAt) latest = operation
   }
-}
-
-function describe({ kind, client, key, value, invokedAt, returnedAt }: Operation) {
-  return { kind, client, key, value, invokedAt, returnedAt }
 }

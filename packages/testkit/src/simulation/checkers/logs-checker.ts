@@ -70,7 +70,8 @@ export class LogsChecker {
     const applied = new Map<string, string>()
     for (const [origin, leaves] of this.#logs) {
       for (const [i, { record, signed }] of leaves.entries()) {
-        const { kind, verdicts: given } = signed.length === 0 ? noBundle : decode(leafRecord, record)
+        if (signed.length === 0) continue
+        const { kind, verdicts: given } = decode(leafRecord, record)
         if (kind !== leafKinds.commandBundle) continue
         const where = { log: origin, leaf: i }
         invariant(i < (ends.get(origin) ?? Infinity), 'A log accepted a bundle after its successors had begun.', where)
@@ -93,8 +94,6 @@ export class LogsChecker {
     return applied.size
   }
 }
-
-const noBundle = { kind: undefined, verdicts: undefined }
 
 /** Checks that each routing key lies in exactly one range. */
 export function checkRanges(serving: readonly KeyRange[]): void {

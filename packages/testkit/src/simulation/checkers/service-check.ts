@@ -6,15 +6,7 @@ import { blindName } from '@cipherlog/crypto/seal'
 import { type GroupEntry } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { namespaces, type Blueprint } from '../world/blueprint.ts'
-import { type ClientHistory } from './client-history.ts'
-import { type Counts } from '../world/counts.ts'
-import { canaryText, type SimulatedClient } from '../actors/workload.ts'
-
-export interface ServiceWorld {
-  readonly blueprint: Blueprint
-  readonly counts: Counts
-  readonly history: ClientHistory
-}
+import { canaryText, type SimulatedClient, type WorkloadWorld } from '../actors/workload.ts'
 
 const pauseMs = 100
 /** A group has at least a quarter of the blinded names, or none. */
@@ -24,7 +16,7 @@ const namesTried = 200
 export async function useEachGroup(
   client: SimulatedClient,
   groups: readonly GroupEntry[],
-  { blueprint, counts, history }: ServiceWorld,
+  { blueprint, counts, history }: WorkloadWorld,
 ): Promise<void> {
   for (const entry of groups) {
     const name = entry.successors === undefined ? nameIn(entry, blueprint) : undefined

@@ -3,7 +3,6 @@ import { invariant } from '@cipherlog/core'
 import { createSearch, type Canary } from '../../canaries.ts'
 
 export class WireCheck {
-  bytes = 0
   readonly #search: ReturnType<typeof createSearch>
 
   constructor(canaries: readonly Canary[]) {
@@ -11,7 +10,6 @@ export class WireCheck {
   }
 
   see(bytes: Uint8Array, where: string): void {
-    this.bytes += bytes.length
     const [sighting] = this.#search(bytes, where)
     invariant(sighting === undefined, 'Planted plaintext where only ciphertext may be.', { ...sighting })
   }

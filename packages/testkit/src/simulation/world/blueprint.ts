@@ -76,9 +76,7 @@ export interface Blueprint {
   /** Name of the log in checkpoints. */
   readonly origin: string
   readonly clusterName: string
-  readonly createdAt: number
   readonly maxClockErrorMs: number
-  readonly batchIntervalMs: number
   readonly operator: OperatorSigner
   /** Key events to propose first, in order. */
   readonly setup: readonly Proposal[]
@@ -214,9 +212,7 @@ async function makeBlueprint(size: number, rulesVersion: number, keepMsMin: numb
     cluster,
     origin: ledger.origin,
     clusterName: genesis.name,
-    createdAt: genesis.createdAt,
     maxClockErrorMs: genesis.limits.maxClockErrorMs,
-    batchIntervalMs: genesis.limits.batchIntervalMs,
     operator,
     setup,
     keyring: () => new Keyring(entries),

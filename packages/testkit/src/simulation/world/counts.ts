@@ -6,10 +6,6 @@ export class Counts {
     this.#counts.set(what, (this.#counts.get(what) ?? 0) + times)
   }
 
-  of(what: string): number {
-    return this.#counts.get(what) ?? 0
-  }
-
   /** In alphabetical order. */
   toJson(): Record<string, number> {
     return Object.fromEntries([...this.#counts].sort(([a], [b]) => (a < b ? -1 : 1)))

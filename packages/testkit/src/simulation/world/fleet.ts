@@ -16,8 +16,6 @@ import { presentSoftware, type Software } from './software.ts'
 /** The root log's directory of groups. */
 export interface KnownDirectory {
   readonly appliedIndex: number
-  /** Number of the last order. */
-  readonly lastOrder: number
   /** Empty while there is one log. */
   readonly entries: readonly GroupEntry[]
 }
@@ -33,7 +31,7 @@ export class Fleet {
   readonly #wentBack = new Set<SimulatedReplica>()
   /** Ids of replicas that another replica has replaced. */
   readonly #replaced = new Set<string>()
-  #directory: KnownDirectory = { appliedIndex: 0, lastOrder: 0, entries: [] }
+  #directory: KnownDirectory = { appliedIndex: 0, entries: [] }
 
   /** @param software - the software of every replica at the start. @param fail - ends the run. */
   constructor(
@@ -82,9 +80,9 @@ export class Fleet {
   get directory(): KnownDirectory {
     for (const { running } of this.replicas) {
       if (running === undefined) continue
-      const { appliedIndex, role, directory } = running.member.ledger
+      const { appliedIndex, directory } = running.member.ledger
       if (directory === undefined || appliedIndex < this.#directory.appliedIndex) continue
-      this.#directory = { appliedIndex, lastOrder: role.lastOrder ?? 0, entries: [...directory.entries] }
+      this.#directory = { appliedIndex, entries: [...directory.entries] }
     }
     return this.#directory
   }
