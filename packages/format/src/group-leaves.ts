@@ -65,7 +65,6 @@ export const recordedAnswer = record(
     leafIndex: [4, uint()],
   },
 )
-export type RecordedAnswer = TypeOf<typeof recordedAnswer>
 
 /** A new checkpoint of a group, for the root log. */
 export const groupCheckpoint = record(

@@ -1,23 +1,16 @@
 /** Every byte layout that is signed, hashed, stored or sent: one file and one page of docs/reference/formats each. */
 export {
-  clusterId,
   cosignerMember,
   cosignerSet,
   cosignersMax,
   digest,
   formatVersion,
   group0,
-  groupId,
-  id16,
   keyQuorum,
   namespaceName,
-  operationName,
   peerId,
-  publicKey,
   seen,
   signature,
-  timeMs,
-  xwingPublicKey,
   type CosignerMember,
   type CosignerSet,
   type KeyQuorum,
@@ -25,16 +18,13 @@ export {
 } from './common.ts'
 export {
   entryKinds,
-  keyStates,
   leafKinds,
   roles,
   suiteNames,
   suites,
   verdictName,
   verdicts,
-  type EntryKind,
   type KeyState,
-  type LeafKind,
   type Role,
   type Suite,
   type Verdict,
@@ -66,7 +56,6 @@ export {
   listedNode,
   memberSignature,
   namespaceDefinition,
-  namespacePattern,
   readPolicies,
   signedKeyEvent,
   vectorLimits,
@@ -76,7 +65,6 @@ export {
   type KeyOperation,
   type KeysetMember,
   type KeyVersion,
-  type ListedNode,
   type NamespaceDefinition,
   type Retention,
   type PlacementLimits,
@@ -84,7 +72,7 @@ export {
 } from './key-event.ts'
 export { rewrap, rewrapClaim, rewrapKeyOf, type Rewrap, type RewrapClaim } from './rewrap.ts'
 export { commitInput, keyEnvelope, wrap, wrapInfo, wraps, type KeyEnvelope, type Wrap } from './key-envelope.ts'
-export { readCalls, readRequest, readRequestMsMax, type ReadCall, type ReadRequest } from './read-request.ts'
+export { readCalls, readRequest, readRequestMsMax, type ReadRequest } from './read-request.ts'
 export { sessionOpening, signedSessionOpening, type SessionOpening } from './session-opening.ts'
 export {
   bodiesBytesMax,
@@ -119,11 +107,10 @@ export {
   type Expiry,
   type SealedCellName,
 } from './command-arguments.ts'
-export { sentCommand, sentCommandBytesMax, type SentCommand } from './sent-command.ts'
-export { logEntry, logEntryBytesMax, mark, markReasons, type LogEntry } from './log-entry.ts'
+export { sentCommand, sentCommandBytesMax } from './sent-command.ts'
+export { logEntry, logEntryBytesMax, mark, markReasons } from './log-entry.ts'
 export {
   confChangeTypes,
-  confState,
   confTransitions,
   decodeMembershipChange,
   encodeMembershipChange,
@@ -132,10 +119,8 @@ export {
   membershipChange,
   membershipChangeBytesMax,
   learnersMax,
-  membershipPeersMax,
   toStoredConfState,
   type MemberAddress,
-  type MembershipChange,
   type NamedAddress,
   type StoredConfState,
 } from './membership.ts'
@@ -183,7 +168,6 @@ export {
   groupEntry,
   groupOrder,
   orderedChange,
-  place,
   successorIdInput,
   type EntryProof,
   type GroupEntry,
@@ -200,17 +184,14 @@ export {
   type GroupCheckpoint,
   type GroupCheckpoints,
   type OrderAnswer,
-  type RecordedAnswer,
   type RegistryLeaf,
 } from './group-leaves.ts'
-export { batchRecord, registryHead, stateRootAlgorithm, type BatchRecord, type RegistryHead } from './batch-record.ts'
+export { batchRecord, stateRootAlgorithm, type BatchRecord, type RegistryHead } from './batch-record.ts'
 export {
   cellDigestInput,
   cellProof,
   chainInput,
-  sliceDigestInput,
   storedCell,
-  storedSlice,
   tombstoneInput,
   type CellProof,
   type StoredCell,
@@ -219,9 +200,9 @@ export {
 export { applied, signedApplied, type Applied } from './applied.ts'
 export { erasureStatement, signedErasureStatement, type ErasureStatement } from './erasure-statement.ts'
 export { trustPolicy, type TrustPolicy } from './trust-policy.ts'
-export { policyChain, policyChainLink, type PolicyChain, type PolicyChainLink } from './policy-chain.ts'
-export { groupReceipt, receipt, type GroupReceipt, type Receipt } from './receipt.ts'
-export { keyringContent, keyringEntry, type KeyringContent, type KeyringEntry } from './keyring.ts'
+export { policyChain, policyChainLink, type PolicyChainLink } from './policy-chain.ts'
+export { groupReceipt, receipt, type GroupReceipt } from './receipt.ts'
+export { keyringContent, keyringEntry, type KeyringEntry } from './keyring.ts'
 export { nodeKeys, type NodeKeys } from './node-keys.ts'
 export { blindNameInput, messageKeyInput, saltInput, sealedValueBytesMin } from './value.ts'
 export {

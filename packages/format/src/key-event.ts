@@ -150,7 +150,6 @@ export const listedNode = record('listed-node', {
   possession: [2, signature],
   zone: [3, text(64)],
 })
-export type ListedNode = TypeOf<typeof listedNode>
 
 const durationMs = uint(31_536_000_000, 1000)
 

@@ -61,4 +61,3 @@ export const keyringContent = record('keyring', {
   entries: [1, array(keyringEntry, 4096)],
   label: [2, text(64)],
 })
-export type KeyringContent = TypeOf<typeof keyringContent>

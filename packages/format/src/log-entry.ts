@@ -2,12 +2,11 @@
  * Payloads of Raft log entries. Kind, term, index and log time are in the WAL record's header and not in the payload,
  * because a retry must have the same bytes.
  */
-import { bytes, enumeration, record, tuple, type TypeOf } from '@cipherlog/core'
+import { bytes, enumeration, record, tuple } from '@cipherlog/core'
 import { bodiesBytesMax } from './command-bundle.ts'
 
 /** Kinds 1 to 4: [the signed CBOR array, bodies]. Only command bundles have bodies. */
 export const logEntry = tuple(bytes(1, 1_048_576 + 4096), bytes(0, bodiesBytesMax))
-export type LogEntry = TypeOf<typeof logEntry>
 
 /** Largest payload of an entry. */
 export const logEntryBytesMax = 1_048_576 + 4096 + bodiesBytesMax + 16

@@ -32,7 +32,6 @@ export const leafKinds = {
   /** A group syncs with the root log. */
   registry: 14,
 } as const
-export type LeafKind = (typeof leafKinds)[keyof typeof leafKinds]
 
 /** Kinds of log entries: leaf kinds keep their number. */
 export const entryKinds = {
@@ -49,7 +48,6 @@ export const entryKinds = {
   mark: 33,
   membership: 34,
 } as const
-export type EntryKind = (typeof entryKinds)[keyof typeof entryKinds]
 
 /** What a signing key is for; part of its proof of possession. */
 export const roles = { operator: 1, recovery: 2, answer: 3, client: 4, reader: 5 } as const

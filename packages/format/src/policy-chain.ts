@@ -38,4 +38,3 @@ export const policyChainBytesMax = 4_194_304
 
 /** [signed genesis, links]. */
 export const policyChain = tuple(bytes(1, 270_000), array(policyChainLink, 256))
-export type PolicyChain = TypeOf<typeof policyChain>

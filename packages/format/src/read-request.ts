@@ -21,7 +21,6 @@ export const readCalls = {
   cells: 9,
   envelopes: 10,
 } as const
-export type ReadCall = (typeof readCalls)[keyof typeof readCalls]
 
 /** How far the client's time may be from the replica's, either way, milliseconds. */
 export const readRequestMsMax = 60_000

@@ -13,7 +13,6 @@ export const receipt = record('receipt', {
   tlogProof: [2, text(131_072)],
   policyChain: [3, bytes(1, 4_194_304)],
 })
-export type Receipt = TypeOf<typeof receipt>
 
 /**
  * The receipt of a leaf in a group. The policy chain says who signs for the root log. The root log names the members of

@@ -2,7 +2,7 @@
  * Sent commands: a writer keeps one for each command without an answer, to ask for its outcome later or from another
  * replica. They hold no secret: the same bytes were sent to servers.
  */
-import { bytes, constant, record, uint, type TypeOf } from '@cipherlog/core'
+import { bytes, constant, record, uint } from '@cipherlog/core'
 import { bodiesBytesMax, bundleBytesMax } from './command-bundle.ts'
 import { formatVersion } from './common.ts'
 
@@ -15,7 +15,6 @@ export const sentCommand = record('sent-command', {
   /** Number of the command in the bundle. */
   command: [3, uint(255)],
 })
-export type SentCommand = TypeOf<typeof sentCommand>
 
 /** Longest encoding of a {@link sentCommand}. */
 export const sentCommandBytesMax = bundleBytesMax + bodiesBytesMax + 256
