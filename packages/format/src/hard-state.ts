@@ -4,14 +4,12 @@
  * `term` and `votedFor` are promises to the other voters, so a replica answers only when they are durable. `commit`
  * only saves work after a restart.
  */
-import { decode, encode, fromHex, record, toHex, uint, type TypeOf } from '@cipherlog/core'
+import { decode, encode, fromHex, record, toHex, uint } from '@cipherlog/core'
 import type { HardState } from '@cipherlog/raft'
 import { peerId } from './common.ts'
 
 /** CBOR map; `votedFor` is left out if the replica has not voted in `term`. */
 export const hardState = record('hard-state', { term: [1, uint()], commit: [3, uint()] }, { votedFor: [2, peerId] })
-/** HardState with the peer id as 16 bytes. */
-export type StoredHardState = TypeOf<typeof hardState>
 
 /** Largest encoding: a map of three, two 64-bit integers, 16 bytes. */
 export const hardStateBytesMax = 1 + 10 + 18 + 10

@@ -39,7 +39,6 @@ export const invitation = record('invitation', {
   enc: [2, bytes(1120)],
   ciphertext: [3, bytes(17, 50_000_000)],
 })
-export type Invitation = TypeOf<typeof invitation>
 
 /** Everything that the client needs besides its own keys. */
 export const invitationContent = record('invitation-content', {

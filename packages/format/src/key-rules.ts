@@ -35,4 +35,3 @@ export const endKeyVersion = record('end-key-version', {
   /** One of {@link keyEnds}. */
   to: [3, uint(2)],
 })
-export type EndKeyVersion = TypeOf<typeof endKeyVersion>

@@ -93,7 +93,6 @@ const erasedLeaf = record('erased-leaf', {
 
 /** Identifies one entry permanently: term and index determine its content, and the digest checks it. */
 export const entryName = record('entry-name', { index: [1, fromOne], term: [2, fromOne], digest: [3, digest] })
-export type PeerEntryName = TypeOf<typeof entryName>
 
 /** A log from `fromIndex` on, as far as it fits a frame. */
 export const logPart = record(

@@ -30,7 +30,6 @@ export const movedSums = record('moved-sums', {
   from: [1, uint(0xffff_ffff, 1)],
   sums: [2, array(movedSum, movedSumsMax, 1)],
 })
-export type MovedSums = TypeOf<typeof movedSums>
 
 /** Sums of vectors in one command. A replica moves this many in about a second, in a thread of its own. */
 export const movedVectorsMax = 256
