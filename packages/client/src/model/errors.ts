@@ -3,7 +3,7 @@
  * means that nothing was sent, or that an answer was not valid.
  */
 import { CipherlogError, VerificationError } from '@cipherlog/core'
-import { verdictName, type Condition, type Verdict } from '@cipherlog/format'
+import { verdictName, type Verdict } from '@cipherlog/format'
 
 /** The code of a log that takes no more commands, because its successors have its data. Only the root log can confirm it. */
 export const logEnded = 'ERR_GROUP_ENDED'
@@ -21,17 +21,15 @@ export class RejectedError extends CipherlogError {
   /**
    * @param first - the position of the earlier command with the same idempotency key and different content.
    * @param write - the write that failed, in an atomic call.
-   * @param ifAbsent - whether the write required its name to have no value.
    */
-  constructor(verdict: Verdict, position: string, first?: string, write?: FailedWrite, ifAbsent = false) {
+  constructor(verdict: Verdict, position: string, first?: string, write?: FailedWrite) {
     const name = verdictName(verdict)
-    const why = ifAbsent && name === 'changed' ? alreadyExists : (advice[name] ?? '')
     const what = write === undefined ? 'the command' : `the ${write.op} of ${JSON.stringify(write.name)}`
     const none = write === undefined ? 'it changed nothing' : 'nothing was written'
     super(
       `ERR_REJECTED_${name.replace(/([A-Z])|-/g, '_$1').toUpperCase()}`,
       first === undefined
-        ? `The log holds ${what} at ${position}, rejected (${name}): ${none}. ${why}`.trim()
+        ? `The log holds ${what} at ${position}, rejected (${name}): ${none}. ${advice[name] ?? ''}`.trim()
         : `The command was not applied: its idempotency key belongs to the one at ${first}, which has different content. Give each command a key of its own.`,
       { details: { verdict, position, ...(first === undefined ? {} : { first }), ...(write && { write }) } },
     )
@@ -46,13 +44,6 @@ export interface FailedWrite {
   readonly index: number
   readonly op: string
   readonly name: string
-}
-
-const alreadyExists = 'The name already exists. Use another name, or read its value and write with ifPosition.'
-
-/** Whether a condition requires the name to have no value. */
-export function requiresAbsence(condition: Condition | undefined): boolean {
-  return condition !== undefined && condition.position === undefined && condition.unwrittenUntil === undefined
 }
 
 const advice: Readonly<Record<string, string>> = {
@@ -70,7 +61,7 @@ const advice: Readonly<Record<string, string>> = {
   limit: 'A limit or quota is used up; wait, or ask an operator for more.',
   atomic: 'Another command of its atomic bundle failed.',
   repeated: 'An earlier command under its idempotency key was applied instead.',
-  changed: 'The name does not have the value that the condition expects: read the name again, then write.',
+  changed: 'The name already exists (ifAbsent), or its value has changed (ifPosition). Read it again, then write.',
   nameKey: 'The name key was replaced; write again, so that the new key is used.',
   command: 'The namespace does not accept this command; check operation and arguments.',
 }

@@ -9,7 +9,7 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { commandArguments, commandsPerBundleMax, verdicts, type CommandArguments } from '@cipherlog/format'
 import { idempotencyKeysSince } from '@cipherlog/registry'
 import { type Deadline } from '../model/deadline.ts'
-import { RejectedError, requiresAbsence } from '../model/errors.ts'
+import { RejectedError } from '../model/errors.ts'
 import { requireRules } from '../verify/namespaces.ts'
 import { doneOf, earlier, type Done } from '../write/done.ts'
 import { knownCommand } from '../write/first-command.ts'
@@ -91,10 +91,9 @@ async function writeAll(
     const { next } = await earlier(writer.done, writer.client, head, outcomes[failed]!)
     return writes.map((_, i) => next(i))
   }
-  const { name, place, args } = writes[failed]!
+  const { name, place } = writes[failed]!
   const position = `${log.trusted.origin}#${leaf}.${command}`
-  const write = { index: failed, op: place.op, name }
-  throw new RejectedError(verdict, position, undefined, write, requiresAbsence(args?.condition))
+  throw new RejectedError(verdict, position, undefined, { index: failed, op: place.op, name })
 }
 
 function checkTogether(first: AtomicWrite | undefined, writes: readonly AtomicWrite[]): asserts first is AtomicWrite {

@@ -42,7 +42,7 @@ describe('a conditional write', () => {
   test('says that the name exists if it had to be absent, also in an atomic call', async () => {
     const orders = log.kv('orders', { partition: 'web' })
     await orders.put('a', 1)
-    const exists = { ...changed, message: expect.stringContaining('The name already exists. Use another name') }
+    const exists = { ...changed, message: expect.stringContaining('The name already exists (ifAbsent)') }
     await expect(orders.put('a', 2, { ifAbsent: true })).rejects.toMatchObject(exists)
     await expect(log.atomic([orders.toPut('a', 2, { ifAbsent: true })])).rejects.toMatchObject(exists)
   })

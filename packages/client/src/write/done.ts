@@ -6,7 +6,7 @@ import { type CommandPosition } from '@cipherlog/api'
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { commandArguments, signedCommandBundle, verdicts, type CommandHead } from '@cipherlog/format'
 import { type CallOptions } from '../model/deadline.ts'
-import { RejectedError, requiresAbsence } from '../model/errors.ts'
+import { RejectedError } from '../model/errors.ts'
 import { type Connection } from '../transport/connection.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import { BehindError } from '../transport/replicas.ts'
@@ -106,10 +106,8 @@ export async function earlier(
   { log, verdict, leaf, command }: CommandOutcome,
 ): Promise<FirstCommand> {
   const position = `${log.trusted.origin}#${leaf}.${command}`
-  const { idempotencyKey, condition } = head.args === undefined ? {} : decode(commandArguments, head.args)
-  if (verdict !== verdicts.repeated || idempotencyKey === undefined) {
-    throw new RejectedError(verdict, position, undefined, undefined, requiresAbsence(condition))
-  }
+  const idempotencyKey = head.args && decode(commandArguments, head.args).idempotencyKey
+  if (verdict !== verdicts.repeated || idempotencyKey === undefined) throw new RejectedError(verdict, position)
   const { key, content } = idempotencyKey
   const same = { key, contents: head.contents ?? [content] }
   // The log may have ended since it rejected the command.

@@ -1,11 +1,10 @@
 /** Encodes the inputs of a labelled hash or MAC as a CBOR array, so that different inputs have different bytes. */
 import { CborWriter, majorType } from '@cipherlog/core'
 
-const writer = new CborWriter(768)
-
-/** The deterministic encoding, in new memory. Numbers must be unsigned integers. */
+/** The deterministic encoding. Numbers must be unsigned integers. */
 export function cborArray(...items: readonly (Uint8Array | string | number)[]): Uint8Array {
-  writer.reset()
+  // A shared writer would keep the last input, which may be secret.
+  const writer = new CborWriter(256)
   writer.head(majorType.array, items.length)
   for (const item of items) {
     if (typeof item === 'string') writer.text(item)
