@@ -37,7 +37,7 @@ const loopback = '127.0.0.1'
 
 export const apiUrl = (port: number, host = loopback): string => `https://${peersAddress(port, host)}`
 export const peersAddress = (port: number, host = loopback): string =>
-  `${isIP(host) === 6 ? `[${host}]` : host}:${port}`
+  `${host.includes(':') ? `[${host}]` : host}:${port}`
 
 /** Writes keys and configuration; the directory may exist. @throws CipherlogError `ERR_KEYS_FILE` if there are keys. */
 export async function writeNodeFiles(directory: string, number: number, plan: NodePlan): Promise<NodeFiles> {
