@@ -19,6 +19,7 @@ const page = readFileSync(join(root, 'docs/ERRORS.md'), 'utf8')
 const makers: Readonly<Record<string, string>> = {
   fail: 'DecodeError',
   refuse: 'RefusedError',
+  requireRules: 'RefusedError',
   invalid: 'VerificationError',
   // An audit notes what is wrong and goes on.
   problem: 'audit problem',
@@ -73,10 +74,13 @@ function makerOf(code: ts.StringLiteralLike): string | undefined {
     const { expression } = parent
     if (expression.kind === ts.SyntaxKind.SuperKeyword) return enclosingClass(parent)
     const name = ts.isPropertyAccessExpression(expression) ? expression.name.text : expression.getText()
-    return name === 'startsWith' || name === 'has' || name === 'includes' ? undefined : (makers[name] ?? '')
+    return ['startsWith', 'has', 'hasCode', 'includes'].includes(name) ? undefined : (makers[name] ?? '')
   }
-  // `constructor(message, code = 'ERR_…')`
-  if (ts.isParameter(parent)) return enclosingClass(parent)
+  // `constructor(message, code = 'ERR_…')`, or the same in one of the makers.
+  if (ts.isParameter(parent)) {
+    const owner = parent.parent
+    return ts.isFunctionDeclaration(owner) ? (makers[owner.name!.text] ?? '') : enclosingClass(parent)
+  }
   // An error on its way over a wire or between threads.
   if (ts.isPropertyAssignment(parent) && parent.name.getText() === 'code') return 'CipherlogError'
   if (value !== code) return 'CipherlogError'
