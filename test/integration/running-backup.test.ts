@@ -142,6 +142,33 @@ test('a backup that fails leaves the others as they are, and the next one goes o
   expect(await audited(next.path)).toMatchObject({ valid: true, complete: true })
 })
 
+test('a backup waits for a replica that lags, and says so if no quorum confirms that it has caught up', async () => {
+  const orders = world.log.kv('orders')
+  let applied: { leaf: number } | undefined
+  let polls = 0
+  const lagging: Pick<ClusterClient, 'backup' | 'status'> = {
+    backup: replica.backup,
+    async status() {
+      if (++polls === 2) applied = await orders.put('late', 1)
+      return { ...(await replica.status()), ...(applied === undefined && { appliedIndex: 0n }) }
+    },
+  }
+  const waited = await backUp(join(folder, 'lagging'), [], {}, lagging)
+  expect(waited.hasCaughtUp).toBe(true)
+  expect(waited.treeSize).toBeGreaterThan(applied!.leaf)
+
+  const answering = (status: number): Pick<ClusterClient, 'backup' | 'status'> => ({
+    status: () => replica.status(),
+    backup: async (path, options) => ({
+      ...(await replica.backup(path, options)),
+      ...(path === '/barrier' && { status }),
+    }),
+  })
+  const made = (status: number) => backUp(join(folder, `${status}`), [], { electionMsMax: 300 }, answering(status))
+  expect(await made(409)).toMatchObject({ hasCaughtUp: false })
+  expect(await made(404)).toMatchObject({ hasCaughtUp: undefined })
+})
+
 test('a replica without a quorum, which publishes nothing, says so soon and names the way out', async () => {
   const alone: Pick<ClusterClient, 'backup' | 'status'> = {
     status: async () => ({ ...(await replica.status()), leaderId: '' }),

@@ -151,4 +151,8 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     { op: 'rekey' },
     { op: 'erase', by: 'admin', namespace: 'sorted', name: 'ada' },
   ),
+  'a backup from a follower that has just restarted lacks acknowledged writes': {
+    nodes: 3,
+    steps: [put('admin', 'people'), { op: 'restart', node: 1 }, put('admin', 'prices')],
+  },
 }

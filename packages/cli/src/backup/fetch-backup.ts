@@ -37,7 +37,7 @@ import { filesOf, type LogFile } from './log-files.ts'
 
 /** The number of files that are fetched concurrently. */
 const atOnce = 8
-/** Time for a replica to publish what it has applied. */
+/** Time for a replica to catch up, and again to publish what it has applied. */
 const publishMsMax = 60_000
 /** Time for the replicas to choose a leader. */
 const electionMs = 5_000
@@ -75,6 +75,8 @@ export interface FetchedBackup {
   readonly olderGenerations: readonly number[]
   /** Files that no earlier backup had. */
   readonly newFiles: number
+  /** Whether a quorum confirmed that the source had every acknowledged write. Undefined for an older node. */
+  readonly hasCaughtUp: boolean | undefined
   readonly groups?: { readonly event: number; readonly copied: readonly string[]; readonly missing: readonly string[] }
 }
 
@@ -85,6 +87,7 @@ export async function fetchBackup(first: Source, options: FetchOptions): Promise
   const folder = new BackupFolder(to, [])
   const envelopes = new Envelopes(folder)
   const sizes = new Map<string, number>()
+  let hasCaughtUp = await catchUp(first, electionMsMax)
   const areMany = (await planOf(first)).event !== undefined
   if (areMany) await requireLeader(first, electionMsMax)
   const sources = areMany ? [first, ...(await others())] : [first]
@@ -93,7 +96,11 @@ export async function fetchBackup(first: Source, options: FetchOptions): Promise
       if (!sizes.has(group)) sizes.set(group, await envelopes.add(source, group, 0))
     }
   }
-  if (areMany) await mark()
+  if (areMany) {
+    await mark()
+    // A replica that has not applied the new event would offer the previous backup point.
+    hasCaughtUp = await catchUp(first, electionMsMax)
+  }
   const { logs, event, missing } = await plannedLogs(sources, sizes, areMany, { electionMsMax, reopenMsMax })
   for (const { source, group } of logs) {
     if (group !== undefined) await envelopes.add(source, group, sizes.get(group) ?? 0)
@@ -128,7 +135,7 @@ export async function fetchBackup(first: Source, options: FetchOptions): Promise
   const count = await envelopes.end()
   await folder.end()
   return {
-    ...{ time, treeSize: root.size, envelopes: count, newFiles },
+    ...{ time, treeSize: root.size, envelopes: count, newFiles, hasCaughtUp },
     olderGenerations: logs.flatMap((log) => (log.folder.startsWith('trail-') ? [Number(log.folder.slice(6))] : [])),
     ...(event === undefined ? {} : { groups: { event, copied: logs.flatMap(groupOf), missing } }),
   }
@@ -151,6 +158,23 @@ async function planOf(source: Source): Promise<BackupPlan> {
     'ERR_UNIMPLEMENTED',
     'This replica runs a version that cannot be backed up while it serves; stop it, or update it.',
   )
+}
+
+/**
+ * Waits until the replica has applied every entry of the root log that was acknowledged before this call. A replica
+ * that has just restarted, or that was cut off, lacks the newest ones.
+ * @returns false if no quorum confirms that in time; undefined if the node's version cannot be asked.
+ */
+async function catchUp(source: Source, electionMsMax: number): Promise<boolean | undefined> {
+  const barrier = await pollUntil(systemClock, { msMax: electionMsMax, pollMs }, async () => {
+    const { status, body } = await source.backup('/barrier')
+    const text = (await buffer(body)).toString()
+    return status === 200 ? Number(text) : status !== 409 && 'unsupported'
+  })
+  if (barrier === 'unsupported') return undefined
+  if (barrier === undefined) return false
+  const hasApplied = async (): Promise<boolean> => (await source.status()).appliedIndex >= barrier
+  return (await pollUntil(systemClock, { msMax: publishMsMax, pollMs }, hasApplied)) ?? false
 }
 
 /**

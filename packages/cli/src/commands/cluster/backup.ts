@@ -229,6 +229,11 @@ function showBackup(
     `Backed up ${treeSize} leaves and the wraps of ${envelopes} envelopes to ${shown(folder)}.${fetched}`,
   )
   if (groups !== undefined) output.note(`It has ${groups.copied.length} groups.`)
+  if (contents.hasCaughtUp === false) {
+    output.note(
+      'No quorum confirmed that this replica is up to date, so the backup may lack the newest writes. Check `cipherlog cluster status`, and back up again.',
+    )
+  }
   if (removed.length > 0) output.note(`Removed ${removed.map(shown).join(', ')}.`)
   if (checked !== 'files') return
   output.note(

@@ -5,6 +5,7 @@
  * | request | answer |
  * | --- | --- |
  * | `GET /backup` | {@link BackupPlan} as JSON |
+ * | `GET /backup/barrier` | a JSON number: the index in the root log that covers every acknowledged entry |
  * | `GET /backup/FOLDER/PATH` | a file of a trail. The `etag` of bodies changes when some of them are erased |
  * | `GET /backup/envelopes/GROUP/LEAF` | the wrapped keys of a log, of envelopes from that leaf on: lengths and `backed-up-envelopes` |
  * | `POST /backup/MILLISECONDS` | records that a backup of that time is complete |
@@ -75,21 +76,12 @@ export class BackupSource {
       return { status: 204 }
     }
     if (method !== 'GET') return notFound
-    if (path === undefined) return this.#planned()
+    if (path === undefined) return asJson(this.#plan())
+    if (path === 'barrier') return asJson(this.#options.groups.root.replicator.readBarrier())
     const [, group, from] = /^envelopes\/([0-9a-f]{32})\/(0|[1-9]\d{0,14})$/.exec(path) ?? []
     if (group !== undefined) return this.#envelopes(group, Number(from))
     const [, folder, name] = /^(trail(?:-\d{1,15})?|groups\/[0-9a-f]{32}\/trail)\/(.*)$/s.exec(path) ?? []
     return folder === undefined || !isTrailPath(name!) ? notFound : this.#file(folder, name!, tag)
-  }
-
-  async #planned(): Promise<Answer> {
-    try {
-      return { status: 200, body: bodyOf(utf8(JSON.stringify(await this.#plan()))) }
-    } catch (error) {
-      const code = errorCode(error)
-      if (code === undefined) throw error
-      return { status: 409, body: bodyOf(utf8(JSON.stringify({ code, message: (error as Error).message }))) }
-    }
   }
 
   async #plan(): Promise<BackupPlan> {
@@ -185,6 +177,16 @@ export class BackupSource {
 }
 
 const notFound: Answer = { status: 404 }
+
+async function asJson(result: Promise<unknown>): Promise<Answer> {
+  try {
+    return { status: 200, body: bodyOf(utf8(JSON.stringify(await result))) }
+  } catch (error) {
+    const code = errorCode(error)
+    if (code === undefined) throw error
+    return { status: 409, body: bodyOf(utf8(JSON.stringify({ code, message: (error as Error).message }))) }
+  }
+}
 
 /** Encodes the envelopes in batches, each prefixed by its length as a u32. */
 async function* framed(envelopes: AsyncIterable<BackedUpEnvelope>): AsyncGenerator<Uint8Array> {
