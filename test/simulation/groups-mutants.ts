@@ -109,7 +109,7 @@ export const groupsMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
-    seeds: 10,
+    seeds: 30,
     says: /believed a node that had left the group/,
   },
   {
