@@ -4,7 +4,16 @@
  * minute old. Without the root log the group soon refuses commands, so that a revoked client cannot keep writing for
  * long.
  */
-import { decode, equalBytes, RefusedError, sleep, toHex, type Logger, type TimedClock } from '@cipherlog/core'
+import {
+  decode,
+  equalBytes,
+  errorCode,
+  RefusedError,
+  sleep,
+  toHex,
+  type Logger,
+  type TimedClock,
+} from '@cipherlog/core'
 import { entryKinds, groupEntry } from '@cipherlog/format'
 import {
   handOverProposal,
@@ -123,7 +132,7 @@ export class RootSync {
   }
 
   tick(): void {
-    const { isLeader, clock, logger } = this.#options
+    const { isLeader, ledger, root, clock, logger } = this.#options
     const age = this.#age
     if (this.#syncing !== undefined || clock.monotonic() < this.#retryAt || !isLeader()) return
     this.#syncing = this.#next(age)
@@ -131,6 +140,9 @@ export class RootSync {
         // The root log may not have published it yet, or this replica may no longer lead.
         logger.debug({ err: error }, 'the group could not sync with the root log')
         this.#retryAt = clock.monotonic() + retryMs
+        // A backup's attestation has no entry, and only a newer one can follow it. Until that ends the move, clients
+        // refuse the answers of a leader that leaves. So the root log must grow now.
+        if (errorCode(error) === 'ERR_GROUP_WORD' && ledger().role.isMoving) root.recordSoon(ledger().group)
       })
       .finally(() => {
         this.#syncing = undefined
