@@ -54,6 +54,9 @@ export async function checkBackup(
     wrapsOf: (envelope) => Promise.resolve(wraps.get(toHex(envelope))),
   })
   const { report } = rebuilt
+  // The backup point lies between an entry and its quarantine. `cipherlog backup` then sets a new one.
+  const isTooEarly = report.findings.some(({ code }) => code === 'quarantine not covered yet')
+  if (isTooEarly && report.valid && rebuilt.state === undefined) return counts.add('backup before a quarantine')
   invariant(rebuilt.state !== undefined, 'A backup cannot be restored.', {
     problems: report.problems.slice(0, 3),
     findings: report.findings.slice(0, 3),

@@ -1,6 +1,6 @@
 /** Checks the replicas' disks at the end of a run: trails are valid, and no file holds a client's text. */
 import { auditTrail, trailFiles } from '@cipherlog/audit'
-import { invariant, toHex, utf8ToString } from '@cipherlog/core'
+import { invariant, toHex, utf8, utf8ToString } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openMemoryTrail, type MemoryDisk, type StateMemory } from '@cipherlog/storage'
@@ -104,6 +104,8 @@ export async function stateOf(
   if (member === undefined) return undefined
   const { state } = disk.groups.get(toHex(group)) ?? disk
   const own = new Map(state)
+  // Addresses come from entries without a leaf, so they reach the disk with the next batch, or with a snapshot.
+  for await (const [key, value] of member.state.iterate(utf8('a'))) own.set(Buffer.from(key).toString('latin1'), value)
   const hasOthers = running!.member.ledger.directory !== undefined
   for (const keys of [...(hasOthers ? [member.ledger.outOfRangeKeys()] : []), member.ledger.deleteExpired()]) {
     for await (const key of keys) own.delete(Buffer.from(key).toString('latin1'))
