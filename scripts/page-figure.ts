@@ -31,7 +31,7 @@ try {
       await sleep(30 + 25 * Math.sin(n / 60))
     }
   })()
-  const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: { width: 1040, height: 640 } })
+  const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: { width: 1040, height: 780 } })
   await page.goto(cluster.profile.endpoints[0]!)
   await sleep(writingMs)
   await page.getByRole('heading', { name: 'The cluster is healthy' }).waitFor({ timeout: healthyMsMax })
