@@ -17,11 +17,16 @@ const promises = Object.values({
   proofs: 'integration/proofs',
   groups: 'slow/groups',
   erasure: 'faults/erasures',
+  backups: 'slow/checked-backups',
   restore: 'faults/restored-groups',
-  install: 'integration/package',
+  install: 'slow/package',
   'rolling upgrade': 'slow/released-upgrade',
-  'released data and programs': 'integration/released-checks',
-  'all features together': 'faults/model',
+  'released data and programs': 'slow/released-checks',
+  'released groups': 'slow/released-groups',
+  'the manual': 'slow/coding-guide',
+  'the status page': 'slow/page',
+  'all features together': 'slow/model',
+  'the same with real processes': 'faults/model',
 }).map((name) => `test/${name}.test.ts`)
 /** Each known bug in a process of its own: as long. */
 const mutants = 'test/simulation/mutants.test.ts'

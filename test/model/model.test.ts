@@ -1,7 +1,5 @@
-/** The model test in `npm test`: a tour of all operations, the scenarios of known faults, and some seeds. */
-import { byForm } from '@cipherlog/testkit/long-form'
+/** The model test in `npm test`: a tour of all operations. test/slow/model.test.ts plays known faults and seeds. */
 import { expect, test } from 'vitest'
-import { knownFaults } from './known-faults.ts'
 import { operations } from './operations/index.ts'
 import { excused, publicMethods } from './public-methods.ts'
 import { report, runJob } from './runner.ts'
@@ -64,17 +62,6 @@ test(
   },
   runMsMax,
 )
-
-async function expectAllHold(runs: readonly (number | Scenario)[]): Promise<void> {
-  const reports: string[] = []
-  for await (const result of runJob({ runs })) if (result.failures.length > 0) reports.push(report(result))
-  expect(reports.join('\n\n')).toBe('')
-}
-
-test('no scenario of a known fault fails', () => expectAllHold(Object.values(knownFaults)), runMsMax)
-
-const seeds = byForm(10, 50)
-test(`the first ${seeds} seeds hold`, () => expectAllHold(Array.from({ length: seeds }, (_, i) => i + 1)), runMsMax)
 
 test('a seed always gives the same steps, and seeds differ', () => {
   expect(scenarioOf(7)).toEqual(scenarioOf(7))

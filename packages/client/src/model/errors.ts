@@ -61,7 +61,8 @@ const advice: Readonly<Record<string, string>> = {
   limit: 'A limit or quota is used up; wait, or ask an operator for more.',
   atomic: 'Another command of its atomic bundle failed.',
   repeated: 'An earlier command under its idempotency key was applied instead.',
-  changed: 'The name already exists (ifAbsent), or its value has changed (ifPosition). Read it again, then write.',
+  changed:
+    'The name already exists (ifAbsent), or its value has changed (ifPosition): read the name again, then write.',
   nameKey: 'The name key was replaced; write again, so that the new key is used.',
   command: 'The namespace does not accept this command; check operation and arguments.',
 }

@@ -1,12 +1,11 @@
 /** Promise to those who upgrade: the checks that came with each release pass with this version, run as they are. */
 import { join } from 'node:path'
-import { longTest } from '@cipherlog/testkit/long-form'
 import { describe, test } from 'vitest'
 import { firstRelease, releases } from '../released/releases.ts'
 import { checkMsMax, expectOk } from '../released/run-check.ts'
 
 describe.concurrent.each(releases)('release $name', ({ directory }) => {
-  longTest('its data opens whole', (context) => expectOk(context, join(directory, 'check.sh')), checkMsMax)
+  test('its data opens whole', (context) => expectOk(context, join(directory, 'check.sh')), checkMsMax)
 
   test(
     'everything that it offered is still there',

@@ -12,7 +12,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { run } from '../../packages/cli/src/program.ts'
 import { root } from '../../scripts/pack/entries.ts'
 import { codeBlocksOf, linkPackage, outputPattern } from '../support/manual.ts'
-import { passphrase, startProcesses, type ProcessCluster } from './processes.ts'
+import { passphrase, startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
 const pages = ['connect', 'values', 'lists', 'sums', 'watch', 'failures', 'erasure', 'readers', 'receipts', 'testing']
 

@@ -5,11 +5,10 @@
  * With `CIPHERLOG_TEST_NODE=/path/to/node` the application runs under another Node than the tests.
  */
 import { execFile } from 'node:child_process'
-import { chmod, cp, mkdir, mkdtemp, readdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { cp, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { longTest, withLongTests } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { publicEntries } from '../../scripts/pack/entries.ts'
 
@@ -46,38 +45,6 @@ async function shell(commands: string): Promise<string> {
   return stdout
 }
 
-/**
- * Puts a package where `npm install` does, with the dependencies of this checkout and no others. npm asks the registry
- * about each, which takes longer than all else here.
- */
-async function unpack(archive: string): Promise<void> {
-  const modules = join(app, 'node_modules')
-  const unpacked = join(parent, 'unpacked')
-  await mkdir(unpacked)
-  await run('tar', ['-xzf', archive, '-C', unpacked])
-  const {
-    name,
-    bin = {},
-    dependencies,
-  } = JSON.parse(await readFile(join(unpacked, 'package/package.json'), 'utf8')) as {
-    name: string
-    bin?: Record<string, string>
-    dependencies: Record<string, string>
-  }
-  await mkdir(join(modules, dirname(name)), { recursive: true })
-  await rename(join(unpacked, 'package'), join(modules, name))
-  await rm(unpacked, { recursive: true })
-  for (const dependency of Object.keys(dependencies)) {
-    await mkdir(join(modules, dirname(dependency)), { recursive: true })
-    await symlink(join(root, 'node_modules', dependency), join(modules, dependency))
-  }
-  await mkdir(join(modules, '.bin'), { recursive: true })
-  for (const [command, file] of Object.entries(bin)) {
-    await chmod(join(modules, name, file), 0o755)
-    await symlink(join('..', name, file), join(modules, '.bin', command))
-  }
-}
-
 /** A block of shell commands that the page marks with this name. */
 function blockOf(page: string, name: string): string {
   return new RegExp(`<!-- ${name} -->\n\`\`\`sh\n([^]*?)\`\`\`\n<!-- /${name} -->`).exec(page)![1]!
@@ -94,10 +61,6 @@ test('npm pack writes both packages, and leaves the checkout on its sources', as
     env: { ...env, PATH: process.env['PATH'] },
   })
   expect(await readFile(join(root, 'dist/index.js'), 'utf8')).toContain('packages/client/src/index.ts')
-  if (!withLongTests) {
-    for (const archive of await readdir(destination)) await unpack(join(destination, archive))
-    return
-  }
   await shell(install.split('\n').slice(2).join('\n'))
   const listed = JSON.parse(await shell('npm ls --json')) as { dependencies: Record<string, { version: string }> }
   expect(Object.keys(listed.dependencies).toSorted()).toEqual(['@cipherlog/prover', 'cipherlog'])
@@ -115,7 +78,7 @@ test('the installed package finds its binary for Linux on x64, and does without 
   expect(await shell('CIPHERLOG_NATIVE=off node native.mjs')).toBe('undefined\n')
 })
 
-longTest("the README's commands and example run in an application", async () => {
+test("the README's commands and example run in an application", async () => {
   await cp(join(root, 'examples/first-steps.ts'), join(app, 'first-steps.mjs'))
   const up = 'npx cipherlog up --detach'
   const [start, finish] = [blockOf(readme, 'start'), blockOf(readme, 'finish')]
@@ -135,20 +98,20 @@ test('a strict TypeScript application finds no error in any declaration', async 
     (name, i) => `import * as entry${i} from '${name}'\nconsole.log(Object.keys(entry${i}).length)\n`,
   )
   await writeFile(join(app, 'entries.mts'), lines.join(''))
-  // The newest compiler is many times faster. The long run has the one that most people use.
-  const tsc = join(root, 'node_modules', withLongTests ? 'typescript' : 'typescript-7', 'bin/tsc')
+  // The compiler that most people use, although the newest is many times faster.
+  const tsc = join(root, 'node_modules/typescript/bin/tsc')
   await shell(`node ${tsc} --strict --noEmit --module nodenext --target es2022 first-steps.mts entries.mts`)
   const counts = (await shell('node entries.mts')).trim().split('\n').map(Number)
   expect(counts).toHaveLength(names.length)
   expect(Math.min(...counts)).toBeGreaterThan(0)
 })
 
-longTest("an application's own test has a cluster for itself", async () => {
+test("an application's own test has a cluster for itself", async () => {
   await cp(join(root, 'examples/own-test.ts'), join(app, 'own-test.mts'))
   expect(await shell('node --test own-test.mts')).toMatch(/pass 1\n/)
 })
 
-longTest('an installed node serves its page', async () => {
+test('an installed node serves its page', async () => {
   await writeFile(
     join(app, 'page.mjs'),
     `import { startTestCluster } from 'cipherlog/testing'
@@ -169,13 +132,13 @@ longTest('an installed node serves its page', async () => {
   expect((await shell('node page.mjs')).trim().split('\n')).toEqual([...answers, `/cipherlog.html 200 ${html}`])
 })
 
-longTest('a CommonJS application requires every entry', async () => {
+test('a CommonJS application requires every entry', async () => {
   const names = [...publicEntries.map(({ name }) => `cipherlog${name.slice(1)}`), '@cipherlog/prover']
   await writeFile(join(app, 'entries.cjs'), names.map((name) => `console.log(typeof require('${name}'))\n`).join(''))
   expect((await shell('node entries.cjs')).trim().split('\n')).toEqual(names.map(() => 'object'))
 })
 
-longTest('an old Node says which one is needed, whatever is imported', async () => {
+test('an old Node says which one is needed, whatever is imported', async () => {
   const old = join(import.meta.dirname, '../support/old-node.ts')
   for (const { name } of publicEntries) {
     await writeFile(join(app, 'old.mjs'), `import 'cipherlog${name.slice(1)}'\n`)
