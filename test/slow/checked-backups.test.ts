@@ -147,7 +147,7 @@ describe('a new backup', () => {
 /** Release 62ad0f7 wrote these, and refused to restore them. */
 describe('a backup of an earlier version', () => {
   beforeAll(() => {
-    execFileSync('tar', ['-xzf', join(import.meta.dirname, '../integration/refused-backups.tar.gz'), '-C', folder])
+    execFileSync('tar', ['-xzf', join(import.meta.dirname, 'refused-backups.tar.gz'), '-C', folder])
   })
 
   test.each(['subject-erased-in-group', 'rewrapped-in-group', 'put-after-erasure', 'erased-by-merge'])(
