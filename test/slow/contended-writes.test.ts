@@ -1,5 +1,7 @@
 /** Writers that want the same names at the same time, on real processes: nobody overwrites what they have not read. */
 import { execFile } from 'node:child_process'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { auditTrail } from '@cipherlog/audit'
@@ -64,6 +66,10 @@ test('money that is moved by several clients at once is neither lost nor made', 
 test('an audit computes the same verdicts, and a restarted cluster keeps the conditions', async () => {
   const tickets = cluster.log.kv<{ next: number }>('tickets')
   const { position, value } = (await tickets.get('next'))!
+  // An audit ends at the trail's checkpoint, which may not cover the newest commands yet.
+  const { leaf } = await tickets.put('last', { next: 0 })
+  const checkpoint = join(cluster.nodes[0]!.trailDirectory, 'checkpoint')
+  await expect.poll(async () => Number((await readFile(checkpoint, 'utf8')).split('\n')[1])).toBeGreaterThan(leaf)
   await cluster.stopNodes()
   const trustPolicy = await readTrustPolicy(cluster.profile.trustPolicyFile)
   const verifier = await createWorkerVerifier({ threads: 1 })
