@@ -27,7 +27,9 @@ describe('the state is a function of the log:', () => {
     const outcomes = new Map<string, number>()
     const count = (name: string) => outcomes.set(name, (outcomes.get(name) ?? 0) + 1)
 
-    for (let i = 0; i < 500; i++) {
+    const kinds = ['applied', 'refused', 'duplicate', 'crash', 'grant', 'atomic', 'envelope', 'repeated']
+    // A few seeds need more entries to meet every kind.
+    for (let i = 0; i < 500 || (i < 5000 && !kinds.every((name) => outcomes.has(name))); i++) {
       const logTime = steady.now + (random.chance(0.3) ? random.between(1, 3000) : 0)
       const proposal = random.chance(0.08) ? undefined : log.next(steady)
       const entry: TestEntry =
@@ -60,7 +62,7 @@ describe('the state is a function of the log:', () => {
     expect(await contentsOf(crashing.state)).toBe(await contentsOf(steady.state))
     expect(firstDifference(await replayLeaves(steady.leaves), records)).toBeUndefined()
     // Checks that every kind of outcome has occurred.
-    for (const name of ['applied', 'refused', 'duplicate', 'crash', 'grant', 'atomic', 'envelope', 'repeated']) {
+    for (const name of kinds) {
       expect([name, outcomes.get(name) ?? 0]).not.toEqual([name, 0])
     }
   })
