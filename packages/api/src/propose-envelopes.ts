@@ -4,7 +4,7 @@
  * costs several times as much per message. The generated code is the reference: both read and write the same bytes.
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf'
-import { base64Encode, BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire'
+import { base64Encode, BinaryReader, WireType } from '@bufbuild/protobuf/wire'
 import { Code } from '@connectrpc/connect'
 import { concatBytes, DecodeError, emptyBytes, plainBytes, readU32, utf8, writeU32 } from '@cipherlog/core'
 import { toConnectError } from './errors.ts'
@@ -20,10 +20,6 @@ export const proposeStreamPath = '/cipherlog.v1.CipherlogService/ProposeStream'
 export const envelopeContentType = 'application/connect+proto'
 
 const headBytes = 5
-const emptyRequest: ProposeRequest = {
-  $typeName: 'cipherlog.v1.ProposeRequest',
-  ...{ kind: 0, signed: emptyBytes, body: emptyBytes, receipt: false, tag: 0n, traceparent: '' },
-}
 /** The message ends the stream, and is JSON. */
 const endFlag = 0b10
 
@@ -97,17 +93,20 @@ export function writeProposeRequest(
   request: Omit<ProposeRequest, '$typeName' | 'traceparent'> & { readonly traceparent?: string | undefined },
 ): Uint8Array {
   const { kind, signed, body, receipt, tag, traceparent = '' } = request
-  const writer = new BinaryWriter()
-  writer.tag(1, WireType.Varint).uint32(kind).tag(4, WireType.Varint).bool(receipt).tag(5, WireType.Varint).uint64(tag)
-  if (traceparent !== '') writer.tag(6, WireType.LengthDelimited).string(traceparent)
-  const beforeSigned = writer.tag(2, WireType.LengthDelimited).uint32(signed.length).finish()
-  const beforeBody = writer.tag(3, WireType.LengthDelimited).uint32(body.length).finish()
-  return envelope(0, [beforeSigned, signed, beforeBody, body])
+  return envelopeOf([kind, signed, body, Number(receipt), tag, traceparent === '' ? undefined : utf8(traceparent)])
 }
 
 /** Byte strings are views of `bytes`. @throws DecodeError `ERR_DECODE_ENVELOPE` */
 export function readProposeRequest(bytes: Uint8Array): ProposeRequest {
-  const request = { ...emptyRequest }
+  const request: ProposeRequest = {
+    $typeName: 'cipherlog.v1.ProposeRequest',
+    kind: 0,
+    signed: emptyBytes,
+    body: emptyBytes,
+    receipt: false,
+    tag: 0n,
+    traceparent: '',
+  }
   eachField(bytes, (reader, field) => {
     if (field === 1) request.kind = reader.uint32()
     else if (field === 2) request.signed = reader.bytes()
@@ -124,15 +123,9 @@ export function readProposeRequest(bytes: Uint8Array): ProposeRequest {
 /** Encodes an answer or a refusal. */
 export function writeProposeResponse(response: ProposeResponse): Uint8Array {
   const { tag, outcome } = response
-  if (outcome.case !== 'answer') return envelope(0, [toBinary(ProposeResponseSchema, response)])
+  if (outcome.case !== 'answer') return envelope(0, toBinary(ProposeResponseSchema, response))
   const { applied, duplicate, followed } = outcome.value
-  const answer = new BinaryWriter()
-  answer.tag(1, WireType.LengthDelimited).bytes(applied)
-  if (duplicate) answer.tag(2, WireType.Varint).bool(true)
-  if (followed !== undefined) answer.tag(3, WireType.Varint).uint64(followed)
-  const writer = new BinaryWriter()
-  writer.tag(1, WireType.Varint).uint64(tag).tag(2, WireType.LengthDelimited).bytes(answer.finish())
-  return envelope(0, [writer.finish()])
+  return envelopeOf([tag, [applied, duplicate ? 1 : undefined, followed]])
 }
 
 /** Byte strings are views of `bytes`. @throws DecodeError `ERR_DECODE_ENVELOPE` */
@@ -159,7 +152,7 @@ export function readProposeResponse(bytes: Uint8Array): ProposeResponse {
 
 /** The last message of a stream; `error` says why it ended early. */
 export function writeEnd(error?: unknown): Uint8Array {
-  if (error === undefined) return envelope(endFlag, [utf8('{}')])
+  if (error === undefined) return envelope(endFlag, utf8('{}'))
   const { code, rawMessage, details } = toConnectError(error)
   const values = details.flatMap((detail) =>
     'desc' in detail && detail.desc.typeName === ErrorDetailSchema.typeName
@@ -172,7 +165,7 @@ export function writeEnd(error?: unknown): Uint8Array {
       : [],
   )
   const name = Code[code].replace(/(?<=[a-z])(?=[A-Z])/g, '_').toLowerCase()
-  return envelope(endFlag, [utf8(JSON.stringify({ error: { code: name, message: rawMessage, details: values } }))])
+  return envelope(endFlag, utf8(JSON.stringify({ error: { code: name, message: rawMessage, details: values } })))
 }
 
 /** Calls `take` for each field, and skips those that it does not take. @returns whether it took all. */
@@ -199,11 +192,74 @@ function readable<T>(read: () => T): T {
   }
 }
 
-/** A bundle can have a hundred kilobytes or more, so its parts are copied only once. */
-function envelope(flags: number, message: readonly Uint8Array[]): Uint8Array {
-  const head = new Uint8Array(headBytes)
-  head[0] = flags
-  const length = message.reduce((sum, part) => sum + part.length, 0)
-  writeU32(head, 1, length)
-  return concatBytes(head, ...message)
+function envelope(flags: number, message: Uint8Array): Uint8Array {
+  const out = emptyEnvelope(flags, message.length)
+  out.set(message, headBytes)
+  return out
+}
+
+function emptyEnvelope(flags: number, messageBytes: number): Uint8Array {
+  const out = new Uint8Array(headBytes + messageBytes)
+  out[0] = flags
+  writeU32(out, 1, messageBytes)
+  return out
+}
+
+/**
+ * Fields 1 to at most 15 of a protobuf message, in order: unsigned integers, byte strings or messages. An undefined field
+ * is left out.
+ */
+type Fields = readonly (number | bigint | Uint8Array | Fields | undefined)[]
+
+/** A bundle can have a hundred kilobytes or more, so the message is measured first and its parts are copied only once. */
+function envelopeOf(fields: Fields): Uint8Array {
+  const out = emptyEnvelope(0, sizeOf(fields))
+  writeFields(out, headBytes, fields)
+  return out
+}
+
+function sizeOf(fields: Fields): number {
+  let size = 0
+  for (const value of fields) {
+    if (value === undefined) continue
+    if (typeof value === 'object') {
+      const length = isMessage(value) ? sizeOf(value) : value.length
+      size += 1 + writeVarint(measured, 0, length) + length
+    } else size += 1 + writeVarint(measured, 0, value)
+  }
+  return size
+}
+
+/** Takes the varints that are written only to learn their size. */
+const measured = new Uint8Array(10)
+
+const isMessage = (value: Uint8Array | Fields): value is Fields => Array.isArray(value)
+
+/** @returns where the fields end. */
+function writeFields(out: Uint8Array, start: number, fields: Fields): number {
+  let at = start
+  for (let field = 1; field <= fields.length; field++) {
+    const value = fields[field - 1]
+    if (value === undefined) continue
+    out[at++] = (field << 3) | (typeof value === 'object' ? WireType.LengthDelimited : WireType.Varint)
+    if (typeof value !== 'object') at = writeVarint(out, at, value)
+    else if (isMessage(value)) at = writeFields(out, writeVarint(out, at, sizeOf(value)), value)
+    else {
+      at = writeVarint(out, at, value.length)
+      out.set(value, at)
+      at += value.length
+    }
+  }
+  return at
+}
+
+/** @returns where the varint ends. */
+function writeVarint(out: Uint8Array, start: number, value: number | bigint): number {
+  let at = start
+  let large = value
+  for (; large > Number.MAX_SAFE_INTEGER; large = BigInt(large) >> 7n) out[at++] = Number(BigInt(large) & 0x7fn) | 0x80
+  let rest = Number(large)
+  for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) out[at++] = (rest % 0x80) | 0x80
+  out[at++] = rest
+  return at
 }
