@@ -85,8 +85,13 @@ export class Names {
     const partitionKey = partition === undefined ? undefined : this.nameKey(first).key
     const { cluster } = this.#options
     return blindName({
-      ...{ nameKey: nameKey.key, nameKeyVersion: nameKey.version, partitionKey },
-      ...{ cluster, namespace, name, partition },
+      nameKey: nameKey.key,
+      nameKeyVersion: nameKey.version,
+      partitionKey,
+      cluster,
+      namespace,
+      name,
+      partition,
     })
   }
 

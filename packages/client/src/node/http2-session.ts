@@ -41,6 +41,8 @@ export class Http2Session {
   readonly #trust: SessionTrust
   readonly #checkPeerKey: (key: Uint8Array) => CipherlogError | undefined
   #session: Promise<ClientHttp2Session> | undefined
+  /** The last attempt to connect that has succeeded. */
+  #established: Promise<ClientHttp2Session> | undefined
   #peerKey: Uint8Array | undefined
   #closed = false
 
@@ -53,6 +55,11 @@ export class Http2Session {
 
   get peerKey(): Uint8Array | undefined {
     return this.#peerKey
+  }
+
+  /** Whether the connection is open, so that a caller need not wait for {@link Http2Session.ready}. */
+  get isReady(): boolean {
+    return this.#session !== undefined && this.#session === this.#established
   }
 
   /** Resolves once connected. @throws CipherlogError `ERR_UNAVAILABLE`, `ERR_POLICY_ENDPOINT`: nothing was sent. */
@@ -96,8 +103,11 @@ export class Http2Session {
     if (this.#session === undefined) {
       const session = this.#connect()
       this.#session = session
-      // A failed attempt is not kept, so the next call tries again.
-      session.catch(() => this.#forget(session))
+      session.then(
+        () => (this.#established = session),
+        // A failed attempt is not kept, so the next call tries again.
+        () => this.#forget(session),
+      )
     }
     return this.#session
   }

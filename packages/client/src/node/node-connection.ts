@@ -112,7 +112,7 @@ class NodeConnection implements Connection {
   }
 
   async propose(proposal: api.Proposal): Promise<api.ProposalAnswer> {
-    await this.#session.ready()
+    if (!this.#session.isReady) await this.#session.ready()
     if (this.#proposals === undefined || this.#proposals.ended) {
       this.#proposals = new ProposeStream(this.#session, this.#headers)
     }

@@ -14,7 +14,7 @@ import {
   type ProposalAnswer,
   type ProposeResponse,
 } from '@cipherlog/api'
-import { CipherlogError, ProposalOutcomeUnknownError } from '@cipherlog/core'
+import { CipherlogError, ProposalOutcomeUnknownError, systemClock } from '@cipherlog/core'
 import { type Http2Session } from './http2-session.ts'
 
 /** A replica that does not know the outcome says so within 15 s. A dead one never answers. */
@@ -25,15 +25,15 @@ const answerBytesMax = 1_048_576
 interface Waiter {
   readonly resolve: (answer: ProposalAnswer) => void
   readonly reject: (error: CipherlogError) => void
-  readonly timer: ReturnType<typeof setTimeout>
+  readonly cancelTimer: () => void
 }
 
 export class ProposeStream {
   readonly #waiters = new Map<bigint, Waiter>()
   readonly #reader = new EnvelopeReader(answerBytesMax)
   #stream: ClientHttp2Stream | undefined
-  /** Proposals that are not written to the stream yet. Those of the same tick are written together. */
-  #outbox: Uint8Array[] = []
+  /** Proposals that wait for the stream to open. */
+  readonly #outbox: Uint8Array[] = []
   #nextTag = 1n
   #ended = false
 
@@ -50,19 +50,18 @@ export class ProposeStream {
     return this.#ended
   }
 
-  propose(proposal: Proposal): Promise<ProposalAnswer> {
+  propose({ kind, signed, body, receipt, traceparent }: Proposal): Promise<ProposalAnswer> {
     if (this.#ended) return Promise.reject(new ProposalOutcomeUnknownError())
     const tag = this.#nextTag++
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => this.#reject(tag, new ProposalOutcomeUnknownError()), answerMsMax)
-      this.#waiters.set(tag, { resolve, reject, timer })
-      if (this.#outbox.push(writeProposeRequest({ ...proposal, tag })) === 1) process.nextTick(() => this.#write())
+      const cancelTimer = systemClock.after(answerMsMax, () => this.#reject(tag, new ProposalOutcomeUnknownError()))
+      this.#waiters.set(tag, { resolve, reject, cancelTimer })
+      this.#write(writeProposeRequest({ kind, signed, body, receipt, traceparent, tag }))
     })
   }
 
   /** Ends the stream once the replica has read all written proposals. */
   close(): void {
-    this.#write()
     this.#stream?.end()
     this.#end()
   }
@@ -74,15 +73,13 @@ export class ProposeStream {
     stream.on('error', () => this.#end())
     stream.on('close', () => this.#end())
     if (this.#ended) stream.end()
-    else this.#write()
+    else for (const message of this.#outbox.splice(0)) this.#write(message)
   }
 
-  #write(): void {
-    if (this.#stream === undefined || this.#outbox.length === 0) return
-    const pieces = this.#outbox
-    this.#outbox = []
-    if (!this.#stream.writable) this.#end()
-    else this.#stream.write(pieces.length === 1 ? pieces[0]! : Buffer.concat(pieces))
+  #write(message: Uint8Array): void {
+    if (this.#stream === undefined) this.#outbox.push(message)
+    else if (this.#stream.writable) this.#stream.write(message)
+    else this.#end()
   }
 
   #read(piece: Uint8Array): void {
@@ -119,7 +116,7 @@ export class ProposeStream {
     const waiter = this.#waiters.get(tag)
     if (waiter === undefined) return undefined
     this.#waiters.delete(tag)
-    clearTimeout(waiter.timer)
+    waiter.cancelTimer()
     return waiter
   }
 }

@@ -361,11 +361,14 @@ export class Replicas {
    * Proposes to one replica. Throws as {@link Connection.propose}, and also as soon as another replica is the leader.
    */
   async propose(address: string, proposal: Proposal): Promise<ProposalAnswer> {
-    const answer = await this.#reporting(address, (connection) =>
-      this.#unlessReplaced(address, connection.propose(proposal)),
-    )
-    this.events.led(address)
-    return answer
+    try {
+      const answer = await this.#unlessReplaced(address, this.connection(address).propose(proposal))
+      this.events.led(address)
+      return answer
+    } catch (error) {
+      this.events.failed(address, error, this.#addresses)
+      throw error
+    }
   }
 
   /**
@@ -373,17 +376,28 @@ export class Replicas {
    * preferred.
    * @throws CipherlogError `ERR_TIMEOUT`: the proposal may have arrived.
    */
-  async #unlessReplaced<T>(address: string, answer: Promise<T>): Promise<T> {
-    const answers = new Answers<T>(this.#options.clock)
-    answers.add(address, answer)
-    for (let ms = successorMsMin; ; ms = Math.min(2 * ms, successorMsMax)) {
-      const found = await answers.next(ms)
-      if (found !== undefined) return answer
-      const successor = await Promise.race([this.#otherLeader(address), answer.then(() => undefined)])
-      if (successor === undefined) continue
-      this.#preferred = this.#addresses.indexOf(successor)
-      throw new CipherlogError('ERR_TIMEOUT', `The replica at ${address} did not answer, and no longer leads.`)
-    }
+  #unlessReplaced<T>(address: string, answer: Promise<T>): Promise<T> {
+    const { clock } = this.#options
+    return new Promise((resolve, reject) => {
+      let isAnswered = false
+      const askAfter = (ms: number) => clock.after(ms, () => void askOthers(ms).catch(reject))
+      const askOthers = async (waitedMs: number): Promise<void> => {
+        const successor = await this.#otherLeader(address)
+        if (isAnswered) return
+        if (successor !== undefined) {
+          this.#preferred = this.#addresses.indexOf(successor)
+          throw new CipherlogError('ERR_TIMEOUT', `The replica at ${address} did not answer, and no longer leads.`)
+        }
+        cancel = askAfter(Math.min(2 * waitedMs, successorMsMax))
+      }
+      let cancel = askAfter(successorMsMin)
+      const end = (): void => {
+        isAnswered = true
+        cancel()
+      }
+      answer.then(end, end)
+      answer.then(resolve, reject)
+    })
   }
 
   /**
