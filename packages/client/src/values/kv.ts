@@ -107,7 +107,7 @@ export class Kv<T = Value> {
    */
   async put(name: string, value: Sealable<T>, options: PutOptions = {}): Promise<Done> {
     checkOptions('put', options, optionKinds.put)
-    return withDeadline(this.#writer.clock, options, (limits) =>
+    return await withDeadline(this.#writer.clock, options, (limits) =>
       this.#write(() => this.#putOf(name, value, options), limits, options.idempotencyKey),
     )
   }
@@ -313,10 +313,13 @@ export class Kv<T = Value> {
     await this.#writer.contexts.beforeSending(limits, () => findNamespace(this.#writer.view, this.namespace, 'kv'))
   }
 
-  async #write(writeOf: () => KvWrite, limits: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
-    if (!this.#isKnown) await this.#find(limits)
-    // The caller may change the value from here on.
-    const given = writeOf()
+  #write(writeOf: () => KvWrite, limits: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
+    // The caller may change the value once `writeOf` has run.
+    const begin = () => this.#underNameKey(writeOf(), limits, idempotencyKey)
+    return this.#isKnown ? begin() : this.#find(limits).then(begin)
+  }
+
+  #underNameKey(given: KvWrite, limits: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
     let isAgain = false
     return this.#writer.nameKeyBarrier.take(() => {
       const write = isAgain ? given.now() : this.#asChecked(given)
@@ -326,11 +329,7 @@ export class Kv<T = Value> {
     })
   }
 
-  async #send(
-    { place, content, args }: AtomicWrite,
-    limits: Deadline | undefined,
-    idempotencyKey?: string,
-  ): Promise<Done> {
+  #send({ place, content, args }: AtomicWrite, limits: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
     const { view } = this.#writer
     const what =
       this.partition !== undefined
@@ -340,11 +339,10 @@ export class Kv<T = Value> {
           : place.subject !== undefined
             ? 'subjects'
             : args && 'values that expire'
-    if (what !== undefined && view.current.registry.rulesVersion < idempotencyKeysSince) {
-      await requireRules(view, idempotencyKeysSince, what)
-    }
     const limited = limits === undefined ? place : { ...place, limits }
-    return this.#writer.writeContent(limited, content, idempotencyKey, args)
+    const write = () => this.#writer.writeContent(limited, content, idempotencyKey, args)
+    const isSupported = what === undefined || view.current.registry.rulesVersion >= idempotencyKeysSince
+    return isSupported ? write() : requireRules(view, idempotencyKeysSince, what).then(write)
   }
 
   #writeOf(
