@@ -91,6 +91,12 @@ export class Tracing {
     })
   }
 
+  /** Returns a function that runs `work` under the span that is active now, whoever calls it. */
+  bind<Args extends unknown[], T>(work: (...args: Args) => T): (...args: Args) => T {
+    const { context } = this.#api
+    return context.bind(context.active(), work)
+  }
+
   /** Records a step that has just ended, if its parent span is recorded. */
   ended(name: string, durationMs: number, parent = this.traceparent): void {
     if (parent === undefined) return

@@ -78,6 +78,24 @@ describe('bundles', () => {
     expect(await log.kv('orders').get('same')).toMatchObject({ value: 59 })
   })
 
+  test('a write that fails while it waits lets no later write overtake an earlier one', async () => {
+    await connect()
+    await log.kv('orders').put('warm', 0)
+    const first = log.kv('orders').put('same', 1, { subject: 'somebody' })
+    const missing = log.log('orders').append('not a log')
+    const last = missing.catch(() => log.kv('orders').put('same', 2))
+    const [earlier, later] = await Promise.all([first, last])
+    expect(256 * earlier.leaf + earlier.command).toBeLessThan(256 * later.leaf + later.command)
+  })
+
+  test('commands that wait for their context under a new registry share a bundle', async () => {
+    const { testLog } = world
+    await connect()
+    await log.view.refresh()
+    await Promise.all(Array.from({ length: 16 }, (_, n) => log.log('audit').append(n)))
+    expect(testLog.proposals(3).map((proposal) => bundleOf(proposal).heads.length)).toEqual([16])
+  })
+
   test('a bundle takes 256 commands and no more', async () => {
     const { testLog } = world
     await connect()

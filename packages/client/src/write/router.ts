@@ -8,6 +8,7 @@ import { decode, DecodeError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { keyEnvelope, type CommandHead } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
+import { Backlog } from './backlog.ts'
 import { Bundler, type CommandOutcome, type QueuedCommands, type EnqueueOptions } from './bundler.ts'
 import { type Deadline } from '../model/deadline.ts'
 import { type OpenLog } from '../verify/logs.ts'
@@ -22,7 +23,7 @@ export class Router {
   readonly #options: SessionOptions
   readonly #ofLog = new Map<OpenLog, Bundler>()
   /** Commands whose log is not known yet. Later commands wait behind them. */
-  readonly #waiting: { readonly queued: QueuedCommands; readonly isOpen: Promise<unknown> }[] = []
+  readonly #unrouted = new Backlog()
   /** Commands that put an envelope on a log, by hex of its id. Each log needs the envelopes that its commands name. */
   readonly #envelopes = new Map<string, SealedCommand>()
   /** Envelopes of {@link #envelopes} that a log was given. */
@@ -31,11 +32,6 @@ export class Router {
   constructor(options: SessionOptions) {
     this.#options = options
     this.#bundlerOf(options.view.logs.root)
-  }
-
-  /** As {@link Router.enqueue}. @returns one outcome each, whatever the verdict. */
-  add(commands: readonly Command[], options?: EnqueueOptions): Promise<CommandOutcome[]> {
-    return new Promise((resolve, reject) => this.enqueue(commands, resolve, reject, options))
   }
 
   /** Enqueues a command for the given log, whatever keys that log serves. */
@@ -51,9 +47,9 @@ export class Router {
     options?: EnqueueOptions & { readonly log?: OpenLog | undefined },
   ): void {
     const { logs } = this.#options.view
-    const log = options?.log ?? (this.#waiting.length === 0 ? logs.at(() => routingKeyFor(commands)) : undefined)
+    const log = options?.log ?? (this.#unrouted.isEmpty ? logs.at(() => routingKeyFor(commands)) : undefined)
     if (log !== undefined) this.#give(log, { commands, resolve, reject, options })
-    else this.#wait([{ commands, resolve, reject, options }])
+    else this.#findLog({ commands, resolve, reject, options })
   }
 
   /** Commands that were not sent reject with `ERR_CLOSED`. */
@@ -61,34 +57,21 @@ export class Router {
     for (const bundler of this.#ofLog.values()) bundler.close()
   }
 
-  #wait(queued: readonly QueuedCommands[]): void {
-    const isWaiting = this.#waiting.length > 0
+  #findLog(queued: QueuedCommands): void {
     const { view, replicas, deadlineMs } = this.#options
-    for (const each of queued) {
-      // Logs are opened concurrently, so each command's timeout starts now. `#findLogs` passes an error on to the
-      // caller.
-      const limits = { timeoutMs: deadlineMs, signal: each.options?.limits?.signal }
-      const isOpen = retryTransient(replicas, limits, () => view.logs.find(() => routingKeyFor(each.commands)))
-      isOpen.catch(ignore)
-      this.#waiting.push({ queued: each, isOpen })
-    }
-    if (!isWaiting && queued.length > 0) void this.#findLogs()
-  }
-
-  /** Never rejects: the callers have the errors. */
-  async #findLogs(): Promise<void> {
-    for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
-      const { queued, isOpen } = next
-      const { commands, reject } = queued
+    const find = () => view.logs.find(() => routingKeyFor(queued.commands))
+    // Logs are opened concurrently, so each command's timeout starts now. The step passes an error on to the caller.
+    const isOpen = retryTransient(replicas, { timeoutMs: deadlineMs, signal: queued.options?.limits?.signal }, find)
+    isOpen.catch(ignore)
+    this.#unrouted.add(async () => {
       try {
         await isOpen
         // The directory may have changed while earlier commands waited.
-        this.#give(await this.#options.view.logs.find(() => routingKeyFor(commands)), queued)
+        this.#give(await find(), queued)
       } catch (error) {
-        reject(error)
+        queued.reject(error)
       }
-      this.#waiting.shift()
-    }
+    })
   }
 
   #give(log: OpenLog, { commands, resolve, reject, options }: QueuedCommands): void {
@@ -102,7 +85,7 @@ export class Router {
     if (bundler === undefined) {
       const { view, replicas } = log
       const { identity, clock, random, deadlineMs } = this.#options
-      const moveOn = (queued: readonly QueuedCommands[]): void => this.#wait(queued)
+      const moveOn = (queued: readonly QueuedCommands[]): void => queued.forEach((each) => this.#findLog(each))
       bundler = new Bundler({ view, replicas, identity, clock, random, deadlineMs, moveOn })
       this.#ofLog.set(log, bundler)
     }

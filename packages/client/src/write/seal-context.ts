@@ -112,8 +112,15 @@ export class SealContexts {
     await checkGrant(view, identity.client, name, op)
     await this.#untilNameKeyIsSynced(name)
     const proven = view.current
-    const sealContext = { identity, proven, namespace, active: activeVersion(proven, namespace.keyset), templates: [] }
     const ofView = this.#ofView.get(proven) ?? new Map<string, SealContext>()
+    // Concurrent writes share one context, so that all can use the content key that the first one finds.
+    const sealContext = ofView.get(cacheKeyOf(target)) ?? {
+      identity,
+      proven,
+      namespace,
+      active: activeVersion(proven, namespace.keyset),
+      templates: [],
+    }
     this.#ofView.set(proven, ofView.set(cacheKeyOf(target), sealContext))
     return sealContext
   }

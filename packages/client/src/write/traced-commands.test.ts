@@ -1,6 +1,7 @@
 import { findTracing, tracing } from '@cipherlog/api/tracing'
 import { AlwaysOffSampler, NodeTracerProvider, ParentBasedSampler } from '@opentelemetry/sdk-trace-node'
 import { beforeAll, expect, test } from 'vitest'
+import { Backlog } from './backlog.ts'
 import { sendTraced, traced } from './traced-commands.ts'
 
 beforeAll(async () => {
@@ -23,4 +24,22 @@ test('unsampled work has a header for its requests, and nothing to tell other re
   const trace = tracing()!
   const seen = await trace.run({ name: 'work' }, () => Promise.resolve([trace.header, trace.traceparent]))
   expect(seen).toEqual([expect.stringMatching(/-00$/), undefined])
+})
+
+test('a write stays in the trace of its caller, behind other writes and when another caller delivers its answer', async () => {
+  const trace = tracing()!
+  const backlog = new Backlog()
+  const own: unknown[] = []
+  const seen: unknown[] = []
+  const see = () => void seen.push(trace.header)
+  const write = () =>
+    trace.run({ name: 'write' }, async () => {
+      own.push(trace.header)
+      const caller = traced({ resolve: see, reject() {} })
+      await new Promise<void>((resolve) => backlog.add(async () => resolve(see())))
+      return caller
+    })
+  for (const caller of await Promise.all([write(), write()])) caller.resolve()
+  expect(new Set(own).size).toBe(2)
+  expect(seen).toEqual([...own, ...own])
 })

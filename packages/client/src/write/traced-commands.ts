@@ -12,17 +12,18 @@ interface Caller {
   readonly traceparent?: string | undefined
 }
 
-/** @returns the same caller, whose answer ends its span. */
+/** @returns the same caller, whose answer ends its span. A further attempt that the answer causes stays in its trace. */
 export function traced<C extends Caller>(caller: C): C {
-  const span = tracing()?.begin({ name: 'cipherlog.command' })
-  if (span === undefined) return caller
+  const trace = tracing()
+  if (trace === undefined) return caller
+  const span = trace.begin({ name: 'cipherlog.command' })
   return {
     ...caller,
     traceparent: span.traceparent,
-    resolve(value: never) {
+    resolve: trace.bind((value: never) => {
       span.end()
       caller.resolve(value)
-    },
+    }),
     reject(error: unknown) {
       span.end()
       caller.reject(error)

@@ -1,6 +1,9 @@
 /**
  * Takes a command from the application's call to its verdict.
  *
+ * An ordinary write goes synchronously to the queue of its log's bundler, and waits nowhere else. One that lacks its
+ * context or its content key waits in a backlog first, and so do all writes after it.
+ *
  * Sealing a command again creates a new command. So it is done only after a final rejection of the old one, because its
  * key version no longer accepts writes or its envelope is not on the log. The command is then sealed once more under
  * the current registry, or a few more times if erasures remove its envelopes. Every other rejection goes to the caller.
@@ -21,6 +24,7 @@ import { type OpenLog } from '../verify/logs.ts'
 import { type ActiveVersion } from '../verify/namespaces.ts'
 import { fetchReceipt } from '../verify/receipt.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
+import { Backlog } from './backlog.ts'
 import { BundleOutcomeUnknownError, type CommandOutcome } from './bundler.ts'
 import { doneOf, settled, type Done, type DoneContext } from './done.ts'
 import { IdempotentWrites } from './idempotent-writes.ts'
@@ -40,16 +44,26 @@ import { type SealedCommand } from './session.ts'
 
 interface Prepared {
   readonly command: Command
-  /** The command that puts the envelope on the log, if it is not there yet. */
-  readonly envelopeCommand?: SealedCommand | undefined
+  /** Undefined if the command needs no envelope. */
   readonly contentKey?: ContentKey
 }
 
-/** A command that the log has answered. */
-interface Answered {
-  readonly context: SealContext
-  readonly prepared: Prepared
-  readonly outcome: CommandOutcome
+/** A write until its caller has the result. */
+interface PendingWrite {
+  readonly target: WriteTarget
+  /** Builds the command, once for each attempt. */
+  readonly prepare: (context: SealContext) => Promise<Prepared>
+  readonly resolve: (done: Done) => void
+  readonly reject: (error: unknown) => void
+  /** Counts from 1. */
+  attempt: number
+}
+
+/** The answer to an atomic bundle, and what its commands were sealed under. */
+interface AtomicAnswer {
+  readonly active: ActiveVersion
+  readonly contentKeys: readonly ContentKey[]
+  readonly outcomes: CommandOutcome[]
 }
 
 export interface WriterOptions {
@@ -94,10 +108,8 @@ export class Writer {
   readonly nameKeyBarrier: NameKeyBarrier
   /** Queues updates of the same name, which must not overlap. */
   readonly queue = new NamedQueue()
-  /**
-   * Settles once all earlier contents are enqueued, so that a later one cannot overtake them. Undefined if they are.
-   */
-  #enqueueing: Promise<void> | undefined
+  /** Contents that wait for their context or content key, and the later ones, which must not overtake them. */
+  readonly #unprepared = new Backlog()
   #contentSecrets: ContentSecrets | undefined
 
   constructor(options: WriterOptions) {
@@ -179,48 +191,42 @@ export class Writer {
     return this.idempotent.writeContent(target, idempotencyKey, content, write, others)
   }
 
-  /**
-   * Enqueues the command synchronously if its context is cached, because a promise for each step costs as much as
-   * sealing.
-   */
   #writeContent(target: WriteTarget, content: Uint8Array, args?: Uint8Array): Promise<Done> {
-    const prepare = (context: SealContext): Promise<Prepared> => this.#prepareContent(target, content, context, args)
-    const context = this.#enqueueing === undefined ? this.contexts.cached(target) : undefined
-    const contentKey = context?.contentKey
-    if (context === undefined || contentKey === undefined || !this.#fits(contentKey, target)) {
-      return this.#inOrder((before, enqueued) =>
-        this.#write(target, (found) => before.then(() => prepare(found)), { enqueued }),
-      )
-    }
     return new Promise((resolve, reject) => {
-      const prepared = { command: openCommand(target, content, context, contentKey, args), contentKey }
-      this.#options.router!.enqueue(
-        [prepared.command],
-        (outcomes) => {
-          const outcome = outcomes[0]!
-          if (outcome.verdict === verdicts.applied) resolve(doneOf(this.done, target, outcome))
-          else resolve(this.#write(target, prepare, { answered: { context, prepared, outcome } }))
-        },
-        (error) => reject(this.#errorOf(error, 0)),
-        { limits: target.limits },
+      const preparedWith = (context: SealContext, contentKey: ContentKey): Prepared => {
+        return { command: openCommand(target, content, context, contentKey, args), contentKey }
+      }
+      const prepare = async (context: SealContext) => preparedWith(context, await this.#contentKeyFor(context, target))
+      const write = { target, prepare, resolve, reject, attempt: 1 }
+      if (this.#unprepared.isEmpty && this.#sendIfReady(write, this.contexts.cached(target), preparedWith)) return
+      // Contexts are looked up concurrently, and a write that cannot get one fails without waiting for its turn.
+      const lookup = this.contexts.of(target)
+      let found: SealContext | undefined
+      lookup.then((context) => (found = context), reject)
+      this.#unprepared.add(() =>
+        this.#sendIfReady(write, found, preparedWith) ? undefined : this.#prepareAndSend(write, lookup),
       )
     })
+  }
+
+  /** @returns false if the write must wait for its context or for a content key. */
+  #sendIfReady(
+    write: PendingWrite,
+    context: SealContext | undefined,
+    preparedWith: (context: SealContext, contentKey: ContentKey) => Prepared,
+  ): boolean {
+    try {
+      if (context?.contentKey === undefined || !this.#fits(context.contentKey, write.target)) return false
+      this.#send(write, context, preparedWith(context, context.contentKey))
+    } catch (error) {
+      write.reject(error)
+    }
+    return true
   }
 
   /** Whether the content key of an earlier write can seal this one. */
   #fits({ isForgotten, log }: ContentKey, { namespace, key }: WriteTarget): boolean {
     return isForgotten !== true && (log === undefined || log === this.view.logs.at(() => routingKeyOf(namespace, key)))
-  }
-
-  /** @param write - must wait for `before`, enqueue its commands, and then call `enqueued`. */
-  #inOrder<T>(write: (before: Promise<void>, enqueued: () => void) => T): T {
-    const { promise, resolve } = Promise.withResolvers<void>()
-    const before = this.#enqueueing ?? Promise.resolve()
-    this.#enqueueing = promise
-    return write(before, () => {
-      resolve()
-      if (this.#enqueueing === promise) this.#enqueueing = undefined
-    })
   }
 
   /**
@@ -233,7 +239,10 @@ export class Writer {
     { idempotencyKey, content, others }: Keyed,
   ): Promise<Done> {
     const write = (args: Uint8Array | undefined, at = target) =>
-      this.#write(at, async (context) => ({ command: await seal(context, args) }))
+      new Promise<Done>((resolve, reject) => {
+        const prepare = async (context: SealContext) => ({ command: await seal(context, args) })
+        void this.#prepareAndSend({ target: at, prepare, resolve, reject, attempt: 1 })
+      })
     if (idempotencyKey === undefined) return write(others && encode(commandArguments, others))
     return this.idempotent.write(target, idempotencyKey, content(), write, others)
   }
@@ -265,91 +274,124 @@ export class Writer {
     return envelopeCommand === undefined ? [command] : [envelopeCommand, command]
   }
 
-  async #prepareContent(
-    target: WriteTarget,
-    content: Uint8Array,
-    context: SealContext,
-    args: Uint8Array | undefined,
-  ): Promise<Prepared> {
-    const contentKey = await this.#contentKeyFor(context, target)
-    const command = openCommand(target, content, context, contentKey, args)
-    // Nothing is awaited from here until the commands are enqueued, so that the envelope's own command precedes every
-    // command that names it.
-    return { command, contentKey, envelopeCommand: contentKey.takeCommand() }
+  /** Resolves once the command is enqueued. Never rejects: the caller of the write gets the error. */
+  async #prepareAndSend(write: PendingWrite, lookup = this.contexts.of(write.target)): Promise<void> {
+    try {
+      const context = await lookup
+      this.#send(write, context, await write.prepare(context))
+    } catch (error) {
+      write.reject(error)
+    }
+  }
+
+  /** Enqueues the command. If its envelope is not on the log, the command that puts it there goes first. */
+  #send(write: PendingWrite, context: SealContext, prepared: Prepared): void {
+    const { command, contentKey } = prepared
+    const envelopeCommand = contentKey?.takeCommand()
+    const commands = envelopeCommand === undefined ? [command] : [envelopeCommand, command]
+    this.#options.router!.enqueue(
+      commands,
+      (outcomes) => void this.#settle(write, context, prepared, outcomes),
+      (error) => {
+        const fail = (): void => write.reject(this.#errorOf(error, commands.length - 1))
+        if (envelopeCommand === undefined) fail()
+        else this.#forget(context.active, contentKey!).then(fail).catch(write.reject)
+      },
+      { limits: write.target.limits },
+    )
+    if (contentKey !== undefined) context.contentKey = contentKey
   }
 
   /**
-   * @param first - for the first attempt: the log's answer if it is already known, and a function to call once the
-   *   command is enqueued or has failed.
+   * Gives the caller its result, or begins the next attempt. Never rejects.
+   * @param outcomes - of the envelope, if it was sent along, and of the command.
    */
-  async #write(
-    target: WriteTarget,
-    prepare: (context: SealContext) => Promise<Prepared>,
-    first: { readonly answered?: Answered; readonly enqueued?: () => void } = {},
-  ): Promise<Done> {
-    for (let attempt = 1; ; attempt++) {
-      const answered = attempt === 1 ? first.answered : undefined
-      const { context, prepared, outcome } = answered ?? (await this.#send(target, prepare, first.enqueued))
-      if (outcome.verdict === verdicts.applied) return doneOf(this.done, target, outcome)
-      const wasOvertaken = await this.#wasOvertaken(outcome, context.active, prepared.contentKey)
-      if (wasOvertaken && attempt < attemptsMaxOf(target)) continue
-      const { args } = 'template' in prepared.command ? prepared.command : prepared.command.head
-      return settled(this.done, context.identity.client, { ...target, args }, outcome)
+  async #settle(
+    write: PendingWrite,
+    { active, identity }: SealContext,
+    { command, contentKey }: Prepared,
+    outcomes: readonly CommandOutcome[],
+  ): Promise<void> {
+    const { target } = write
+    const outcome = outcomes.at(-1)!
+    try {
+      if (outcomes.length > 1) {
+        if (outcomes[0]!.verdict !== verdicts.applied) await this.#forget(active, contentKey!)
+        else this.#options.envelopes.applied(active.keyset, active.keyEpoch, contentKey!)
+      }
+      if (outcome.verdict === verdicts.applied) {
+        write.resolve(doneOf(this.done, target, outcome))
+      } else if ((await this.#wasOvertaken(outcome, active, contentKey)) && write.attempt++ < attemptsMaxOf(target)) {
+        await this.#prepareAndSend(write)
+      } else {
+        const { args } = 'template' in command ? command : command.head
+        write.resolve(await settled(this.done, identity.client, { ...target, args }, outcome))
+      }
+    } catch (error) {
+      write.reject(error)
     }
+  }
+
+  /** An envelope that may not be on the log is not named again. Only the answer to its own command shows that it is there. */
+  #forget({ keyset, keyEpoch }: ActiveVersion, contentKey: ContentKey): Promise<void> {
+    return this.#options.envelopes.forget(keyset, keyEpoch, contentKey)
   }
 
   /** Whether the command was rejected because of its envelope or key version, so that sealing it again can succeed. */
   async #wasOvertaken(
     { log, verdict, leaf }: CommandOutcome,
-    { keyset, keyEpoch }: ActiveVersion,
+    active: ActiveVersion,
     contentKey: ContentKey | undefined,
   ): Promise<boolean> {
-    const { envelopes } = this.#options
     if (verdict === verdicts.envelope) {
-      if (contentKey !== undefined) await envelopes.forget(keyset, keyEpoch, contentKey)
+      if (contentKey !== undefined) await this.#forget(active, contentKey)
       return true
     }
-    return verdict === verdicts.epoch && (await log.past(leaf)).registry.activeEpoch(keyset) !== keyEpoch
+    return verdict === verdicts.epoch && (await log.past(leaf)).registry.activeEpoch(active.keyset) !== active.keyEpoch
   }
 
   /**
    * Seals contents of one namespace and proposes them as one atomic bundle: all are applied, or none.
    * @returns one outcome each, whatever the verdict.
    */
-  writeTogether(writes: readonly Write[]): Promise<CommandOutcome[]> {
-    return this.#inOrder(async (before, enqueued) => {
-      for (let attempt = 1; ; attempt++) {
-        let answer: Promise<CommandOutcome[]>
-        let active: ActiveVersion
-        let contentKeys: ContentKey[]
-        try {
-          const contexts = await this.contexts.ofAll(writes)
-          active = contexts[0]!.active
-          await before
-          contentKeys = await Promise.all(writes.map(({ target }, i) => this.#contentKeyFor(contexts[i]!, target)))
-          // No await from here on, as in `#prepareContent`.
-          for (const contentKey of contentKeys) this.#enqueueEnvelope(active, contentKey)
-          const commands = writes.map((write, i) => sealedCommand(write, contexts[i]!, contentKeys[i]!, this.random))
-          answer = this.#options.router!.add(commands, { isAtomic: true, limits: writes[0]!.target.limits })
-        } finally {
-          enqueued()
-        }
-        let outcomes: CommandOutcome[]
-        try {
-          outcomes = await answer
-        } catch (error) {
-          throw this.#errorOf(error, 0)
-        }
-        if (writes.every(({ target }) => attempt >= attemptsMaxOf(target))) return outcomes
-        const retried: readonly number[] = [verdicts.envelope, verdicts.epoch]
-        let wasOvertaken = false
-        for (const [i, outcome] of outcomes.entries()) {
-          if (!retried.includes(outcome.verdict)) continue
-          wasOvertaken = (await this.#wasOvertaken(outcome, active, contentKeys[i])) || wasOvertaken
-        }
-        if (!wasOvertaken) return outcomes
+  async writeTogether(writes: readonly Write[]): Promise<CommandOutcome[]> {
+    for (let attempt = 1; ; attempt++) {
+      const { active, contentKeys, outcomes } = await new Promise<AtomicAnswer>((resolve, reject) => {
+        const lookup = this.contexts.ofAll(writes)
+        lookup.catch(reject)
+        const send = () => this.#sendTogether(writes, lookup, resolve, reject).catch(reject)
+        if (attempt === 1) this.#unprepared.add(send)
+        else void send()
+      })
+      if (writes.every(({ target }) => attempt >= attemptsMaxOf(target))) return outcomes
+      const retried: readonly number[] = [verdicts.envelope, verdicts.epoch]
+      let wasOvertaken = false
+      for (const [i, outcome] of outcomes.entries()) {
+        if (!retried.includes(outcome.verdict)) continue
+        wasOvertaken = (await this.#wasOvertaken(outcome, active, contentKeys[i])) || wasOvertaken
       }
-    })
+      if (!wasOvertaken) return outcomes
+    }
+  }
+
+  /** Resolves once the commands are enqueued. */
+  async #sendTogether(
+    writes: readonly Write[],
+    lookup: Promise<SealContext[]>,
+    resolve: (answer: AtomicAnswer) => void,
+    reject: (error: unknown) => void,
+  ): Promise<void> {
+    const contexts = await lookup
+    const { active } = contexts[0]!
+    const contentKeys = await Promise.all(writes.map(({ target }, i) => this.#contentKeyFor(contexts[i]!, target)))
+    // Nothing is awaited from here on, so that the command of an envelope precedes every command that names it.
+    for (const contentKey of contentKeys) this.#enqueueEnvelope(active, contentKey)
+    this.#options.router!.enqueue(
+      writes.map((write, i) => sealedCommand(write, contexts[i]!, contentKeys[i]!, this.random)),
+      (outcomes) => resolve({ active, contentKeys, outcomes }),
+      (error) => reject(this.#errorOf(error, 0)),
+      { isAtomic: true, limits: writes[0]!.target.limits },
+    )
   }
 
   /**
@@ -369,54 +411,6 @@ export class Writer {
       forget,
       { log: contentKey.log },
     )
-  }
-
-  async #send(
-    target: WriteTarget,
-    prepare: (context: SealContext) => Promise<Prepared>,
-    enqueued?: () => void,
-  ): Promise<Answered> {
-    let answered: Promise<Answered>
-    try {
-      const context = this.contexts.cached(target) ?? (await this.contexts.of(target))
-      const prepared = await prepare(context)
-      answered = this.#enqueue(context, prepared, target.limits)
-    } finally {
-      enqueued?.()
-    }
-    return answered
-  }
-
-  /** Enqueues the commands synchronously, and then waits for the answer. */
-  async #enqueue(context: SealContext, prepared: Prepared, limits?: Deadline): Promise<Answered> {
-    const { envelopes } = this.#options
-    const { command, envelopeCommand, contentKey } = prepared
-    const { keyset, keyEpoch } = context.active
-    const answer = this.#add(envelopeCommand === undefined ? [command] : [envelopeCommand, command], limits)
-    if (contentKey !== undefined) context.contentKey = contentKey
-    if (contentKey === undefined || envelopeCommand === undefined) {
-      return { context, prepared, outcome: (await answer)[0]! }
-    }
-    // An envelope that may not be on the log is not named again. Only the answer to its own command shows whether it is
-    // there.
-    let isKnown = false
-    try {
-      const [ofEnvelope, outcome] = await answer
-      isKnown = ofEnvelope!.verdict === verdicts.applied
-      if (isKnown) envelopes.applied(keyset, keyEpoch, contentKey)
-      return { context, prepared, outcome: outcome! }
-    } finally {
-      if (!isKnown) await envelopes.forget(keyset, keyEpoch, contentKey)
-    }
-  }
-
-  /** The command is the last one. Commands that it needs come before it. */
-  async #add(commands: readonly Command[], limits?: Deadline): Promise<CommandOutcome[]> {
-    try {
-      return await this.#options.router!.add(commands, { limits })
-    } catch (error) {
-      throw this.#errorOf(error, commands.length - 1)
-    }
   }
 
   /** @param command - its index among the commands that were enqueued together. */

@@ -1,0 +1,41 @@
+/**
+ * Writes that cannot join the queue of a bundler yet, because they lack something that a replica must provide. A backlog
+ * is empty nearly always, and writes then pass it by.
+ *
+ * Invariant: steps run one at a time, in the order in which they were added.
+ */
+import { tracing } from '@cipherlog/api/tracing'
+
+/**
+ * Passes a write on, and returns a promise if it must wait for something first. A step reports errors to the caller of
+ * its write, so it neither throws nor rejects.
+ */
+export type Step = () => Promise<void> | undefined
+
+export class Backlog {
+  readonly #steps: Step[] = []
+  #isEmpty = true
+
+  /** If false, a new write must be added, so that it does not overtake an earlier one. */
+  get isEmpty(): boolean {
+    return this.#isEmpty
+  }
+
+  add(step: Step): void {
+    // Each write stays in the trace of its own caller.
+    this.#steps.push(tracing()?.bind(step) ?? step)
+    if (this.#isEmpty) void this.#drain()
+  }
+
+  async #drain(): Promise<void> {
+    this.#isEmpty = false
+    while (this.#steps.length > 0) {
+      for (const step of this.#steps.splice(0)) {
+        const waiting = step()
+        // Writes that are ready follow each other without a pause, so that they share a bundle.
+        if (waiting !== undefined) await waiting
+      }
+    }
+    this.#isEmpty = true
+  }
+}
