@@ -30,6 +30,8 @@ export {
   GetValueRequestSchema,
   GetValueResponseSchema,
   GetValuesResponseSchema,
+  GetValuesStreamRequestSchema,
+  GetValuesStreamResponseSchema,
   ListCellsResponseSchema,
   ListEnvelopesResponseSchema,
   ListValuesResponseSchema,
@@ -64,6 +66,10 @@ export {
   type GetSessionResponse,
   type GetValueRequest,
   type GetValueResponse,
+  type GetValuesRequest,
+  type GetValuesResponse,
+  type GetValuesStreamRequest,
+  type GetValuesStreamResponse,
   type OpenSession,
   type Peer,
   type PlacementStep,
@@ -73,16 +79,23 @@ export {
   type WatchRequest,
   type WatchResponse,
 } from './gen/cipherlog/v1/cipherlog_pb.ts'
+export { envelopeContentType, EnvelopeReader, writeEnd } from './envelopes.ts'
 export {
-  envelopeContentType,
-  EnvelopeReader,
   proposeStreamPath,
   readProposeRequest,
   readProposeResponse,
-  writeEnd,
   writeProposeRequest,
   writeProposeResponse,
 } from './propose-envelopes.ts'
+export {
+  readValuesRequest,
+  readValuesResponse,
+  valuesInFlightMax,
+  valuesStreamPath,
+  writeValuesRequest,
+  writeValuesResponse,
+  type StreamedValuesQuery,
+} from './values-envelopes.ts'
 export { fromProvenCommands, toProvenCommands } from './proven-commands.ts'
 export { fromConnectError, fromErrorDetail, toConnectError, toErrorDetail } from './errors.ts'
 export {

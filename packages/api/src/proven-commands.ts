@@ -1,14 +1,18 @@
 /** Converts commands with their proofs to and from messages. A leaf that several commands share is sent once. */
-import { create } from '@bufbuild/protobuf'
-import { concatBytes, DecodeError, plainBytes } from '@cipherlog/core'
+import { concatBytes, DecodeError, emptyBytes, plainBytes } from '@cipherlog/core'
 import { type ProvenCommand, type ProvenLeaf } from './calls.ts'
-import { ProvenCommandsSchema, type ProvenCommands } from './gen/cipherlog/v1/cipherlog_pb.ts'
+import { type ProvenCommands } from './gen/cipherlog/v1/cipherlog_pb.ts'
 
 const hashBytes = 32
 
 /** @param commands - undefined ones are left out. The others keep their index as `key`. */
 export function toProvenCommands(commands: readonly (ProvenCommand | undefined)[]): ProvenCommands {
-  const message = create(ProvenCommandsSchema)
+  const message: ProvenCommands = {
+    $typeName: 'cipherlog.v1.ProvenCommands',
+    checkpoints: [],
+    leaves: [],
+    commands: [],
+  }
   const leaves = new Map<ProvenLeaf, number>()
   const checkpoints = new Map<string, number>()
   for (const [key, found] of commands.entries()) {
@@ -20,12 +24,15 @@ export function toProvenCommands(commands: readonly (ProvenCommand | undefined)[
         checkpoint = checkpoints.get(proof.checkpoint) ?? message.checkpoints.push(proof.checkpoint)
         checkpoints.set(proof.checkpoint, checkpoint)
       }
-      const place = { generation: BigInt(generation), leaf: BigInt(leaf), record, signed, checkpoint }
       leaves.set(found.leaf, leaves.size)
       message.leaves.push({
         $typeName: 'cipherlog.v1.ProvenCommands.Leaf',
-        ...place,
-        proof: concatBytes(...(proof?.hashes ?? [])),
+        generation: BigInt(generation),
+        leaf: BigInt(leaf),
+        record,
+        signed,
+        checkpoint,
+        proof: proof === undefined ? emptyBytes : concatBytes(...proof.hashes),
       })
     }
     message.commands.push({
@@ -50,21 +57,23 @@ export function fromProvenCommands(
   const leaves = message.leaves.map(({ generation, leaf, record, signed, checkpoint, proof }): ProvenLeaf => {
     const note = checkpoint === 0 ? undefined : (message.checkpoints[checkpoint - 1] ?? malformed('lacks a checkpoint'))
     if (proof.length % hashBytes !== 0) malformed('has a truncated hash')
-    const hashes = Array.from({ length: proof.length / hashBytes }, (_, i) =>
-      proof.subarray(i * hashBytes, (i + 1) * hashBytes),
-    )
     return {
       generation: safeNumber(generation),
       leaf: safeNumber(leaf),
       record: plainBytes(record),
       signed: plainBytes(signed),
-      proof: note === undefined ? undefined : { hashes: hashes.map(plainBytes), checkpoint: note },
+      proof: note === undefined ? undefined : { hashes: hashesIn(proof), checkpoint: note },
     }
   })
   return message.commands.map(({ leaf, command, ciphertext, key }) => ({
     key,
     found: { leaf: leaves[leaf] ?? malformed('lacks a leaf'), command, ciphertext: plainBytes(ciphertext) },
   }))
+}
+
+function hashesIn(proof: Uint8Array): Uint8Array[] {
+  const bytes = plainBytes(proof)
+  return Array.from({ length: bytes.length / hashBytes }, (_, i) => bytes.subarray(i * hashBytes, (i + 1) * hashBytes))
 }
 
 function safeNumber(value: bigint): number {

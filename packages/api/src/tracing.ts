@@ -27,6 +27,16 @@ export async function findTracing(): Promise<void> {
   found = new Tracing(await import('@opentelemetry/api'))
 }
 
+/** Serves a request in a span if this process records traces. @param traceparent - the client's, or empty. */
+export function traced<T>(
+  { name, traceparent }: { readonly name: string; readonly traceparent: string },
+  work: () => Promise<T>,
+): Promise<T> {
+  const traces = tracing()
+  if (traces === undefined) return work()
+  return traces.run({ name, kind: 'server', ...(traceparent === '' ? {} : { parent: traceparent }) }, work)
+}
+
 export interface TracedWork {
   readonly name: string
   readonly kind?: 'client' | 'server' | undefined

@@ -4,19 +4,8 @@ import { type AddressInfo } from 'node:net'
 import { createServer as createTlsServer, type TLSSocket } from 'node:tls'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { expect, test, vi } from 'vitest'
+import { cert, key } from '../fixtures/test-tls.fixture.ts'
 import { Http2Session } from './http2-session.ts'
-
-/** Self-signed, Ed25519, the seed all fives. */
-const cert = `-----BEGIN CERTIFICATE-----
-MIHtMIGgoAMCAQICEHd0hFuRR7UM8AdxyiDrKcwwBQYDK2VwMA8xDTALBgNVBAMM
-BHRlc3QwIBcNMjAwMTAxMDAwMDAwWhgPOTk5OTEyMzEyMzU5NTlaMA8xDTALBgNV
-BAMMBHRlc3QwKjAFBgMrZXADIQBuehzdKbC3j9E69MVZj+/07yqXFm48pvLk+/zN
-gFBb8aMQMA4wDAYDVR0TAQH/BAIwADAFBgMrZXADQQA4lZcyus78/cgrdT8vjItn
-Sn6KOKdaa/atTdEtvQjNEtLUYNwBwEe+B3SGVFFjgV7x8oZSBkcowt/hU+lkf1oI
------END CERTIFICATE-----`
-const key = `-----BEGIN PRIVATE KEY-----
-MC4CAQAwBQYDK2VwBCIEIAUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUF
------END PRIVATE KEY-----`
 
 test('a connection that refuses a stream as too much is left for a new one, and closes after its last stream', async () => {
   const connections: ServerHttp2Session[] = []

@@ -1,4 +1,7 @@
-/** A replica over Connect on HTTP/2: proposals on one stream, all other calls unary, tiles by plain GET. Node only. */
+/**
+ * A replica over Connect on HTTP/2. Proposals and reads of values travel on long-lived streams, tiles come by plain GET,
+ * and the rest are calls. Node only.
+ */
 import { createClient, type CallOptions, type Client } from '@connectrpc/connect'
 import { createConnectTransport } from '@connectrpc/connect-node'
 import {
@@ -24,6 +27,7 @@ import type {
 } from '../transport/connection.ts'
 import { Http2Session, type SessionTrust } from './http2-session.ts'
 import { ProposeStream } from './propose-stream.ts'
+import { ValuesStream } from './values-stream.ts'
 
 const unaryMsMax = 20_000
 /** Time beyond the wait for a receipt at the replica. */
@@ -54,12 +58,16 @@ class NodeConnection implements Connection {
   readonly #groups = new Map<string, NodeConnection>()
   readonly #onSynced: (event: number) => void
   #proposals: ProposeStream | undefined
+  /** Shared by all logs, because a connection has a limited number of streams. */
+  readonly #values: ValuesStream
 
   constructor(
     session: Http2Session,
     headers: Readonly<Record<string, string>>,
     onSynced: (event: number) => void = () => undefined,
+    values = new ValuesStream(session, { headers, onSynced, answerBytesMax: readBytesMax, answerMsMax: unaryMsMax }),
   ) {
+    this.#values = values
     this.#session = session
     this.#onSynced = onSynced
     this.#headers = headers
@@ -85,6 +93,7 @@ class NodeConnection implements Connection {
       connection.#proposals?.close()
       connection.#abort.abort()
     }
+    this.#values.close()
     this.#session.close()
   }
 
@@ -92,7 +101,12 @@ class NodeConnection implements Connection {
     const name = toHex(group)
     let connection = this.#groups.get(name)
     if (connection === undefined) {
-      connection = new NodeConnection(this.#session, { ...this.#headers, [groupHeader]: name }, this.#onSynced)
+      connection = new NodeConnection(
+        this.#session,
+        { ...this.#headers, [groupHeader]: name },
+        this.#onSynced,
+        this.#values,
+      )
       this.#groups.set(name, connection)
     }
     return connection
@@ -164,17 +178,12 @@ class NodeConnection implements Connection {
     }
   }
 
-  async values(
-    { namespace, keys, linearizable, knownLeaves = [] }: api.ValuesQuery,
-    sign?: SignRead,
-  ): Promise<api.FoundValues> {
-    const reader = await this.#signed(sign)
-    const { found, answered, appliedLeafCount } = await this.#call((options) =>
-      this.#client.getValues(
-        { namespace, keys: [...keys], linearizable, knownLeaves: [...knownLeaves], ...reader },
-        options,
-      ),
-    )
+  async values(query: api.ValuesQuery, sign?: SignRead): Promise<api.FoundValues> {
+    const { keys } = query
+    const group = this.#headers[groupHeader]
+    const streamed = () => ({ query, reader: sign?.(this.peerKey), group, traceparent: tracing()?.header })
+    const { found, answered, appliedLeafCount } =
+      (await this.#values.ask(streamed)) ?? (await this.#getValues(query, sign))
     if (answered < 1 || answered > keys.length) throw malformed(`answers ${answered} of ${keys.length} keys`)
     const values = new Array<api.ProvenCommand | undefined>(answered).fill(undefined)
     for (const { key, found: value } of fromProvenCommands(found)) {
@@ -182,6 +191,19 @@ class NodeConnection implements Connection {
       values[key] = value
     }
     return { values, appliedLeafCount: safeNumber(appliedLeafCount) }
+  }
+
+  async #getValues(
+    { namespace, keys, linearizable, knownLeaves = [] }: api.ValuesQuery,
+    sign: SignRead | undefined,
+  ): Promise<api.GetValuesResponse> {
+    const reader = await this.#signed(sign)
+    return this.#call((options) =>
+      this.#client.getValues(
+        { namespace, keys: [...keys], linearizable, knownLeaves: [...knownLeaves], ...reader },
+        options,
+      ),
+    )
   }
 
   async list({ knownLeaves = [], ...query }: api.ListQuery, sign?: SignRead): Promise<api.ListedValues> {

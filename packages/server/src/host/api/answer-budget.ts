@@ -7,7 +7,7 @@
  * therefore continue, and clients that do not read at all cannot keep others out.
  */
 import { createContextKey } from '@connectrpc/connect'
-import { RefusedError } from '@cipherlog/core'
+import { CipherlogError, RefusedError } from '@cipherlog/core'
 
 export interface AnswerLimits {
   readonly bytesMax: number
@@ -49,6 +49,11 @@ export class AnswerBudget {
     if (this.#unread.delete(answer)) this.#unread.add(answer)
   }
 
+  release(answer: UnreadAnswer, bytes: number): void {
+    if (bytes < answer.bytes) this.#add(answer, -bytes)
+    else this.settle(answer)
+  }
+
   settle(answer: UnreadAnswer): void {
     this.#add(answer, -answer.bytes)
     this.#unread.delete(answer)
@@ -87,6 +92,11 @@ export class UnreadAnswer {
     this.#budget.progress(this)
   }
 
+  /** The client has read one of several answers on a stream. */
+  release(bytes: number): void {
+    this.#budget.release(this, bytes)
+  }
+
   /** The client has read everything that was counted. */
   settle(): void {
     this.#budget.settle(this)
@@ -101,3 +111,14 @@ export class UnreadAnswer {
 
 /** The unread answer of the request that a handler serves. */
 export const unreadAnswerKey = createContextKey<UnreadAnswer | undefined>(undefined)
+
+/** Checks and counts the size of an answer before it is encoded. @throws CipherlogError `ERR_REQUEST_TOO_LARGE`, `ERR_BUSY` */
+export function admitAnswer(bytes: number, bytesMax: number, unread: UnreadAnswer | undefined): void {
+  if (bytes > bytesMax) {
+    throw new CipherlogError(
+      'ERR_REQUEST_TOO_LARGE',
+      `The answer has more than ${bytesMax} bytes; ask for less, or in binary instead of JSON.`,
+    )
+  }
+  unread?.hold(bytes)
+}

@@ -7,6 +7,8 @@ import { type HandlerContext, type ServiceImpl } from '@connectrpc/connect'
 import {
   type CipherlogService,
   followedHeader,
+  type GetValuesStreamRequest,
+  type GetValuesStreamResponse,
   groupHeader,
   type ProposalAnswer,
   type ProposeResponseSchema,
@@ -17,24 +19,23 @@ import {
   type ProposeResponse,
   type WatchRequest,
 } from '@cipherlog/api'
-import { tracing } from '@cipherlog/api/tracing'
-import { CipherlogError, type Logger } from '@cipherlog/core'
+import { traced } from '@cipherlog/api/tracing'
+import { type Logger } from '@cipherlog/core'
 import { bodiesBytesMax, bundleBytesMax } from '@cipherlog/format'
 import { type NodeApi } from '../../node-api.ts'
-import { unreadAnswerKey } from './answer-budget.ts'
+import { admitAnswer, unreadAnswerKey } from './answer-budget.ts'
 import { badRequest, refusal, replicaStopping } from './api-errors.ts'
-import { followedOf } from './proposals-in-flight.ts'
-import { proposeStream } from './propose-stream.ts'
+import { followedOf, proposeStream } from './propose-stream.ts'
 import * as reads from './read-calls.ts'
 import { undecodedBytesKey, type RequestBudget } from './request-budget.ts'
 import { checkBytes, checkNamespace, generationOf, readerOf, safeNumber } from './request-checks.ts'
 import { routeToGroup, witnessedNode, type NodeOfGroup } from './route-group.ts'
 import { statusMessage } from './status-message.ts'
+import { answerEach } from './tagged-stream.ts'
+import { valuesCall } from './values-stream.ts'
 
 /** A signed CBOR array holds a bundle or key event of at most 1 MiB, its signatures, and the CBOR heads. */
 const signedBytesMax = bundleBytesMax + 4096
-/** An answer with many values ends before this size, unless its first value is larger. */
-const valuesBytesMax = 4_194_304
 
 export interface ProposeOptions {
   readonly node: NodeApi
@@ -47,6 +48,7 @@ export interface ApiServiceOptions {
   readonly node: NodeApi
   readonly nodeOfGroup?: NodeOfGroup | undefined
   readonly propose: Propose
+  readonly budget: RequestBudget
   /** Larger answers are refused before they are encoded. */
   readonly answerBytesMax: number
   /** Aborted when the host stops: streams then end. */
@@ -59,7 +61,7 @@ export type Propose = (request: ProposeRequest, target?: NodeApi) => Promise<Pro
 
 export function createApiService(options: ApiServiceOptions): ServiceImpl<typeof CipherlogService> {
   const { node: root, answerBytesMax, draining, logger } = options
-  const pageBytesMax = Math.min(valuesBytesMax, answerBytesMax / 2)
+  const pageBytesMax = reads.pageBytesOf(answerBytesMax)
   const unary = unaryCalls(options)
   return {
     propose: (request, context) => proposeOne(options, request, context),
@@ -74,6 +76,7 @@ export function createApiService(options: ApiServiceOptions): ServiceImpl<typeof
     getLeaf: unary('GetLeaf', reads.getLeaf),
     getValue: unary('GetValue', reads.getValue),
     getValues: unary('GetValues', (request, node) => reads.getValues(request, node, pageBytesMax)),
+    getValuesStream: (requests, context) => streaming(logger, 'GetValuesStream', getMany(options, requests, context)),
     listValues: unary('ListValues', (request, node) => reads.listValues(request, node, pageBytesMax)),
     getHistory: unary('GetHistory', (request, node) => reads.getHistory(request, node, pageBytesMax)),
     getCell: unary('GetCell', reads.getCell),
@@ -144,6 +147,26 @@ function proposeMany(
   return proposeStream(requests, { propose, gone: context.signal, draining: options.draining })
 }
 
+function getMany(
+  options: ApiServiceOptions,
+  requests: AsyncIterable<GetValuesStreamRequest>,
+  context: HandlerContext,
+): AsyncIterable<GetValuesStreamResponse> {
+  const { budget, answerBytesMax, draining, logger } = options
+  const call = valuesCall({
+    nodeFor: (group) => nodeFor(options, context, group),
+    unread: context.values.get(unreadAnswerKey),
+    budget,
+    answerBytesMax,
+    logger,
+  })
+  const answer: typeof call.answer = (request) => {
+    context.values.get(undecodedBytesKey)?.settle()
+    return call.answer(request)
+  }
+  return answerEach(requests, { ...call, answer }, { gone: context.signal, draining })
+}
+
 async function* leaves(
   options: ApiServiceOptions,
   { fromLeaf, namespace, generation, knownSize, reader, singleBodies }: Omit<WatchRequest, '$typeName'>,
@@ -165,7 +188,7 @@ async function* leaves(
   const node = nodeFor(options, context)
   for await (const { leaf, record, signed, body, withheld = [] } of node.watch(query, signal)) {
     const answer = { leaf: BigInt(leaf), record, signed, body, withheld: [...withheld], ...followedOf(node) }
-    admitAnswer(answer, answerBytesMax, context)
+    admitAnswer(bytesIn(answer), answerBytesMax, context.values.get(unreadAnswerKey))
     yield answer
     context.values.get(unreadAnswerKey)?.settle()
   }
@@ -183,7 +206,7 @@ function unaryCalls(options: ApiServiceOptions) {
         const node = nodeFor(options, context)
         const traceparent = context.requestHeader.get('traceparent') ?? ''
         const answer = await traced({ name: `cipherlog.${method}`, traceparent }, () => handle(request, node, context))
-        admitAnswer(answer, options.answerBytesMax, context)
+        admitAnswer(bytesIn(answer), options.answerBytesMax, context.values.get(unreadAnswerKey))
         if (node.followed !== undefined) context.responseHeader.set(followedHeader, `${node.followed}`)
         return answer
       } catch (error) {
@@ -204,36 +227,17 @@ async function* streaming<Response>(
   }
 }
 
-/** The node that serves the log which the headers of the request name. */
-function nodeFor({ node, nodeOfGroup }: ApiServiceOptions, context: HandlerContext): NodeApi {
-  const group = context.requestHeader.get(groupHeader) ?? undefined
+/** The node that serves the log of a request. @param group - default: the group that the headers name. */
+function nodeFor(
+  { node, nodeOfGroup }: ApiServiceOptions,
+  context: HandlerContext,
+  group = context.requestHeader.get(groupHeader) ?? undefined,
+): NodeApi {
   return witnessedIfRequested(routeToGroup(group, node, nodeOfGroup), context)
 }
 
 function witnessedIfRequested(node: NodeApi, { requestHeader }: HandlerContext): NodeApi {
   return requestHeader.has(witnessedHeader) ? witnessedNode(node) : node
-}
-
-/** Runs `work` in a span if this process records traces. @param traceparent - the client's, or empty. */
-function traced<T>(
-  { name, traceparent }: { readonly name: string; readonly traceparent: string },
-  work: () => Promise<T>,
-): Promise<T> {
-  const traces = tracing()
-  if (traces === undefined) return work()
-  return traces.run({ name, kind: 'server', ...(traceparent === '' ? {} : { parent: traceparent }) }, work)
-}
-
-/** Checks and counts the size of an answer before it is encoded. @throws CipherlogError `ERR_REQUEST_TOO_LARGE`, `ERR_BUSY` */
-function admitAnswer(answer: object, bytesMax: number, context: HandlerContext): void {
-  const bytes = bytesIn(answer)
-  if (bytes > bytesMax) {
-    throw new CipherlogError(
-      'ERR_REQUEST_TOO_LARGE',
-      `The answer has more than ${bytesMax} bytes; ask for less, or in binary instead of JSON.`,
-    )
-  }
-  context.values.get(unreadAnswerKey)?.hold(bytes)
 }
 
 /** Counts byte strings only: nothing else in an answer is large. */

@@ -10,7 +10,7 @@ import { chunkBytes, type TrailResponse } from './trail-http.ts'
  * Answers are written in pieces, since Node counts the bytes that were written but not yet sent against the
  * connection's memory.
  */
-const pieceBytes = 65_536
+export const pieceBytes = 65_536
 
 export type Request = IncomingMessage | Http2ServerRequest
 export type Response = (ServerResponse | Http2ServerResponse) & {

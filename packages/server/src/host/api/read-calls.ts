@@ -1,6 +1,12 @@
 /** The unary calls that read. Each checks its request, asks the node, and returns the fields of the response. */
 import { type MessageInitShape, type MessageShape } from '@bufbuild/protobuf'
-import { type CipherlogService, toProvenCommands, valuesMax, type CommandPosition } from '@cipherlog/api'
+import {
+  type CipherlogService,
+  toProvenCommands,
+  valuesMax,
+  type CommandPosition,
+  type GetValuesResponse,
+} from '@cipherlog/api'
 import { CipherlogError } from '@cipherlog/core'
 import { commandsPerBundleMax, keyBytesMax } from '@cipherlog/format'
 import { type NodeApi } from '../../node-api.ts'
@@ -14,6 +20,10 @@ type ResponseOf<Name extends keyof Methods> = MessageInitShape<Methods[Name]['ou
 const receiptWaitMsMax = 30_000
 /** Key events in one answer. */
 const keyEventsMax = 1000
+const valuesBytesMax = 4_194_304
+
+/** An answer with many values ends before this size, unless its first value is larger. */
+export const pageBytesOf = (answerBytesMax: number): number => Math.min(valuesBytesMax, answerBytesMax / 2)
 
 export async function getKeyEvents(
   { from, max }: RequestOf<'getKeyEvents'>,
@@ -91,7 +101,7 @@ export async function getValues(
   { namespace, keys, linearizable, reader, knownLeaves }: RequestOf<'getValues'>,
   node: NodeApi,
   bytesMax: number,
-): Promise<ResponseOf<'getValues'>> {
+): Promise<GetValuesResponse> {
   checkNamespace(namespace)
   if (keys.length < 1 || keys.length > valuesMax) throw badRequest('keys', `must have 1 to ${valuesMax} keys`)
   for (const key of keys) checkBytes('keys', key, 1, keyBytesMax)
@@ -105,6 +115,7 @@ export async function getValues(
     bytesMax,
   })
   return {
+    $typeName: 'cipherlog.v1.GetValuesResponse',
     found: toProvenCommands(values),
     answered: values.length,
     appliedLeafCount: BigInt(appliedLeafCount),

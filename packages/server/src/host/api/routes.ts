@@ -15,7 +15,12 @@ import {
   groupHeader,
   Health,
   proposeStreamPath,
+  readProposeRequest,
+  readValuesRequest,
+  valuesStreamPath,
   witnessedHeader,
+  writeProposeResponse,
+  writeValuesResponse,
 } from '@cipherlog/api'
 import { type Logger } from '@cipherlog/core'
 import { type NodeApi } from '../../node-api.ts'
@@ -24,14 +29,16 @@ import { AnswerBudget, unreadAnswerKey, type AnswerLimits } from './answer-budge
 import { createApiService, createPropose, type Propose } from './api-service.ts'
 import { type CeremonyFiles } from './ceremony-files.ts'
 import { boundDeadlines } from './deadlines.ts'
+import { serveDirectly } from './direct-stream.ts'
 import { inPieces, reply, sendFile, unreadAnswer, type Request, type Response } from './exchange.ts'
 import { createHealthService } from './health-service.ts'
 import { isPageFile, pageResponse } from './page.ts'
-import { serveProposals } from './propose-call.ts'
+import { proposalsCall } from './propose-stream.ts'
 import { RequestBudget, UndecodedBytes, undecodedBytesKey } from './request-budget.ts'
-import { routeToGroup, type NodeOfGroup } from './route-group.ts'
+import { routeToGroup, witnessedNode, type NodeOfGroup } from './route-group.ts'
 import { trailResponse } from './trail-http.ts'
 import { type TrailOfLog } from './trail-of-log.ts'
+import { valuesCall, valuesRequestBytesMax } from './values-stream.ts'
 
 /** A full bundle with all its bodies is below 9.1 MiB. */
 const messageBytesMax = 10_485_760
@@ -98,8 +105,10 @@ export class Routes {
     response.setHeader('access-control-expose-headers', [...cors.exposedHeaders, 'content-range', 'retry-after'].join())
     response.setHeader('x-content-type-options', 'nosniff')
     if (request.method === 'OPTIONS') return answerPreflight(response)
-    if (path === proposeStreamPath && 'stream' in request && isPlainCall(request))
-      return this.#handleProposals(request, response)
+    if ('stream' in request && isPlainCall(request)) {
+      if (path === proposeStreamPath) return this.#handleProposals(request, response)
+      if (path === valuesStreamPath) return this.#handleValues(request, response)
+    }
     const rpc = this.#binaryHandlers.get(path)
     if (rpc !== undefined) return this.#handleRpc(rpc, request, response)
     const ceremony = this.#options.ceremonies?.answer(request.method, path, request)
@@ -125,12 +134,33 @@ export class Routes {
     const { node, nodeOfGroup } = this.#options
     response.writeHead(200, { 'content-type': envelopeContentType })
     const group = groupOf(request)
-    serveProposals(request.stream, {
+    serveDirectly(request.stream, {
       // If the group is not here, the stream stays open and each proposal gets the error.
-      propose: async (proposal) => this.#propose(proposal, routeToGroup(group, node, nodeOfGroup)),
+      call: proposalsCall((proposal) => this.#propose(proposal, routeToGroup(group, node, nodeOfGroup))),
+      decode: readProposeRequest,
+      encode: writeProposeResponse,
       messageBytesMax,
       budget: this.#requests,
       draining: this.#draining,
+    })
+  }
+
+  #handleValues(request: Http2ServerRequest, response: Response): void {
+    const { node, nodeOfGroup, logger } = this.#options
+    response.writeHead(200, { 'content-type': envelopeContentType })
+    const [budget, unread] = [this.#requests, unreadAnswer(this.#answers, request, response)]
+    const nodeFor = (group = groupOf(request)): NodeApi => {
+      const target = routeToGroup(group, node, nodeOfGroup)
+      return request.headers[witnessedHeader] === undefined ? target : witnessedNode(target)
+    }
+    serveDirectly(request.stream, {
+      call: valuesCall({ nodeFor, budget, unread, answerBytesMax: messageBytesMax, logger }),
+      decode: readValuesRequest,
+      encode: writeValuesResponse,
+      messageBytesMax: valuesRequestBytesMax,
+      budget,
+      draining: this.#draining,
+      onProgress: () => unread.progress(),
     })
   }
 
@@ -163,7 +193,7 @@ export class Routes {
       return
     }
     // Answers to proposals are small, and there are too many to split each into pieces.
-    const isSmall = rpc.method.methodKind === 'bidi_streaming'
+    const isSmall = rpc.requestPath === proposeStreamPath
     const pieces = isSmall || answer.body === undefined ? answer.body : inPieces(answer.body, unread)
     // Rejects if the response breaks off. Over HTTP/1.1 it never resolves, so no statement may follow it.
     await universalResponseToNodeResponse({ ...answer, body: pieces }, response)
@@ -220,6 +250,7 @@ export class Routes {
       node,
       nodeOfGroup,
       propose: this.#propose,
+      budget: this.#requests,
       answerBytesMax: bytesMax,
       draining,
       logger,

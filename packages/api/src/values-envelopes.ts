@@ -1,0 +1,177 @@
+/**
+ * Messages of `GetValuesStream`, each in its envelope. The generated code is the reference: each reads what the other
+ * writes. The readers return views of their input, and throw DecodeError `ERR_DECODE_ENVELOPE`.
+ */
+import { fromBinary, toBinary } from '@bufbuild/protobuf'
+import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
+import { emptyBytes, utf8 } from '@cipherlog/core'
+import { type SignedReader, type ValuesQuery } from './calls.ts'
+import { eachField, envelopeOf, packed, type Fields } from './envelopes.ts'
+import {
+  ErrorDetailSchema,
+  SignedReaderSchema,
+  type GetValuesRequest,
+  type GetValuesResponse,
+  type GetValuesStreamRequest,
+  type GetValuesStreamResponse,
+  type ProvenCommands,
+  type ProvenCommands_Command,
+  type ProvenCommands_Leaf,
+} from './gen/cipherlog/v1/cipherlog_pb.ts'
+
+export const valuesStreamPath = '/cipherlog.v1.CipherlogService/GetValuesStream'
+/** The requests that a replica works on for one stream. Further ones wait until one of these is answered. */
+export const valuesInFlightMax = 64
+
+/** A request on the stream, without its tag. */
+export interface StreamedValuesQuery {
+  /** Undefined: the request only checks that the stream works. */
+  readonly query?: ValuesQuery | undefined
+  readonly reader?: SignedReader | undefined
+  /** 32 hex digits. */
+  readonly group?: string | undefined
+  readonly traceparent?: string | undefined
+}
+
+export function writeValuesRequest(tag: bigint, request: StreamedValuesQuery): Uint8Array {
+  const { query, reader, group, traceparent } = request
+  const signed = reader && [reader.client, reader.time, reader.replica, reader.signature]
+  const fields = query && [
+    utf8(query.namespace),
+    { each: query.keys },
+    Number(query.linearizable),
+    signed,
+    packed(query.knownLeaves ?? []),
+  ]
+  return envelopeOf([tag, fields, optionalText(group), optionalText(traceparent)])
+}
+
+const optionalText = (text: string | undefined): Uint8Array | undefined => (text === undefined ? undefined : utf8(text))
+
+export function readValuesRequest(bytes: Uint8Array): GetValuesStreamRequest {
+  const $typeName = 'cipherlog.v1.GetValuesStreamRequest'
+  const request: GetValuesStreamRequest = { $typeName, tag: 0n, group: '', traceparent: '' }
+  eachField(bytes, (reader, field) => {
+    if (field === 1) request.tag = BigInt(reader.uint64())
+    else if (field === 2) request.query = readQuery(reader.bytes())
+    else if (field === 3) request.group = reader.string(true)
+    else if (field === 4) request.traceparent = reader.string(true)
+    else return false
+    return true
+  })
+  return request
+}
+
+function readQuery(bytes: Uint8Array): GetValuesRequest {
+  const $typeName = 'cipherlog.v1.GetValuesRequest'
+  const query: GetValuesRequest = { $typeName, namespace: '', keys: [], linearizable: false, knownLeaves: [] }
+  eachField(bytes, (reader, field, wireType) => {
+    if (field === 1) query.namespace = reader.string(true)
+    else if (field === 2) query.keys.push(reader.bytes())
+    else if (field === 3) query.linearizable = reader.bool()
+    else if (field === 4) query.reader = fromBinary(SignedReaderSchema, reader.bytes(), { readUnknownFields: false })
+    else if (field !== 5) return false
+    else if (wireType !== WireType.LengthDelimited) query.knownLeaves.push(reader.uint32())
+    else {
+      const leaves = new BinaryReader(reader.bytes())
+      while (leaves.pos < leaves.len) query.knownLeaves.push(leaves.uint32())
+    }
+    return true
+  })
+  return query
+}
+
+export function writeValuesResponse({ tag, outcome, followed }: GetValuesStreamResponse): Uint8Array {
+  const answer = outcome.case === 'answer' ? answerFields(outcome.value) : undefined
+  const error = outcome.case === 'error' ? toBinary(ErrorDetailSchema, outcome.value) : undefined
+  return envelopeOf([tag, answer, error, followed])
+}
+
+function answerFields({ found, answered, appliedLeafCount }: GetValuesResponse): Fields {
+  const commands = found && [
+    { each: found.checkpoints.map(utf8) },
+    { each: found.leaves.map(leafFields) },
+    { each: found.commands.map(({ leaf, command, ciphertext, key }) => [leaf, command, ciphertext, key]) },
+  ]
+  return [commands, answered, appliedLeafCount]
+}
+
+function leafFields({ generation, leaf, record, signed, checkpoint, proof }: ProvenCommands_Leaf): Fields {
+  const isKnown = record.length + signed.length + checkpoint + proof.length === 0
+  return isKnown ? [generation, leaf] : [generation, leaf, record, signed, checkpoint, proof]
+}
+
+export function readValuesResponse(bytes: Uint8Array): GetValuesStreamResponse {
+  const $typeName = 'cipherlog.v1.GetValuesStreamResponse'
+  const response: GetValuesStreamResponse = { $typeName, tag: 0n, outcome: { case: undefined } }
+  eachField(bytes, (reader, field) => {
+    if (field === 1) response.tag = BigInt(reader.uint64())
+    else if (field === 2) response.outcome = { case: 'answer', value: readAnswer(reader.bytes()) }
+    else if (field === 3) response.outcome = { case: 'error', value: fromBinary(ErrorDetailSchema, reader.bytes()) }
+    else if (field === 4) response.followed = BigInt(reader.uint64())
+    else return false
+    return true
+  })
+  return response
+}
+
+function readAnswer(bytes: Uint8Array): GetValuesResponse {
+  const answer: GetValuesResponse = { $typeName: 'cipherlog.v1.GetValuesResponse', answered: 0, appliedLeafCount: 0n }
+  eachField(bytes, (reader, field) => {
+    if (field === 1) answer.found = readFound(reader.bytes())
+    else if (field === 2) answer.answered = reader.uint32()
+    else if (field === 3) answer.appliedLeafCount = BigInt(reader.uint64())
+    else return false
+    return true
+  })
+  return answer
+}
+
+function readFound(bytes: Uint8Array): ProvenCommands {
+  const found: ProvenCommands = { $typeName: 'cipherlog.v1.ProvenCommands', checkpoints: [], leaves: [], commands: [] }
+  eachField(bytes, (reader, field) => {
+    if (field === 1) found.checkpoints.push(reader.string(true))
+    else if (field === 2) found.leaves.push(readLeaf(reader.bytes()))
+    else if (field === 3) found.commands.push(readCommand(reader.bytes()))
+    else return false
+    return true
+  })
+  return found
+}
+
+function readLeaf(bytes: Uint8Array): ProvenCommands_Leaf {
+  const leaf: ProvenCommands_Leaf = {
+    $typeName: 'cipherlog.v1.ProvenCommands.Leaf',
+    generation: 0n,
+    leaf: 0n,
+    record: emptyBytes,
+    signed: emptyBytes,
+    checkpoint: 0,
+    proof: emptyBytes,
+  }
+  eachField(bytes, (reader, field) => {
+    if (field === 1) leaf.generation = BigInt(reader.uint64())
+    else if (field === 2) leaf.leaf = BigInt(reader.uint64())
+    else if (field === 3) leaf.record = reader.bytes()
+    else if (field === 4) leaf.signed = reader.bytes()
+    else if (field === 5) leaf.checkpoint = reader.uint32()
+    else if (field === 6) leaf.proof = reader.bytes()
+    else return false
+    return true
+  })
+  return leaf
+}
+
+function readCommand(bytes: Uint8Array): ProvenCommands_Command {
+  const $typeName = 'cipherlog.v1.ProvenCommands.Command'
+  const command: ProvenCommands_Command = { $typeName, leaf: 0, command: 0, ciphertext: emptyBytes, key: 0 }
+  eachField(bytes, (reader, field) => {
+    if (field === 1) command.leaf = reader.uint32()
+    else if (field === 2) command.command = reader.uint32()
+    else if (field === 3) command.ciphertext = reader.bytes()
+    else if (field === 4) command.key = reader.uint32()
+    else return false
+    return true
+  })
+  return command
+}

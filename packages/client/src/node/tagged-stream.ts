@@ -1,0 +1,120 @@
+/**
+ * Sends requests on one long-lived HTTP/2 stream, with a tag for each. Invariant: every request settles once, with its
+ * answer, after its deadline, or when the stream ends.
+ */
+import { type ClientHttp2Stream } from 'node:http2'
+import { envelopeContentType, EnvelopeReader } from '@cipherlog/api'
+import { CipherlogError, systemClock } from '@cipherlog/core'
+import { type Http2Session } from './http2-session.ts'
+
+export interface TaggedStreamOptions<Response> {
+  readonly path: string
+  readonly headers: Readonly<Record<string, string>>
+  /** Decodes a message. A CipherlogError ends the stream. */
+  readonly decode: (bytes: Uint8Array) => Response
+  readonly answerBytesMax: number
+  readonly answerMsMax: number
+}
+
+/** `late`: no answer came in time. `lost`: the stream ended first. The replica may have got the request in both cases. */
+export type Settle<Response> = (response: Response | 'late' | 'lost') => void
+
+interface Waiter<Response> {
+  readonly settle: Settle<Response>
+  readonly cancelTimer: () => void
+}
+
+export class TaggedStream<Response extends { readonly tag: bigint }> {
+  readonly #options: TaggedStreamOptions<Response>
+  readonly #waiters = new Map<bigint, Waiter<Response>>()
+  readonly #reader: EnvelopeReader
+  #stream: ClientHttp2Stream | undefined
+  /** Requests that wait for the stream to open. */
+  readonly #outbox: Uint8Array[] = []
+  #nextTag = 1n
+  #ended = false
+
+  constructor(session: Http2Session, options: TaggedStreamOptions<Response>) {
+    this.#options = options
+    this.#reader = new EnvelopeReader(options.answerBytesMax)
+    const headers = { ...options.headers, 'content-type': envelopeContentType, 'connect-protocol-version': '1' }
+    session.request('POST', options.path, headers, {}).then(
+      (stream) => this.#run(stream),
+      () => this.close(),
+    )
+  }
+
+  get ended(): boolean {
+    return this.#ended
+  }
+
+  /** Whether the connection of this stream takes no new streams, and closes once the open ones have ended. */
+  get isConnectionClosing(): boolean {
+    return this.#stream?.session?.closed === true
+  }
+
+  /** The number of requests that have not settled. */
+  get inFlight(): number {
+    return this.#waiters.size
+  }
+
+  /** @param encode - returns the request in its envelope. */
+  send(encode: (tag: bigint) => Uint8Array, settle: Settle<Response>): void {
+    if (this.#ended) return settle('lost')
+    const tag = this.#nextTag++
+    const message = encode(tag)
+    const cancelTimer = systemClock.after(this.#options.answerMsMax, () => this.#settle(tag, 'late'))
+    this.#waiters.set(tag, { settle, cancelTimer })
+    this.#write(message)
+  }
+
+  /** Ends the stream once the replica has read all written requests. Their answers are lost. */
+  close(): void {
+    if (this.#ended) return
+    this.#ended = true
+    this.#stream?.end()
+    for (const tag of [...this.#waiters.keys()]) this.#settle(tag, 'lost')
+  }
+
+  /** As {@link TaggedStream.close}, without waiting for the replica. */
+  abort(): void {
+    this.close()
+    this.#stream?.destroy()
+  }
+
+  #run(stream: ClientHttp2Stream): void {
+    this.#stream = stream
+    stream.on('data', (piece: Uint8Array) => this.#read(piece))
+    // The cause does not matter to the callers, because the replica may have got their requests in any case.
+    for (const event of ['end', 'error', 'close']) stream.on(event, () => this.close())
+    if (this.#ended) stream.end()
+    else for (const message of this.#outbox.splice(0)) this.#write(message)
+  }
+
+  #write(message: Uint8Array): void {
+    if (this.#stream === undefined) this.#outbox.push(message)
+    else if (this.#stream.writable) this.#stream.write(message)
+    else this.close()
+  }
+
+  #read(piece: Uint8Array): void {
+    try {
+      for (const { isEnd, bytes } of this.#reader.read(piece)) {
+        const response = isEnd ? undefined : this.#options.decode(bytes)
+        if (response === undefined) this.close()
+        else this.#settle(response.tag, response)
+      }
+    } catch (error) {
+      if (!(error instanceof CipherlogError)) throw error
+      this.abort()
+    }
+  }
+
+  #settle(tag: bigint, response: Response | 'late' | 'lost'): void {
+    const waiter = this.#waiters.get(tag)
+    if (waiter === undefined) return
+    this.#waiters.delete(tag)
+    waiter.cancelTimer()
+    waiter.settle(response)
+  }
+}

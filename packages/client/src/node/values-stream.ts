@@ -1,0 +1,107 @@
+/**
+ * Reads values on one long-lived stream, which serves all logs of a replica.
+ *
+ * Invariant: no read depends on the stream. It carries reads only after it has answered a probe, which older replicas
+ * and some proxies never do. A read that it cannot take, or that it loses, is left to a `GetValues` call.
+ */
+import { Code, ConnectError } from '@connectrpc/connect'
+import {
+  fromConnectError,
+  fromErrorDetail,
+  readValuesResponse,
+  valuesInFlightMax,
+  valuesStreamPath,
+  writeValuesRequest,
+  type GetValuesResponse,
+  type GetValuesStreamResponse,
+  type StreamedValuesQuery,
+} from '@cipherlog/api'
+import { systemClock } from '@cipherlog/core'
+import { type Http2Session } from './http2-session.ts'
+import { TaggedStream, type TaggedStreamOptions } from './tagged-stream.ts'
+
+/** The time between attempts to open a stream after a probe has failed. The replica may be upgraded meanwhile. */
+export const retryMs = 10_000
+/** A stream without reads is closed after one to two such periods, because it counts as a call of the replica. */
+export const idleMs = 15_000
+
+type Stream = TaggedStream<GetValuesStreamResponse>
+
+export interface ValuesStreamOptions extends Omit<TaggedStreamOptions<GetValuesStreamResponse>, 'path' | 'decode'> {
+  /** Gets the newest key event that the group of an answer has synced. */
+  readonly onSynced: (event: number) => void
+}
+
+export class ValuesStream {
+  readonly #session: Http2Session
+  readonly #options: ValuesStreamOptions
+  #stream: Stream | undefined
+  #isProbed = false
+  /** Whether a read was sent since the last check for idleness. */
+  #wasUsed = false
+  #idleTimer: ReturnType<typeof setInterval> | undefined
+  /** The monotonic time before which no stream is opened. */
+  #retryAt = 0
+
+  constructor(session: Http2Session, options: ValuesStreamOptions) {
+    this.#session = session
+    this.#options = options
+  }
+
+  /**
+   * Sends a read. If there is no stream, one is opened for later reads.
+   * @param request - is called only if the stream takes the read, since it may sign.
+   * @returns undefined, or a promise of undefined, if the caller has to make a call instead.
+   * @throws CipherlogError as the call does.
+   */
+  ask(request: () => StreamedValuesQuery): Promise<GetValuesResponse | undefined> | undefined {
+    const stream = this.#stream
+    if (stream === undefined || stream.ended || stream.isConnectionClosing) return void this.#open()
+    // A further read would wait at the replica behind reads that may be waiting for a quorum.
+    if (!this.#isProbed || stream.inFlight >= valuesInFlightMax) return undefined
+    this.#wasUsed = true
+    return new Promise((resolve, reject) => {
+      const encode = (tag: bigint) => writeValuesRequest(tag, request())
+      stream.send(encode, (response) => {
+        if (response === 'lost') return resolve(undefined)
+        if (response === 'late') {
+          // The request still takes a place among those in flight at the replica.
+          stream.abort()
+          return reject(fromConnectError(new ConnectError('the operation timed out', Code.DeadlineExceeded)))
+        }
+        const { outcome, followed } = response
+        if (followed !== undefined && followed <= Number.MAX_SAFE_INTEGER) this.#options.onSynced(Number(followed))
+        if (outcome.case === 'error') reject(fromErrorDetail(outcome.value))
+        else resolve(outcome.value)
+      })
+    })
+  }
+
+  close(): void {
+    clearInterval(this.#idleTimer)
+    this.#stream?.close()
+    this.#stream = undefined
+  }
+
+  #open(): void {
+    this.close()
+    if (systemClock.monotonic() < this.#retryAt) return
+    const { headers, answerBytesMax, answerMsMax } = this.#options
+    const [path, decode] = [valuesStreamPath, readValuesResponse]
+    const stream = new TaggedStream(this.#session, { path, headers, decode, answerBytesMax, answerMsMax })
+    this.#stream = stream
+    this.#isProbed = false
+    const probe = (tag: bigint) => writeValuesRequest(tag, {})
+    stream.send(probe, (response) => {
+      if (typeof response === 'string') {
+        this.#retryAt = systemClock.monotonic() + retryMs
+        return stream.abort()
+      }
+      this.#isProbed = true
+      this.#idleTimer = setInterval(() => {
+        if (!this.#wasUsed && stream.inFlight === 0) this.close()
+        this.#wasUsed = false
+      }, idleMs).unref()
+    })
+  }
+}
