@@ -12,7 +12,7 @@ import { type Ledger } from '@cipherlog/machine'
 import { type HistoryRequest } from '../../node-api.ts'
 import { type EndedLogs } from './ended-logs.ts'
 import { type ReadPermission } from './read-permission.ts'
-import { type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
+import { knownLeaf, type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
 import { keyPattern, packLeaves } from '../erase/erased-leaves.ts'
 
 const searchMsMax = 200
@@ -89,7 +89,10 @@ export class HistoryReads {
         let proven: ProvenLeaf | undefined
         for (const { command, isErased } of commandsOf(ledger, leaf, namespace, key)) {
           if (command >= end || (isErased && !withErased)) continue
-          proven ??= await leaves.prove(tree, leaf, generation === ledger.generation && known.has(index))
+          proven ??=
+            generation === ledger.generation && known.has(index)
+              ? knownLeaf(generation, index)
+              : await leaves.prove(tree, leaf)
           next = { generation, leaf: index, command }
           const ciphertext = isErased ? new Uint8Array(0) : leaves.ciphertext(leaf, command)
           yield { command: { leaf: proven, command, ciphertext }, next }

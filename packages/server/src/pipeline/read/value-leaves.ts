@@ -105,8 +105,15 @@ export interface ValueLeavesOptions {
 
 interface KeptLeaf {
   readonly leaf: Promise<ValueLeaf>
+  /** Undefined while it is being read. */
+  ready: ValueLeaf | undefined
   /** 0 while it is being read. */
   bytes: number
+}
+
+/** A leaf as it is sent to a client that already has it. */
+export function knownLeaf(generation: number, leaf: number): ProvenLeaf {
+  return { generation, leaf, record: emptyBytes, signed: emptyBytes, proof: undefined }
 }
 
 export class ValueLeaves {
@@ -114,6 +121,8 @@ export class ValueLeaves {
   /** The cached leaves, the most recently read one last. */
   readonly #kept = new Map<string, KeptLeaf>()
   #bytes = 0
+  /** The checkpoint that was parsed last. Many reads use the same one. */
+  #published: ProvingTree['published']
 
   constructor(options: ValueLeavesOptions) {
     this.#options = options
@@ -141,14 +150,14 @@ export class ValueLeaves {
       return { ...log, published: { note, checkpoint } }
     }
     const note = publisher.publishedSize <= trail.size ? noteNow() : undefined
-    const published = note === undefined ? undefined : { note, checkpoint: checkpointIn(note) }
-    return { trail, generation, published }
+    if (note === undefined) return { trail, generation, published: undefined }
+    if (this.#published?.note !== note) this.#published = { note, checkpoint: checkpointIn(note) }
+    return { trail, generation, published: this.#published }
   }
 
-  /** A leaf as it is sent. @param isKnown - whether the client already has it. */
-  async prove({ trail, generation, published }: ProvingTree, leaf: ValueLeaf, isKnown: boolean): Promise<ProvenLeaf> {
+  /** A leaf as it is sent to a client that does not have it. */
+  async prove({ trail, generation, published }: ProvingTree, leaf: ValueLeaf): Promise<ProvenLeaf> {
     const { index, record, signed } = leaf
-    if (isKnown) return { generation, leaf: index, record: emptyBytes, signed: emptyBytes, proof: undefined }
     const isCovered = published !== undefined && index < published.checkpoint.size
     const proof = isCovered
       ? { hashes: await proveLeaf(trail, index, record, published.checkpoint), checkpoint: published.note }
@@ -156,31 +165,43 @@ export class ValueLeaves {
     return { generation, leaf: index, record, signed, proof }
   }
 
-  read({ trail, generation }: ProvingTree, index: number): Promise<ValueLeaf> {
-    const name = `${generation}/${index}`
+  /** A leaf that is in memory; undefined if it has to be read. */
+  cached({ generation }: ProvingTree, index: number): ValueLeaf | undefined {
+    return this.#use(`${generation}/${index}`)?.ready
+  }
+
+  #use(name: string): KeptLeaf | undefined {
     const kept = this.#kept.get(name)
     if (kept !== undefined) {
       this.#kept.delete(name)
       this.#kept.set(name, kept)
-      return kept.leaf
     }
+    return kept
+  }
+
+  read({ trail, generation }: ProvingTree, index: number): Promise<ValueLeaf> {
+    const name = `${generation}/${index}`
+    const kept = this.#use(name)
+    if (kept !== undefined) return kept.leaf
     const leaf = this.#options.semaphore.take(() => ValueLeaf.read(trail, index))
-    const entry = { leaf, bytes: 0 }
+    const entry = { leaf, ready: undefined, bytes: 0 }
     this.#kept.set(name, entry)
     leaf.then(
-      ({ bytes }) => this.#count(name, entry, bytes),
+      (ready) => this.#count(name, entry, ready),
       // The current readers get the error, and the next one tries again.
       () => this.#kept.delete(name),
     )
     return leaf
   }
 
-  #count(name: string, entry: KeptLeaf, bytes: number): void {
+  #count(name: string, entry: KeptLeaf, ready: ValueLeaf): void {
     if (this.#kept.get(name) !== entry) return
+    const { bytes } = ready
     if (bytes > leafBytesMax) {
       this.#kept.delete(name)
       return
     }
+    entry.ready = ready
     entry.bytes = bytes
     this.#bytes += bytes
     for (const [oldest, { bytes: freed }] of this.#kept) {

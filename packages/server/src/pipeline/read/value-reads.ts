@@ -16,7 +16,7 @@ import { readCalls, storedValue, type StoredValue as ValuePosition } from '@ciph
 import { type Ledger } from '@cipherlog/machine'
 import { type CellsRequest, type ListRequest, type ValuesRequest } from '../../node-api.ts'
 import { type ReadPermission } from './read-permission.ts'
-import { type ProvingTree, type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
+import { knownLeaf, type ProvingTree, type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
 import { steadyNow } from '../steady-clock.ts'
 
 export interface ValueReadsOptions {
@@ -36,9 +36,8 @@ export class ValueReads {
     this.#options = options
   }
 
-  async values({ reader, bytesMax, knownLeaves, ...query }: ValuesRequest): Promise<FoundValues> {
+  async values({ namespace, keys, linearizable, reader, bytesMax, knownLeaves }: ValuesRequest): Promise<FoundValues> {
     const { ledger, permission, clock } = this.#options
-    const { namespace, keys, linearizable } = query
     const asked = { call: readCalls.values, namespace, keys: [...keys], linearizable }
     await permission.admit(reader, asked)
     const appliedLeafCount = ledger.treeSize
@@ -47,7 +46,7 @@ export class ValueReads {
       const stored = ledger.reads.value(namespace, key, now)
       return stored && decode(storedValue, stored)
     })
-    return { appliedLeafCount, values: await this.#commands(positions, bytesMax, new Set(knownLeaves)) }
+    return { appliedLeafCount, values: await this.#commands(positions, bytesMax, knownLeaves) }
   }
 
   async list({ reader, bytesMax, knownLeaves, ...query }: ListRequest): Promise<ListedValues> {
@@ -62,7 +61,7 @@ export class ValueReads {
       if (found.length > max) break
     }
     const page = found.slice(0, max).map(({ position }) => position)
-    const values = (await this.#commands(page, bytesMax, new Set(knownLeaves))) as ProvenCommand[]
+    const values = (await this.#commands(page, bytesMax, knownLeaves)) as ProvenCommand[]
     const next = values.length < found.length ? found[values.length - 1]!.key : undefined
     return { appliedLeafCount, values, next }
   }
@@ -82,7 +81,7 @@ export class ValueReads {
   async #commands(
     positions: readonly (ValuePosition | undefined)[],
     bytesMax: number,
-    known: ReadonlySet<number>,
+    known: readonly number[] = [],
   ): Promise<(ProvenCommand | undefined)[]> {
     const { ledger, leaves } = this.#options
     const trees = new Map<number, ProvingTree>()
@@ -94,26 +93,35 @@ export class ValueReads {
       return tree
     }
     let [bytes, ahead] = [0, 0]
-    for (const [i, position] of positions.entries()) {
-      for (; ahead < i + aheadMax && ahead < positions.length; ahead++) {
-        const next = positions[ahead]
-        // An error of this prefetch is raised again when the leaf is read below.
-        if (next !== undefined) leaves.read(treeOf(next), next.leaf).catch(() => undefined)
-      }
+    for (let i = 0; i < positions.length; i++) {
+      const position = positions[i]
       if (position === undefined) {
         commands.push(undefined)
         continue
       }
       const { generation = 0, command } = position
       const tree = treeOf(position)
-      const leaf = await leaves.read(tree, position.leaf)
+      let leaf = leaves.cached(tree, position.leaf)
+      if (leaf === undefined) {
+        const reading = leaves.read(tree, position.leaf)
+        for (ahead = Math.max(ahead, i + 1); ahead < i + aheadMax && ahead < positions.length; ahead++) {
+          const next = positions[ahead]
+          // An error of this prefetch is raised again when the leaf's turn comes.
+          if (next !== undefined) leaves.read(treeOf(next), next.leaf).catch(() => undefined)
+        }
+        leaf = await reading
+      }
       const ciphertext = position.removed === true ? emptyBytes : leaves.ciphertext(leaf, command)
-      const isKnown = generation === ledger.generation && known.has(position.leaf)
-      bytes += ciphertext.length
-      if (!isKnown && !proven.has(leaf)) bytes += leaf.record.length + leaf.signed.length
+      let sent = proven.get(leaf)
+      // A search of the list for each leaf costs less than building a set of it for each request.
+      const isNew = sent === undefined && !(generation === ledger.generation && known.includes(position.leaf))
+      bytes += ciphertext.length + (isNew ? leaf.record.length + leaf.signed.length : 0)
       if (bytes > bytesMax && commands.length > 0) break
-      if (!proven.has(leaf)) proven.set(leaf, await leaves.prove(tree, leaf, isKnown))
-      commands.push({ leaf: proven.get(leaf)!, command, ciphertext })
+      if (sent === undefined) {
+        sent = isNew ? await leaves.prove(tree, leaf) : knownLeaf(generation, position.leaf)
+        proven.set(leaf, sent)
+      }
+      commands.push({ leaf: sent, command, ciphertext })
     }
     return commands
   }
