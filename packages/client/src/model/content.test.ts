@@ -27,6 +27,33 @@ const value: fc.Arbitrary<Value> = fc.letrec<{ value: Value }>((tie) => ({
   ),
 })).value
 
+test('decodeContent() reads strings and bytes as the general decoder does, also if they are damaged', () => {
+  const text = fc.oneof(fc.string({ unit: 'binary', maxLength: 30, size: 'max' }), fc.constant('\uFEFFa'))
+  const strings = fc.oneof(text, fc.uint8Array({ maxLength: 300, size: 'max' }))
+  const edits = fc.array(fc.tuple(fc.nat(), fc.nat(1), fc.uint8Array({ maxLength: 2 })), { maxLength: 2 })
+  const outcomeOf = (decode: typeof decodeContent, bytes: Uint8Array) => {
+    try {
+      return decode(bytes)
+    } catch (error) {
+      return (error as { code: string }).code
+    }
+  }
+  const same = (bytes: Uint8Array) =>
+    expect(outcomeOf(decodeContent, bytes)).toStrictEqual(outcomeOf(content.decodeAnyContent, bytes))
+  fc.assert(
+    fc.property(text, strings, fc.option(text, { nil: undefined }), edits, (name, given, partition, changes) => {
+      const bytes = [...encodeContent(name, given, partition)]
+      for (const [at, removed, added] of changes) bytes.splice(at % (bytes.length + 1), removed, ...added)
+      same(new Uint8Array(bytes))
+    }),
+    { numRuns: 300 },
+  )
+  // Every head in the places of the array, the name, the value and the partition.
+  for (const at of [0, 1, 3, 5]) {
+    for (let head = 0; head < 256; head++) same(Uint8Array.of(0x83, 0x61, 0x01, 0x41, 0x01, 0x61, 0x00).with(at, head))
+  }
+})
+
 test('decodeContent() gives back what encodeContent() was given', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'grapheme' }), value, fc.string({ unit: 'grapheme' }), (name, given, partition) => {

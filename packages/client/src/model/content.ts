@@ -10,6 +10,7 @@
  */
 import { decode, encode, Tag } from 'cbor2'
 import {
+  CborReader,
   CborWriter,
   DecodeError,
   fromHex,
@@ -97,6 +98,29 @@ export interface Content {
  * @throws DecodeError `ERR_DECODE_CONTENT` unless it is the deterministic encoding of a name and a {@link Value}.
  */
 export function decodeContent(content: Uint8Array): Content {
+  return decodeString(content) ?? decodeAnyContent(content)
+}
+
+/** The counterpart of {@link encodeString}. Returns undefined if the value is neither a string nor bytes. */
+function decodeString(content: Uint8Array): Content | undefined {
+  const { length } = content
+  const reader = new CborReader(content)
+  try {
+    const items = reader.array(2, 3)
+    const name = reader.text(length)
+    const major = (content[reader.at] ?? 0) >> 5
+    if (major !== majorType.text && major !== majorType.bytes) return undefined
+    const value = major === majorType.text ? reader.text(length) : reader.bytes(0, length)
+    const decoded = items === 2 ? { name, value } : { name, value, partition: reader.text(length) }
+    reader.end()
+    return decoded
+  } catch (cause) {
+    throw badContent(cause)
+  }
+}
+
+/** As {@link decodeContent}, with the general decoder for every type of value. */
+export function decodeAnyContent(content: Uint8Array): Content {
   let decoded: unknown
   try {
     decoded = decode(plainBytes(content), {
