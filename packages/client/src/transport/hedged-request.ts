@@ -29,8 +29,8 @@ export class Answers<T> {
     return this.#askedAt.get(address)!
   }
 
-  add(address: string, answer: Promise<T>): void {
-    this.#askedAt.set(address, this.#clock.monotonic())
+  add(address: string, answer: Promise<T>, askedAt = this.#clock.monotonic()): void {
+    this.#askedAt.set(address, askedAt)
     this.#awaited.set(
       address,
       answer.then(

@@ -70,6 +70,8 @@ export function olderState(namespace: string): BehindError {
   return new BehindError(`The replica has an older state of ${namespace} than this client has seen.`)
 }
 
+type Ask<T> = (connection: Connection, address: string) => Promise<T>
+
 export class Replicas {
   /** Code that calls a replica without going through this class reports the outcome here. */
   readonly events: ConnectionEvents
@@ -241,21 +243,53 @@ export class Replicas {
    * @param options.worksMs - time that a healthy replica may need for the answer, such as for the next checkpoint.
    * @throws the last error; `ERR_CLOSED` after {@link Replicas.close}.
    */
-  async read<T>(
-    ask: (connection: Connection, address: string) => Promise<T>,
-    { worksMs = 0 }: { readonly worksMs?: number } = {},
+  read<T>(ask: Ask<T>, { worksMs = 0 }: { readonly worksMs?: number } = {}): Promise<T> {
+    const { clock } = this.#options
+    const start = clock.monotonic()
+    const hedgeMs = this.#hedgeDelay.ms + worksMs
+    const address = this.#nextToAsk([], start)!
+    const answer = this.#timed(address, ask, worksMs === 0, start)
+    return new Promise((resolve, reject) => {
+      let isLate = false
+      const turnToOthers = (): void => {
+        this.#readFromOthers(ask, { address, answer, start, isLate }, { hedgeMs, worksMs }).then(resolve, reject)
+      }
+      const cancel = clock.after(hedgeMs, () => {
+        isLate = true
+        turnToOthers()
+      })
+      answer.then(
+        (value) => {
+          if (isLate) return
+          cancel()
+          resolve(value)
+        },
+        () => {
+          if (isLate) return
+          cancel()
+          turnToOthers()
+        },
+      )
+    })
+  }
+
+  /** Continues a {@link Replicas.read} whose first answer is late or has failed. */
+  async #readFromOthers<T>(
+    ask: Ask<T>,
+    first: { readonly address: string; readonly answer: Promise<T>; readonly start: number; readonly isLate: boolean },
+    { hedgeMs, worksMs }: { readonly hedgeMs: number; readonly worksMs: number },
   ): Promise<T> {
     const { clock, readMsMax } = this.#options
-    const start = clock.monotonic()
+    const { start } = first
     /** Endpoints that have refused the connection since the last other event. */
     const refused = new Set<string>()
     const noLeader = new NoLeader()
     const without = new WithoutAnswer()
     const answers = new Answers<T>(clock)
-    const hedgeMs = this.#hedgeDelay.ms + worksMs
-    let waitMs = 0
-    for (let attempt = 0; ;) {
-      const answer = waitMs === 0 ? undefined : await answers.next(waitMs)
+    answers.add(first.address, first.answer, start)
+    let waitMs = hedgeMs
+    for (let attempt = 0, hasWaited = first.isLate; ; hasWaited = false) {
+      const answer = hasWaited || waitMs === 0 ? undefined : await answers.next(waitMs)
       if (answer === undefined) {
         if (waitMs > 0 && this.#isBusy(answers, hedgeMs)) continue
         const address = this.#nextToAsk([...answers.awaited, ...without.done])
@@ -302,39 +336,33 @@ export class Replicas {
   }
 
   /** The preferred replica, or the next one that was not asked yet. Silent ones come last. */
-  #nextToAsk(asked: readonly string[]): string | undefined {
-    const now = this.#options.clock.monotonic()
-    const from = this.#addresses.indexOf(this.preferred)
-    const inOrder = [...this.#addresses.slice(from), ...this.#addresses.slice(0, from)]
-    const left = inOrder.filter((address) => !asked.includes(address))
-    return left.find((address) => (this.#silent.get(address) ?? 0) <= now) ?? left[0]
+  #nextToAsk(asked: readonly string[], now = this.#options.clock.monotonic()): string | undefined {
+    const { length } = this.#addresses
+    let firstSilent: string | undefined
+    for (let i = 0; i < length; i++) {
+      const address = this.#addresses[(this.#preferred + i) % length]!
+      if (asked.includes(address)) continue
+      if ((this.#silent.get(address) ?? 0) <= now) return address
+      firstSilent ??= address
+    }
+    return firstSilent
   }
 
-  async #timed<T>(
-    address: string,
-    ask: (connection: Connection, address: string) => Promise<T>,
-    isUsual: boolean,
-  ): Promise<T> {
-    const { clock } = this.#options
-    const start = clock.monotonic()
-    const value = await this.#reporting(address, (connection) => ask(connection, address))
-    const now = clock.monotonic()
-    this.#life.record(address, start, now)
-    if (isUsual) this.#hedgeDelay.record(now - start)
-    this.#silent.delete(address)
-    return value
-  }
-
-  /** Runs `ask` on one replica, and reports to {@link ReplicasOptions.onConnection} whether it answers. */
-  async #reporting<T>(address: string, ask: (connection: Connection) => Promise<T>): Promise<T> {
+  /** Runs `ask` on one replica, times it, and reports to {@link ReplicasOptions.onConnection} whether it answers. */
+  async #timed<T>(address: string, ask: Ask<T>, isUsual: boolean, start = this.clock.monotonic()): Promise<T> {
+    let value: T
     try {
-      const value = await ask(this.connection(address))
-      this.events.answered(address)
-      return value
+      value = await ask(this.connection(address), address)
     } catch (error) {
       this.events.failed(address, error, this.#addresses)
       throw error
     }
+    this.events.answered(address)
+    const now = this.clock.monotonic()
+    this.#life.record(address, start, now)
+    if (isUsual) this.#hedgeDelay.record(now - start)
+    this.#silent.delete(address)
+    return value
   }
 
   /**
