@@ -244,7 +244,12 @@ export class Keyring {
 
   /** The content key of an envelope. */
   contentKey(cluster: Uint8Array, envelope: Uint8Array): Uint8Array | undefined {
-    return this.of('contentKey', cluster).find((entry) => equalBytes(entry.envelope, envelope))?.key
+    for (const entry of this.#entries.values()) {
+      if (entry.type === 'contentKey' && equalBytes(entry.envelope, envelope) && equalBytes(entry.cluster, cluster)) {
+        return entry.key
+      }
+    }
+    return undefined
   }
 
   /** Removes the content key of an envelope that is not on the log. */

@@ -98,11 +98,12 @@ export class Names {
   /** The stored keys that a name may have, the current one first. */
   keysOf({ namespace, partition }: NameScope, name: string): StoredName[] {
     const { first, current } = this.versionsOf(namespace)
-    const length = this.isOrdered(namespace) ? 1 : current - first + 1
-    return Array.from({ length }, (_, i) => {
-      const version = current - i
-      return { version, key: this.keyOf(namespace, name, partition, version) }
-    })
+    const oldest = this.isOrdered(namespace) ? current : first
+    const keys: StoredName[] = []
+    for (let version = current; version >= oldest; version--) {
+      keys.push({ version, key: this.keyOf(namespace, name, partition, version) })
+    }
+    return keys
   }
 
   /** Whether a name may have this stored key. */

@@ -47,7 +47,9 @@ export function startHead(parts: {
 
 /** The context H, 32 bytes, to which the ciphertext and the proof of a command are bound. */
 export function contextOf(cluster: Uint8Array, client: Uint8Array, head: HeadStart): Uint8Array {
-  return withEncoding(commandContext, { cluster, client, ...head }, (bytes) => labelledHash(labels.context, bytes))
+  const { namespace, op, keyset, keyEpoch, suite, commandId, key, envelope, circuit, args } = head
+  const context = { cluster, client, namespace, op, keyset, keyEpoch, suite, commandId, key, envelope, circuit, args }
+  return withEncoding(commandContext, context, (bytes) => labelledHash(labels.context, bytes))
 }
 
 /** A command whose head names the digest of each of its bodies. */

@@ -18,7 +18,8 @@ export function composed(name: string): string {
 
 /** The forms under which a name may be stored: the composed form, and the form as given if that differs. */
 export function readableForms(name: string): string[] {
-  return [...new Set([composed(name), name])]
+  const form = composed(name)
+  return form === name ? [name] : [form, name]
 }
 
 /** The forms that a deletion must remove, so that no older value appears under another form. */

@@ -174,7 +174,7 @@ async function newestOf(
   { put, entry }: { readonly put: ProvenPut; readonly entry: Listed },
   { linearizable, onProblem }: Pick<ListOptions, 'onProblem'> & { readonly linearizable: boolean },
 ): Promise<Listed | undefined> {
-  const all = await reader.newestUnderEach(scope, entry.name, { linearizable, replicas: 'one' })
+  const all = await reader.newestUnderEach(scope, [entry.name], { linearizable, replicas: 'one' })
   const [newest] = all
   const first = all.findLast((each) => !isGone(each.put))
   if (newest === undefined || first === undefined || isGone(newest.put)) return undefined

@@ -6,7 +6,7 @@ import { commandArguments, expiryTime, verdicts, type CommandHead } from '@ciphe
 import { routingKeyOf } from '@cipherlog/registry'
 import { type Envelopes, type OpenedEnvelope } from '../keys/envelopes.ts'
 import { type Keyring } from '../keys/keyring.ts'
-import { Names, type NameScope } from '../keys/names.ts'
+import { Names, type NameScope, type StoredName } from '../keys/names.ts'
 import { contextOf } from '../keys/seal-command.ts'
 import { decodeContent, type Content, type Value } from '../model/content.ts'
 import { anotherCommand, keyMissing, logEnded } from '../model/errors.ts'
@@ -15,7 +15,7 @@ import { composed, readableForms } from '../model/unicode-forms.ts'
 import { type Connection } from '../transport/connection.ts'
 import { type ReplicasAsked } from '../transport/quorum-read.ts'
 import { BehindError, olderState, type Replicas } from '../transport/replicas.ts'
-import { LeafVerifier } from '../verify/leaf-verifier.ts'
+import { LeafVerifier, type VerifiedLeaf } from '../verify/leaf-verifier.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { findNamespace } from '../verify/namespaces.ts'
@@ -88,10 +88,13 @@ export interface NewestCommand {
   readonly version: number
   /** The form of the name under which it is stored. */
   readonly name: string
+  /** The reader of the log that returned it. */
+  readonly reader: Reader
 }
 
 /** Operations after which a name can be without a value. */
 const lastOperations = ['put', 'delete', 'erase']
+const putOnly = ['put']
 
 export const isGone = ({ ciphertext }: ProvenPut): boolean => ciphertext.length === 0
 
@@ -108,10 +111,7 @@ export class Reader {
     const { view } = options
     this.names = new Names(options)
     this.verifier = new LeafVerifier(view)
-    this.#batches = new ValueBatches({
-      verifier: this.verifier,
-      leafOf: (namespace, key) => view.trusted.position(namespace, key)?.leaf,
-    })
+    this.#batches = new ValueBatches(this.verifier)
   }
 
   /**
@@ -159,7 +159,7 @@ export class Reader {
       const { put } = newest
       // A replica that is behind may still name the erased value.
       if (erased !== undefined && equalBytes(erased.head.commandId, put.head.commandId)) return undefined
-      const content = await this.at(scope.namespace, put.head.key!, (there) => there.openUnlessErased(put))
+      const content = await newest.reader.openUnlessErased(put)
       if (content !== undefined) {
         if (content.name !== newest.name || content.partition !== scope.partition) throw wrongName(put)
         return readFrom(put, content)
@@ -172,28 +172,34 @@ export class Reader {
   /** The newest command of a name, under all forms and name keys. Undefined if the replica knows none. */
   async newest(scope: NameScope, name: string, asked: HowAsked): Promise<NewestCommand | undefined> {
     const { view } = this.#options
-    await findNamespace(view, scope.namespace, 'kv')
+    const { namespace } = scope
+    if (view.freshOrUndefined?.registry.namespace(namespace)?.machine !== 'kv')
+      await findNamespace(view, namespace, 'kv')
     const forms = this.hasOlderForms(scope) ? readableForms(name) : [composed(name)]
-    const read = async () => (await Promise.all(forms.map((form) => this.newestUnderEach(scope, form, asked)))).flat()
-    const found = await (asked.linearizable ? this.underNameKey(scope.namespace, read) : read())
-    return found.reduce<NewestCommand | undefined>((newest, next) => {
-      if (newest === undefined) return next
+    const read = () => this.newestUnderEach(scope, forms, asked)
+    let newest: NewestCommand | undefined
+    for (const next of await (asked.linearizable ? this.underNameKey(namespace, read) : read())) {
       // Nothing is written under an earlier key once there is a later one. Positions of two logs cannot be compared.
-      const isLater = next.version - newest.version || (isNewer(view, next.put, newest.put) ? 1 : -1)
-      return isLater > 0 ? next : newest
-    }, undefined)
+      if (newest === undefined || (next.version - newest.version || Number(isNewer(view, next.put, newest.put))) > 0) {
+        newest = next
+      }
+    }
+    return newest
   }
 
-  /** The newest command of exactly this form of a name under each name key that has one, the current key first. */
-  async newestUnderEach(scope: NameScope, name: string, asked: HowAsked): Promise<NewestCommand[]> {
+  /** The newest command of each of these forms of a name under each name key that has one, the current key first. */
+  async newestUnderEach(scope: NameScope, forms: readonly string[], asked: HowAsked): Promise<NewestCommand[]> {
     const { namespace } = scope
-    const found = await Promise.all(
-      this.names.keysOf(scope, name).map(async ({ key, version }) => {
-        const put = await this.at(namespace, key, (there) => there.#newestAt({ namespace, key }, asked))
-        return put === undefined ? [] : [{ put, version, name }]
-      }),
-    )
-    return found.flat()
+    // All keys come first: if one is missing, no read may be left running.
+    const keysOfForms = forms.map((name) => this.names.keysOf(scope, name))
+    const reads: Promise<NewestCommand | undefined>[] = []
+    for (const [form, name] of forms.entries()) {
+      for (const stored of keysOfForms[form]!) {
+        reads.push(this.at(namespace, stored.key, (there) => there.#newestAt(namespace, name, stored, asked)))
+      }
+    }
+    const found = reads.length === 1 ? [await reads[0]] : await Promise.all(reads)
+    return found.filter((command) => command !== undefined)
   }
 
   /**
@@ -203,20 +209,27 @@ export class Reader {
     for (;;) {
       const { current } = this.names.versionsOf(namespace)
       const result = await read()
-      await this.#options.view.catchUp()
+      const catchingUp = this.#options.view.catchUp()
+      if (catchingUp !== undefined) await catchingUp
       if (this.names.versionsOf(namespace).current === current) return result
     }
   }
 
   async #newestAt(
-    { namespace, key }: { readonly namespace: string; readonly key: Uint8Array },
+    namespace: string,
+    name: string,
+    { key, version }: StoredName,
     { linearizable, replicas: asked }: HowAsked,
-  ): Promise<ProvenPut | undefined> {
+  ): Promise<NewestCommand | undefined> {
     const { replicas, view } = this.#options
     const prove = async (connection: Connection): Promise<ProvenPut | undefined> => {
       const known = view.trusted.position(namespace, key)
       const seenSize = view.trusted.head!.treeSize
-      const { value, appliedLeafCount } = await this.#batches.value(connection, { namespace, key, linearizable })
+      const { value, appliedLeafCount } = await this.#batches.value(
+        connection,
+        { namespace, key, linearizable },
+        known?.leaf,
+      )
       const behind = value === undefined ? known !== undefined && appliedLeafCount <= known.leaf : false
       if (
         behind ||
@@ -226,27 +239,26 @@ export class Reader {
         throw olderState(namespace)
       }
       if (value === undefined) return undefined
-      const proven = await this.#proveNewest(connection, namespace, value)
+      const verified = await this.verifier.verify(connection, value.leaf)
+      const proven =
+        value.ciphertext.length > 0
+          ? withCiphertext(provenIn(verified, namespace, value, putOnly))
+          : provenIn(verified, namespace, value, lastOperations)
       if (!equalBytes(proven.head.key!, key)) throw anotherCommand()
       if (known !== undefined && proven.origin !== view.trusted.origin) {
         throw new BehindError(
           `The replica has a value of ${namespace} from before the restore, this client a newer one.`,
         )
       }
-      const seen = known === undefined ? view.lastSeen(namespace, key) : undefined
-      const generation = view.logAt(proven.origin)!.generation
-      if (
-        seen !== undefined &&
-        (generation < seen.generation || (generation === seen.generation && isBefore(proven, seen)))
-      ) {
+      if (known === undefined && isBeforeSeen(view, namespace, proven)) {
         throw new BehindError(`The replica has an older value of ${namespace} than this client has seen.`)
       }
       return proven
     }
-    const stored =
-      asked === 'one' ? await replicas.read(prove) : await newestValue(this, asked, { namespace, key }, prove)
-    if (stored !== undefined) this.#record(namespace, stored)
-    return stored
+    const put = await (asked === 'one' ? replicas.read(prove) : newestValue(this, asked, { namespace, key }, prove))
+    if (put === undefined) return undefined
+    this.#record(namespace, put)
+    return { put, version, name, reader: this }
   }
 
   /** The newest value of a name, opened. The client remembers its position. */
@@ -299,47 +311,51 @@ export class Reader {
   async prove(
     connection: Connection,
     namespace: string,
-    { ciphertext, ...at }: ProvenCommand,
-    ops: readonly string[] = ['put'],
+    command: ProvenCommand,
+    ops: readonly string[] = putOnly,
   ): Promise<ProvenPut> {
-    const proven = await this.#proveHead(connection, namespace, at, ops)
-    if (proven.head.ciphertext === undefined) throw anotherCommand()
-    return { ...proven, ciphertext: bodyOf(ciphertext, proven.head.ciphertext.sha256) }
+    return withCiphertext(provenIn(await this.verifier.verify(connection, command.leaf), namespace, command, ops))
   }
 
   /** As {@link Reader.prove}, for a command that comes without its ciphertext because that was erased. */
   async proveErased(connection: Connection, namespace: string, command: ProvenCommand): Promise<ProvenPut> {
-    return {
-      ...(await this.#proveHead(connection, namespace, command, ['put', 'delete'])),
-      ciphertext: command.ciphertext,
-    }
+    return provenIn(await this.verifier.verify(connection, command.leaf), namespace, command, ['put', 'delete'])
   }
+}
 
-  async #proveNewest(connection: Connection, namespace: string, command: ProvenCommand): Promise<ProvenPut> {
-    const { ciphertext } = command
-    if (ciphertext.length > 0) return this.prove(connection, namespace, command)
-    return { ...(await this.#proveHead(connection, namespace, command, lastOperations)), ciphertext }
-  }
+/** Checks the head and the verdict of a command in its verified leaf. The ciphertext is not checked. */
+function provenIn(
+  verified: VerifiedLeaf | undefined,
+  namespace: string,
+  { leaf, command, ciphertext }: ProvenCommand,
+  ops: readonly string[],
+): ProvenPut {
+  const head = verified?.heads.get(command)
+  const right =
+    head !== undefined &&
+    head.namespace === namespace &&
+    ops.includes(head.op) &&
+    head.key !== undefined &&
+    verified?.record.verdicts?.[command] === verdicts.applied
+  if (!right) throw anotherCommand()
+  const { size: treeSize, origin } = verified.checkpoint
+  const { client, record } = verified
+  return { head, client, leaf: leaf.leaf, command, ciphertext, treeSize, origin, logTime: record.logTime }
+}
 
-  async #proveHead(
-    connection: Connection,
-    namespace: string,
-    { leaf, command }: Omit<ProvenCommand, 'ciphertext'>,
-    ops: readonly string[],
-  ): Promise<Omit<ProvenPut, 'ciphertext'>> {
-    const verified = await this.verifier.verify(connection, leaf)
-    const head = verified?.heads.get(command)
-    const right =
-      head !== undefined &&
-      head.namespace === namespace &&
-      ops.includes(head.op) &&
-      head.key !== undefined &&
-      verified?.record.verdicts?.[command] === verdicts.applied
-    if (!right) throw anotherCommand()
-    const { size: treeSize, origin } = verified.checkpoint
-    const { client, record } = verified
-    return { head, client, leaf: leaf.leaf, command, treeSize, origin, logTime: record.logTime }
-  }
+/** Returns the command if its ciphertext is the one that its head names. */
+function withCiphertext(put: ProvenPut): ProvenPut {
+  if (put.head.ciphertext === undefined) throw anotherCommand()
+  bodyOf(put.ciphertext, put.head.ciphertext.sha256)
+  return put
+}
+
+/** Whether the client has seen a newer command of the same key, in this log or a predecessor. */
+function isBeforeSeen(view: LogView, namespace: string, put: ProvenPut): boolean {
+  const seen = view.lastSeen(namespace, put.head.key!)
+  if (seen === undefined) return false
+  const { generation } = view.logAt(put.origin)!
+  return generation < seen.generation || (generation === seen.generation && isBefore(put, seen))
 }
 
 const positionOf = ({ leaf: { leaf }, command }: ProvenCommand): Position => ({ leaf, command })
@@ -354,7 +370,10 @@ export function factsOf(put: ProvenPut): Omit<Read, 'value' | 'newest'> {
 
 /** A proven command and its opened content, as a caller gets them. */
 export function readFrom(put: ProvenPut, { value, subjectId }: OpenedContent): Read {
-  return { value, newest: 'claimed', ...factsOf(put), ...(subjectId !== undefined && { subjectId }) }
+  const { position, leaf, command, client, treeSize, expiresAt } = factsOf(put)
+  const read: Read = { value, newest: 'claimed', position, leaf, command, client, treeSize }
+  const expiring = expiresAt === undefined ? read : { ...read, expiresAt }
+  return subjectId === undefined ? expiring : { ...expiring, subjectId }
 }
 
 export function wrongName({ client, leaf, command }: ProvenPut): VerificationError {

@@ -119,6 +119,27 @@ test('a leaf that was verified once is not sent again, and still proves its valu
   expect(known.at(-1)).toBeGreaterThan(0)
 })
 
+test('a leaf that was verified for one key is not sent again for a key whose position the client lacks', async () => {
+  const sent: number[] = []
+  await connect((...args) => {
+    const connection = dialManyValues(world.testLog, requests)(...args)
+    const values = connection.values!
+    const noting: typeof values = async (query) => {
+      const answer = await values(query)
+      for (const value of answer.values) if (value!.leaf.record.length > 0) sent.push(value!.leaf.leaf)
+      return answer
+    }
+    return Object.assign(connection, { values: noting })
+  })
+  const other = await world.connect()
+  const reads = await Promise.all(names.map((name) => other.kv('orders').get(name)))
+  await other.close()
+  const byLeaf = Map.groupBy(names, (_, i) => reads[i]!.leaf)
+  const [leaf, together] = [...byLeaf].find(([, inLeaf]) => inLeaf.length >= 4)!
+  for (const name of together.slice(0, 4)) expect((await log.kv('orders').get(name))?.value).toBe(`value of ${name}`)
+  expect(sent).toEqual([leaf])
+})
+
 test('a replica that leaves out a leaf which the client has not got is not believed', async () => {
   await connect((...args) => {
     const connection = dialManyValues(world.testLog, requests)(...args)

@@ -29,15 +29,10 @@ export interface NewestValue {
   readonly appliedLeafCount: number
 }
 
-export interface ValueBatchesOptions {
-  readonly verifier: Pick<LeafVerifier, 'ask'>
-  /** The leaf that probably holds the newest value of a key. */
-  readonly leafOf: (namespace: string, key: Uint8Array) => number | undefined
-}
-
 /** The shared answer for all callers that wait for one key. */
 interface Waiting {
   readonly key: Uint8Array
+  readonly leaf: number | undefined
   readonly answer: PromiseWithResolvers<NewestValue>
 }
 
@@ -48,24 +43,27 @@ interface Batch {
 }
 
 export class ValueBatches {
-  readonly #options: ValueBatchesOptions
+  readonly #verifier: Pick<LeafVerifier, 'ask'>
   readonly #batches = new WeakMap<Connection, Map<string, Batch>>()
   /** Replicas whose software answers one key at a time. */
   readonly #single = new WeakMap<Connection, Semaphore>()
 
-  constructor(options: ValueBatchesOptions) {
-    this.#options = options
+  constructor(verifier: Pick<LeafVerifier, 'ask'>) {
+    this.#verifier = verifier
   }
 
-  /** The newest value of a key, as the replica claims. Nothing in it is verified. */
-  value(connection: Connection, query: ValueQuery): Promise<NewestValue> {
+  /**
+   * The newest value of a key, as the replica claims. Nothing in it is verified.
+   * @param leaf - the leaf that probably holds it; undefined if the client remembers none.
+   */
+  value(connection: Connection, query: ValueQuery, leaf: number | undefined): Promise<NewestValue> {
     if (connection.values === undefined || this.#single.has(connection)) return this.#readOne(connection, query)
     const { namespace, key, linearizable } = query
     const batch = this.#batchOf(connection, `${namespace}/${linearizable}`)
     const name = toHex(key)
     let waiting = batch.waiting.get(name)
     if (waiting === undefined) {
-      waiting = { key, answer: Promise.withResolvers() }
+      waiting = { key, leaf, answer: Promise.withResolvers() }
       batch.waiting.set(name, waiting)
       if (batch.requests < requestsAtOnceMax) void this.#run(connection, batch, { namespace, linearizable })
     }
@@ -85,13 +83,12 @@ export class ValueBatches {
     // Lets the reads of the same tick join the batch.
     await Promise.resolve()
     while (batch.waiting.size > 0) {
-      const taken = [...batch.waiting].slice(0, valuesMax)
-      for (const [name] of taken) batch.waiting.delete(name)
-      await this.#ask(
-        connection,
-        taken.map(([, waiting]) => waiting),
-        query,
-      )
+      const taken: Waiting[] = []
+      for (const [name, waiting] of batch.waiting) {
+        batch.waiting.delete(name)
+        if (taken.push(waiting) === valuesMax) break
+      }
+      await this.#ask(connection, taken, query)
     }
     batch.requests--
   }
@@ -104,14 +101,14 @@ export class ValueBatches {
 
   /** Never rejects. Errors go to the waiting callers. */
   async #ask(connection: Connection, waiting: readonly Waiting[], query: Omit<ValueQuery, 'key'>): Promise<void> {
-    const { verifier, leafOf } = this.#options
+    const { namespace, linearizable } = query
     try {
       for (let done = 0; done < waiting.length;) {
         const rest = waiting.slice(done)
         const keys = rest.map(({ key }) => key)
-        const { values, appliedLeafCount } = await verifier.ask(
-          (knownLeaves) => connection.values!({ ...query, keys, knownLeaves }),
-          keys.flatMap((key) => leafOf(query.namespace, key) ?? []),
+        const { values, appliedLeafCount } = await this.#verifier.ask(
+          (knownLeaves) => connection.values!({ namespace, linearizable, keys, knownLeaves }),
+          rest.map(({ leaf }) => leaf),
         )
         for (const [i, value] of values.entries()) rest[i]!.answer.resolve({ value, appliedLeafCount })
         done += values.length

@@ -19,6 +19,10 @@ import { openBundle, proofIn, verifyRecord } from './stored-command.ts'
 const publishedMsMax = 5_000
 /** The limit on the heads in all cached leaves. One command takes about 180 bytes. */
 const keptBytesMax = 32 * 1024 * 1024
+/** A leaf with this many commands is likely to be needed again for another key. */
+const sharedCommandsMin = 4
+/** The number of such leaves that a request lists for a key whose leaf is unknown. Each takes about three bytes. */
+const sharedLeavesMax = 1024
 
 /** A leaf with a bundle. */
 export interface VerifiedLeaf {
@@ -29,6 +33,13 @@ export interface VerifiedLeaf {
   readonly checkpoint: VerifiedCheckpoint
 }
 
+interface ListedLeaves {
+  readonly byNumber: ReadonlyMap<number, VerifiedLeaf>
+  readonly numbers: readonly number[]
+}
+
+const noLeaves: ListedLeaves = { byNumber: new Map(), numbers: [] }
+
 export class LeafVerifier {
   readonly #view: LogView
   /** A result is undefined if the leaf holds no bundle. */
@@ -36,6 +47,10 @@ export class LeafVerifier {
   /** Cached leaves of this log by number, least recently used first. */
   readonly #kept = new Map<number, VerifiedLeaf>()
   #keptBytes = 0
+  /** The most recently verified leaves with several commands, oldest first. All of them are cached. */
+  readonly #shared = new Map<number, VerifiedLeaf>()
+  /** A copy of `#shared` for requests, which must not change while they are in flight. */
+  #sharedCopy: ListedLeaves | undefined
   /** The last checkpoint that was opened. Under load it comes with many answers. */
   #last: { readonly note: string; readonly opened: Promise<VerifiedCheckpoint> } | undefined
 
@@ -45,29 +60,35 @@ export class LeafVerifier {
 
   /**
    * Requests values, and tells the replica which leaves it can omit.
-   * @param leaves - the leaves that the answer may need; default: any.
+   * @param leaves - the leaf that each value is expected in; default: any. For a value whose leaf is undefined, the
+   *   request lists the leaves with several commands, since the client may have verified it for another key.
    */
   async ask<Answer extends { readonly values: readonly (ProvenCommand | undefined)[] }>(
     ask: (knownLeaves: number[]) => Promise<Answer>,
-    leaves?: Iterable<number>,
+    leaves?: Iterable<number | undefined>,
   ): Promise<Answer> {
     const known = new Map<number, VerifiedLeaf>()
+    let shared = noLeaves
     if (leaves === undefined) for (const [leaf, kept] of this.#kept) known.set(leaf, kept)
     else {
       for (const leaf of leaves) {
-        const kept = this.#use(leaf)
-        if (kept !== undefined) known.set(leaf, kept)
+        if (leaf === undefined) {
+          shared = this.#sharedCopy ??= { byNumber: new Map(this.#shared), numbers: [...this.#shared.keys()] }
+        } else if (!known.has(leaf)) {
+          const kept = this.#use(leaf)
+          if (kept !== undefined) known.set(leaf, kept)
+        }
       }
     }
-    const answer = await ask([...known.keys()].slice(-knownLeavesMax))
+    const answer = await ask(shared.numbers.concat([...known.keys()]).slice(-knownLeavesMax))
     for (const value of answer.values) {
       if (value === undefined || value.leaf.record.length > 0) continue
       const { leaf, generation } = value.leaf
-      const kept = known.get(leaf)
+      const kept = known.get(leaf) ?? shared.byNumber.get(leaf)
       if (kept === undefined || generation !== this.#view.generation) {
         throw new DecodeError('ERR_DECODE_VALUE', `The replica leaves out leaf ${leaf}; ask another one.`)
       }
-      this.#use(leaf)
+      if (!known.has(leaf)) this.#use(leaf)
       this.#verified.set(value.leaf, Promise.resolve(kept))
     }
     return answer
@@ -116,7 +137,12 @@ export class LeafVerifier {
       if (this.#keptBytes <= keptBytesMax) break
       this.#kept.delete(oldest)
       this.#keptBytes -= heads.bytes
+      if (this.#shared.delete(oldest)) this.#sharedCopy = undefined
     }
+    if (verified.record.verdicts!.length < sharedCommandsMin) return
+    this.#shared.set(leaf, verified)
+    if (this.#shared.size > sharedLeavesMax) this.#shared.delete(this.#shared.keys().next().value!)
+    this.#sharedCopy = undefined
   }
 
   #open(connection: Connection, note: string): Promise<VerifiedCheckpoint> {

@@ -199,7 +199,10 @@ export class Logs {
 
   /** Runs `read` on the log that serves a routing key. If that log has ended, `read` runs again on its successor. */
   reading<T>(routingKey: () => Uint8Array, read: (log: OpenLog) => Promise<T>): Promise<T> {
-    return this.unlessEnded(async () => read(await this.find(routingKey)))
+    return this.unlessEnded(() => {
+      const known = this.at(routingKey)
+      return known === undefined ? this.find(routingKey).then(read) : read(known)
+    })
   }
 
   /** Repeats `read` as long as it meets a log that has ended. `read` must look the logs up again each time. */
@@ -394,17 +397,21 @@ const acceptNewest = async (view: LogView, connection: Connection): Promise<unkn
  * looks up the current one.
  */
 function dialGroup(replicas: Replicas, group: Uint8Array): Dial {
-  return (address) =>
-    new Proxy({} as Connection, {
+  return (address) => {
+    let last: { readonly shared: Connection; readonly connection: Connection | undefined } | undefined
+    return new Proxy({} as Connection, {
       get(_target, name) {
         // Shared connections are closed with the root log.
         if (name === 'close') return () => undefined
-        const connection = replicas.connection(address).inGroup?.(group)
+        const shared = replicas.connection(address)
+        if (last?.shared !== shared) last = { shared, connection: shared.inGroup?.(group) }
+        const { connection } = last
         if (connection === undefined) throw new TypeError('the transport of this handle (`dial`) knows one log only')
         const found: unknown = Reflect.get(connection, name)
         return typeof found === 'function' ? (found.bind(connection) as unknown) : found
       },
     })
+  }
 }
 
 /** Whether the same groups serve data in both directories. */
