@@ -1,13 +1,15 @@
 /*
- * Seals all values of a bundle in one call: the same bytes as src/seal/value.ts, whose comment has the construction. And
- * MACs of single messages, such as names.
+ * Seals all values of a bundle in one call: the same bytes as src/seal/value.ts, whose comment has the construction. It
+ * also opens single values, and makes MACs of single messages, such as names.
  *
- * It uses the OpenSSL inside the Node that loads it. It keeps no memory between calls, wipes what it derives from a key,
- * and writes nowhere but into `body`, `digests` and `out`. `npm run native` builds it.
+ * It uses the OpenSSL inside the Node that loads it. It keeps only OpenSSL's description of AES between calls, wipes
+ * what it derives from a key, and writes nowhere but into `body`, `digests`, `text` and `out`.
+ * `npm run native` builds it.
  */
 #define NAPI_VERSION 8
 /* One-shot digests through EVP allocate for each hash. Where these functions are gone, loading fails and JavaScript seals. */
 #define OPENSSL_SUPPRESS_DEPRECATED
+#include <limits.h>
 #include <node_api.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
@@ -73,9 +75,22 @@ static uint32_t padme(uint32_t length) {
   return (length + below) & ~below;
 }
 
+/* The cipher that was fetched when this thread loaded the binary. Fetching takes a lock and a search by name. */
+static const EVP_CIPHER *cipher_of(napi_env env) {
+  void *cipher = NULL;
+  return napi_get_instance_data(env, &cipher) == napi_ok ? cipher : NULL;
+}
+
+static void free_cipher(napi_env env, void *cipher, void *hint) {
+  (void)env;
+  (void)hint;
+  EVP_CIPHER_free(cipher);
+}
+
+static const uint8_t nonce[12];
+
 /* AES-256-GCM in place, nonce zero, the tag behind it. */
 static int encrypt(EVP_CIPHER_CTX *aes, const uint8_t key[KEY], const uint8_t aad[HASH], uint8_t *text, int bytes) {
-  static const uint8_t nonce[12];
   int written;
   return EVP_EncryptInit_ex2(aes, NULL, key, nonce, NULL) && EVP_EncryptUpdate(aes, NULL, &written, aad, HASH) &&
          EVP_EncryptUpdate(aes, text, &written, text, bytes) && EVP_EncryptFinal_ex(aes, text + bytes, &written) &&
@@ -89,10 +104,9 @@ typedef struct {
 } Array;
 
 /* What is wrong, or NULL. `random`, `keys` and `digests` have 32 bytes for each of the n values. */
-static const char *seal_all(size_t n, const uint8_t *keys, const uint8_t *random, Array contexts,
-                            const uint32_t *places, Array body, uint8_t *digests) {
+static const char *seal_all(const EVP_CIPHER *cipher, size_t n, const uint8_t *keys, const uint8_t *random,
+                            Array contexts, const uint32_t *places, Array body, uint8_t *digests) {
   const char *problem = NULL;
-  EVP_CIPHER *cipher = EVP_CIPHER_fetch(NULL, "AES-256-GCM", NULL);
   EVP_CIPHER_CTX *aes = EVP_CIPHER_CTX_new();
   if (cipher == NULL || aes == NULL || !EVP_EncryptInit_ex2(aes, cipher, NULL, NULL, NULL)) {
     problem = "OpenSSL has no AES-256-GCM";
@@ -141,7 +155,6 @@ static const char *seal_all(size_t n, const uint8_t *keys, const uint8_t *random
   }
 
   EVP_CIPHER_CTX_free(aes); /* wipes its key */
-  EVP_CIPHER_free(cipher);
   OPENSSL_cleanse(&hash, sizeof hash);
   OPENSSL_cleanse(text_hash, sizeof text_hash);
   OPENSSL_cleanse(message_key, sizeof message_key);
@@ -183,11 +196,55 @@ static napi_value seal_values(napi_env env, napi_callback_info info) {
   const char *problem = "the arrays are not of the same number of values";
   if (array[PLACES].length == n * PLACE && array[KEYS].length == n * KEY && array[RANDOM].length == n * HASH &&
       array[DIGESTS].length == n * HASH) {
-    problem = seal_all(n, array[KEYS].data, array[RANDOM].data, array[CONTEXTS], array[PLACES].data, array[BODY],
-                       array[DIGESTS].data);
+    problem = seal_all(cipher_of(env), n, array[KEYS].data, array[RANDOM].data, array[CONTEXTS], array[PLACES].data,
+                       array[BODY], array[DIGESTS].data);
   }
   if (problem != NULL) napi_throw_range_error(env, NULL, problem);
   return NULL;
+}
+
+/*
+ * openValue(key, context, sealed, text): `text` gets the padded plaintext, and is 48 bytes shorter than `sealed`. Returns
+ * whether the tag is right. If it is not, `text` is zeros.
+ */
+static napi_value open_value(napi_env env, napi_callback_info info) {
+  enum { CONTENT_KEY, CONTEXT, SEALED, TEXT, ARGUMENTS };
+  Array array[ARGUMENTS];
+  /* OpenSSL takes input without an output for associated data, so `text` must not be empty. */
+  if (!arrays_of(env, info, ARGUMENTS, ARGUMENTS, array) || array[CONTENT_KEY].length != KEY ||
+      array[CONTEXT].length != HASH || array[TEXT].length < LENGTH || array[TEXT].length > INT_MAX ||
+      array[SEALED].length != SALT + array[TEXT].length + TAG) {
+    napi_throw_range_error(env, NULL, "openValue takes a key, a context, a sealed value, and room for its plaintext");
+    return NULL;
+  }
+  const uint8_t *context = array[CONTEXT].data;
+  uint8_t *salt = array[SEALED].data;
+  uint8_t *text = array[TEXT].data;
+  const int text_bytes = (int)array[TEXT].length;
+
+  Mac value_mac;
+  uint8_t message_key[KEY];
+  mac_start(&value_mac, array[CONTENT_KEY].data, value_label, sizeof value_label);
+  mac_pair(&value_mac, salt, context, message_key);
+
+  int written;
+  EVP_CIPHER_CTX *aes = EVP_CIPHER_CTX_new();
+  const int is_decrypted = aes != NULL && EVP_DecryptInit_ex2(aes, cipher_of(env), message_key, nonce, NULL) &&
+                           EVP_DecryptUpdate(aes, NULL, &written, context, HASH) &&
+                           EVP_DecryptUpdate(aes, text, &written, salt + SALT, text_bytes) &&
+                           EVP_CIPHER_CTX_ctrl(aes, EVP_CTRL_AEAD_SET_TAG, TAG, salt + SALT + text_bytes) > 0;
+  const int is_authentic = is_decrypted && EVP_DecryptFinal_ex(aes, text + text_bytes, &written) > 0;
+  if (!is_authentic) OPENSSL_cleanse(text, array[TEXT].length);
+  EVP_CIPHER_CTX_free(aes); /* wipes its key */
+  OPENSSL_cleanse(message_key, sizeof message_key);
+  OPENSSL_cleanse(&value_mac, sizeof value_mac);
+
+  if (!is_decrypted) {
+    napi_throw_error(env, NULL, "OpenSSL did not decrypt");
+    return NULL;
+  }
+  napi_value result;
+  return napi_get_boolean(env, is_authentic, &result) == napi_ok ? result : NULL;
 }
 
 /* hmacSha256(key, message, out): the key has 32 bytes, and so has the MAC, with which `out` ends. */
@@ -213,8 +270,15 @@ static int offer(napi_env env, napi_value exports, const char *name, napi_callba
 
 /* `source` is the SHA-256 of this file, by which a test finds a binary that was not built anew. */
 NAPI_MODULE_INIT() {
+  EVP_CIPHER *cipher = EVP_CIPHER_fetch(NULL, "AES-256-GCM", NULL);
+  if (cipher == NULL || napi_set_instance_data(env, cipher, free_cipher, NULL) != napi_ok) {
+    EVP_CIPHER_free(cipher);
+    napi_throw_error(env, NULL, "OpenSSL has no AES-256-GCM");
+    return NULL;
+  }
   napi_value source;
-  if (!offer(env, exports, "sealValues", seal_values) || !offer(env, exports, "hmacSha256", hmac_sha256) ||
+  if (!offer(env, exports, "sealValues", seal_values) || !offer(env, exports, "openValue", open_value) ||
+      !offer(env, exports, "hmacSha256", hmac_sha256) ||
       napi_create_string_latin1(env, SOURCE_SHA256, NAPI_AUTO_LENGTH, &source) != napi_ok ||
       napi_set_named_property(env, exports, "source", source) != napi_ok) {
     return NULL;

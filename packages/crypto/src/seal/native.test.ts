@@ -1,13 +1,13 @@
 import { createHash, createHmac } from 'node:crypto'
 import { readFileSync } from 'node:fs'
-import { equalBytes, type Random, systemRandom } from '@cipherlog/core'
+import { equalBytes, type Random, systemRandom, toHex } from '@cipherlog/core'
 import fc from 'fast-check'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { describe, expect, test } from 'vitest'
 import { labelledHash, labels, sha256 } from '../hash/index.ts'
 import { contentAt, openValue, padme, sealedBytes, sealValue, sealValues } from './index.ts'
 import { native } from './native.ts'
-import { sealValuesInJavaScript } from './value.ts'
+import { openValueInJavaScript, sealValuesInJavaScript } from './value.ts'
 
 type Seal = typeof sealValuesInJavaScript
 
@@ -142,4 +142,45 @@ test('sealValues() draws new randomness for each value, and seals as its two twi
   const bytes = sealedBytes(9)
   expect(body.subarray(0, 32)).not.toEqual(body.subarray(bytes, bytes + 32))
   expect(digests.subarray(32)).toEqual(sha256(body.subarray(bytes, 2 * bytes)))
+})
+
+testUnless(needs('the native addon', native !== undefined))(
+  'the native openValue() gives what its twin gives, for sealed values and for those with a changed byte',
+  () => {
+    const arrays = fc.tuple(bytesOf(fc.constant(32)), bytesOf(fc.constant(32)), bytesOf(contentBytes))
+    fc.assert(
+      fc.property(
+        arrays,
+        fc.option(fc.tuple(fc.nat(2), fc.nat()), { freq: 2 }),
+        ([contentKey, context, content], change) => {
+          const sealed = sealValue({ contentKey, context, content, random: { bytes: () => context.toReversed() } })
+          if (change !== null) {
+            const changed = [contentKey, context, sealed][change[0]]!
+            changed[change[1] % changed.length]! ^= 1
+          }
+          const [fast, slow] = [native!.openValue, openValueInJavaScript].map((open) => {
+            const room = new Uint8Array(sealed.length - 46).fill(9)
+            return { isRight: open(contentKey, context, sealed, room.subarray(1, -1)), room: toHex(room) }
+          })
+          expect(fast).toEqual(slow)
+          expect(fast!.isRight).toBe(change === null)
+        },
+      ),
+    )
+    const [key, sealed, text] = [new Uint8Array(32), new Uint8Array(52), new Uint8Array(4)]
+    expect(native!.openValue(key, key, sealed, text)).toBe(false)
+    expect(() => native!.openValue(text, key, sealed, text)).toThrow(RangeError)
+    expect(() => native!.openValue(key, text, sealed, text)).toThrow(RangeError)
+    expect(() => native!.openValue(key, key, sealed.subarray(1), text)).toThrow(RangeError)
+    expect(() => native!.openValue(key, key, sealed.subarray(4), text.subarray(4))).toThrow(RangeError)
+  },
+)
+
+test('openValue() returns contents of their own, whether they fit its shared array or not', () => {
+  const [contentKey, context] = [new Uint8Array(32).fill(1), new Uint8Array(32).fill(2)]
+  const contents = [0, 5, 16_380, 16_381, 7].map((length) => new Uint8Array(length).fill(length % 251))
+  const opened = contents.map((content) =>
+    openValue({ contentKey, context, sealed: sealValue({ contentKey, context, content, random: systemRandom }) }),
+  )
+  expect(opened.map(toHex)).toEqual(contents.map(toHex))
 })

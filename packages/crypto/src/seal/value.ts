@@ -18,6 +18,13 @@ const lengthBytes = 4
 const tagBytes = 16
 const nonceZero = new Uint8Array(12)
 
+/**
+ * Opening is synchronous, so all calls share these arrays. A new array costs more than opening a short value, and V8
+ * allocates a buffer for a short array when native code first reads it.
+ */
+const sharedText = new Uint8Array(16_384)
+const sharedContext = new Uint8Array(32)
+
 /** The offset of the content in the buffer of its sealed value. */
 export const contentAt: number = saltBytes + lengthBytes
 
@@ -135,17 +142,35 @@ export function openValue(input: {
 }): Uint8Array {
   const { contentKey, context, sealed } = input
   checkSizes(contentKey, context)
-  if (sealed.length < saltBytes) throw openFailed()
-  const salt = sealed.subarray(0, saltBytes)
-  const key = messageKey(contentKey, salt, context)
-  const plaintext = aesGcmOpen(key, nonceZero, context, sealed.subarray(saltBytes))
-  if (plaintext === undefined) throw openFailed()
-  return unpad(plaintext)
+  const textBytes = sealed.length - saltBytes - tagBytes
+  if (textBytes < lengthBytes) throw openFailed()
+  const text = textBytes <= sharedText.length ? sharedText.subarray(0, textBytes) : new Uint8Array(textBytes)
+  sharedContext.set(context)
+  const open = native?.openValue ?? openValueInJavaScript
+  try {
+    if (!open(contentKey, sharedContext, sealed, text)) throw openFailed()
+    return unpad(text)
+  } finally {
+    text.fill(0)
+  }
 }
 
-/** The content of a padded plaintext. Its padding must be zeros of exactly the right number. */
+/** The twin of `openValue` in `native/seal-values.c`. */
+export function openValueInJavaScript(
+  contentKey: Uint8Array,
+  context: Uint8Array,
+  sealed: Uint8Array,
+  text: Uint8Array,
+): boolean {
+  const key = messageKey(contentKey, sealed.subarray(0, saltBytes), context)
+  const plaintext = aesGcmOpen(key, nonceZero, context, sealed.subarray(saltBytes))
+  if (plaintext === undefined) text.fill(0)
+  else text.set(plaintext)
+  return plaintext !== undefined
+}
+
+/** The content of a padded plaintext of 4 bytes or more. Its padding must be zeros of exactly the right number. */
 function unpad(plaintext: Uint8Array): Uint8Array {
-  if (plaintext.length < lengthBytes) throw openFailed()
   const end = lengthBytes + readU32(plaintext, 0)
   if (end > plaintext.length || padme(end) !== plaintext.length) throw openFailed()
   for (let i = end; i < plaintext.length; i++) if (plaintext[i] !== 0) throw openFailed()
