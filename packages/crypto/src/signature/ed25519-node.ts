@@ -4,7 +4,14 @@
  * OpenSSL refuses S ≥ L and compares encode(S·B − k·A) with the R bytes. For a key that passed `checkPublicKey`, that
  * is the rule of docs/reference/protocol.md "Signatures". Tests run the same vectors through both twins.
  */
-import { createPrivateKey, createPublicKey, type KeyObject, sign as nodeSign, verify as nodeVerify } from 'node:crypto'
+import {
+  createPrivateKey,
+  createPublicKey,
+  type KeyObject,
+  sign as nodeSign,
+  timingSafeEqual,
+  verify as nodeVerify,
+} from 'node:crypto'
 import { BoundedCache, concatBytes, toHex } from '@cipherlog/core'
 import { sha256 } from '../hash/digest.ts'
 
@@ -22,7 +29,18 @@ interface KeyPair {
 /** Keyed by the seed's digest, so that no secret becomes a key of a map. A process signs with few keys. */
 const keyPairs = new BoundedCache<string, KeyPair>(64)
 
+/** Keyed by the caller's array, which saves a digest for each signature. The copy shows if the array was overwritten. */
+const keyPairsOfArrays = new WeakMap<Uint8Array, { readonly seed: Uint8Array; readonly pair: KeyPair }>()
+
 function keyPairOf(secretKey: Uint8Array): KeyPair {
+  const known = keyPairsOfArrays.get(secretKey)
+  if (known !== undefined && timingSafeEqual(known.seed, secretKey)) return known.pair
+  const pair = keyPairOfSeed(secretKey)
+  keyPairsOfArrays.set(secretKey, { seed: new Uint8Array(secretKey), pair })
+  return pair
+}
+
+function keyPairOfSeed(secretKey: Uint8Array): KeyPair {
   const id = toHex(sha256(secretKey))
   let pair = keyPairs.get(id)
   if (pair === undefined) {
