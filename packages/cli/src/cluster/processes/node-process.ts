@@ -101,9 +101,11 @@ export function lastWords(node: NodeFiles, lines?: number): Promise<string[]> {
   return logTail(node, lines)
 }
 
-/** A node reads its settings from its file. It must not get a person's passphrase. */
+/** A node reads its settings from its file, which has none for all native code. It must not get a person's passphrase. */
 function nodeEnvironment(): NodeJS.ProcessEnv {
-  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('CIPHERLOG_')))
+  return Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => !name.startsWith('CIPHERLOG_') || name === 'CIPHERLOG_NATIVE'),
+  )
 }
 
 function exitOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
