@@ -1,7 +1,7 @@
 /**
- * Builds the C sources, on Linux: `npm run native`. Native sealing needs gcc, and the search for sums needs clang and
- * lld. A change to their sources needs this, because the binaries are part of the repository and of the package. The
- * same compiler gives the same bytes.
+ * Builds the C sources, on Linux: `npm run native`. The addons that seal values and verify signatures need gcc, and the
+ * search for sums needs clang and lld; `--addons` builds only the former. A change to the sources needs this, because the
+ * binaries are part of the repository and of the package. The same compiler gives the same bytes.
  */
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -11,27 +11,33 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 
 const folder = join(import.meta.dirname, '../packages/crypto/native')
-const source = join(folder, 'seal-values.c')
-const binary = join(folder, `${process.platform}-${process.arch}.node`)
 // Node's own headers, which the package `node` brings along.
 const fromNode = createRequire(createRequire(import.meta.url).resolve('node/package.json'))
 const node = dirname(fromNode.resolve(`node-${process.platform}-${process.arch}/package.json`))
-const hashOf = (file: string): string => createHash('sha256').update(readFileSync(file)).digest('hex')
+const hashOf = (...files: string[]): string =>
+  createHash('sha256')
+    .update(Buffer.concat(files.map((file) => readFileSync(file))))
+    .digest('hex')
 
-execFileSync(
-  'gcc',
-  [
-    ...['-std=c11', '-O2', '-Wall', '-Wextra', '-Werror', '-fPIC', '-shared', '-fvisibility=hidden'],
-    ...['-fstack-protector-strong', '-D_FORTIFY_SOURCE=2', `-DSOURCE_SHA256="${hashOf(source)}"`],
-    // A missing function is found when the binary is loaded, not when a value is sealed.
-    ...['-Wl,-z,now', '-Wl,-z,relro', '-Wl,-z,noexecstack'],
-    // Keeps details of the build machine out of the binary.
-    ...['-s', '-fno-ident', '-Wl,--build-id=none', '-I', join(node, 'include/node')],
-    ...['-o', binary, source],
-  ],
-  { stdio: 'inherit' },
-)
-console.log(binary)
+/** Builds an addon for Node from a C file and the headers that it includes. */
+function buildAddon(prefix: string, names: readonly [string, ...string[]], optimization: string): void {
+  const sources = names.map((name) => join(folder, name))
+  const binary = join(folder, `${prefix}${process.platform}-${process.arch}.node`)
+  execFileSync(
+    'gcc',
+    [
+      ...['-std=c11', optimization, '-Wall', '-Wextra', '-Werror', '-fPIC', '-shared', '-fvisibility=hidden'],
+      ...['-fstack-protector-strong', '-D_FORTIFY_SOURCE=2', `-DSOURCE_SHA256="${hashOf(...sources)}"`],
+      // A missing function is found when the binary is loaded, not when it is first called.
+      ...['-Wl,-z,now', '-Wl,-z,relro', '-Wl,-z,noexecstack'],
+      // Keeps details of the build machine out of the binary.
+      ...['-s', '-fno-ident', '-Wl,--build-id=none', '-I', join(node, 'include/node')],
+      ...['-o', binary, sources[0]!],
+    ],
+    { stdio: 'inherit' },
+  )
+  console.log(binary)
+}
 
 /** Builds a program for WebAssembly, as text in a module: browsers and bundlers load it without a file beside it. */
 function buildModule(name: string, options: readonly string[] = []): void {
@@ -63,5 +69,10 @@ function buildModule(name: string, options: readonly string[] = []): void {
   console.log(file)
 }
 
-buildModule('find-sum')
-buildModule('sum-walks', ['-msimd128', '-mbulk-memory'])
+buildAddon('', ['seal-values.c'], '-O2')
+// The loops over limbs must be unrolled.
+buildAddon('verify-', ['verify-tables.c', 'ed25519-tables.h', 'ed25519-field.h'], '-O3')
+if (!process.argv.includes('--addons')) {
+  buildModule('find-sum')
+  buildModule('sum-walks', ['-msimd128', '-mbulk-memory'])
+}

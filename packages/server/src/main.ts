@@ -11,6 +11,7 @@ import { describeMember, generateNodeKeys, readNodeKeys, writeNodeKeys } from '.
 import { createLogger, type NodeLogger } from './host/telemetry/logging.ts'
 import { nodeVersion, startNode, type RunningNode } from './host/node.ts'
 import { tellServiceManager } from './host/service-manager.ts'
+import { useSignatureTables } from './host/signature-tables.ts'
 import { addReloadCommand } from './reload-command.ts'
 
 // The terminal or pipe was closed. The node continues.
@@ -41,15 +42,8 @@ run.action(async () => {
   const { config, warnings } = await read()
   const logger = createLogger(config.log)
   for (const warning of warnings) logger.warn({}, warning)
-  const starting = startNode(config, {
-    logger,
-    processMetrics: true,
-    onFatal: (error) => {
-      // Nothing is flushed: the log on disk is complete, and the state in memory may be wrong.
-      console.error(error instanceof Error ? `${errorLine(error)}` : String(error))
-      process.exit(exitCodeOf(error))
-    },
-  })
+  useSignatureTables(config, logger, exitAtOnce)
+  const starting = startNode(config, { logger, processMetrics: true, onFatal: exitAtOnce })
   // Set as early as possible, since the signal would otherwise end the process. Reloads run one after the other.
   let reloading: Promise<void> = starting.then(
     () => undefined,
@@ -65,6 +59,12 @@ run.action(async () => {
   console.log(JSON.stringify({ event: 'up', api: node.apiUrl, peerId: node.peerId }))
   void tellServiceManager('READY=1', logger)
 })
+
+/** Nothing is flushed: the log on disk is complete, and the state in memory may be wrong. */
+function exitAtOnce(error: unknown): never {
+  console.error(error instanceof Error ? errorLine(error) : String(error))
+  process.exit(exitCodeOf(error))
+}
 
 /** Reads the configuration again. An invalid one changes nothing. */
 async function reload(node: RunningNode, read: () => ReturnType<typeof loadConfig>, logger: NodeLogger): Promise<void> {

@@ -2,6 +2,7 @@ import { fromHex, toHex } from '@cipherlog/core'
 import { describe, expect, test } from 'vitest'
 import * as nodeTwin from './ed25519-node.ts'
 import * as nobleTwin from './ed25519-noble.ts'
+import { nativeTables, tableVerifierFor } from './tables/tables.fixture.ts'
 
 // RFC 8032 §7.1: TEST 1, 2, 3 and SHA(abc).
 const vectors: readonly (readonly [string, string, string, string])[] = [
@@ -31,9 +32,10 @@ const vectors: readonly (readonly [string, string, string, string])[] = [
   ],
 ]
 
-describe.each([
+describe.each<readonly [string, typeof nodeTwin]>([
   ['node', nodeTwin],
   ['noble', nobleTwin],
+  ...(nativeTables === undefined ? [] : [['tables', { ...nodeTwin, verifierFor: tableVerifierFor }] as const]),
 ])('Ed25519 on %s', (_, twin) => {
   test.each(vectors)('RFC 8032 §7.1: seed %s', (seed, publicKey, message, signature) => {
     expect(toHex(twin.publicKeyOfSeed(fromHex(seed)))).toBe(publicKey)

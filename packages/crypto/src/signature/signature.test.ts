@@ -6,6 +6,7 @@ import { labels } from '../hash/index.ts'
 import * as nodeTwin from './ed25519-node.ts'
 import * as nobleTwin from './ed25519-noble.ts'
 import * as index from './index.ts'
+import { nativeTables, tableVerifierFor } from './tables/tables.fixture.ts'
 
 const { checkPublicKey, generateSigningKey, publicKeyOf, sign, signLabelled, verify, verifyLabelled } = index
 const { Point } = ed25519
@@ -91,6 +92,7 @@ describe('verify()', () => {
   test.each(cases)('gives the same verdict on every path: %s', (_, signature, expected) => {
     expect(nodeTwin.verifierFor(keys.publicKey)(message, signature)).toBe(expected)
     expect(nobleTwin.verifierFor(keys.publicKey)(message, signature)).toBe(expected)
+    if (nativeTables !== undefined) expect(tableVerifierFor(keys.publicKey)(message, signature)).toBe(expected)
     expect(verify(keys.publicKey, message, signature)).toBe(expected)
   })
 

@@ -25,11 +25,25 @@ export interface SigningKeyPair {
   readonly publicKey: Uint8Array
 }
 
+/** Verifies 64-byte signatures under one valid key. */
+export type Verifier = (message: Uint8Array, signature: Uint8Array) => boolean
+
+/** Faster verification for keys that sign often (tables/key-tables.ts). Keys have 32 bytes, and signatures 64. */
+export interface Tables {
+  /** The verdict; undefined if the key has no table. */
+  verify(publicKey: Uint8Array, message: Uint8Array, signature: Uint8Array): boolean | undefined
+  /** Reports that `verifier` accepted a signature. Only this gives a key a table, so such a key passed the check. */
+  countGood(publicKey: Uint8Array, message: Uint8Array, signature: Uint8Array, verifier: Verifier): void
+}
+
+/** Only the process of a node has tables. */
+let tables: Tables | undefined
+
 /**
  * Verifiers of keys that passed the check, which takes about a millisecond. The number is bounded, because keys come
  * from outside.
  */
-const verifiers = new BoundedCache<string, ReturnType<typeof verifierFor>>(4096)
+const verifiers = new BoundedCache<string, Verifier>(4096)
 
 /**
  * Digests of keys, signatures and messages that verified. The same ones are checked again often: each registry proof
@@ -57,17 +71,26 @@ export function sign(secretKey: Uint8Array, message: Uint8Array): Uint8Array {
 /** Whether `signature` is valid for `message` under `publicKey`. Malformed bytes give false and never an exception. */
 export function verify(publicKey: Uint8Array, message: Uint8Array, signature: Uint8Array): boolean {
   if (publicKey.length !== 32 || signature.length !== 64 || startsWithIdentity(signature)) return false
+  // A table is cheap enough that its verdicts are not remembered.
+  const verdict = tables?.verify(publicKey, message, signature)
+  if (verdict !== undefined) return verdict
   // Key and signature have fixed lengths, so the digest covers exactly one triple.
   const id = toHex(sha256Of(publicKey, signature, message))
   if (verified.get(id) === true) return true
   const verifier = verifierOf(publicKey)
   if (typeof verifier === 'string' || !verifier(plainBytes(message), plainBytes(signature))) return false
   verified.set(id, true)
+  tables?.countGood(publicKey, message, signature, verifier)
   return true
 }
 
+/** Sets the tables of this thread. The package exports it only through tables/index.ts. */
+export function useTables(next: Tables | undefined): void {
+  tables = next
+}
+
 /** The verifier of a key, or a text that says what is wrong with the key. */
-function verifierOf(publicKey: Uint8Array): ReturnType<typeof verifierFor> | string {
+function verifierOf(publicKey: Uint8Array): Verifier | string {
   const id = toHex(publicKey)
   const known = verifiers.get(id)
   if (known !== undefined) return known
@@ -117,6 +140,7 @@ export type VerifyBeside = (publicKey: Uint8Array, message: Uint8Array, signatur
 /**
  * Verifies signatures that {@link verifyLabelled} will be asked about soon. Good ones are remembered. Others are verified
  * again when they are asked for, so a fault of the other library cannot reject a valid signature.
+ * Only auditors call this, and they have no tables.
  */
 export async function verifyAhead(signatures: readonly LabelledSignature[], beside: VerifyBeside): Promise<void> {
   await Promise.all(

@@ -19,6 +19,9 @@ import { enoughWitnesses, witnessList } from './witness-settings.ts'
 
 export { ConfigError } from './config-error.ts'
 
+/** The default of `tuning.signature_table_bytes_max`. */
+export const signatureTableBytesMax = 67_108_864
+
 /** A TCP address. */
 export interface Address {
   readonly host: string
@@ -147,6 +150,7 @@ const schema = z.strictObject({
       idle_mark_ms: count(10, 60_000).default(1000),
       proof_threads: count(0, 64).default(1),
       unapplied_cost_ms_max: count(1, 60_000).default(200),
+      signature_table_bytes_max: count(0, 17_179_869_184).default(signatureTableBytesMax),
     })
     .refine((tuning) => tuning.election_ticks > tuning.heartbeat_ticks, {
       path: ['election_ticks'],
@@ -217,6 +221,8 @@ export interface NodeConfig {
     /** At least 1: 0 counts as 1. */
     readonly proofThreads: number
     readonly unappliedCostMsMax: number
+    /** Memory for tables that verify signatures faster. 0: none. Only `cipherlog-node run` uses it, not `startNode`. */
+    readonly signatureTableBytesMax?: number | undefined
   }
 }
 
@@ -296,6 +302,12 @@ export const configKeys: readonly ConfigKey[] = [
     'integer',
     '<ms>',
     'work waiting to be applied above which proposals are refused',
+  ),
+  key(
+    'tuning.signature_table_bytes_max',
+    'integer',
+    '<bytes>',
+    'memory for tables that verify signatures faster; 0: OpenSSL verifies all',
   ),
 ]
 
@@ -582,6 +594,7 @@ function toNodeConfig(data: z.infer<typeof schema>): NodeConfig {
       idleMarkMs: tuning.idle_mark_ms,
       proofThreads: tuning.proof_threads,
       unappliedCostMsMax: tuning.unapplied_cost_ms_max,
+      signatureTableBytesMax: tuning.signature_table_bytes_max,
     },
   }
 }
