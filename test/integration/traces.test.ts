@@ -69,3 +69,16 @@ test('one trace has the caller, the bundle, each stage on the leader, the other 
   })
   expect(JSON.parse(lines[0]!)).toMatchObject({ msg: 'paid', trace_id: traceId })
 })
+
+test('a get has the span of its replica, whether it travels as a call or on the stream', async () => {
+  await log.kv('orders').put('order-43', { total: 5 })
+  // The first get opens the stream for the later ones.
+  for (let i = 0; i < 4; i++) {
+    const traceId = await trace.getTracer('test').startActiveSpan('lookup', async (span) => {
+      await log.kv('orders').get('order-43')
+      span.end()
+      return span.spanContext().traceId
+    })
+    expect(treeOf(traceId)['lookup']).toContain('cipherlog.GetValues')
+  }
+})
