@@ -141,6 +141,13 @@ static void fuzz_reduction(void) {
   CHECK(BN_nnmod(n, n, group_order, numbers) && BN_cmp(number_of_bytes(&reduced, sizeof reduced), n) == 0);
 }
 
+/* Nobody can make a signature that holds for S = L, so the comparison is checked by itself. */
+static void fuzz_comparison(void) {
+  Scalar s = order;
+  for (int i = 0; i < 4; i++) s.word[i] += draw() % 3 - 1;
+  CHECK(is_below_order(&s) == (BN_cmp(number_of_bytes(&s, sizeof s), group_order) < 0));
+}
+
 static Point multiple_by_doubling(const Scalar *s, const Point *p, Element twice_d) {
   Point sum = identity;
   for (int bit = 252; bit >= 0; bit--) {
@@ -218,6 +225,34 @@ static void mutate(uint8_t signature[64], uint8_t *message, size_t length) {
   CHECK(BN_bn2lebinpad(s, signature + 32, 32) == 32);
 }
 
+/* The secret scalar of a key (RFC 8032 §5.1.5). */
+static BIGNUM *secret_of(EVP_PKEY *key) {
+  uint8_t private_key[32];
+  size_t length = sizeof private_key;
+  CHECK(EVP_PKEY_get_raw_private_key(key, private_key, &length) == 1);
+  uint8_t digest[64];
+  SHA512(private_key, length, digest);
+  digest[0] &= 248;
+  digest[31] = (digest[31] & 127) | 64;
+  return number_of_bytes(digest, 32);
+}
+
+/*
+ * Flips one bit of R, and adjusts S to the new k, as the owner of the key can. S·B − k·A stays the same point, so only
+ * that bit tells the signature from a valid one.
+ */
+static void miss_by_one_bit(uint8_t signature[64], const KeyTable *table, EVP_PKEY *key, const uint8_t *message,
+                            size_t length) {
+  const Scalar old_k = challenge(signature, table->key, message, length);
+  const u64 bit = draw() % 4 == 0 ? 255 : draw() % 256;
+  signature[bit / 8] ^= (uint8_t)(1 << bit % 8);
+  const Scalar new_k = challenge(signature, table->key, message, length);
+  BIGNUM *s = number_of_bytes(&new_k, sizeof new_k);
+  CHECK(BN_sub(s, s, number_of_bytes(&old_k, sizeof old_k)) && BN_mul(s, s, secret_of(key), numbers));
+  CHECK(BN_mod_add(s, s, number_of_bytes(signature + 32, 32), group_order, numbers));
+  CHECK(BN_bn2lebinpad(s, signature + 32, 32) == 32);
+}
+
 static void fuzz_signature(const KeyTable *table, EVP_PKEY *key) {
   /* The message has exactly its length, so that the sanitizer finds a read beyond it. */
   size_t length = draw() % (draw() % 16 == 0 ? 20000 : 330);
@@ -231,7 +266,11 @@ static void fuzz_signature(const KeyTable *table, EVP_PKEY *key) {
   CHECK(EVP_DigestSign(context, signature, &signature_bytes, message, length) == 1);
   EVP_MD_CTX_free(context);
   CHECK(compare_verdicts(table, signature, message, length));
-  mutate(signature, message, length);
+  if (draw() % 4 == 0) {
+    miss_by_one_bit(signature, table, key, message, length);
+  } else {
+    mutate(signature, message, length);
+  }
   compare_verdicts(table, signature, message, length);
   free(message);
 }
@@ -265,6 +304,7 @@ int main(int count, char **arguments) {
     for (int i = 0; i < 200; i++) {
       fuzz_field();
       fuzz_reduction();
+      fuzz_comparison();
     }
     fuzz_key(table);
     BN_CTX_end(numbers);

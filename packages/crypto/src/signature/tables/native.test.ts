@@ -40,10 +40,19 @@ function edgeCases(secret: bigint, publicKey: Uint8Array, message: Uint8Array): 
   const notCanonical = [p, p + 1n, 2n ** 255n + 1n, 2n ** 255n + p - 1n, 2n ** 256n - 1n].map((r) =>
     signWith(secret, publicKey, 0n, bytesOf(r), message),
   )
+  // R differs from the computed point in one bit: the lowest, the highest of y, or the sign of x.
+  const nearMisses = [0n, 254n, 255n].map((bit) =>
+    signWith(secret, publicKey, 1n, bytesOf(bytesToNumberLE(Point.BASE.toBytes()) ^ (1n << bit)), message),
+  )
   const good = withTorsion.at(-8)!
   const s = bytesToNumberLE(good.subarray(32))
   const otherS = [0n, 1n, L - 1n, L, L + 1n, L - s, s + L, s + 8n * L, 2n ** 252n - 1n, 2n ** 252n, 2n ** 256n - 1n]
-  return [...withTorsion, ...notCanonical, ...otherS.map((other) => concatBytes(good.subarray(0, 32), bytesOf(other)))]
+  return [
+    ...withTorsion,
+    ...notCanonical,
+    ...nearMisses,
+    ...otherS.map((other) => concatBytes(good.subarray(0, 32), bytesOf(other))),
+  ]
 }
 
 test('there is a binary for Linux on x64, built from the sources as they are', () => {
