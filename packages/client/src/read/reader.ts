@@ -111,7 +111,7 @@ export class Reader {
     const { view } = options
     this.names = new Names(options)
     this.verifier = new LeafVerifier(view)
-    this.#batches = new ValueBatches(this.verifier)
+    this.#batches = new ValueBatches(this.verifier, options.replicas.clock)
   }
 
   /**

@@ -62,6 +62,27 @@ test('reads that come while two requests are under way wait for one of them, and
   expect(requests).toEqual([1, 1, 18])
 })
 
+test('the first callers of a large answer send their next reads before the others have their values', async () => {
+  const finishedAtRequest: number[] = []
+  let finished = 0
+  await connect((...args) => {
+    const connection = dialManyValues(world.testLog, requests)(...args)
+    const values = connection.values!
+    const noting: typeof values = (query) => {
+      finishedAtRequest.push(finished)
+      return values(query)
+    }
+    return Object.assign(connection, { values: noting })
+  })
+  const readTwice = async (name: string) => {
+    await log.kv('orders').get(name)
+    finished++
+    return log.kv('orders').get(name)
+  }
+  await Promise.all(Array.from({ length: 256 }, (_, i) => readTwice(`absent ${i}`)))
+  expect(finishedAtRequest).toEqual([0, 128, 256])
+})
+
 test('the rest is asked for again where an answer ends early', async () => {
   await connect(dialManyValues(world.testLog, requests, 100))
   expect(await readAll(log)).toEqual(names.map((name) => `value of ${name}`))

@@ -4,8 +4,8 @@
  * Reads of one namespace wait while {@link requestsAtOnceMax} requests are in flight, and are then sent together. So
  * batches grow with the load, and a single read never waits.
  */
-import { CipherlogError, Semaphore, toHex } from '@cipherlog/core'
-import { valuesMax, type ProvenCommand, type StoredValue } from '@cipherlog/api'
+import { CipherlogError, Semaphore, sleep, toHex, type TimedClock } from '@cipherlog/core'
+import { valuesMax, type FoundValues, type ProvenCommand, type StoredValue } from '@cipherlog/api'
 import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { type LeafVerifier } from '../verify/leaf-verifier.ts'
 import { type Connection } from '../transport/connection.ts'
@@ -17,6 +17,11 @@ const requestsAtOnceMax = 2
  * readers would consider it frozen.
  */
 const singleReadsMax = 16
+/**
+ * The callers of a large answer that continue in one turn of the event loop. Their next reads are sent between two
+ * turns, so the replica works on those while this client verifies and opens the other values.
+ */
+const callersPerTurnMax = 128
 
 export interface ValueQuery {
   readonly namespace: string
@@ -44,12 +49,16 @@ interface Batch {
 
 export class ValueBatches {
   readonly #verifier: Pick<LeafVerifier, 'ask'>
+  readonly #clock: TimedClock
+  /** Hands out large answers, one after the other. */
+  readonly #turns = new Semaphore(1)
   readonly #batches = new WeakMap<Connection, Map<string, Batch>>()
   /** Replicas whose software answers one key at a time. */
   readonly #single = new WeakMap<Connection, Semaphore>()
 
-  constructor(verifier: Pick<LeafVerifier, 'ask'>) {
+  constructor(verifier: Pick<LeafVerifier, 'ask'>, clock: TimedClock) {
     this.#verifier = verifier
+    this.#clock = clock
   }
 
   /**
@@ -93,6 +102,21 @@ export class ValueBatches {
     batch.requests--
   }
 
+  #handOut({ values, appliedLeafCount }: FoundValues, waiting: readonly Waiting[]): void {
+    const answered = waiting.slice(0, values.length)
+    const handOutFrom = (first: number): void => {
+      const end = Math.min(answered.length, first + callersPerTurnMax)
+      for (let i = first; i < end; i++) answered[i]!.answer.resolve({ value: values[i], appliedLeafCount })
+    }
+    if (answered.length < callersPerTurnMax) return handOutFrom(0)
+    void this.#turns.take(async () => {
+      for (let first = 0; first < answered.length; first += callersPerTurnMax) {
+        await sleep(this.#clock, 0)
+        handOutFrom(first)
+      }
+    })
+  }
+
   #readOne(connection: Connection, query: ValueQuery): Promise<NewestValue> {
     let semaphore = this.#single.get(connection)
     if (semaphore === undefined) this.#single.set(connection, (semaphore = new Semaphore(singleReadsMax)))
@@ -102,20 +126,21 @@ export class ValueBatches {
   /** Never rejects. Errors go to the waiting callers. */
   async #ask(connection: Connection, waiting: readonly Waiting[], query: Omit<ValueQuery, 'key'>): Promise<void> {
     const { namespace, linearizable } = query
+    let done = 0
     try {
-      for (let done = 0; done < waiting.length;) {
+      while (done < waiting.length) {
         const rest = waiting.slice(done)
         const keys = rest.map(({ key }) => key)
-        const { values, appliedLeafCount } = await this.#verifier.ask(
+        const found = await this.#verifier.ask(
           (knownLeaves) => connection.values!({ namespace, linearizable, keys, knownLeaves }),
           rest.map(({ leaf }) => leaf),
         )
-        for (const [i, value] of values.entries()) rest[i]!.answer.resolve({ value, appliedLeafCount })
-        done += values.length
+        this.#handOut(found, rest)
+        done += found.values.length
       }
     } catch (error) {
       const isOld = error instanceof CipherlogError && error.code === 'ERR_UNIMPLEMENTED'
-      for (const { key, answer } of waiting) {
+      for (const { key, answer } of waiting.slice(done)) {
         if (isOld) answer.resolve(this.#readOne(connection, { ...query, key }))
         else answer.reject(error)
       }
