@@ -243,7 +243,8 @@ export class Bundler {
       if (units.length === 0) break
       let attempt: Attempt | undefined
       try {
-        const commands = units.flatMap((unit) => unit.commands)
+        const commands: Command[] = []
+        for (const unit of units) for (const command of unit.commands) commands.push(command)
         const bundle = units[0]!.isAtomic
           ? session.seal(commands as SealedCommand[], { atomic: true })
           : session.sealTogether(commands)

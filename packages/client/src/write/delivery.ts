@@ -107,7 +107,7 @@ export async function deliver(
     try {
       const { applied, duplicate } = await replicas.propose(address, proposal)
       maybeAppended = true
-      return { ...(await openAnswer(applied, digest, verdictCount, view)), signedAnswer: applied, duplicate }
+      return Object.assign(await openAnswer(applied, digest, verdictCount, view), { signedAnswer: applied, duplicate })
     } catch (error) {
       if (!(error instanceof CipherlogError)) throw error
       if (error instanceof VerificationError && error.code === 'ERR_VERIFY_APPLIED') doubt = error
@@ -187,9 +187,8 @@ export function openApplied(bytes: Uint8Array, { signers, trusted }: Pick<LogVie
     throw wrongAnswer(bytes, 'cannot be read', cause)
   }
   const last = lastToAnswer.get(signers)
-  const signer = [...(last === undefined ? [] : [last]), ...signers.members].find(({ answerKey }) =>
-    verifyLabelled(answerKey, labels.applied, answerBytes, signature),
-  )
+  const hasSigned = ({ answerKey }: CosignerMember) => verifyLabelled(answerKey, labels.applied, answerBytes, signature)
+  const signer = last !== undefined && hasSigned(last) ? last : signers.members.find(hasSigned)
   if (signer === undefined) throw wrongAnswer(bytes, 'is not signed by a replica of the cosigner set')
   lastToAnswer.set(signers, signer)
   if (answer.origin !== trusted.origin) throw wrongAnswer(bytes, 'is about another log')

@@ -6,13 +6,20 @@
  */
 import { encode, type Random } from '@cipherlog/core'
 import { contentAt, sealedBytes, sealValues } from '@cipherlog/crypto/seal'
-import { commandHead, type CommandHead } from '@cipherlog/format'
+import { commandHead, commandsPerBundleMax, type CommandHead } from '@cipherlog/format'
 import { type HeadParts, type HeadTemplate } from './head-template.ts'
 import { type SealedCommand } from './session.ts'
 
 const idBytes = 16
 const keyBytes = 32
 const digestBytes = 32
+
+// Sealing is synchronous, so all bundles share these arrays. Allocating them costs more than sealing a short value.
+const ids = new Uint8Array(idBytes * commandsPerBundleMax)
+const contentKeys = new Uint8Array(keyBytes * commandsPerBundleMax)
+const places = new Uint32Array(3 * commandsPerBundleMax)
+/** Holds the contexts of a bundle, and then its heads. It grows to the size of the largest bundle. */
+let encoded = new Uint8Array(4096)
 
 /** A command of suite 1 whose content is sealed when its bundle leaves. */
 export interface OpenCommand {
@@ -43,7 +50,7 @@ export function headBytesMax({ namespace, op, key, circuit, args, ciphertext, pr
   return 100 + texts + 44 * bodies
 }
 
-/** @returns the encoded heads and the bodies of all commands, one after the other. */
+/** @returns the encoded heads and the bodies of all commands, one after the other. `heads` is valid until the next call. */
 export function sealTogether(
   commands: readonly Command[],
   random: Random,
@@ -58,11 +65,10 @@ export function sealTogether(
     count++
   }
   const body = new Uint8Array(bodyBytes)
-  const contentKeys = new Uint8Array(keyBytes * count)
-  const contexts = new Uint8Array(contextBytes)
-  const places = new Uint32Array(3 * count)
+  const encodedBytes = Math.max(contextBytes, headBytes)
+  if (encoded.length < encodedBytes) encoded = new Uint8Array(encodedBytes)
   const parts: HeadParts[] = []
-  const ids = random.bytes(idBytes * count)
+  ids.set(random.bytes(idBytes * count))
   let [at, contextEnd] = [0, 0]
   for (const command of commands) {
     if (!('template' in command)) {
@@ -78,7 +84,7 @@ export function sealTogether(
     const i = parts.length
     const own = { key, args, commandId: ids.subarray(idBytes * i, idBytes * (i + 1)) }
     parts.push(own)
-    template.writeContext(contexts, contextEnd, own)
+    template.writeContext(encoded, contextEnd, own)
     contextEnd += template.contextBytes
     contentKeys.set(contentKey, keyBytes * i)
     places[3 * i] = contextEnd
@@ -87,21 +93,27 @@ export function sealTogether(
     body.set(content, at + contentAt)
     at += sealedBytes(content.length)
   }
-  const digests = sealValues({ contentKeys, contexts, places, body, random })
+  const keys = contentKeys.subarray(0, keyBytes * count)
+  let digests: Uint8Array
+  try {
+    const contexts = encoded.subarray(0, contextEnd)
+    digests = sealValues({ contentKeys: keys, contexts, places: places.subarray(0, 3 * count), body, random })
+  } finally {
+    keys.fill(0)
+  }
 
-  const heads = new Uint8Array(headBytes)
   let [end, sealed] = [0, 0]
   for (const command of commands) {
     if ('template' in command) {
       const digest = digests.subarray(digestBytes * sealed, digestBytes * (sealed + 1))
       const bytes = sealedBytes(command.content.length)
-      end = command.template.writeHead(heads, end, parts[sealed]!, digest, bytes)
+      end = command.template.writeHead(encoded, end, parts[sealed]!, digest, bytes)
       sealed++
     } else {
       const head = encode(commandHead, command.head)
-      heads.set(head, end)
+      encoded.set(head, end)
       end += head.length
     }
   }
-  return { heads: heads.subarray(0, end), body }
+  return { heads: encoded.subarray(0, end), body }
 }

@@ -5,7 +5,17 @@
  * Invariants: a session number is saved before it is sent, and never used twice. `nextSequence` changes only when a
  * bundle was applied. One sender uses a session.
  */
-import { CborWriter, encode, errorCode, inPieces, majorType, PolicyError, sleep, type Random } from '@cipherlog/core'
+import {
+  CborWriter,
+  encode,
+  errorCode,
+  inPieces,
+  majorType,
+  PolicyError,
+  sleep,
+  withEncoding,
+  type Random,
+} from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import {
@@ -19,6 +29,7 @@ import {
   signedSessionOpening,
   verdicts,
   type CommandBodies,
+  type CommandBundle,
   type CommandHead,
 } from '@cipherlog/format'
 import { deliver, type DeliveryOptions } from './delivery.ts'
@@ -121,7 +132,8 @@ export class ClientSession {
   /** Signs commands as the session's next bundle. Sends nothing and uses no sequence up. */
   seal(commands: readonly SealedCommand[], options: { readonly atomic?: boolean } = {}): SealedBundle {
     const heads = commands.map(({ head }) => head)
-    const bundle = this.#encode(heads, options.atomic)
+    const { atomic } = options
+    const bundle = encode(commandBundle, { ...this.#bundleOf(heads), ...(atomic === undefined ? {} : { atomic }) })
     return { signed: this.#sign(bundle), body: joinBodies(commands.map(({ bodies }) => bodies)), heads }
   }
 
@@ -129,18 +141,19 @@ export class ClientSession {
   sealTogether(commands: readonly Command[]): SignedBundle {
     const { heads, body } = sealTogether(commands, this.#random)
     // The heads are the last field, so the bytes before them are the same for one head and for many.
-    const single = this.#encode([anyHead])
-    const writer = new CborWriter(single.length + heads.length)
-    writer.raw(single.subarray(0, -1 - anyHeadBytes))
+    writer.reset()
+    withEncoding(commandBundle, this.#bundleOf([anyHead]), (single) =>
+      writer.raw(single.subarray(0, -1 - anyHeadBytes)),
+    )
     writer.head(majorType.array, commands.length)
     writer.raw(heads)
     return { signed: this.#sign(writer.finishView()), body }
   }
 
-  #encode(heads: CommandHead[], atomic?: boolean): Uint8Array {
+  #bundleOf(heads: CommandHead[]): CommandBundle {
     const { identity, view } = this.#options
     const { registry } = view.current
-    return encode(commandBundle, {
+    return {
       version: formatVersion,
       cluster: registry.cluster,
       group: view.group,
@@ -151,8 +164,7 @@ export class ClientSession {
       firstSequence: this.nextSequence,
       auth: 1,
       heads,
-      ...(atomic === undefined ? {} : { atomic }),
-    })
+    }
   }
 
   #sign(bundle: Uint8Array): Uint8Array {
@@ -161,9 +173,17 @@ export class ClientSession {
   }
 }
 
+/** Holds a bundle until it is signed. */
+const writer = new CborWriter()
+
 /** The smallest head that a bundle can be encoded with. */
 const anyHead: CommandHead = {
-  ...{ namespace: 'a', op: 'a', keyset: new Uint8Array(16), keyEpoch: 1, suite: 1, commandId: new Uint8Array(16) },
+  namespace: 'a',
+  op: 'a',
+  keyset: new Uint8Array(16),
+  keyEpoch: 1,
+  suite: 1,
+  commandId: new Uint8Array(16),
 }
 const anyHeadBytes = encode(commandHead, anyHead).length
 
