@@ -6,14 +6,11 @@
  */
 import { tracing } from '@cipherlog/api/tracing'
 
-/**
- * Passes a write on, and returns a promise if it must wait for something first. A step reports errors to the caller of
- * its write, so it neither throws nor rejects.
- */
-export type Step = () => Promise<void> | undefined
+/** Passes a write on, and returns a promise if it must wait for something first. */
+type Step = () => Promise<void> | void
 
 export class Backlog {
-  readonly #steps: Step[] = []
+  readonly #steps: { readonly step: Step; readonly reject: (error: unknown) => void }[] = []
   #isEmpty = true
 
   /** If false, a new write must be added, so that it does not overtake an earlier one. */
@@ -21,19 +18,24 @@ export class Backlog {
     return this.#isEmpty
   }
 
-  add(step: Step): void {
+  /** @param reject - gets the error if the step fails. The later steps still run. */
+  add(step: Step, reject: (error: unknown) => void): void {
     // Each write stays in the trace of its own caller.
-    this.#steps.push(tracing()?.bind(step) ?? step)
+    this.#steps.push({ step: tracing()?.bind(step) ?? step, reject })
     if (this.#isEmpty) void this.#drain()
   }
 
   async #drain(): Promise<void> {
     this.#isEmpty = false
     while (this.#steps.length > 0) {
-      for (const step of this.#steps.splice(0)) {
-        const waiting = step()
-        // Writes that are ready follow each other without a pause, so that they share a bundle.
-        if (waiting !== undefined) await waiting
+      for (const { step, reject } of this.#steps.splice(0)) {
+        try {
+          const waiting = step()
+          // Writes that are ready follow each other without a pause, so that they share a bundle.
+          if (waiting !== undefined) await waiting
+        } catch (error) {
+          reject(error)
+        }
       }
     }
     this.#isEmpty = true

@@ -59,19 +59,18 @@ export class Router {
 
   #findLog(queued: QueuedCommands): void {
     const { view, replicas, deadlineMs } = this.#options
-    const find = () => view.logs.find(() => routingKeyFor(queued.commands))
+    const routingKey = () => routingKeyFor(queued.commands)
+    const find = () => view.logs.find(routingKey)
     // Logs are opened concurrently, so each command's timeout starts now. The step passes an error on to the caller.
-    const isOpen = retryTransient(replicas, { timeoutMs: deadlineMs, signal: queued.options?.limits?.signal }, find)
-    isOpen.catch(ignore)
-    this.#unrouted.add(async () => {
-      try {
-        await isOpen
-        // The directory may have changed while earlier commands waited.
-        this.#give(await find(), queued)
-      } catch (error) {
-        queued.reject(error)
-      }
-    })
+    const opening = retryTransient(replicas, { timeoutMs: deadlineMs, signal: queued.options?.limits?.signal }, find)
+    let isOpen = false
+    opening.then(() => (isOpen = true), ignore)
+    this.#unrouted.add(() => {
+      // The directory may have changed while earlier commands waited.
+      const log = isOpen ? view.logs.at(routingKey) : undefined
+      if (log !== undefined) return this.#give(log, queued)
+      return opening.then(find).then((found) => this.#give(found, queued))
+    }, queued.reject)
   }
 
   #give(log: OpenLog, { commands, resolve, reject, options }: QueuedCommands): void {

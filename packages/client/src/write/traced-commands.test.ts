@@ -36,7 +36,7 @@ test('a write stays in the trace of its caller, behind other writes and when ano
     trace.run({ name: 'write' }, async () => {
       own.push(trace.header)
       const caller = traced({ resolve: see, reject() {} })
-      await new Promise<void>((resolve) => backlog.add(async () => resolve(see())))
+      await new Promise<void>((resolve, reject) => backlog.add(async () => resolve(see()), reject))
       return caller
     })
   for (const caller of await Promise.all([write(), write()])) caller.resolve()

@@ -203,9 +203,9 @@ export class Writer {
       const lookup = this.contexts.of(target)
       let found: SealContext | undefined
       lookup.then((context) => (found = context), reject)
-      this.#unprepared.add(() =>
-        this.#sendIfReady(write, found, preparedWith) ? undefined : this.#prepareAndSend(write, lookup),
-      )
+      const send = () =>
+        this.#sendIfReady(write, found, preparedWith) ? undefined : this.#prepareAndSend(write, lookup)
+      this.#unprepared.add(send, reject)
     })
   }
 
@@ -215,12 +215,8 @@ export class Writer {
     context: SealContext | undefined,
     preparedWith: (context: SealContext, contentKey: ContentKey) => Prepared,
   ): boolean {
-    try {
-      if (context?.contentKey === undefined || !this.#fits(context.contentKey, write.target)) return false
-      this.#send(write, context, preparedWith(context, context.contentKey))
-    } catch (error) {
-      write.reject(error)
-    }
+    if (context?.contentKey === undefined || !this.#fits(context.contentKey, write.target)) return false
+    this.#send(write, context, preparedWith(context, context.contentKey))
     return true
   }
 
@@ -241,7 +237,7 @@ export class Writer {
     const write = (args: Uint8Array | undefined, at = target) =>
       new Promise<Done>((resolve, reject) => {
         const prepare = async (context: SealContext) => ({ command: await seal(context, args) })
-        void this.#prepareAndSend({ target: at, prepare, resolve, reject, attempt: 1 })
+        this.#prepareAndSend({ target: at, prepare, resolve, reject, attempt: 1 }).catch(reject)
       })
     if (idempotencyKey === undefined) return write(others && encode(commandArguments, others))
     return this.idempotent.write(target, idempotencyKey, content(), write, others)
@@ -274,14 +270,10 @@ export class Writer {
     return envelopeCommand === undefined ? [command] : [envelopeCommand, command]
   }
 
-  /** Resolves once the command is enqueued. Never rejects: the caller of the write gets the error. */
+  /** Resolves once the command is enqueued. */
   async #prepareAndSend(write: PendingWrite, lookup = this.contexts.of(write.target)): Promise<void> {
-    try {
-      const context = await lookup
-      this.#send(write, context, await write.prepare(context))
-    } catch (error) {
-      write.reject(error)
-    }
+    const context = await lookup
+    this.#send(write, context, await write.prepare(context))
   }
 
   /** Enqueues the command. If its envelope is not on the log, the command that puts it there goes first. */
@@ -359,9 +351,9 @@ export class Writer {
       const { active, contentKeys, outcomes } = await new Promise<AtomicAnswer>((resolve, reject) => {
         const lookup = this.contexts.ofAll(writes)
         lookup.catch(reject)
-        const send = () => this.#sendTogether(writes, lookup, resolve, reject).catch(reject)
-        if (attempt === 1) this.#unprepared.add(send)
-        else void send()
+        const send = () => this.#sendTogether(writes, lookup, resolve, reject)
+        if (attempt === 1) this.#unprepared.add(send, reject)
+        else send().catch(reject)
       })
       if (writes.every(({ target }) => attempt >= attemptsMaxOf(target))) return outcomes
       const retried: readonly number[] = [verdicts.envelope, verdicts.epoch]
