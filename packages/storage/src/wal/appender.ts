@@ -36,7 +36,7 @@ interface QueuedBatch extends Batch {
   readonly reject: (error: unknown) => void
 }
 
-interface WrittenFlush extends Flush {
+interface WrittenFlush extends Pick<Flush, 'segment' | 'firstSequence' | 'headers'> {
   /** Batches that wait for the refs file. */
   readonly waiting: readonly QueuedBatch[]
 }
@@ -99,9 +99,9 @@ export class Appender {
   }
 
   /** Resolves once the batch and all before it are durable. */
-  append(batch: Batch): Promise<void> {
+  append({ group, drafts, payloadBytes, fencingTerm }: Batch): Promise<void> {
     return new Promise((resolve, reject) => {
-      const queued = { ...batch, resolve, reject }
+      const queued = { group, drafts, payloadBytes, fencingTerm, resolve, reject }
       this.#unresolved.add(queued)
       this.#queue.push(queued)
       this.#writer ??= this.#write()
@@ -150,7 +150,8 @@ export class Appender {
         const flush = this.#encoder.encode(segment, batches)
         const isTwice = await this.#writeRecords(flush, batches)
         if (isTwice) this.#acknowledge(batches)
-        this.#written.push({ ...flush, waiting: isTwice ? [] : batches })
+        const { firstSequence, headers } = flush
+        this.#written.push({ segment, firstSequence, headers, waiting: isTwice ? [] : batches })
         this.#confirmer ??= this.#confirm()
       }
     } catch (error) {

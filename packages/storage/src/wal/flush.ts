@@ -75,9 +75,14 @@ export class FlushEncoder {
     for (const { group, drafts, fencingTerm } of appends) {
       const token = this.#nextToken(group, fencingTerm, drafts.length)
       for (const [number, draft] of drafts.entries()) {
-        const { slot, hardState: _, payload, ...rest } = draft
+        const { slot, payload, kind, entryKind, term, index, time, digest } = draft
         const header: WalRecordHeader = {
-          ...rest,
+          kind,
+          entryKind,
+          term,
+          index,
+          time,
+          digest,
           group: group.log.id,
           bytes: payload.length,
           endOfBatch: number === drafts.length - 1,

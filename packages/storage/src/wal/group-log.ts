@@ -21,6 +21,12 @@ export interface Slot {
   damaged: boolean
 }
 
+/** Records that the payload of a written entry is damaged or missing. */
+export function markDamaged(slot: Slot): void {
+  slot.damaged = true
+  slot.segment!.hasDamage = true
+}
+
 /** A group's data that this disk may have lost (wal.ts, {@link WalDoubt}). */
 export interface Doubt extends Pick<WalDoubt, 'reason' | 'fromIndex' | 'termUnknown'> {
   /** Entries after the gap, a run without gaps. */

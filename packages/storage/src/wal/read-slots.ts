@@ -5,7 +5,7 @@ import { equalBytes, writeU32 } from '@cipherlog/core'
 import { walPayloadCrcBytes, walRecordBytes } from '@cipherlog/format/wal-record'
 import { WalPayloadDamagedError } from '../errors.ts'
 import { type Disk, writeTogether } from '../disk/disk.ts'
-import { type Slot } from './group-log.ts'
+import { markDamaged, type Slot } from './group-log.ts'
 import { type Segment } from './segment.ts'
 import { type WalEntry } from './wal.ts'
 
@@ -87,7 +87,7 @@ async function readRun(slots: readonly Slot[]): Promise<Uint8Array[]> {
     const at = segment.payloadPosition(offset) - first.offset
     const payload = bytes.subarray(at, at + ref.bytes)
     if (payload.length !== ref.bytes || !equalBytes(hash('sha256', payload, 'buffer'), ref.digest)) {
-      slot.damaged = true
+      markDamaged(slot)
       throw new WalPayloadDamagedError(ref.index, segment.name, offset)
     }
     return payload

@@ -18,7 +18,7 @@ import { decodeHardState } from '@cipherlog/format/hard-state'
 import { type WalLayout, type WalRecordHeader, walRecordKinds } from '@cipherlog/format/wal-record'
 import type { PeerId } from '@cipherlog/raft'
 import { WalCorruptError } from '../errors.ts'
-import { type Doubt, GroupLog, type Slot } from './group-log.ts'
+import { type Doubt, GroupLog, markDamaged, type Slot } from './group-log.ts'
 import { type ScannedRecord, type ScannedSegment } from './scan.ts'
 import { type Segment } from './segment.ts'
 
@@ -319,5 +319,7 @@ function newDoubt(reason: Doubt['reason'], fromIndex: number): Doubt {
 function slotOf(segment: Segment, { header, offset, damaged }: ScannedRecord): Slot {
   const { term, index, entryKind: kind, time, bytes, digest } = header
   const ref = { term, index, kind, time, bytes, digest }
-  return { ref, payload: undefined, segment, offset, damaged }
+  const slot = { ref, payload: undefined, segment, offset, damaged: false }
+  if (damaged) markDamaged(slot)
+  return slot
 }

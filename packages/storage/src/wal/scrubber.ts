@@ -16,6 +16,7 @@ import {
 } from '@cipherlog/format/wal-record'
 import { equalBytes, errorCode, toHex } from '@cipherlog/core'
 import { type Wal, type WalScrub } from './wal.ts'
+import { markDamaged } from './group-log.ts'
 import { type Groups } from './groups.ts'
 import { type Segment } from './segment.ts'
 import { readable } from './readable.ts'
@@ -113,7 +114,7 @@ export class LogScrub {
         // Truncated and compacted entries are no loss.
         if (slot?.segment !== segment || slot.offset !== offset) continue
         if (slot.damaged) continue
-        slot.damaged = true
+        markDamaged(slot)
         holes.push({ group: log!.id.slice(), ref: slot.ref })
       }
     }

@@ -41,6 +41,8 @@ export class Segment {
   readonly lastIndexes = new Map<string, number>()
   /** Lost records of this segment have been reported. */
   lossReported = false
+  /** A damaged payload was found in this segment. It may have been repaired since. */
+  hasDamage = false
 
   constructor(firstSequence: number, layout: WalLayout, bytes: number, nextSequence: number) {
     this.firstSequence = firstSequence

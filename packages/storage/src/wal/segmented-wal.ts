@@ -232,6 +232,8 @@ class SegmentedWal implements Wal {
   // Damage
 
   holes(groupId: Uint8Array): readonly EntryRef[] {
+    // This is called at every tick, so the entries are searched only if there is something to find.
+    if (!this.#segments.some(({ hasDamage }) => hasDamage)) return []
     return this.#groups.get(groupId).log.damaged.map(({ ref }) => ref)
   }
 
