@@ -63,8 +63,23 @@ export function utf8ToString(bytes: Uint8Array): string {
 
 const hexOfByte = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'))
 
+const hexDigits = Array.from('0123456789abcdef', (digit) => digit.charCodeAt(0))
+/** Room for the character codes of ids and digests, by their length in bytes. */
+const hexCodes = Array.from({ length: 33 }, (_, length) => Array.from({ length: 2 * length }, () => 0))
+
 /** Lowercase hex. */
 export function toHex(bytes: Uint8Array): string {
+  const codes = hexCodes[bytes.length]
+  if (codes !== undefined) {
+    // These strings become keys of maps. A string that is joined from pieces would have to be flattened first.
+    for (let i = 0; i < bytes.length; i++) {
+      codes[2 * i] = hexDigits[bytes[i]! >> 4]!
+      codes[2 * i + 1] = hexDigits[bytes[i]! & 15]!
+    }
+    const hex = String.fromCharCode(...codes)
+    codes.fill(0)
+    return hex
+  }
   let out = ''
   for (let i = 0; i < bytes.length; i++) out += hexOfByte[bytes[i]!]!
   return out

@@ -6,7 +6,7 @@
  *
  * Invariant: for any bytes the reader accepts, writing what was read gives the same bytes.
  */
-import { utf8, utf8ToString } from './bytes.ts'
+import { plainBytes, utf8, utf8ToString } from './bytes.ts'
 import { DecodeError } from './errors.ts'
 
 const enum32 = 0x1_0000_0000
@@ -169,7 +169,7 @@ export class CborReader {
 
   constructor(input: Uint8Array) {
     // A view of the plain class: subarray of a Buffer would be a Buffer again.
-    this.input = new Uint8Array(input.buffer, input.byteOffset, input.byteLength)
+    this.input = plainBytes(input)
   }
 
   fail(code: string, problem: string): never {

@@ -27,7 +27,7 @@ export class Signal {
   }
 
   wake(): void {
-    for (const done of [...this.#waiting]) done()
+    if (this.#waiting.size > 0) for (const done of [...this.#waiting]) done()
   }
 }
 

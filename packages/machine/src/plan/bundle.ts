@@ -390,13 +390,8 @@ function applyBundle(
     const key = args?.idempotencyKey?.key
     if (key !== undefined && keys.has(head.namespace, key)) return verdicts.repeated
     const changes = transaction.writes + context.cells.uncommitted
-    const result = applyCommand(context, bundle, head, bodies, route, transaction, {
-      leaf,
-      command,
-      logTime,
-      args,
-      subjects,
-    })
+    const of = { leaf, command, logTime, args }
+    const result = applyCommand(context, bundle, head, bodies, route, transaction, of, subjects)
     if (key !== undefined && result === verdicts.applied) keys.add({ namespace: head.namespace, key, command })
     invariant(
       result === verdicts.applied || transaction.writes + context.cells.uncommitted === changes,
@@ -480,12 +475,8 @@ function applyCommand(
   bodies: CommandBodies,
   route: Route,
   state: Transaction,
-  {
-    subjects,
-    ...of
-  }: Pick<CommandContext, 'leaf' | 'command' | 'logTime' | 'args'> & {
-    readonly subjects: Subject[]
-  },
+  of: Pick<CommandContext, 'leaf' | 'command' | 'logTime' | 'args'>,
+  subjects: Subject[],
 ): Verdict {
   const { rulesVersion } = context.registry
   const knowsErasures = rulesVersion >= erasuresSince
@@ -524,7 +515,10 @@ function applyCommand(
       hasEarlierNames: hasEarlierNames(context.registry, route.namespace),
       kept: context.log.kept,
       slicesPerCellMax: slicesPerCellMax(context.registry, head.suite),
-      ...of,
+      leaf: of.leaf,
+      command: of.command,
+      logTime: of.logTime,
+      args: of.args,
     },
     head,
     bodies,

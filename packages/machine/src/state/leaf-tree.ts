@@ -85,7 +85,8 @@ export class LeafTree {
     }
     this.#batch.push(hash)
     this.#bytesSinceSnapshot += content.record.length + content.signed.length + content.trailBody.length
-    return { ...content, kind, leafIndex, tiles }
+    const { record, signed, trailBody, digest, verdicts } = content
+    return { record, signed, trailBody, digest, verdicts, kind, leafIndex, tiles }
   }
 
   /** Ends the batch, whose record is the newest leaf. */

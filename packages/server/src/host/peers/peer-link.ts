@@ -84,7 +84,9 @@ export class PeerLink {
   #lastProblem: string | undefined
   /** The one timer of this state: handshake limit, next ping, or next dial. */
   #timer: NodeJS.Timeout | undefined
-  #corked = false
+  /** The parts of the frames of this tick of the event loop. */
+  #unsent: Uint8Array[] = []
+  #unsentBytes = 0
   /** Bytes handed to the socket since it was opened. */
   #written = 0
   /** The last ping, and the bytes that were handed to the socket before it. */
@@ -112,7 +114,7 @@ export class PeerLink {
   }
 
   get queuedBytes(): number {
-    return this.#socket?.writableLength ?? 0
+    return this.#socket === undefined ? 0 : this.#socket.writableLength + this.#unsentBytes
   }
 
   /**
@@ -143,23 +145,27 @@ export class PeerLink {
 
   /** Frames of one tick of the event loop are sent together. */
   #write(socket: TLSSocket, head: Uint8Array, bodies: readonly Uint8Array[]): void {
-    if (!this.#corked) {
-      this.#corked = true
-      socket.cork()
+    if (this.#unsent.length === 0) {
+      const parts = this.#unsent
       process.nextTick(() => {
-        this.#corked = false
-        socket.uncork()
+        // A new connection has a list of its own.
+        if (parts !== this.#unsent) return
+        const bytes = this.#unsentBytes
+        this.#unsent = []
+        this.#unsentBytes = 0
+        // TLS would join the parts anyway, and each write to a stream has its own cost.
+        socket.write(parts.length === 1 ? parts[0]! : Buffer.concat(parts, bytes))
+        this.#options.metrics?.peerSentBytes.inc({ peer: this.#options.peer.peerId }, bytes)
       })
     }
+    this.#unsent.push(head)
     let bytes = head.length
-    socket.write(head)
     for (const body of bodies) {
-      if (body.length === 0) continue
-      socket.write(body)
+      this.#unsent.push(body)
       bytes += body.length
     }
+    this.#unsentBytes += bytes
     this.#written += bytes
-    this.#options.metrics?.peerSentBytes.inc({ peer: this.#options.peer.peerId }, bytes)
   }
 
   #dial(): void {
@@ -169,7 +175,8 @@ export class PeerLink {
     this.#written = 0
     this.#checked = { written: 0, taken: 0 }
     this.#arrived = 0
-    this.#corked = false
+    this.#unsent = []
+    this.#unsentBytes = 0
     let problem: Error | undefined
     const fail = (error: Error): void => {
       problem ??= error
@@ -257,7 +264,7 @@ export class PeerLink {
   #check(): void {
     const socket = this.#socket!
     const now = performance.now()
-    const taken = this.#written - socket.writableLength
+    const taken = this.#written - this.queuedBytes
     if (taken > this.#checked.taken) this.#aliveAt = now
     // The buffer takes small frames for minutes although the link is down. Only a queue behind the buffer shows whether
     // it drains. A frame that was sent a moment ago does not count as a queue.

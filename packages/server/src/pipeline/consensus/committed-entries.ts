@@ -25,6 +25,8 @@ export class CommittedEntries {
   readonly #news: Signal
   /** Positions of quarantines, ascending. Usually empty. */
   readonly #quarantines: number[] = []
+  /** A reader waits with the same signal again and again, so one listener serves all of its waits. */
+  readonly #signals = new WeakSet<AbortSignal>()
   #index: number
   #stopped = false
 
@@ -59,8 +61,12 @@ export class CommittedEntries {
   /** As {@link Replicator.committed}. */
   async read(from: number, bytesMax: number, signal?: AbortSignal): Promise<readonly CommittedEntry[]> {
     const { compactedIndex, isInstalling } = this.#options
+    if (signal !== undefined && !this.#signals.has(signal)) {
+      this.#signals.add(signal)
+      signal.addEventListener('abort', () => this.#news.wake(), { once: true })
+    }
     for (;;) {
-      while (this.#index < from && !this.#stopped && signal?.aborted !== true) await this.#news.wait(undefined, signal)
+      while (this.#index < from && !this.#stopped && signal?.aborted !== true) await this.#news.wait(undefined)
       if (this.#stopped || signal?.aborted === true) return []
       if (from > compactedIndex()) {
         const entries = this.#fromMemory(from, bytesMax) ?? (await this.#fromDisk(from, bytesMax, signal))
@@ -127,7 +133,10 @@ const committedEntry = (
   payload: Uint8Array,
   carried?: object,
 ): CommittedEntry => ({
-  ...{ index, time, kind, digest },
+  index,
+  time,
+  kind,
+  digest,
   payload,
   carried,
 })

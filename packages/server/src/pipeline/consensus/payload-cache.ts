@@ -27,8 +27,14 @@ export class PayloadCache {
     }
     this.#payloads.set(index, { term, payload, carried })
     this.#bytes += payload.length
+    // A map keeps the slots of deleted entries for a while, and an iterator has to step over them all.
+    if (this.#bytes > this.#bytesMax) this.#dropOldest()
+  }
+
+  /** Drops a little more than necessary, so that it is not needed for each payload. */
+  #dropOldest(): void {
     for (const [oldest, { payload: dropped }] of this.#payloads) {
-      if (this.#bytes <= this.#bytesMax) break
+      if (this.#bytes <= this.#bytesMax - this.#bytesMax / 64) break
       this.#payloads.delete(oldest)
       this.#bytes -= dropped.length
     }

@@ -314,7 +314,7 @@ export class RaftReplicator implements Replicator {
   }
 
   get #compactedIndex(): number {
-    return this.#raft.status.firstIndex - 1
+    return this.#raft.log.base.index
   }
 
   onLeadershipChange(listener: (leadership: Leadership) => void): void {
@@ -603,7 +603,7 @@ export class RaftReplicator implements Replicator {
         entries,
         fencingTerm,
       })
-    const fencingTerm = this.#raft.status.term
+    const fencingTerm = this.#raft.term
     // The old log is not written while the new one is being installed.
     const written = this.#installing === undefined ? write() : this.#installing.then(write)
     if (this.#installing !== undefined) this.#installing = written
@@ -646,7 +646,8 @@ export class RaftReplicator implements Replicator {
       input.type === 'message' && input.message.type === 'append',
       'The core appended an entry without payload.',
     )
-    const payload = payloads[input.message.entries.findIndex((entry) => entry.index === ref.index)]
+    // The core has checked that the entries of the message are consecutive.
+    const payload = payloads[ref.index - input.message.prevLogIndex - 1]
     invariant(payload !== undefined, 'The core appended an entry that the message did not carry.', { index: ref.index })
     return payload
   }

@@ -80,6 +80,7 @@ export class PendingProposals {
 
   /** An entry with this content was applied, or refused, at `index`. */
   settle(digest: Uint8Array, index: number, outcome: ApplyOutcome): void {
+    if (this.#pending.size === 0) return
     const pending = this.#pending.get(toHex(digest))
     if (pending === undefined || (outcome.outcome === 'refused' && pending.index !== index)) return
     this.#forget(pending)
