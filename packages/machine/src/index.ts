@@ -19,7 +19,15 @@ export { erasedAtStart, eraseOperation, type BundleOfLeaf } from './state/erasur
 export { type UsedVersion } from './state/version-uses.ts'
 export { builtInMachines } from './machines/built-in.ts'
 export { neededProof } from './plan/bundle.ts'
-export { type Admission, type ClosedBatch, type EntryStamp, type Leaf, type Proposal } from './state/entry.ts'
+export {
+  type Admission,
+  type ClosedBatch,
+  type EntryStamp,
+  type Leaf,
+  type NeededProof,
+  type Plan,
+  type Proposal,
+} from './state/entry.ts'
 export { type StateMachine } from './machines/state-machine.ts'
 export { createMemoryState, type State } from './state/state.ts'
 export { cellDigest, type CellEvaluator } from './cells/cells.ts'

@@ -117,6 +117,8 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   readonly #leaves: Signal
   /** The newest batch record, and the log entry that closed it. */
   #closedBatch: { readonly batch: ClosedBatch; readonly index: number } | undefined
+  /** The size of the newest batch that does not wait for a mark before it is written and signed. */
+  #markedSize: number
   #cosignerSets: number
   #phase: 'open' | 'stopping' | 'halted' = 'open'
   #running: Promise<void> | undefined
@@ -126,6 +128,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     this.#clock = options.clock ?? systemClock
     this.#leaves = new Signal(this.#clock)
     const { role, ledger, replicator, keys, trail, state, logger, observer } = options
+    this.#markedSize = ledger.treeSize
     this.#cosignerSets = ledger.signers.sets.length
     const onFatal = (error: unknown): void => this.#fail(error)
     this.#publication = new Publication(
@@ -175,7 +178,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       batchIntervalMs: options.batchIntervalMs,
       idleMarkMs: options.idleMarkMs,
       ofNode: role.marks,
-      openLeaves: () => ledger.openLeaves,
+      hasNewLeaves: () => ledger.treeSize > this.#markedSize,
     })
     this.#proposer = new Proposer({
       ledger,
@@ -200,8 +203,11 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       logger,
       onAddresses: (addresses) => putMemberAddresses(state, addresses),
       onLeaf: (leaf) => this.#leaf(leaf),
-      onClosed: (closed) => this.#closed(closed),
-      onSnapshotWanted: () => options.onClosed?.({ ...this.#closedBatch!.batch, snapshotDue: true }),
+      onClosed: (closed, canWait) => this.#closed(closed, canWait),
+      onEmptyMark: (wantsSnapshot) => {
+        this.#releaseBatch()
+        if (wantsSnapshot) options.onClosed?.({ ...this.#closedBatch!.batch, snapshotDue: true })
+      },
       backpressure: () => this.#persistence.backpressure(),
       onApplied: (entry) => {
         observer.applied(entry)
@@ -224,6 +230,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       olderTrails: options.olderTrails ?? new Map(),
       ledgersOfNode: options.ledgersOfNode,
       caughtUp: async () => this.#apply.reached(await replicator.readBarrier()),
+      isMarked: (leaf: number) => leaf < this.#markedSize,
       wantMark: () => this.#marks.want(),
     }
     this.#reads = new Reads(reading, { root: role.root, publisher: this.#publisher, note: () => trail.checkpoint() })
@@ -287,7 +294,11 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
 
   /** Applies entries until it is stopped, then resolves. A fault goes to `onFatal`. */
   run(): Promise<void> {
-    const endTicks = every(this.#clock, cosignTickMs, () => this.#publisher.tick())
+    const endTicks = every(this.#clock, cosignTickMs, () => {
+      // No mark may follow: the leader can be of an older version, or have signed the batch before a restart.
+      if (this.#phase === 'open') this.#releaseBatch()
+      this.#publisher.tick()
+    })
     this.#running = this.#apply
       .run()
       .catch((error: unknown) => this.#fail(error))
@@ -371,14 +382,24 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     this.#leaves.wake()
   }
 
-  #closed(closed: ClosedBatch): void {
+  #closed(closed: ClosedBatch, canWait = false): void {
     this.#options.crossCheck(closed)
     this.#closedBatch = { batch: closed, index: this.#options.ledger.appliedIndex }
     this.#options.onClosed?.(closed)
     this.#publication.closed(closed.size)
-    this.#persistence.closed()
-    this.#publisher.closed(closed)
+    if (!canWait) this.#markedSize = closed.size
+    this.#persistence.closed(canWait)
+    this.#publisher.closed(closed, canWait)
     this.#leaves.wake()
+  }
+
+  /** Writes and signs a waiting batch that no leaf has followed. */
+  #releaseBatch(): void {
+    const { treeSize, openLeaves } = this.#options.ledger
+    if (treeSize === this.#markedSize || openLeaves > 0) return
+    this.#markedSize = treeSize
+    this.#persistence.closed()
+    this.#publisher.signNewest()
   }
 
   // --- writes ---

@@ -58,6 +58,11 @@ export class ApplyGuard {
     return guard
   }
 
+  /** Whether {@link refuses} and {@link before} have to be called for an entry. Usually they do not. */
+  concerns(index: number): boolean {
+    return index <= this.#carefulTo || this.#counted !== undefined || index === this.#entry?.index
+  }
+
   /** Whether the replica must not try this entry. */
   refuses(entry: GuardedEntry): boolean {
     return this.#knows(entry) && this.#entry!.stops >= stopsMax

@@ -55,7 +55,7 @@ describe('ApplyLoop', () => {
         leaves.push(leaf)
         events.push(`leaf ${leaf.leafIndex}`)
       },
-      onSnapshotWanted: () => {},
+      onEmptyMark: () => {},
       onClosed: (batch) => {
         closed.push(batch)
         events.push(`closed ${batch.size}`)
@@ -110,7 +110,7 @@ describe('ApplyLoop', () => {
       { outcome: 'applied', answer: { leaf: 3 + before, verdicts: [0] } },
     ])
     expect(leaves.map(({ leafIndex }) => leafIndex)).toEqual(leaves.map((_, i) => 2 + i))
-    expect(events.slice(-4)).toEqual([`leaf ${2 + before}`, 'applied', `leaf ${3 + before}`, 'applied'])
+    expect(events.slice(-4)).toEqual([`leaf ${2 + before}`, `leaf ${3 + before}`, 'applied', 'applied'])
   })
 
   it('gives the stored answer to a second copy, and makes no leaf of it', async () => {

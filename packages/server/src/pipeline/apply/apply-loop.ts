@@ -9,9 +9,9 @@
 import { CipherlogError, errorCode, invariant, toHex, sleep, type Logger, type TimedClock } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { decodeMembershipChange, entryKinds, mark, markReasons, verdicts, type NamedAddress } from '@cipherlog/format'
-import { type ClosedBatch, type EntryStamp, type Leaf, type Ledger } from '@cipherlog/machine'
+import { type ClosedBatch, type EntryStamp, type Leaf, type Ledger, type Plan } from '@cipherlog/machine'
 import { type ProofVerifier } from '@cipherlog/proof'
-import { snapshotsByBytesSince } from '@cipherlog/registry'
+import { batchLeavesMax, snapshotsByBytesSince } from '@cipherlog/registry'
 import { type CommittedEntry, type Replicator } from '../../replicator.ts'
 import { ApplyGuard, type ApplyMarker } from './apply-guard.ts'
 import { proposalIn, tryDecode } from './log-entries.ts'
@@ -62,15 +62,16 @@ export interface ApplyLoopOptions {
   readonly logger: Logger
   /** Called with every leaf, in order, before its answer is given. */
   readonly onLeaf: (leaf: Leaf) => void
-  /** Called with every closed batch, after its record's leaf and before the next entry is applied. */
-  readonly onClosed: (closed: ClosedBatch) => void
   /**
-   * Called when the log asks for a snapshot and there are no new leaves. The snapshot is of the newest batch record.
+   * Called with every closed batch, after its record's leaf and before the next entry is applied.
+   * @param canWait - the batch was closed only because it was full, so no caller is known to wait for its checkpoint.
    */
-  readonly onSnapshotWanted: () => void
+  readonly onClosed: (closed: ClosedBatch, canWait: boolean) => void
+  /** Called for a mark that finds no new leaves. It concerns the newest batch record. */
+  readonly onEmptyMark: (wantsSnapshot: boolean) => void
   /** Called with the addresses in an entry, before the next entry is applied. */
   readonly onAddresses: (addresses: readonly NamedAddress[]) => void
-  /** Awaited after every entry. It bounds how far the writes to disk may lag behind the answers. */
+  /** Called after every entry, and awaited. It bounds how far the writes to disk may lag behind the answers. */
   readonly backpressure: () => Promise<void> | undefined
   readonly onApplied: (entry: AppliedEntry) => void
   readonly onRefused: (code: string) => void
@@ -88,6 +89,14 @@ export interface PausedEntry {
   readonly digest: Uint8Array | undefined
 }
 
+/** An entry whose plan is ready to be carried out. */
+interface AcceptedEntry {
+  readonly kind: number
+  readonly plan: Plan & { readonly outcome: 'accepted' }
+  readonly stamp: EntryStamp
+  readonly startedAt: number
+}
+
 export class ApplyLoop {
   readonly #options: ApplyLoopOptions
   readonly #stopped = new AbortController()
@@ -100,6 +109,8 @@ export class ApplyLoop {
    * entry is being applied.
    */
   #reached: number
+  /** The last index of the log when the run began. */
+  #logTo = 0
 
   constructor(options: ApplyLoopOptions) {
     this.#options = options
@@ -110,34 +121,60 @@ export class ApplyLoop {
   /** Runs until {@link stop} or until the replicator stops; rejects when the node must stop. */
   async run(): Promise<void> {
     const { ledger, replicator, backpressure, marker, software } = this.#options
-    const logTo = replicator.status().lastIndex
-    const guard = await ApplyGuard.begin(marker, { from: ledger.appliedIndex, logTo, software })
+    this.#logTo = replicator.status().lastIndex
+    const guard = await ApplyGuard.begin(marker, { from: ledger.appliedIndex, logTo: this.#logTo, software })
     while (!this.#ending) {
       const entries = await replicator.committed(ledger.appliedIndex + 1, piecesBytesMax, this.#stopped.signal)
       if (entries.length === 0) break
       for (const entry of entries) {
         if (this.#ending) break
-        invariant(entry.index === ledger.appliedIndex + 1, 'Committed entries came with a gap.', { index: entry.index })
-        const guarded = { index: entry.index, digest: entry.digest }
-        await this.#lookAhead(entry.index)
-        if (guard.refuses(guarded) && !(await this.#awaitQuarantine(entry))) break
-        await guard.before(guarded)
+        const { index } = entry
+        invariant(index === ledger.appliedIndex + 1, 'Committed entries came with a gap.', { index })
+        if (guard.concerns(index) || this.#quarantinesAfter(index).length > 0) {
+          this.#report(index - 1)
+          if (!(await this.#prepare(entry, guard))) break
+        }
         try {
-          await this.#apply(entry)
+          const rest = this.#apply(entry)
+          if (rest !== undefined) {
+            this.#report(index - 1)
+            await rest
+          }
         } catch (error) {
           // The error itself says whether to try again or to install other software, so the entry is not suspect.
           if (expected.has(errorCode(error) ?? '')) await guard.end()
-          else await guard.failed(guarded)
+          else await guard.failed(entry)
           throw error
         }
-        replicator.appliedUpTo(entry.index)
-        this.#reached = entry.index
-        this.#waiting.reached(entry.index)
-        await backpressure()
+        const written = backpressure()
+        if (written !== undefined) {
+          this.#report(index)
+          await written
+        }
       }
+      this.#report(ledger.appliedIndex)
       await guard.passed()
     }
     await guard.end()
+  }
+
+  /**
+   * Reports the entries up to `index` as applied. The loop does this before it waits for anything, so entries that need
+   * no waiting share one report.
+   */
+  #report(index: number): void {
+    if (index === this.#reached) return
+    this.#options.replicator.appliedUpTo(index)
+    this.#reached = index
+    this.#waiting.reached(index)
+  }
+
+  /** The steps before an entry that is suspect, or that a quarantine follows. Returns false if the loop was stopped. */
+  async #prepare(entry: CommittedEntry, guard: ApplyGuard): Promise<boolean> {
+    await this.#lookAhead(entry.index)
+    if (guard.refuses(entry) && !(await this.#awaitQuarantine(entry))) return false
+    await guard.before(entry)
+    return true
   }
 
   get #ending(): boolean {
@@ -160,10 +197,15 @@ export class ApplyLoop {
     return entry === undefined ? undefined : digestOf(entry)
   }
 
+  /** The committed quarantines after an entry that the ledger has not been told of. */
+  #quarantinesAfter(index: number): readonly number[] {
+    return this.#options.replicator.quarantines(Math.max(index, this.#lookedTo) + 1)
+  }
+
   /** Tells the ledger which later entries are quarantines, as far as the log is committed. */
   async #lookAhead(index: number): Promise<void> {
     const { replicator, ledger, logger } = this.#options
-    for (const at of replicator.quarantines(Math.max(index, this.#lookedTo) + 1)) {
+    for (const at of this.#quarantinesAfter(index)) {
       const [entry] = await replicator.committed(at, 1, this.#stopped.signal)
       if (entry === undefined) return
       const proposal = proposalIn(entry)?.proposal
@@ -213,27 +255,28 @@ export class ApplyLoop {
     throw new CipherlogError('ERR_UNAVAILABLE', 'The replica has paused before an entry; ask another one.')
   }
 
-  async #apply(entry: CommittedEntry): Promise<void> {
+  /** @returns a promise only if the entry has proofs or closes a batch. Any other entry is applied on return. */
+  #apply(entry: CommittedEntry): Promise<void> | undefined {
     const { ledger } = this.#options
     const stamp: EntryStamp = { logIndex: entry.index, logTime: entry.time }
     if (proposalKinds.has(entry.kind)) return this.#applyProposal(entry, stamp)
     switch (entry.kind) {
       case entryKinds.noOp:
         ledger.skip(stamp)
-        return
+        return undefined
       case entryKinds.membership:
         // The core has already applied the change of membership. Only the addresses remain to be kept.
         this.#options.onAddresses(decodeMembershipChange(entry.payload).addresses)
         ledger.skip(stamp)
-        return
+        return undefined
       case entryKinds.mark: {
         const reason = tryDecode(mark, entry.payload)?.reason
         const wantsSnapshot = reason === markReasons.snapshot
         // Under older rules this reason is invalid, because older software does not know it.
         if (reason === undefined || (wantsSnapshot && ledger.registry.rulesVersion < snapshotsByBytesSince)) {
-          this.#undecodable(stamp)
-        } else await this.#close(stamp, wantsSnapshot)
-        return
+          return this.#undecodable(stamp)
+        }
+        return this.#close(stamp, { wantsSnapshot })
       }
       default:
         throw new CipherlogError(
@@ -244,21 +287,18 @@ export class ApplyLoop {
   }
 
   /** Only a faulty leader appends such an entry. It produces no leaf and no state, on every replica. */
-  #undecodable(stamp: EntryStamp): void {
+  #undecodable(stamp: EntryStamp): undefined {
     const { ledger, logger, onRefused } = this.#options
     logger.warn({ logIndex: stamp.logIndex }, 'an undecodable entry has no effect')
     ledger.skip(stamp)
     onRefused('ERR_DECODE')
   }
 
-  async #applyProposal(entry: CommittedEntry, stamp: EntryStamp): Promise<void> {
-    const { ledger, verifier, proposals, onApplied, onRefused, onLeaf, clock } = this.#options
-    const start = clock.monotonic()
+  #applyProposal(entry: CommittedEntry, stamp: EntryStamp): Promise<void> | undefined {
+    const { ledger, verifier, proposals, onRefused, clock } = this.#options
+    const startedAt = clock.monotonic()
     const found = proposalIn(entry)
-    if (found === undefined) {
-      this.#undecodable(stamp)
-      return
-    }
+    if (found === undefined) return this.#undecodable(stamp)
     const { proposal, opened } = found
     const plan = ledger.plan(proposal, stamp, opened)
     switch (plan.outcome) {
@@ -266,40 +306,55 @@ export class ApplyLoop {
         ledger.skip(stamp)
         onRefused(plan.error.code)
         proposals.settle(sha256(proposal.signed), stamp.logIndex, { outcome: 'refused', error: plan.error })
-        return
+        return undefined
       case 'duplicate':
         ledger.skip(stamp)
         proposals.settle(plan.answer.digest, stamp.logIndex, { outcome: 'duplicate', answer: plan.answer })
-        return
+        return undefined
       case 'accepted': {
+        const accepted = { kind: entry.kind, plan, stamp, startedAt }
+        if (plan.proofs.length === 0) return this.#carryOut(accepted, [], 0)
         const verifyStart = clock.monotonic()
-        const proofsGood = await verifier.verify(plan.proofs)
-        const verifyMs = clock.monotonic() - verifyStart
-        const leaf = ledger.apply(entry.kind, plan, proofsGood, stamp)
-        onLeaf(leaf)
-        onApplied({
-          digest: leaf.digest,
-          verdicts: leaf.verdicts.length === 0 ? [verdicts.applied] : leaf.verdicts,
-          durationMs: clock.monotonic() - start,
-          verifyMs,
-        })
-        if (ledger.batchDue) await this.#close(stamp)
-        const { leafIndex, digest } = leaf
-        proposals.settle(digest, stamp.logIndex, {
-          outcome: 'applied',
-          answer: { leaf: leafIndex, digest, verdicts: leaf.verdicts },
-        })
+        return verifier
+          .verify(plan.proofs)
+          .then((proofsGood) => this.#carryOut(accepted, proofsGood, clock.monotonic() - verifyStart))
       }
     }
   }
 
-  async #close(stamp: EntryStamp, wantsSnapshot = false): Promise<void> {
-    const { ledger, onLeaf, onClosed, onSnapshotWanted } = this.#options
+  #carryOut(
+    { kind, plan, stamp, startedAt }: AcceptedEntry,
+    proofsGood: readonly boolean[],
+    verifyMs: number,
+  ): Promise<void> | undefined {
+    const { ledger, proposals, onApplied, onLeaf, clock } = this.#options
+    const leaf = ledger.apply(kind, plan, proofsGood, stamp)
+    onLeaf(leaf)
+    const { leafIndex, digest } = leaf
+    onApplied({
+      digest,
+      verdicts: leaf.verdicts.length === 0 ? [verdicts.applied] : leaf.verdicts,
+      durationMs: clock.monotonic() - startedAt,
+      verifyMs,
+    })
+    const outcome = { outcome: 'applied', answer: { leaf: leafIndex, digest, verdicts: leaf.verdicts } } as const
+    if (!ledger.batchDue) {
+      proposals.settle(digest, stamp.logIndex, outcome)
+      return undefined
+    }
+    // A batch that is replayed after a restart does not wait: the loop may pause before it reaches the next mark.
+    const canWait =
+      kind === entryKinds.commandBundle && ledger.openLeaves >= batchLeavesMax && stamp.logIndex > this.#logTo
+    return this.#close(stamp, { canWait }).then(() => proposals.settle(digest, stamp.logIndex, outcome))
+  }
+
+  async #close(stamp: EntryStamp, { wantsSnapshot = false, canWait = false }): Promise<void> {
+    const { ledger, onLeaf, onClosed, onEmptyMark } = this.#options
     const closed = await ledger.close(stamp)
-    if (closed !== undefined) {
-      onLeaf(closed.leaf)
-      onClosed({ ...closed, snapshotDue: closed.snapshotDue || wantsSnapshot })
-    } else if (wantsSnapshot) onSnapshotWanted()
+    if (closed === undefined) return onEmptyMark(wantsSnapshot)
+    const snapshotDue = closed.snapshotDue || wantsSnapshot
+    onLeaf(closed.leaf)
+    onClosed({ ...closed, snapshotDue }, canWait && !closed.transition && !snapshotDue)
   }
 }
 

@@ -11,6 +11,9 @@ import { type StateStore, type TrailStore } from '@cipherlog/storage'
 /** Bytes of leaves and bodies that may be applied during a write. Above this limit, applying waits for the write. */
 const behindBytesMax = 64 * 1024 * 1024
 
+/** Above this many unwritten bytes of leaves and bodies, a batch is written even if it could wait. */
+const waitingBytesMax = behindBytesMax / 4
+
 /** A batch record, by the size of the tree and the log entry that closed it. */
 export interface PersistedPosition {
   readonly treeSize: number
@@ -31,7 +34,7 @@ export interface PersistenceOptions {
 export class Persistence {
   readonly #options: PersistenceOptions
   #working: Promise<void> | undefined
-  /** Whether a batch was closed since the last write of the state. */
+  /** Whether the state is to be written at the next opportunity. */
   #due = false
   #behindBytes = 0
   #stopped = false
@@ -45,9 +48,12 @@ export class Persistence {
     this.#behindBytes += bytes
   }
 
-  /** The ledger has closed a batch. Must be called before the next entry is applied. */
-  closed(): void {
-    this.#due = true
+  /**
+   * The ledger has closed a batch. Must be called before the next entry is applied.
+   * @param canWait - the batch may share the write of a later one.
+   */
+  closed(canWait = false): void {
+    this.#due ||= !canWait || this.#behindBytes > waitingBytesMax
     this.#start()
   }
 

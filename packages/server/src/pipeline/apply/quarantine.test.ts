@@ -1,6 +1,6 @@
-import { encode, errorCode, fromHex, toHex } from '@cipherlog/core'
+import { decode, encode, errorCode, fromHex, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { entryKinds, logEntry, suites, unsignedLeaf, verdicts } from '@cipherlog/format'
+import { entryKinds, leafKinds, leafRecord, logEntry, suites, unsignedLeaf, verdicts } from '@cipherlog/format'
 import { builtInMachines, type Proposal, type StateMachine } from '@cipherlog/machine'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { stopsMax, type ApplyMarker } from './apply-guard.ts'
@@ -101,7 +101,9 @@ describe('a replica that stops again and again at one entry', () => {
     await until(() => bench.replica.status().commitIndex > commitIndex, 'the entry is committed')
     expect(await codeOf(propose(cluster.quarantine(log.entries.length, sha256(word))))).toBe('ERR_QUARANTINE_ENTRY')
     const answer = await propose(cluster.quarantine(index, fromHex(digest!)))
-    expect(appliedOf(answer)).toMatchObject({ verdicts: [], leaf: bench.ledger.treeSize - 1 })
+    const { leaf, verdicts: none } = appliedOf(answer)
+    expect(none).toEqual([])
+    expect(decode(leafRecord, await bench.trail.readEntry(leaf)).kind).toBe(leafKinds.quarantine)
     expect(bench.replica.status().paused).toBeUndefined()
     expect(bench.replica.ready()).toEqual({ ok: true, reasons: [] })
     expect(appliedOf(await propose(poison))).toMatchObject({ verdicts: [verdicts.quarantined] })

@@ -5,7 +5,7 @@
  */
 import { equalBytes, RefusedError } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
-import { type Admission, type Ledger, type Proposal, type StoredAnswer } from '@cipherlog/machine'
+import { type Admission, type Ledger, type NeededProof, type Proposal, type StoredAnswer } from '@cipherlog/machine'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { encodeEntry, type AdmittedProposal } from '../apply/log-entries.ts'
 
@@ -53,16 +53,19 @@ export async function admit(
   const { inadmissible } = admission
   if (inadmissible !== undefined) throw inadmissibleError(inadmissible)
   const proofs = [...plan.proofs, ...admission.proofsOfRejected]
-  const firstBad = (await verifier.verify(proofs, { stopAtFirstFailure: true })).indexOf(false)
-  if (firstBad !== -1) {
-    const { command } = proofs[firstBad]!
-    throw new RefusedError(
-      'ERR_PROOF',
-      `The proof of command ${command} does not hold; create a new proof for exactly this ciphertext, key and command.`,
-      { details: { command } },
-    )
-  }
+  if (proofs.length > 0) await checkProofs(verifier, proofs)
   return { outcome: 'admitted', payload: encodeEntry(proposal), admitted: { proposal, opened: plan.opened } }
+}
+
+async function checkProofs(verifier: ProofVerifier, proofs: readonly NeededProof[]): Promise<void> {
+  const firstBad = (await verifier.verify(proofs, { stopAtFirstFailure: true })).indexOf(false)
+  if (firstBad === -1) return
+  const { command } = proofs[firstBad]!
+  throw new RefusedError(
+    'ERR_PROOF',
+    `The proof of command ${command} does not hold; create a new proof for exactly this ciphertext, key and command.`,
+    { details: { command } },
+  )
 }
 
 function inadmissibleError({ command, error }: NonNullable<Admission['inadmissible']>): RefusedError {

@@ -19,7 +19,7 @@ describe('Marks', () => {
     replicator.lead()
     openLeaves = 1
     const clock = { ...systemClock, now: () => createdAt }
-    marks = new Marks({ replicator, clock, batchIntervalMs: 80, idleMarkMs: 1000, openLeaves: () => openLeaves })
+    marks = new Marks({ replicator, clock, batchIntervalMs: 80, idleMarkMs: 1000, hasNewLeaves: () => openLeaves > 0 })
   })
   afterEach(() => {
     marks.stop()
@@ -90,7 +90,7 @@ describe('Marks', () => {
         const written: MemoryLog = { entries: [], term: 0 }
         const own = new MemoryReplicator({ log: written, id: 'me', now: () => createdAt })
         own.lead()
-        const options = { batchIntervalMs: 80, idleMarkMs: interval, openLeaves: () => (hasLeaves ? 1 : 0), ofNode }
+        const options = { batchIntervalMs: 80, idleMarkMs: interval, hasNewLeaves: () => hasLeaves, ofNode }
         return {
           written,
           own,

@@ -3,8 +3,8 @@
  * every `batchIntervalMs`. Otherwise one follows every `idleMarkMs` if there are new leaves. A mark has no content that
  * replicas must check: only its position counts.
  *
- * A batch costs each replica signatures and synced writes, however few leaves it has. So the groups that a node leads
- * close their idle batches one at a time.
+ * A checkpoint costs each replica signatures and synced writes, however few leaves it has. So a batch that closes
+ * because it is full waits for the next mark, and the groups that a node leads close their idle batches one at a time.
  */
 import { encode, every, type TimedClock } from '@cipherlog/core'
 import { entryKinds, mark, markReasons } from '@cipherlog/format'
@@ -21,8 +21,8 @@ export interface MarksOptions {
   readonly clock: TimedClock
   readonly batchIntervalMs: number
   readonly idleMarkMs: number
-  /** Leaves since the last batch record. */
-  readonly openLeaves: () => number
+  /** Whether leaves wait for a mark: those of the open batch, or of a full batch that is not signed yet. */
+  readonly hasNewLeaves: () => boolean
   /** Default: this log does not wait for other logs. */
   readonly ofNode?: MarksOfNode | undefined
 }
@@ -48,8 +48,8 @@ export class Marks {
 
   /** Whether there are leaves that a mark of this replica would close. */
   get isDue(): boolean {
-    const { replicator, openLeaves } = this.#options
-    return !this.#inFlight && openLeaves() > 0 && replicator.leadingSince() !== undefined
+    const { replicator, hasNewLeaves } = this.#options
+    return !this.#inFlight && hasNewLeaves() && replicator.leadingSince() !== undefined
   }
 
   /** A caller waits for a batch record that covers the entries applied so far. */

@@ -1,5 +1,5 @@
 /**
- * Checkpoints: the publisher signs the size of every batch record, exchanges cosignatures with the other replicas, and
+ * Checkpoints: the publisher signs the sizes of batch records, exchanges cosignatures with the other replicas, and
  * publishes a checkpoint once a quorum has signed it (docs/reference/protocol.md "Batches and checkpoints").
  *
  * Invariants:
@@ -197,9 +197,10 @@ export class Publisher {
 
   /**
    * Takes the next batch record of this replica's ledger.
+   * @param canWait - its size is signed only if {@link signNewest} is called before the next batch closes.
    * @throws InvariantViolation if the log is not the one that was signed before.
    */
-  closed(tree: ClosedTree): void {
+  closed(tree: ClosedTree, canWait = false): void {
     if (this.#halted) return
     const { size, rootHash, transition } = tree
     const head = this.#options.signedHead.read()
@@ -218,16 +219,27 @@ export class Publisher {
     this.#closedSize = size
     const own: Own = { size, rootHash, transition, supersededAt: undefined }
     this.#own.set(size, own)
-    this.#unsigned.push(own)
-    if (this.#unsigned.length > signBehindMax) {
-      this.#unsigned = this.#unsigned.filter((other) => other === own || other.transition)
-    }
+    if (!canWait) this.#enqueue(own)
     for (const old of this.#own.values()) {
       if (this.#own.size <= ownSizesMax) break
       if (!this.#isPinned(old.size)) this.#own.delete(old.size)
     }
     this.#checkForFork(own)
     this.#work()
+  }
+
+  /** Signs the newest batch record, which could wait until now. */
+  signNewest(): void {
+    if (this.#halted) return
+    this.#enqueue(this.#own.get(this.#closedSize)!)
+    this.#work()
+  }
+
+  #enqueue(own: Own): void {
+    this.#unsigned.push(own)
+    if (this.#unsigned.length > signBehindMax) {
+      this.#unsigned = this.#unsigned.filter((other) => other === own || other.transition)
+    }
   }
 
   /** State and trail of this tree size are on disk. */

@@ -62,6 +62,7 @@ describe('Reads', () => {
         olderTrails: new Map(),
         policyChain: () => new Uint8Array(0),
         caughtUp: () => Promise.resolve(),
+        isMarked: () => false,
         wantMark: () => {},
       },
       {

@@ -87,6 +87,8 @@ export interface ReadsOptions {
   readonly leaves: Signal
   readonly stopped: () => boolean
   readonly lastClosed: () => ClosedBatch | undefined
+  /** Whether a checkpoint will cover this leaf without another mark. */
+  readonly isMarked: (leaf: number) => boolean
   readonly policyChain: () => Uint8Array
   /** The trails of this log's predecessors. */
   readonly olderTrails: TrailsByGeneration
@@ -204,12 +206,12 @@ export class Reads {
   }
 
   async receipt(leaf: number, waitMs: number, signal?: AbortSignal, generation?: number): Promise<Uint8Array> {
-    const { ledger, trail, lastClosed, wantMark, policyChain } = this.#options
+    const { ledger, trail, isMarked, wantMark, policyChain } = this.#options
     const { publisher, root } = this.#proofs
     const ended = this.#endedLog(generation)
     if (ended !== undefined) return this.#receiptOfEnded(ended, leaf)
     this.#requireLeaf(leaf)
-    if ((lastClosed()?.size ?? 0) <= leaf) wantMark()
+    if (!isMarked(leaf)) wantMark()
     if (!(await publisher.published(leaf + 1, waitMs, signal))) {
       throw new CipherlogError(
         'ERR_NOT_PUBLISHED',

@@ -1,0 +1,93 @@
+import { batchLeavesMax } from '@cipherlog/registry'
+import { patienceMs } from '@cipherlog/testkit/eventually'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { type MemoryLog, type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
+import { TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
+import { createReplicaDisk, startAlone, until, type ReplicaBench, type ReplicaDisk } from '../replica.fixture.ts'
+import { type ReplicaOptions } from '../replica.ts'
+
+describe('a batch that closes because it is full', () => {
+  let cluster: TestCluster
+  let log: MemoryLog
+  let disk: ReplicaDisk
+  let bench: ReplicaBench<MemoryReplicator>
+  let writer: Writer
+  /** The sizes that were signed, and the number of writes of the state, after the set-up. */
+  let signed: number[]
+  let stateWrites: number
+
+  /** No idle marks, and timers of half a second only if `ticks` is set. */
+  const withoutMarks = (ticks: boolean): Partial<ReplicaOptions> => ({
+    idleMarkMs: 1_000_000,
+    clock: {
+      now: () => Date.now(),
+      monotonic: () => performance.now(),
+      after(ms, run) {
+        const timer = setTimeout(run, ms === 500 && !ticks ? 1_000_000 : ms)
+        return () => clearTimeout(timer)
+      },
+    },
+  })
+
+  async function start(ticks = false): Promise<void> {
+    bench = await startAlone(cluster, log, disk, withoutMarks(ticks))
+    for (const proposal of [...cluster.setup, writer.open(), writer.bundle(writer.envelope())]) {
+      await bench.replica.propose({ ...proposal, receipt: false })
+    }
+    await bench.replica.receipt(bench.ledger.treeSize - 1, patienceMs)
+    disk.signedHead.before = (size) => Promise.resolve(void signed.push(size))
+    stateWrites = 0
+  }
+
+  async function put(count: number): Promise<void> {
+    for (let i = 0; i < count; i++) await bench.replica.propose({ ...writer.bundle(writer.put('a')), receipt: false })
+  }
+
+  beforeEach(async () => {
+    cluster = await TestCluster.build(['r1'])
+    writer = new Writer(cluster)
+    log = { entries: [], term: 0 }
+    signed = []
+    disk = createReplicaDisk()
+    disk.writeState = (write) => {
+      stateWrites++
+      write()
+    }
+  })
+  afterEach(() => bench.stop())
+
+  it('is written and signed with the next mark, which a receipt for one of its leaves asks for', async () => {
+    await start()
+    const first = bench.ledger.treeSize
+    await put(batchLeavesMax + 3)
+    expect([signed, stateWrites]).toEqual([[], 0])
+    await bench.replica.receipt(first, patienceMs)
+    expect([signed, stateWrites]).toEqual([[first + batchLeavesMax + 1 + 3 + 1], 1])
+  })
+
+  it('is signed for a receipt although no leaf follows it', async () => {
+    await start()
+    const first = bench.ledger.treeSize
+    await put(batchLeavesMax)
+    await bench.replica.receipt(first, patienceMs)
+    expect(signed).toEqual([first + batchLeavesMax + 1])
+  })
+
+  it('is signed without any mark if no leaf follows it', async () => {
+    await start(true)
+    await put(batchLeavesMax)
+    const entries = log.entries.length
+    await until(() => bench.replica.status().publishedSize === bench.ledger.treeSize, 'the batch is published')
+    expect(log.entries).toHaveLength(entries)
+  })
+
+  it('does not wait when it is replayed after a restart', async () => {
+    await start()
+    const first = bench.ledger.treeSize
+    await put(batchLeavesMax + 1)
+    await bench.stop()
+    bench = await startAlone(cluster, log, disk, withoutMarks(false))
+    await until(() => bench.replica.status().publishedSize === first + batchLeavesMax + 1, 'the batch is published')
+    expect(bench.faults).toEqual([])
+  })
+})
