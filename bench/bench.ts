@@ -9,6 +9,8 @@ export interface Bench {
   readonly takes?: readonly (keyof Choices)[]
   /** Names of rows that `--only` chooses from. */
   readonly rows?: readonly string[]
+  /** The default of `--rounds`, if it is not five. */
+  readonly rounds?: number
   run(context: BenchContext): Promise<Table[]>
 }
 
@@ -18,6 +20,8 @@ export interface Choices {
   readonly callers?: number
   /** Commands that a log is filled with. */
   readonly entries?: number
+  /** Paths of etcd programs besides the one in PATH. The fastest of them all is reported. */
+  readonly etcd?: readonly string[]
   /**
    * The number of logs, each with an equal share of the names: a power of two up to 256. Default: the cluster has one
    * log.

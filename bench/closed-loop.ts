@@ -16,6 +16,8 @@ export interface CallFigures {
   /** All calls, including those of the warm-up. */
   readonly calls: number
   readonly callsPerSecond: number
+  /** The fewest calls that ended in a whole second of the window; at most `callsPerSecond`. */
+  readonly worstSecond: number
   readonly p50Ms: number
   readonly p99Ms: number
   readonly p999Ms: number
@@ -32,6 +34,7 @@ export async function closedLoop<T>(
 ): Promise<LoadResult<T>> {
   const times: number[] = []
   const answers: T[] = []
+  const bySecond: number[] = []
   let started = 0
   let failed = false
   const begin = performance.now()
@@ -45,16 +48,22 @@ export async function closedLoop<T>(
         throw error
       }
       const end = performance.now()
-      if (end - begin >= warmUpMs) times.push(end - start)
+      if (end - begin < warmUpMs) continue
+      times.push(end - start)
+      const second = Math.floor((end - begin - warmUpMs) / 1000)
+      bySecond[second] = (bySecond[second] ?? 0) + 1
     }
   }
   const outcomes = await Promise.allSettled(Array.from({ length: callers }, (_, caller) => run(caller)))
   const seconds = (performance.now() - begin - warmUpMs) / 1000
   for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
   const sorted = Float64Array.from(times).sort()
+  const wholeSeconds = Math.floor(Math.min(seconds, (ms - warmUpMs) / 1000))
+  const counts = Array.from({ length: wholeSeconds }, (_, second) => bySecond[second] ?? 0)
   return {
     calls: answers.length,
     callsPerSecond: times.length / seconds,
+    worstSecond: Math.min(times.length / seconds, ...counts),
     p50Ms: percentile(sorted, 0.5),
     p99Ms: percentile(sorted, 0.99),
     p999Ms: percentile(sorted, 0.999),

@@ -18,6 +18,7 @@ import { client } from './client.ts'
 import { codec } from './codec.ts'
 import { costs } from './costs.ts'
 import { etcd } from './etcd/etcd.ts'
+import { steady } from './etcd/steady.ts'
 import { failover } from './failover.ts'
 import { fhe } from './fhe.ts'
 import { groups } from './groups/groups.ts'
@@ -47,6 +48,7 @@ const benches: readonly Bench[] = [
   placement,
   costs,
   etcd,
+  steady,
   profile,
   stagesBench,
   failover,
@@ -69,6 +71,7 @@ const { values: options, positionals } = parseArgs({
     quick: { type: 'boolean', default: false },
     callers: { type: 'string' },
     entries: { type: 'string' },
+    etcd: { type: 'string' },
     groups: { type: 'string' },
     identities: { type: 'string' },
     only: { type: 'string' },
@@ -76,10 +79,11 @@ const { values: options, positionals } = parseArgs({
   },
 })
 const bench = benches.find(({ name }) => name === positionals[0])
-const rounds = Number(options.rounds ?? (options.quick ? 1 : 5))
+const rounds = Number(options.rounds ?? (options.quick ? 1 : (bench?.rounds ?? 5)))
 const choices: Choices = {
   ...(options.callers === undefined ? {} : { callers: Number(options.callers) }),
   ...(options.entries === undefined ? {} : { entries: Number(options.entries) }),
+  ...(options.etcd === undefined ? {} : { etcd: options.etcd.split(',') }),
   ...(options.groups === undefined ? {} : { groups: Number(options.groups) }),
   ...(options.identities === undefined ? {} : { identities: Number(options.identities) }),
   ...(options.out === undefined ? {} : { out: options.out }),

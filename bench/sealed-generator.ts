@@ -18,8 +18,10 @@ export interface SealedWindow {
   readonly proposers: number
   /** A call ends with a verified receipt, not with the answer. */
   readonly receipts: boolean
-  /** The prefix of the names, which are all different. */
+  /** The prefix of the names. */
   readonly prefix: string
+  /** Puts overwrite so many names in turn. Default: all names are different. */
+  readonly names?: number
   readonly warmUpMs: number
   readonly windowMs: number
   /** Reads of values that {@link SealedGenerator.store} has put, instead of puts. */

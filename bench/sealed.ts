@@ -28,6 +28,13 @@ export interface SealedOptions extends Pick<NodeProcessOptions, 'startWith'> {
   readonly replicas?: number
 }
 
+/** Creates a kv namespace under a new keyset, which the client of `log` can read. */
+export async function createKv(log: Cipherlog, name: string): Promise<void> {
+  const operator = new Operator(log)
+  const { keyset } = await operator.createKeyset({ suite: suites.hpkeXwing, readers: [log.keyring] })
+  await operator.createNamespace({ name, machine: 'kv', suite: suites.hpkeXwing, keyset })
+}
+
 export class SealedCluster {
   readonly nodes: readonly NodeFiles[]
   readonly trustPolicy: TrustPolicy
@@ -67,9 +74,7 @@ export class SealedCluster {
     scope.defer(() => cluster.stop())
     const log = await cluster.start()
     await registerOwnClient(log)
-    const operator = new Operator(log)
-    const { keyset } = await operator.createKeyset({ suite: suites.hpkeXwing, readers: [log.keyring] })
-    await operator.createNamespace({ name: namespace, machine: 'kv', suite: suites.hpkeXwing, keyset })
+    await createKv(log, namespace)
     // Opens the session and puts the content key's envelope on the log.
     await (await log.kv(namespace).put('first', null)).receipt()
     return cluster

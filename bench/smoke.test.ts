@@ -107,9 +107,20 @@ describe.concurrent('a quick run', () => {
     ])
     const measured = tables.flatMap(({ rows }) => rows.flat()).filter((cell) => typeof cell !== 'string')
     for (const cell of measured) expect(cell?.median).toBeGreaterThanOrEqual(0)
+    expect(stderr).toMatch(/^The version of etcd is \d\S+ for get-16, list\.$/m)
     const drawn = await readdir(out)
     expect(drawn.length).toBeGreaterThan(0)
     for (const name of drawn) expect(await readFile(join(out, name), 'utf8')).toMatch(/^<svg .*<circle .*<\/svg>\n$/s)
+  })
+
+  longTest('of steady chooses among several etcd programs, or says what is missing', async ({ skip }) => {
+    const { stdout, stderr, rest } = await run(['steady', '--quick', '--json', '--etcd', 'etcd'])
+    const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
+    if (missing !== undefined) skip(missing)
+    expect(stderr.match(/warming up etcd/g)).toHaveLength(2)
+    const { tables } = JSON.parse(stdout) as JsonReport
+    expect(tables.map(({ rows }) => rows.length)).toEqual([6])
+    expect(rest).toEqual([])
   })
 })
 

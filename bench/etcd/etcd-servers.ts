@@ -1,6 +1,6 @@
 /**
  * The baseline for the sealed cluster: `etcd` processes with default settings on this machine, and the load on them by
- * etcd's own Go client (etcd-load/main.go). Both come from the system's packages.
+ * etcd's own Go client (etcd-load/main.go). Both come from the system's packages, and `--etcd` names further programs.
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
@@ -31,8 +31,10 @@ export interface EtcdWindow {
   /** Several puts go into one Txn. */
   readonly putsPerCall: number
   readonly valueBytes: number
-  /** The prefix of the names, which are all different. */
+  /** The prefix of the names. */
   readonly prefix: string
+  /** Puts overwrite so many names in turn. Default: all names are different. */
+  readonly names?: number
   readonly warmUpMs: number
   readonly windowMs: number
   /** Reads of values that {@link EtcdServers.store} has put, instead of puts. */
@@ -68,6 +70,16 @@ async function runs(program: string, argument: string): Promise<boolean> {
   }
 }
 
+/** Measures each cluster in turn, and returns the one with the highest rate. A single cluster is measured too. */
+export async function fastestOf(
+  clusters: readonly EtcdServers[],
+  rateOf: (servers: EtcdServers) => Promise<number>,
+): Promise<EtcdServers> {
+  const rates: number[] = []
+  for (const servers of clusters) rates.push(await rateOf(servers))
+  return clusters[rates.indexOf(Math.max(...rates))]!
+}
+
 /** URLs of one server. */
 interface EtcdServer {
   readonly name: string
@@ -76,32 +88,50 @@ interface EtcdServer {
   readonly metrics: string
 }
 
+export interface EtcdOptions {
+  readonly members: number
+  /** TLS between servers and towards clients, with certificates that etcd makes for itself. */
+  readonly tls: boolean
+  /** Flags that differ from etcd's defaults. */
+  readonly flags?: Readonly<Record<string, string | number>>
+  readonly loadProgram: string
+  readonly scope: AsyncDisposableStack
+}
+
 export class EtcdServers {
+  /** Such as `3.4.23`. */
+  readonly version: string
   readonly #loadProgram: string
   readonly #servers: readonly EtcdServer[]
   readonly #children: readonly ChildProcess[]
   #stored = 0
 
-  private constructor(loadProgram: string, servers: readonly EtcdServer[], children: readonly ChildProcess[]) {
+  private constructor(
+    version: string,
+    loadProgram: string,
+    servers: readonly EtcdServer[],
+    children: readonly ChildProcess[],
+  ) {
+    this.version = version
     this.#loadProgram = loadProgram
     this.#servers = servers
     this.#children = children
   }
 
   /**
-   * A running cluster. It stops when `scope` is disposed.
-   * @param options.tls - between servers and towards clients, with certificates that etcd makes for itself.
+   * One running cluster of the `etcd` in PATH, and one of each further program. They stop when `scope` is disposed.
    */
-  static async create(
-    directory: string,
-    options: {
-      readonly members: number
-      readonly tls: boolean
-      readonly loadProgram: string
-      readonly scope: AsyncDisposableStack
-    },
-  ): Promise<EtcdServers> {
+  static async createEach(directory: string, further: readonly string[], options: EtcdOptions): Promise<EtcdServers[]> {
+    const clusters: EtcdServers[] = []
+    for (const [i, program] of ['etcd', ...further].entries()) {
+      clusters.push(await EtcdServers.#create(join(directory, String(i + 1)), program, options))
+    }
+    return clusters
+  }
+
+  static async #create(directory: string, program: string, options: EtcdOptions): Promise<EtcdServers> {
     const { members, tls, loadProgram, scope } = options
+    const version = await versionOf(program)
     await mkdir(directory, { recursive: true })
     const ports = await freePorts(members * 3)
     const scheme = tls ? 'https' : 'http'
@@ -129,9 +159,10 @@ export class EtcdServers {
           'quota-backend-bytes': databaseBytesMax,
           'auto-tls': tls,
           'peer-auto-tls': tls,
+          ...options.flags,
         }
         const words = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`)
-        const child = spawn('etcd', words, { stdio: ['ignore', log.fd, log.fd] })
+        const child = spawn(program, words, { stdio: ['ignore', log.fd, log.fd] })
         scope.defer(() => end(child))
         await log.close()
         return child
@@ -140,7 +171,7 @@ export class EtcdServers {
     await Promise.all(
       servers.map(({ name, metrics }, i) => untilHealthy(metrics, children[i]!, join(directory, `${name}.log`))),
     )
-    return new EtcdServers(loadProgram, servers, children)
+    return new EtcdServers(version, loadProgram, servers, children)
   }
 
   get pids(): number[] {
@@ -155,18 +186,28 @@ export class EtcdServers {
 
   /** Warms up, measures. */
   async run(window: EtcdWindow): Promise<CallFigures> {
-    const { proposers, putsPerCall, valueBytes, prefix, warmUpMs, windowMs, reads } = window
+    const { proposers, putsPerCall, valueBytes, prefix, names = 0, warmUpMs, windowMs, reads } = window
     const stdout = await this.#load({
       proposers,
       puts: putsPerCall,
       'value-bytes': valueBytes,
       prefix,
+      names,
       'warm-up-ms': warmUpMs,
-      'window-ms': windowMs,
+      'window-ms': Math.round(windowMs),
       ...(reads === undefined ? {} : { reads, stored: this.#stored, page: valuesPerList }),
     })
     await sleep(settleMs)
     return JSON.parse(stdout) as CallFigures
+  }
+
+  /** The metrics page of each server. */
+  metricsPages(): Promise<string[]> {
+    return Promise.all(this.#servers.map(async ({ metrics }) => (await fetch(`${metrics}/metrics`)).text()))
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#children.map(end))
   }
 
   async #load(flags: Readonly<Record<string, string | number>>): Promise<string> {
@@ -186,6 +227,13 @@ export class EtcdServers {
     }
     throw new Error('etcd has no leader; the machine may be too busy for its election timeout')
   }
+}
+
+async function versionOf(program: string): Promise<string> {
+  const { stdout } = await promisify(execFile)(program, ['--version'])
+  const [, version] = /^etcd Version: (\S+)$/m.exec(stdout) ?? []
+  if (version === undefined) throw new Error(`${program} is not etcd: its --version does not name a version of etcd`)
+  return version
 }
 
 async function untilHealthy(metricsUrl: string, child: ChildProcess, logFile: string): Promise<void> {
@@ -211,6 +259,7 @@ async function isHealthy(metricsUrl: string): Promise<boolean> {
 
 async function end(child: ChildProcess): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return
-  child.kill('SIGTERM')
+  // Its data is not needed again, and a leader that is asked to stop waits for a successor.
+  child.kill('SIGKILL')
   await once(child, 'exit')
 }

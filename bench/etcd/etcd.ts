@@ -1,14 +1,14 @@
 /**
  * Sealed puts and reads against etcd's plain ones: rate, latency and CPU at several numbers of concurrent callers,
  * which share one signing key or have many. Both systems stay up all the time, three server processes each, and take
- * turns.
+ * turns. If there are several etcd programs, the warm-up chooses the fastest for each workload.
  */
 import { join } from 'node:path'
 import { inTurns, type Bench, type BenchContext } from '../bench.ts'
 import { type CallFigures } from '../closed-loop.ts'
 import { cpuSecondsOf } from '../cpu.ts'
 import { writeEtcdPlots, type PlottedFigures, type PlottedRow } from './etcd-plots.ts'
-import { buildEtcdLoad, EtcdServers, valuesPerList } from './etcd-servers.ts'
+import { buildEtcdLoad, EtcdServers, fastestOf, valuesPerList } from './etcd-servers.ts'
 import { valueBytes } from '../load.ts'
 import { measured, median, ratio, short, type Cell, type Measured, type Table } from '../report.ts'
 import { SealedGenerator } from '../sealed-generator.ts'
@@ -83,7 +83,7 @@ const rows = [...sealedRows, ...otherRows, ...readRows]
 const quickRows = ['1/1', '64/64', 'txn-256', 'receipts', 'get-16', 'list']
 
 /** The figures of one side in one round. */
-interface Window extends Omit<CallFigures, 'calls' | 'callsPerSecond'> {
+interface Window extends Omit<CallFigures, 'calls' | 'callsPerSecond' | 'worstSecond'> {
   /** Puts, or values that were read. */
   readonly perSecond: number
   /** CPU of the server processes, per put or value. */
@@ -95,6 +95,8 @@ interface Compared {
   readonly row: Row
   readonly own: readonly Window[]
   readonly etcd: readonly Window[]
+  /** The version of etcd behind `etcd`, and before it that behind `own` if it is another. */
+  readonly versions: readonly string[]
 }
 
 const metrics: readonly (readonly [title: string, key: keyof Window])[] = [
@@ -109,7 +111,7 @@ export const etcd: Bench = {
   name: 'etcd',
   about: 'rate, latency and CPU of sealed puts and reads, against those of etcd',
   rows: rows.map(({ name }) => name),
-  takes: ['only', 'out'],
+  takes: ['only', 'out', 'etcd'],
   async run(context) {
     const compared = await measureRows(context)
     const [sealed, others, reads] = [sealedRows, otherRows, readRows].map((some) =>
@@ -128,7 +130,7 @@ async function measureRows(context: BenchContext): Promise<Compared[]> {
   const { quick, rounds, say, choices } = context
   const { only = quick ? quickRows : undefined } = choices
   const chosen = rows.filter(({ name }) => only?.includes(name) ?? true)
-  const measure = await startBoth(context, chosen)
+  const sides = await startBoth(context, chosen)
   const windowMs = quick ? 100 : 3_000
   const plainRows = new Map(chosen.map((row) => [plain(row).name, plain(row)]))
   const levels = [...plainRows.values()].map((beside) => ({
@@ -137,22 +139,25 @@ async function measureRows(context: BenchContext): Promise<Compared[]> {
     beside: chosen.filter((row) => plain(row).name === beside.name).map((row) => ({ row, own: [] as Window[] })),
   }))
   // Round 0 is the warm-up.
-  const warmUpWindowMs = (side: readonly unknown[]): number => Math.max(windowMs, youngMs / side.length)
-  for (let round = quick ? 1 : 0; round <= rounds; round++) {
+  const warmUpWindowMs = (side: readonly unknown[]): number => Math.max(windowMs, quick ? 0 : youngMs / side.length)
+  for (let round = 0; round <= rounds; round++) {
     for (const { plainRow, etcd, beside } of levels) {
       const what = `${plainRow.atOnce} ${plainRow.reads ?? 'put'}s at a time`
       say(`${round === 0 ? 'warming up' : `round ${round} of ${rounds}`}: ${what}`)
       const turn = (row: Row, windows: Window[], side: readonly unknown[]) => async (): Promise<void> => {
-        const window = await measure(row, `${round}-${row.name}`, round === 0 ? warmUpWindowMs(side) : windowMs)
-        if (round > 0) windows.push(window)
+        const prefix = `${round}-${row.name}`
+        if (round === 0) await sides.warmUp(row, prefix, warmUpWindowMs(side))
+        else windows.push(await sides.measure(row, prefix, windowMs))
       }
       const turns = beside.map(({ row, own }) => turn(row, own, chosen))
       await inTurns(round, [turn(plainRow, etcd, levels), ...turns])
     }
+    if (round === 0) await sides.stopUnchosen()
   }
   return chosen.map((row) => {
     const { etcd, beside } = levels.find(({ plainRow }) => plainRow.name === plain(row).name)!
-    return { row, own: beside.find((each) => each.row === row)!.own, etcd }
+    const versions = [...new Set([row, plain(row)].flatMap((each) => sides.versionOf(each) ?? []))]
+    return { row, own: beside.find((each) => each.row === row)!.own, etcd, versions }
   })
 }
 
@@ -165,47 +170,73 @@ const plain = ({ atOnce, reads }: Row): Row => ({
   how: { system: 'etcd', putsPerCall: 1, tls: false },
 })
 
-/** Starts the systems that the rows need. @returns a function that measures one window of a row. */
-async function startBoth(
-  context: BenchContext,
-  chosen: readonly Row[],
-): Promise<(row: Row, prefix: string, windowMs: number) => Promise<Window>> {
-  const { folder, scope, quick, say } = context
+interface Sides {
+  /** Runs a row without a result. For a row of etcd, it also chooses the fastest cluster. */
+  warmUp(row: Row, prefix: string, windowMs: number): Promise<void>
+  /** Stops the etcd clusters that no row has chosen, so that they take no CPU from the others. */
+  stopUnchosen(): Promise<void>
+  /** Measures one window of a row that was warmed up. */
+  measure(row: Row, prefix: string, windowMs: number): Promise<Window>
+  /** The version of the chosen etcd; undefined for a row of Cipherlog. */
+  versionOf(row: Row): string | undefined
+}
+
+/** Starts the systems that the rows need. */
+async function startBoth(context: BenchContext, chosen: readonly Row[]): Promise<Sides> {
+  const { folder, scope, quick, say, choices } = context
   say('building the load on etcd')
   const loadProgram = await buildEtcdLoad(folder)
   say('starting the servers')
-  const members = quick ? 1 : 3
-  const startEtcd = (tls: boolean): Promise<EtcdServers> =>
-    EtcdServers.create(join(folder, tls ? 'etcd-tls' : 'etcd'), { members, tls, loadProgram, scope })
-  const plainServers = await startEtcd(false)
-  const overTls = chosen.some(({ how }) => how.system === 'etcd' && how.tls) ? await startEtcd(true) : undefined
+  const options = { members: quick ? 1 : 3, loadProgram, scope }
+  const startEtcd = (tls: boolean): Promise<EtcdServers[]> =>
+    EtcdServers.createEach(join(folder, tls ? 'etcd-tls' : 'etcd'), choices.etcd ?? [], { ...options, tls })
+  const withoutTls = await startEtcd(false)
+  const overTls = chosen.some(({ how }) => how.system === 'etcd' && how.tls) ? await startEtcd(true) : []
   const cluster = await SealedCluster.create(join(folder, 'sealed'), context)
   const generator = await SealedGenerator.create(cluster, scope)
   const warmUpMs = quick ? 50 : 700
   if (chosen.some(({ reads }) => reads !== undefined)) {
     say('storing what is read')
-    await plainServers.store(quick ? 300 : stored, valueBytes)
+    for (const servers of withoutTls) await servers.store(quick ? 300 : stored, valueBytes)
     await generator.store(quick ? 300 : stored)
   }
 
-  return async ({ atOnce, reads, how }, prefix, windowMs) => {
+  const fastest = new Map<string, EtcdServers>()
+  const measure = async (row: Row, prefix: string, windowMs: number, servers = fastest.get(row.name)) => {
+    const { atOnce, reads, how } = row
     const common = { prefix, warmUpMs, windowMs, reads }
     const valuesPerCall = reads === 'list' ? valuesPerList : 1
     if (how.system === 'sealed') {
       await generator.prepare(how.identities)
       return windowOf(cluster.pids, valuesPerCall, () => generator.run({ ...common, ...how, proposers: atOnce }))
     }
-    const { putsPerCall, tls } = how
-    const servers = tls ? overTls! : plainServers
-    return windowOf(servers.pids, valuesPerCall * putsPerCall, () =>
-      servers.run({ ...common, putsPerCall, valueBytes, proposers: atOnce / putsPerCall }),
+    const { putsPerCall } = how
+    return windowOf(servers!.pids, valuesPerCall * putsPerCall, () =>
+      servers!.run({ ...common, putsPerCall, valueBytes, proposers: atOnce / putsPerCall }),
     )
+  }
+  return {
+    measure,
+    async warmUp(row, prefix, windowMs) {
+      const rateOf = async (servers?: EtcdServers): Promise<number> => {
+        const { perSecond } = await measure(row, prefix, windowMs, servers)
+        if (servers !== undefined) say(`etcd ${servers.version}, ${row.name}: ${short(perSecond)} a second`)
+        return perSecond
+      }
+      if (row.how.system === 'sealed') await rateOf()
+      else fastest.set(row.name, await fastestOf(row.how.tls ? overTls : withoutTls, rateOf))
+    },
+    async stopUnchosen() {
+      const used = new Set(fastest.values())
+      for (const servers of [...withoutTls, ...overTls]) if (!used.has(servers)) await servers.stop()
+    },
+    versionOf: ({ name }) => fastest.get(name)?.version,
   }
 }
 
 async function windowOf(pids: readonly number[], perCall: number, run: () => Promise<CallFigures>): Promise<Window> {
   const before = await cpuSecondsOf(pids)
-  const { calls, callsPerSecond, ...latencies } = await run()
+  const { calls, callsPerSecond, worstSecond: _, ...latencies } = await run()
   const seconds = (await cpuSecondsOf(pids)) - before
   return {
     ...latencies,
@@ -233,7 +264,7 @@ function summary(compared: readonly Compared[]): Table {
     title: 'In short: Cipherlog · etcd · ratio',
     columns: ['identities / proposers', 'puts/s', 'p50, ms', 'p99, ms', 'p99.9, ms', 'server CPU, µs per put'],
     rows: compared.map((each): Cell[] => [each.row.title, ...metrics.map(([, key]) => inShort(each, key))]),
-    notes: [],
+    notes: [versionsNote(compared)],
   }
 }
 
@@ -264,7 +295,10 @@ function otherWays(compared: readonly Compared[]): Table {
       ...metrics.map(([, key]) => both(each, key)[0]),
       ratio(...both(each, 'perSecond')),
     ]),
-    notes: ['Latency of a Txn is that of all its puts. The ratio is to single puts, as many at a time.'],
+    notes: [
+      'Latency of a Txn is that of all its puts. The ratio is to single puts, as many at a time.',
+      versionsNote(compared),
+    ],
   }
 }
 
@@ -275,9 +309,16 @@ function readsTable(compared: readonly Compared[]): Table {
     rows: compared.map((each): Cell[] => [each.row.title, ...metrics.map(([, key]) => inShort(each, key))]),
     notes: [
       `Each caller waits for its answer before it reads again. ${stored.toLocaleString('en-US')} values of ` +
-        `${valueBytes} bytes are read over and over; the client of Cipherlog has verified most of their bundles before.`,
+        `${valueBytes} bytes are read over and over; the client of Cipherlog has verified their bundles before.`,
+      versionsNote(compared),
     ],
   }
+}
+
+function versionsNote(compared: readonly Compared[]): string {
+  const byVersion = Map.groupBy(compared, ({ versions }) => versions.join(' against '))
+  const parts = [...byVersion].map(([version, some]) => `${version} for ${some.map(({ row }) => row.name).join(', ')}`)
+  return `The version of etcd is ${parts.join('; ')}.`
 }
 
 function inShort(compared: Compared, key: keyof Window): string {

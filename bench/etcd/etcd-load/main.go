@@ -1,18 +1,21 @@
 // Load on etcd by its own Go client: so many callers over a few connections, each of whom waits for its answer
-// before it calls again. They put, or read what an earlier run has stored; reads are linearizable, as is etcd's default. Prints one JSON object. bench/etcd/etcd-servers.ts builds and starts it.
+// before it calls again. They put, or read what an earlier run has stored; reads are linearizable, as is etcd's default.
+// Every answer is checked. Prints one JSON object. bench/etcd/etcd-servers.ts builds and starts it.
 package main
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/tls"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"log"
+	"math"
+	"math/rand"
 	"os"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
@@ -26,16 +29,24 @@ var (
 	valueBytes  = flag.Int("value-bytes", 256, "random bytes of a value")
 	warmUpMs    = flag.Int("warm-up-ms", 0, "calls that end before are not measured")
 	windowMs    = flag.Int("window-ms", 1000, "no call starts after this time behind the warm-up")
-	prefix      = flag.String("prefix", "", "of the names, which are all different")
+	prefix      = flag.String("prefix", "", "of the names")
+	names       = flag.Int("names", 0, "puts overwrite so many names in turn; default: all names are different")
 	reads       = flag.String("reads", "", "get: one value of a call; list: a page of --page values; default: puts")
 	stored      = flag.Int("stored", 0, "values that are read; without --reads: puts so many and ends")
 	page        = flag.Int("page", 256, "values of a list")
 )
 
+// The same in every run, so that a reader knows what an earlier run has stored.
+var values [64]string
+
+// The names of the stored values, in the order of a list.
+var storedNames []string
+
 // CallFigures of bench/closed-loop.ts, counted in the same way.
 type figures struct {
 	Calls          int     `json:"calls"`
 	CallsPerSecond float64 `json:"callsPerSecond"`
+	WorstSecond    float64 `json:"worstSecond"`
 	P50Ms          float64 `json:"p50Ms"`
 	P99Ms          float64 `json:"p99Ms"`
 	P999Ms         float64 `json:"p999Ms"`
@@ -57,13 +68,18 @@ func main() {
 		defer client.Close()
 		clients[i] = client
 	}
-	value := make([]byte, *valueBytes)
-	if _, err := rand.Read(value); err != nil {
-		log.Fatal(err)
+	random := rand.New(rand.NewSource(1))
+	for i := range values {
+		value := make([]byte, *valueBytes)
+		random.Read(value)
+		values[i] = string(value)
+	}
+	for number := 0; number < *stored; number++ {
+		storedNames = append(storedNames, fmt.Sprintf("stored-%08d", number))
 	}
 
 	if *stored > 0 && *reads == "" {
-		store(clients, string(value))
+		store(clients)
 		return
 	}
 
@@ -71,19 +87,23 @@ func main() {
 	end := measureFrom.Add(time.Duration(*windowMs) * time.Millisecond)
 	times := make([][]float64, *proposers)
 	calls := make([]int, *proposers)
+	bySecond := make([]int64, *windowMs/1000)
 	var running sync.WaitGroup
 	for p := 0; p < *proposers; p++ {
 		running.Add(1)
 		go func(p int) {
 			defer running.Done()
-			client := clients[p%len(clients)]
+			caller := caller{client: clients[p%len(clients)]}
 			for start := time.Now(); start.Before(end); calls[p]++ {
-				if err := call(client, p, calls[p], string(value)); err != nil {
+				if err := caller.call(calls[p]**proposers + p); err != nil {
 					log.Fatal(err)
 				}
 				done := time.Now()
 				if !done.Before(measureFrom) {
 					times[p] = append(times[p], float64(done.Sub(start))/float64(time.Millisecond))
+					if second := int(done.Sub(measureFrom) / time.Second); second < len(bySecond) {
+						atomic.AddInt64(&bySecond[second], 1)
+					}
 				}
 				start = done
 			}
@@ -100,9 +120,15 @@ func main() {
 	}
 	sort.Float64s(all)
 	at := func(share float64) float64 { return all[int(share*float64(len(all)))] }
+	rate := float64(len(all)) / seconds
+	worst := rate
+	for _, count := range bySecond {
+		worst = math.Min(worst, float64(count))
+	}
 	err := json.NewEncoder(os.Stdout).Encode(figures{
 		Calls:          total,
-		CallsPerSecond: float64(len(all)) / seconds,
+		CallsPerSecond: rate,
+		WorstSecond:    worst,
 		P50Ms:          at(0.5),
 		P99Ms:          at(0.99),
 		P999Ms:         at(0.999),
@@ -112,54 +138,90 @@ func main() {
 	}
 }
 
-func call(client *clientv3.Client, caller, number int, value string) error {
-	if *reads == "" {
-		return put(client, fmt.Sprintf("%s-%d-%d", *prefix, caller, number), value)
+type caller struct {
+	client *clientv3.Client
+	// The revision of its newest put. A put that was applied has a higher one.
+	revision int64
+}
+
+// No two calls of a run have the same number.
+func (c *caller) call(number int) error {
+	// A prime spreads the reads over all names.
+	spread := number * 7919
+	switch *reads {
+	case "get":
+		return c.read(spread%*stored, 1)
+	case "list":
+		// Starts only where a full page follows.
+		return c.read(spread%(*stored-*page), *page, clientv3.WithRange("stored."), clientv3.WithLimit(int64(*page)))
 	}
-	// Spread over all names, and another order for each caller.
-	name := storedName((number**proposers + caller) * 7919 % *stored)
-	if *reads == "get" {
-		answer, err := client.Get(context.Background(), name)
-		if err == nil && len(answer.Kvs) != 1 {
-			err = fmt.Errorf("%s is not stored", name)
-		}
+	if *names > 0 {
+		number %= *names
+	}
+	return c.put(fmt.Sprintf("%s-%d", *prefix, number), values[number%len(values)])
+}
+
+func (c *caller) read(first, count int, options ...clientv3.OpOption) error {
+	answer, err := c.client.Get(context.Background(), storedNames[first], options...)
+	if err != nil {
 		return err
 	}
-	_, err := client.Get(context.Background(), name, clientv3.WithRange(storedName(*stored)), clientv3.WithLimit(int64(*page)))
-	return err
+	if len(answer.Kvs) != count {
+		return fmt.Errorf("a read from %s returned %d of %d values", storedNames[first], len(answer.Kvs), count)
+	}
+	for i, pair := range answer.Kvs {
+		if string(pair.Key) != storedNames[first+i] || string(pair.Value) != values[(first+i)%len(values)] {
+			return fmt.Errorf("a read did not return the stored value of %s", storedNames[first+i])
+		}
+	}
+	return nil
 }
 
-func storedName(number int) string {
-	return fmt.Sprintf("stored-%08d", number)
+func (c *caller) put(name, value string) error {
+	if *perCall == 1 {
+		answer, err := c.client.Put(context.Background(), name, value)
+		if err != nil {
+			return err
+		}
+		return c.appliedAt(answer.Header.Revision)
+	}
+	puts := make([]clientv3.Op, *perCall)
+	for i := range puts {
+		puts[i] = clientv3.OpPut(fmt.Sprintf("%s-%d", name, i), value)
+	}
+	answer, err := c.client.Txn(context.Background()).Then(puts...).Commit()
+	if err != nil {
+		return err
+	}
+	if !answer.Succeeded || len(answer.Responses) != len(puts) {
+		return fmt.Errorf("a Txn applied %d of %d puts", len(answer.Responses), len(puts))
+	}
+	return c.appliedAt(answer.Header.Revision)
 }
 
-func store(clients []*clientv3.Client, value string) {
+func (c *caller) appliedAt(revision int64) error {
+	if revision <= c.revision {
+		return fmt.Errorf("a put was answered with revision %d, after %d", revision, c.revision)
+	}
+	c.revision = revision
+	return nil
+}
+
+func store(clients []*clientv3.Client) {
 	var running sync.WaitGroup
 	for p := 0; p < *proposers; p++ {
 		running.Add(1)
 		go func(p int) {
 			defer running.Done()
+			caller := caller{client: clients[p%len(clients)]}
 			for number := p; number < *stored; number += *proposers {
-				if _, err := clients[p%len(clients)].Put(context.Background(), storedName(number), value); err != nil {
+				if err := caller.put(storedNames[number], values[number%len(values)]); err != nil {
 					log.Fatal(err)
 				}
 			}
 		}(p)
 	}
 	running.Wait()
-}
-
-func put(client *clientv3.Client, name, value string) error {
-	if *perCall == 1 {
-		_, err := client.Put(context.Background(), name, value)
-		return err
-	}
-	puts := make([]clientv3.Op, *perCall)
-	for i := range puts {
-		puts[i] = clientv3.OpPut(fmt.Sprintf("%s-%d", name, i), value)
-	}
-	_, err := client.Txn(context.Background()).Then(puts...).Commit()
-	return err
 }
 
 func min(a, b int) int {
