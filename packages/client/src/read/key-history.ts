@@ -13,7 +13,7 @@ import { composed, readableForms } from '../model/unicode-forms.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
 import { olderState } from '../transport/replicas.ts'
 import { findNamespace } from '../verify/namespaces.ts'
-import { locate, parsePosition } from '../verify/positions.ts'
+import { locate, parsePosition, type Location } from '../verify/positions.ts'
 import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
 import { notKnown } from './listing.ts'
 import {
@@ -225,8 +225,7 @@ interface Page {
 async function readPage(reader: Reader, name: string, query: HistoryQuery, until: string | undefined): Promise<Page> {
   const { view, replicas } = reader.context
   const { namespace, key } = query
-  if (until !== undefined) await view.logs.trace({ view })
-  const end = until === undefined ? undefined : locate(view.lineage, until)
+  const end = until === undefined ? undefined : await locate(view.lineage, until)
   const before = query.before ?? (end && positionAfter(end))
   const seenSize = Math.max(view.trusted.head!.treeSize, end?.generation === view.generation ? end.leaf + 1 : 0)
   return replicas.read(async (connection) => {
@@ -257,8 +256,7 @@ async function readPage(reader: Reader, name: string, query: HistoryQuery, until
 /** The proven log time of a position in any log of the cluster, milliseconds. */
 async function logTimeAt({ view: { logs } }: ReadContext, position: string): Promise<number> {
   return logs.readingSuccessorOf(await logs.require(parsePosition(position).origin), async ({ view, replicas }) => {
-    await logs.trace({ view })
-    const { generation, leaf } = locate(view.lineage, position)
+    const { generation, leaf } = await locate(view.lineage, position)
     return replicas.read(async (connection) => {
       const { leafRecord: record, tlogProof } = proofIn(await connection.receipt(leaf, publishedMsMax, generation))
       await proveLeaf(view, connection, { index: leaf, record, tlogProof })
@@ -271,7 +269,7 @@ async function logTimeAt({ view: { logs } }: ReadContext, position: string): Pro
 const publishedMsMax = 5_000
 
 /** A position without a command stands for all commands of its leaf. */
-function positionAfter({ generation, leaf, command }: ReturnType<typeof locate>): CommandPosition {
+function positionAfter({ generation, leaf, command }: Location): CommandPosition {
   return command === undefined ? { generation, leaf: leaf + 1, command: 0 } : { generation, leaf, command: command + 1 }
 }
 

@@ -52,6 +52,19 @@ export async function retryTransient<T>(
   }
 }
 
+/** As {@link retryTransient}, but resolves to undefined after an abort, because nobody waits for the error then. */
+export function retryUntilAborted<T>(
+  replicas: Replicas,
+  timeoutMs: number,
+  signal: AbortSignal,
+  read: () => Promise<T>,
+): Promise<T | undefined> {
+  return retryTransient(replicas, { timeoutMs, signal }, read).catch((error: unknown) => {
+    if (signal.aborted) return undefined
+    throw error
+  })
+}
+
 /** Runs a read-only call: {@link retryTransient} under the caller's deadline. */
 export function readWithDeadline<T>(
   replicas: Replicas,

@@ -28,11 +28,16 @@ export class Directory {
   readonly checkpoint: VerifiedCheckpoint
   /** The addresses of replicas by their id in hex, as one replica claims. */
   readonly addresses: ReadonlyMap<string, string>
+  /** The predecessors of each group, by its id in hex. */
+  readonly #before = new Map<string, GroupEntry[]>()
 
   private constructor(parts: Pick<Directory, 'entries' | 'checkpoint' | 'addresses'>) {
     this.entries = parts.entries
     this.checkpoint = parts.checkpoint
     this.addresses = parts.addresses
+    for (const entry of parts.entries) {
+      for (const next of entry.successors ?? []) this.#before.set(toHex(next), [...this.before({ group: next }), entry])
+    }
   }
 
   /**
@@ -77,8 +82,16 @@ export class Directory {
   }
 
   /** The predecessors of a log. */
-  before({ group }: GroupEntry): GroupEntry[] {
-    return this.entries.filter(({ successors }) => successors?.some((next) => equalBytes(next, group)) === true)
+  before({ group }: Pick<GroupEntry, 'group'>): readonly GroupEntry[] {
+    return this.#before.get(toHex(group)) ?? []
+  }
+
+  /** All groups that a group succeeds, directly or not, the newest first. The root log is not among them. */
+  groupsBefore(log: GroupEntry): GroupEntry[] {
+    const found = new Set(this.before(log))
+    // A set's iterator also visits what is added meanwhile.
+    for (const each of found) for (const before of this.before(each)) found.add(before)
+    return [...found].filter(({ number }) => number > 0).sort((a, b) => b.generation - a.generation)
   }
 
   /** A group that has the sessions of an ended log, and has not ended itself. */

@@ -11,6 +11,7 @@ import {
   unsignedLeaf,
   type CosignerSet,
   type GroupEntry,
+  type SuccessorStart,
 } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { receiptBytesMax, verifyGroupCheckpoint, type VerifiedCheckpoint } from '@cipherlog/registry'
@@ -19,7 +20,7 @@ import { checkExtends } from './consistency.ts'
 import { type Directory } from './directory.ts'
 import { type Position } from './recent-keys.ts'
 import { type TrustedState } from './trusted-state.ts'
-import { GroupLineage, type Lineage } from './lineage.ts'
+import { type Lineage } from './lineage.ts'
 import { isSameLog, type LogId, type LogView } from './log-view.ts'
 import { type Logs } from './logs.ts'
 import { type ProvenView, type RegistryView } from './registry-view.ts'
@@ -43,8 +44,10 @@ export interface GroupViewOptions {
   /** Proves the newest checkpoint of the group. */
   readonly newest: () => Promise<unknown>
   readonly trusted: TrustedState
-  /** The predecessors of this log. */
-  readonly before: readonly LogView[]
+  /** What this client has used in the groups that this one succeeds, the newest first. */
+  readonly before: readonly (LogId & { readonly trusted: TrustedState })[]
+  /** Builds the lineage, which only readers of the log need. */
+  readonly lineage: () => Lineage
 }
 
 export class GroupView implements LogView {
@@ -64,14 +67,12 @@ export class GroupView implements LogView {
     this.trusted = trusted
   }
 
-  /** @throws PolicyError `ERR_KEY_UNPROVEN` before {@link GroupView.begin}. */
   get lineage(): Lineage {
-    if (this.#lineage === undefined) throw new PolicyError('ERR_KEY_UNPROVEN', 'The group is not proven yet.')
-    return this.#lineage
+    return (this.#lineage ??= this.#options.lineage())
   }
 
-  /** Proves where the predecessors of this log ended, which its first leaf records. */
-  async begin(connection: Connection): Promise<void> {
+  /** Proves the first leaf of this log, which records when it began and where its predecessors ended. */
+  async proveStart(connection: Connection): Promise<SuccessorStart> {
     await this.accept(connection, (await connection.checkpoint()).checkpoint)
     const { signed } = await connection.leaf(0)
     const { leafRecord, tlogProof } = decode(groupReceipt, await connection.receipt(0, startMsMax), receiptBytesMax)
@@ -83,9 +84,7 @@ export class GroupView implements LogView {
         'The replica returned the wrong first leaf of the group; ask another replica.',
       )
     }
-    const start = decode(successorStart, decode(unsignedLeaf, signed)[0])
-    const before = this.#options.before.map(({ lineage }) => lineage)
-    this.#lineage = new GroupLineage(before, this.trusted.origin, start)
+    return decode(successorStart, decode(unsignedLeaf, signed)[0])
   }
 
   get logs(): Logs {
@@ -135,9 +134,11 @@ export class GroupView implements LogView {
   lastSeen(namespace: string, key: Uint8Array): (Position & LogId) | undefined {
     const here = this.trusted.position(namespace, key)
     if (here !== undefined) return { ...here, group: this.group, generation: this.generation }
-    // Only one of two merged logs had the key, but both may succeed a log that had it.
-    const seen = this.#options.before.flatMap((log) => log.lastSeen(namespace, key) ?? [])
-    return seen.sort((a, b) => b.generation - a.generation)[0]
+    for (const { trusted, group, generation } of this.#options.before) {
+      const seen = trusted.position(namespace, key)
+      if (seen !== undefined) return { ...seen, group, generation }
+    }
+    return this.#options.root.lastSeen(namespace, key)
   }
 
   /** Accepts any log of the cluster, because a command for a key is stored only in logs that served the key. */

@@ -1,56 +1,53 @@
-import { type SuccessorStart } from '@cipherlog/format'
 import { expect, test } from 'vitest'
-import { GroupLineage, predecessorsOf, type Lineage, type LogStart } from './lineage.ts'
-import { generationsOf } from './positions.ts'
+import { GroupLineage, RootLineage, type GroupOfLineage, type Lineage, type RootGenerations } from './lineage.ts'
 
 const end = (treeSize: number) => ({ treeSize, rootHash: new Uint8Array(32) })
 
 /** The root log after restores at these sizes. */
-function rootAfter(...sizes: readonly number[]): Lineage {
-  const groupStarts = sizes.map((size, i): LogStart => ({
-    start: { generation: i + 1, startedAt: i, end: end(size) },
-  }))
-  return {
-    generation: sizes.length,
-    origin: `root/${sizes.length}`,
-    groupStarts,
-    originOf: (generation) => `root/${generation}`,
-    endOf: (generation) => groupStarts[generation],
-  }
+function rootAfter(...sizes: readonly number[]): RootGenerations {
+  const groupStarts = sizes.map((size, i) => ({ start: { generation: i + 1, startedAt: i, end: end(size) } }))
+  return { groupStarts, originOf: (generation) => `root/${generation}`, endOf: (generation) => groupStarts[generation] }
 }
 
-function startOf(generation: number, predecessors: SuccessorStart['predecessors']): SuccessorStart {
-  const ids = {
-    cluster: new Uint8Array(32),
-    group: new Uint8Array(16),
-    registryHead: { number: 0, digest: new Uint8Array(32) },
-  }
-  return {
-    version: 2 as const,
-    ...ids,
-    generation,
-    height: 1,
-    from: new Uint8Array(0),
-    order: 0,
-    predecessors,
-    startedAt: 9,
-  }
+const generationOf = (origin: string): number => Number(origin.split('/')[1])
+
+/** @param sizes - the sizes of its predecessors, by origin. */
+function group(origin: string, sizes: Readonly<Record<string, number>>): GroupOfLineage {
+  const generation = generationOf(origin)
+  const predecessors = Object.entries(sizes).map(([each, size]) => ({ origin: each, end: end(size) }))
+  const before = Object.keys(sizes)
+    .map(generationOf)
+    .sort((a, b) => a - b)
+  return { generation, origin, before, start: async () => ({ generation, startedAt: 9, predecessors }) }
 }
 
-test('a group that began before a restore succeeds the root log as it was then', () => {
-  const root = rootAfter(20, 30)
-  const first = new GroupLineage([root], 'first/2', startOf(2, [{ origin: 'root/1', end: end(12) }]))
-  expect(generationsOf(first)).toEqual([0, 1, 2])
+const sizesOf = (lineage: Lineage) =>
+  Promise.all(lineage.generations.map(async (generation) => (await lineage.endOf(generation))?.treeSize))
+
+test('a group that began before a restore succeeds the root log as it was then', async () => {
+  const root = new RootLineage(rootAfter(20, 30), 1)
+  const first = new GroupLineage(root, [group('first/2', { 'root/1': 12 })])
+  expect(first.generations).toEqual([0, 1, 2])
   expect([0, 1, 2].map((generation) => first.originOf(generation))).toEqual(['root/0', 'root/1', 'first/2'])
-  expect([0, 1, 2].map((generation) => first.endOf(generation)?.start.end.treeSize)).toEqual([20, 12, undefined])
-  expect([0, 1, 2].map((generation) => predecessorsOf(first, generation))).toEqual([[], [0], [1]])
-  const next = new GroupLineage([first], 'next/5', startOf(5, [{ origin: 'first/2', end: end(40) }]))
-  expect(generationsOf(next)).toEqual([0, 1, 2, 5])
-  expect(next.endOf(2)!.start.end.treeSize).toBe(40)
+  expect(await sizesOf(first)).toEqual([20, 12, undefined])
+  expect([0, 1, 2].map((generation) => first.before(generation))).toEqual([[], [0], [1]])
+  const next = new GroupLineage(root, [group('next/5', { 'first/2': 40 }), group('first/2', { 'root/1': 12 })])
+  expect(next.generations).toEqual([0, 1, 2, 5])
+  expect(await sizesOf(next)).toEqual([20, 12, 40, undefined])
 })
 
-test('a group of a cluster that was not restored succeeds the newest root log', () => {
-  const group = new GroupLineage([rootAfter()], 'first/1', startOf(1, [{ origin: 'root/0', end: end(12) }]))
-  expect(generationsOf(group)).toEqual([0, 1])
-  expect(group.endOf(0)!.start.end.treeSize).toBe(12)
+test('a group of a cluster that was not restored succeeds the newest root log', async () => {
+  const first = new GroupLineage(new RootLineage(rootAfter(), 0), [group('first/1', { 'root/0': 12 })])
+  expect(first.generations).toEqual([0, 1])
+  expect(await sizesOf(first)).toEqual([12, undefined])
+})
+
+test('each of two merged groups ends where their successor says', async () => {
+  const merged = new GroupLineage(new RootLineage(rootAfter(), 0), [
+    group('first/1', { 'root/0': 12 }),
+    group('right/2', { 'first/1': 7 }),
+    group('left/3', { 'first/1': 7 }),
+    group('both/4', { 'left/3': 30, 'right/2': 20 }),
+  ])
+  expect(await sizesOf(merged)).toEqual([12, 7, 20, 30, undefined])
 })

@@ -2,100 +2,138 @@
  * A lineage is a log together with all logs whose data it has: the generations of the root log, and the predecessors of
  * a group. Each has a unique generation, higher than those of its predecessors. So a generation and a leaf number
  * identify a leaf in any of them.
+ *
+ * The policy chain and the directory prove which logs a lineage has. When a group began, and where its predecessors
+ * ended, is proven by its first leaf. That takes requests, so it is done only for the logs that a reader asks about.
  */
 import { type SuccessorStart } from '@cipherlog/format'
-import { generationsOf } from './positions.ts'
 
-/** How a log began, and where the one before it had ended. */
-export interface LogStart {
-  readonly start: Pick<SuccessorStart, 'generation' | 'startedAt'> & {
-    readonly end: SuccessorStart['predecessors'][number]['end']
-  }
+/** Where a log ended, and the successor that recorded it. */
+export interface LogEnd {
+  readonly treeSize: number
+  readonly successor: Pick<SuccessorStart, 'generation' | 'startedAt'>
 }
 
 export interface Lineage {
   /** The generation of the newest log. */
   readonly generation: number
   readonly origin: string
-  /** All but the first log, in order of generation. */
-  readonly groupStarts: readonly LogStart[]
+  /** The generations of all logs, oldest first. */
+  readonly generations: readonly number[]
   originOf(generation: number): string
-  /** The start of this log's successor. Undefined if it has none. */
-  endOf(generation: number): LogStart | undefined
-  /** The generations of a log's predecessors. Missing if each generation succeeds the one before it. */
-  before?(generation: number): readonly number[]
+  /** The generations of a log's predecessors. After a merge there are two. */
+  before(generation: number): readonly number[]
+  /** The first log time of a log, in milliseconds; -Infinity for generation 0. */
+  startedAt(generation: number): Promise<number>
+  /** Undefined if the log has no successor in this lineage. */
+  endOf(generation: number): Promise<LogEnd | undefined>
 }
 
-/** The generations of a log's predecessors. After a merge there are two. */
-export function predecessorsOf(lineage: Lineage, generation: number): readonly number[] {
-  return (
-    lineage.before?.(generation) ??
-    generationsOf(lineage)
-      .filter((each) => each < generation)
-      .slice(-1)
-  )
+interface Restore {
+  readonly start: LogEnd['successor'] & { readonly end: { readonly treeSize: number } }
 }
 
-/**
- * The lineage of a log as it was before a restore, if a group succeeded that earlier generation.
- * @param origins - the origins of the group's predecessors.
- */
-function asOf(log: Lineage, origins: readonly string[]): Lineage {
-  const generation = generationsOf(log).findLast((each) => origins.includes(log.originOf(each))) ?? log.generation
-  if (generation === log.generation) return log
-  return {
-    generation,
-    origin: log.originOf(generation),
-    groupStarts: log.groupStarts.filter(({ start }) => start.generation <= generation),
-    originOf: (each) => log.originOf(each),
-    endOf: (each) => (each < generation ? log.endOf(each) : undefined),
-    before: (each) => predecessorsOf(log, each),
+/** The part of a policy chain that describes the generations of the root log. */
+export interface RootGenerations {
+  readonly groupStarts: readonly Restore[]
+  originOf(generation: number): string
+  endOf(generation: number): Restore | undefined
+}
+
+/** The generations of the root log, up to a given one. */
+export class RootLineage implements Lineage {
+  readonly generation: number
+  readonly #policy: RootGenerations
+
+  constructor(policy: RootGenerations, generation: number) {
+    this.#policy = policy
+    this.generation = generation
   }
+
+  get origin(): string {
+    return this.originOf(this.generation)
+  }
+
+  get generations(): number[] {
+    const restored = this.#policy.groupStarts.map(({ start }) => start.generation)
+    return [0, ...restored.filter((each) => each <= this.generation)]
+  }
+
+  originOf(generation: number): string {
+    return this.#policy.originOf(generation)
+  }
+
+  before(generation: number): readonly number[] {
+    return this.generations.filter((each) => each < generation).slice(-1)
+  }
+
+  async startedAt(generation: number): Promise<number> {
+    return this.#policy.groupStarts.find(({ start }) => start.generation === generation)?.start.startedAt ?? -Infinity
+  }
+
+  async endOf(generation: number): Promise<LogEnd | undefined> {
+    const start = generation < this.generation ? this.#policy.endOf(generation)?.start : undefined
+    return start && { treeSize: start.end.treeSize, successor: start }
+  }
+}
+
+/** A group of a lineage. */
+export interface GroupOfLineage {
+  readonly generation: number
+  readonly origin: string
+  /** The generations of its predecessors. */
+  readonly before: readonly number[]
+  /** Proves its first leaf. */
+  readonly start: () => Promise<Pick<SuccessorStart, 'generation' | 'startedAt' | 'predecessors'>>
 }
 
 /** The lineage of a group: the generations of the root log, the group's predecessors, and the group itself. */
 export class GroupLineage implements Lineage {
   readonly generation: number
   readonly origin: string
-  readonly groupStarts: readonly LogStart[]
-  readonly #before: readonly Lineage[]
-  readonly #own: readonly LogStart[]
+  readonly generations: readonly number[]
+  readonly #root: Lineage
+  readonly #groups = new Map<number, GroupOfLineage>()
+  /** The first successor of each log. Both halves of a split record the same end. */
+  readonly #successors = new Map<number, GroupOfLineage>()
 
-  /** @param logs - the lineages of the group's predecessors. They may have continued in later generations. */
-  constructor(logs: readonly Lineage[], origin: string, { generation, startedAt, predecessors }: SuccessorStart) {
-    const origins = predecessors.map((each) => each.origin)
-    const before = logs.map((log) => asOf(log, origins))
-    this.generation = generation
-    this.origin = origin
-    this.#before = before
-    this.#own = before.map((log, i) => {
-      const { end } = predecessors.find((each) => each.origin === log.origin) ?? predecessors[i]!
-      return { start: { generation, startedAt, end } }
-    })
-    const starts = [...before.flatMap(({ groupStarts }) => groupStarts), this.#own[0]!]
-    this.groupStarts = [...new Map(starts.map((each) => [each.start.generation, each])).values()].sort(
-      (a, b) => a.start.generation - b.start.generation,
-    )
+  /**
+   * @param root - ends with the generation that handed its data over. The root log may have been restored since.
+   * @param groups - the group and all groups that it succeeds, in any order.
+   */
+  constructor(root: Lineage, groups: readonly GroupOfLineage[]) {
+    const inOrder = groups.toSorted((a, b) => a.generation - b.generation)
+    for (const group of inOrder) {
+      this.#groups.set(group.generation, group)
+      for (const each of group.before) if (!this.#successors.has(each)) this.#successors.set(each, group)
+    }
+    this.#root = root
+    this.generation = inOrder.at(-1)!.generation
+    this.origin = inOrder.at(-1)!.origin
+    this.generations = [...root.generations, ...this.#groups.keys()]
   }
 
   originOf(generation: number): string {
-    if (generation === this.generation) return this.origin
-    return (this.#with(generation) ?? this.#before[0]!).originOf(generation)
-  }
-
-  endOf(generation: number): LogStart | undefined {
-    const at = this.#before.findIndex((log) => log.generation === generation)
-    return at === -1 ? this.#with(generation)?.endOf(generation) : this.#own[at]
+    return this.#groups.get(generation)?.origin ?? this.#root.originOf(generation)
   }
 
   before(generation: number): readonly number[] {
-    if (generation === this.generation) return this.#before.map((log) => log.generation)
-    const log = this.#with(generation)
-    return log === undefined ? [] : predecessorsOf(log, generation)
+    return this.#groups.get(generation)?.before ?? this.#root.before(generation)
   }
 
-  /** The predecessor whose lineage contains a generation. */
-  #with(generation: number): Lineage | undefined {
-    return this.#before.find((log) => generationsOf(log).includes(generation))
+  async startedAt(generation: number): Promise<number> {
+    const group = this.#groups.get(generation)
+    return group === undefined ? this.#root.startedAt(generation) : (await group.start()).startedAt
+  }
+
+  async endOf(generation: number): Promise<LogEnd | undefined> {
+    const next = this.#successors.get(generation)
+    if (next === undefined) return this.#root.endOf(generation)
+    const successor = await next.start()
+    const { predecessors } = successor
+    const origin = this.originOf(generation)
+    const { end } =
+      predecessors.find((each) => each.origin === origin) ?? predecessors[next.before.indexOf(generation)]!
+    return { treeSize: end.treeSize, successor }
   }
 }

@@ -15,7 +15,7 @@ import {
   sleep,
   toHex,
 } from '@cipherlog/core'
-import { type GroupEntry } from '@cipherlog/format'
+import { type GroupEntry, type SuccessorStart } from '@cipherlog/format'
 import { rangeContains, routingKeyOf } from '@cipherlog/registry'
 import { logEnded, noResult } from '../model/errors.ts'
 import { keyBefore } from '../model/key-before.ts'
@@ -23,6 +23,7 @@ import { type Connection, type Dial } from '../transport/connection.ts'
 import { BehindError, Replicas } from '../transport/replicas.ts'
 import { Directory, hasDirectory } from './directory.ts'
 import { GroupView } from './group-view.ts'
+import { GroupLineage, RootLineage, type Lineage } from './lineage.ts'
 import { originOf, type LogId, type LogView } from './log-view.ts'
 import { type RegistryView, type RegistryViewOptions } from './registry-view.ts'
 import { TrustedState } from './trusted-state.ts'
@@ -35,8 +36,6 @@ export interface OpenLog {
 
 interface GroupLog extends OpenLog {
   readonly view: GroupView
-  /** Its predecessors. */
-  readonly before: readonly OpenLog[]
 }
 
 export interface LogsOptions extends Omit<RegistryViewOptions, 'trustPolicy' | 'learn'> {
@@ -52,8 +51,10 @@ export class Logs {
   readonly #known = new Map<string, Promise<GroupLog>>()
   readonly #opened = new Map<string, OpenLog>()
   readonly #opening = new Map<string, Promise<OpenLog>>()
-  /** Logs whose beginning is proven, or is being proven. */
-  readonly #traced = new Map<string, Promise<void>>()
+  /** The first leaves of groups that are proven, or are being proven. */
+  readonly #starts = new Map<string, Promise<SuccessorStart>>()
+  /** The trusted states of the known groups and of the groups that they succeed. */
+  readonly #trusted = new Map<string, Promise<TrustedState>>()
   /** The replicas of each group. They learn the addresses of new members from each new directory. */
   readonly #replicasOfGroups = new Map<GroupEntry, Replicas>()
 
@@ -273,29 +274,6 @@ export class Logs {
     return isOne ? undefined : this.renew()
   }
 
-  /**
-   * Proves where the predecessors of a group ended, which gives its view a lineage. Only readers of older logs need
-   * that. A writer would have to wait for every log that the cluster ever had.
-   */
-  trace({ view }: Pick<OpenLog, 'view'>): Promise<void> {
-    const name = toHex(view.group)
-    let tracing = this.#traced.get(name)
-    if (tracing === undefined) {
-      tracing = this.#trace(name)
-      this.#traced.set(name, tracing)
-      tracing.catch(() => this.#traced.delete(name))
-    }
-    return tracing
-  }
-
-  async #trace(group: string): Promise<void> {
-    // The root log has its lineage from its registry.
-    const log = await this.#known.get(group)
-    if (log === undefined) return
-    await Promise.all(log.before.map((each) => this.trace(each)))
-    await log.replicas.read((connection) => log.view.begin(connection))
-  }
-
   /** Asks the root log for its newest directory. */
   renew(): Promise<Directory> {
     const { view, replicas } = this.#options
@@ -324,42 +302,51 @@ export class Logs {
   }
 
   #open(entry: GroupEntry): Promise<OpenLog> {
-    const name = toHex(entry.group)
-    let opening = this.#opening.get(name)
-    if (opening === undefined) {
-      opening = this.#begin(entry)
-      this.#opening.set(name, opening)
-      opening.then(
-        (opened) => void this.#opened.set(name, opened),
-        () => void this.#opening.delete(name),
-      )
-    }
-    return opening
+    return once(this.#opening, entry, async () => {
+      const log = entry.number === 0 ? this.root : await this.#know(entry)
+      if (log !== this.root) await log.replicas.read((connection) => acceptNewest(log.view, connection))
+      this.#opened.set(toHex(entry.group), log)
+      return log
+    })
   }
 
-  async #begin(entry: GroupEntry): Promise<OpenLog> {
-    const log = await this.#know(entry)
-    if (log !== this.root) await log.replicas.read((connection) => acceptNewest(log.view, connection))
-    return log
+  #know(entry: GroupEntry): Promise<GroupLog> {
+    return once(this.#known, entry, () => this.#load(entry))
   }
 
-  #know(entry: GroupEntry): Promise<OpenLog> {
-    if (entry.number === 0) return Promise.resolve(this.root)
-    const name = toHex(entry.group)
-    let known = this.#known.get(name)
-    if (known === undefined) {
-      known = this.#load(entry)
-      this.#known.set(name, known)
-      known.catch(() => this.#known.delete(name))
-    }
-    return known
+  #trustedStateOf(entry: GroupEntry): Promise<TrustedState> {
+    const { view, memory } = this.#options
+    return once(this.#trusted, entry, () => TrustedState.load(originOf(view, entry), memory))
   }
 
-  /** Loads the trusted state of a log and of its predecessors. No replica is asked. */
-  async #load(entry: GroupEntry): Promise<GroupLog> {
-    const { view: root, replicas: ofRoot, memory, clock, random, readMsMax } = this.#options
+  #startOf(entry: GroupEntry): Promise<SuccessorStart> {
+    return once(this.#starts, entry, async () => {
+      const { view, replicas } = await this.#know(entry)
+      return replicas.read((connection) => view.proveStart(connection))
+    })
+  }
+
+  #lineageOf(log: GroupEntry): Lineage {
+    const { view } = this.#options
     const directory = this.#directory!
-    const before = await Promise.all(directory.before(entry).map((log) => this.#know(log)))
+    const groups = [log, ...directory.groupsBefore(log)].map((entry) => ({
+      generation: entry.generation,
+      origin: originOf(view, entry),
+      before: directory.before(entry).map(({ generation }) => generation),
+      start: () => this.#startOf(entry),
+    }))
+    return new GroupLineage(new RootLineage(view.current.policy, directory.entries[0]!.generation), groups)
+  }
+
+  /** Loads the trusted state of a group and of the groups that it succeeds. No replica is asked. */
+  async #load(entry: GroupEntry): Promise<GroupLog> {
+    const { view: root, replicas: ofRoot, clock, random, readMsMax } = this.#options
+    const before = await Promise.all(
+      this.#directory!.groupsBefore(entry).map(async (each) => {
+        return { group: each.group, generation: each.generation, trusted: await this.#trustedStateOf(each) }
+      }),
+    )
+    const trusted = await this.#trustedStateOf(entry)
     const addresses = addressesOf(this.#directory!, entry)
     const endpoints = addresses.length === 0 ? ofRoot.addresses : addresses
     const replicas = new Replicas({
@@ -375,11 +362,24 @@ export class Logs {
       openRoot: (note) => ofRoot.read((connection) => root.open(connection, note)),
       newest: () => replicas.read((connection) => acceptNewest(view, connection)),
       entry,
-      trusted: await TrustedState.load(originOf(root, entry), memory),
-      before: before.map((log) => log.view),
+      trusted,
+      before,
+      lineage: () => this.#lineageOf(entry),
     })
-    return { view, replicas, before }
+    return { view, replicas }
   }
+}
+
+/** Starts `work` once for each group, and again after it has failed. */
+function once<T>(results: Map<string, Promise<T>>, { group }: GroupEntry, work: () => Promise<T>): Promise<T> {
+  const name = toHex(group)
+  let result = results.get(name)
+  if (result === undefined) {
+    result = work()
+    results.set(name, result)
+    result.catch(() => results.delete(name))
+  }
+  return result
 }
 
 /** The addresses of a group's members and of its successors' members, who answer for it after its own have left. */

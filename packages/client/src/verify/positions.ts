@@ -7,9 +7,10 @@
 import { PolicyError } from '@cipherlog/core'
 import { type Lineage } from './lineage.ts'
 
-/** All generations, oldest first. */
-export function generationsOf({ groupStarts }: Lineage): number[] {
-  return [0, ...groupStarts.map(({ start }) => start.generation)]
+export interface Location {
+  readonly generation: number
+  readonly leaf: number
+  readonly command?: number
 }
 
 /**
@@ -18,10 +19,7 @@ export function generationsOf({ groupStarts }: Lineage): number[] {
  * @throws PolicyError `ERR_POLICY_RESTORED` if a restore removed the position, `ERR_POLICY_ORIGIN` if it is of another
  *   log, `ERR_POLICY_GENERATION` if it is of a later generation than this client knows.
  */
-export function locate(
-  lineage: Lineage,
-  position: string,
-): { readonly generation: number; readonly leaf: number; readonly command?: number } {
+export async function locate(lineage: Lineage, position: string): Promise<Location> {
   const { origin, ...rest } = parsePosition(position)
   const generation = generationOfOrigin(lineage, origin)
   if (generation === undefined) {
@@ -34,7 +32,7 @@ export function locate(
       { details: { generation, current: lineage.generation } },
     )
   }
-  const point = backupPointBefore(lineage, position)
+  const point = await backupPointBefore(lineage, position)
   if (point !== undefined) throw restored(position, point)
   return { generation, ...rest }
 }
@@ -49,24 +47,24 @@ export interface BackupPoint {
 }
 
 /** The end of a log of the lineage; undefined if it has not ended. */
-export function backupPointOf(lineage: Lineage, generation: number): BackupPoint | undefined {
-  const start = lineage.endOf(generation)?.start
-  if (start === undefined) return undefined
-  const restoredSize = start.end.treeSize
+export async function backupPointOf(lineage: Lineage, generation: number): Promise<BackupPoint | undefined> {
+  const end = await lineage.endOf(generation)
+  if (end === undefined) return undefined
+  const restoredSize = end.treeSize
   return {
     goOnAfter: `${lineage.originOf(generation)}#${restoredSize - 1}`,
     restoredSize,
-    generation: start.generation,
+    generation: end.successor.generation,
   }
 }
 
 /** The backup point of the restore that removed a position. Undefined if the position was kept. */
-export function backupPointBefore(lineage: Lineage, position: string): BackupPoint | undefined {
+export async function backupPointBefore(lineage: Lineage, position: string): Promise<BackupPoint | undefined> {
   const { origin, leaf } = parsePosition(position)
   const generation = generationOfOrigin(lineage, origin)!
   // A generation that is not in the chain was removed as a whole.
-  const kept = generationsOf(lineage).findLast((known) => known <= generation)!
-  const point = backupPointOf(lineage, kept)
+  const kept = lineage.generations.findLast((known) => known <= generation)!
+  const point = await backupPointOf(lineage, kept)
   return point !== undefined && (kept !== generation || leaf >= point.restoredSize) ? point : undefined
 }
 
@@ -85,7 +83,7 @@ export function lineageOf(lineages: readonly Lineage[], position: string): Linea
 }
 
 /** Undefined if the origin is of another cluster. */
-export function generationOfOrigin(lineage: Lineage, origin: string): number | undefined {
+export function generationOfOrigin(lineage: Pick<Lineage, 'originOf'>, origin: string): number | undefined {
   const generation = Number(/\/(0|[1-9][0-9]{0,14})$/.exec(origin)?.[1])
   return Number.isNaN(generation) || lineage.originOf(generation) !== origin ? undefined : generation
 }

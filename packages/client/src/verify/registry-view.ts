@@ -40,7 +40,7 @@ import { type Connection } from '../transport/connection.ts'
 import { checkConsistency, checkExtends } from './consistency.ts'
 import { type Position } from './recent-keys.ts'
 import { TrustedState, type ClientMemory, type ProvenHead } from './trusted-state.ts'
-import { type Lineage } from './lineage.ts'
+import { RootLineage, type Lineage } from './lineage.ts'
 import { type LogId, type LogView } from './log-view.ts'
 import { Logs } from './logs.ts'
 import { BehindError, publishingMs, type Replicas } from '../transport/replicas.ts'
@@ -115,7 +115,8 @@ export class RegistryView implements LogView {
 
   /** The generations of the policy chain. */
   get lineage(): Lineage {
-    return this.current.policy
+    const { policy } = this.current
+    return new RootLineage(policy, policy.generation)
   }
 
   get logTime(): number {

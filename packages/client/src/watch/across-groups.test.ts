@@ -39,6 +39,48 @@ async function merge(): Promise<void> {
   await lower!.record()
 }
 
+test('the first call of a new client takes no more requests after many splits and merges than after one', async () => {
+  const change = async (): Promise<void> => {
+    const ending = testLog.groups.at(-1)!
+    await ending.split(routingKeyOf('rates'))
+    await ending.record()
+    const [lower, upper] = testLog.groups.slice(-2)
+    await lower!.merge(upper!)
+    await lower!.record()
+  }
+  const requests = async (): Promise<Record<string, number>> => {
+    await log.kv('rates').put('chf', 1)
+    const { position } = await log.kv('rates').put('chf', 2)
+    await (await log.kv('rates').put('chf', 3)).receipt()
+    const since = testLog.clock.time + 1
+    const calls: Record<string, (handle: Cipherlog) => Promise<unknown>> = {
+      get: (handle) => handle.kv('rates').get('chf'),
+      getAt: (handle) => handle.kv('rates').get('chf', { at: position }),
+      list: (handle) => allOf(handle.kv('rates').list()),
+      newest: (handle) => handle.read({ backwards: true, limit: 1 }),
+      after: (handle) => handle.read({ after: position }),
+      watch: async (handle) => {
+        for await (const { caughtUp } of handle.watch({ since, caughtUp: true })) if (caughtUp === true) break
+      },
+      put: (handle) => handle.kv('rates').put('chf', 4),
+    }
+    const counts: Record<string, number> = {}
+    for (const [name, call] of Object.entries(calls)) {
+      testLog.calls.length = 0
+      await call(await connect())
+      // The number of tiles depends on the sizes of the trees.
+      counts[name] = testLog.calls.filter(({ method }) => method !== 'tile').length
+      const asked = new Set(testLog.calls.flatMap(({ group }) => group ?? []))
+      expect([name, asked.size, asked.has(testLog.groups.at(-1)!)]).toEqual([name, 1, true])
+    }
+    return counts
+  }
+  await change()
+  const afterOne = await requests()
+  for (let i = 0; i < 5; i++) await change()
+  expect(await requests()).toEqual(afterOne)
+})
+
 test('a position of a group that a handle does not know yet works as a condition and in a read', async () => {
   const rates = (handle: Cipherlog) => handle.kv('rates', { partition: 'fx' })
   const stale = [await connect(), await connect(), await connect(), await connect()] as const

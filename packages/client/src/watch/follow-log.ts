@@ -3,7 +3,7 @@ import { type WatchedLeaf } from '@cipherlog/api'
 import { CipherlogError, errorCode, sleep, VerificationError } from '@cipherlog/core'
 import { logEnded } from '../model/errors.ts'
 import { type Connection, type RangeQuery, type WatchQuery } from '../transport/connection.ts'
-import { isTransient } from '../transport/read-retries.ts'
+import { isTransient, retryUntilAborted } from '../transport/read-retries.ts'
 import { faultOf } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { logTimeOf } from '../verify/stored-command.ts'
@@ -40,7 +40,8 @@ export async function* followLog(
 ): AsyncGenerator<WatchEntry | CaughtUp, PartStart | undefined> {
   const { replicas, view, clock } = context
   const { leaf: firstLeaf, commandsDone, knownSize, fromOldest, since } = start
-  const treeSize = view.lineage.endOf(generation)?.start.end.treeSize
+  const treeSize = (await retryUntilAborted(replicas, idleMsMax, signal, () => view.lineage.endOf(generation)))
+    ?.treeSize
   let next = firstLeaf
   let doubted = 0
   let { tellsEnd } = options

@@ -73,9 +73,7 @@ export interface LogContext extends ReadContext {
 
 /** A context for each log that has the newest commands of a namespace, or of all namespaces. */
 export async function contextsFor(context: LogContext, namespace: string | undefined): Promise<LogContext[]> {
-  const { logs: all } = context.view
-  const logs = await all.newestOf(namespace)
-  await Promise.all(logs.map((log) => all.trace(log)))
+  const logs = await context.view.logs.newestOf(namespace)
   return logs.map((log) =>
     log.view === context.view ? context : { ...context, ...log, reader: context.reader.of(log) },
   )

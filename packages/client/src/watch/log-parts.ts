@@ -2,8 +2,8 @@
  * Determines which part of each log a reader reads. A log has one predecessor, or two after a merge, and several logs
  * can share one. Each log is read once, and only after its predecessors, so the commands of every key stay in order.
  */
-import { predecessorsOf, type Lineage } from '../verify/lineage.ts'
-import { generationsOf, lineageOf, parsePosition, locate } from '../verify/positions.ts'
+import { type Lineage } from '../verify/lineage.ts'
+import { lineageOf, parsePosition, locate } from '../verify/positions.ts'
 import { positionsOf } from './cursor.ts'
 import { contextsFor, type LogContext } from './log-entry.ts'
 import { leafAt, millisecondsOf } from './log-time.ts'
@@ -87,9 +87,9 @@ function logsOf(contexts: readonly LogContext[]): Log[] {
   const logs = new Map<string, Log>()
   for (const context of contexts) {
     const { lineage } = context.view
-    for (const generation of generationsOf(lineage)) {
+    for (const generation of lineage.generations) {
       const origin = lineage.originOf(generation)
-      const before = predecessorsOf(lineage, generation).map((each) => lineage.originOf(each))
+      const before = lineage.before(generation).map((each) => lineage.originOf(each))
       if (!logs.has(origin)) logs.set(origin, { context, generation, origin, before })
     }
   }
@@ -125,9 +125,11 @@ async function startsOf(
   }
   if (since !== undefined) {
     const ms = millisecondsOf('since', since)
+    const states = await statesAt(logs, ms)
     return async (log) => {
-      if (hasEndedBy(log, logs, ms)) return undefined
-      if (startedAt(log) > ms) return { ...wholeLog, since: ms }
+      const state = states.get(log)
+      if (state === 'ended') return undefined
+      if (state === 'not begun') return { ...wholeLog, since: ms }
       const { leaf } = await leafAt(log.context, log.generation, ms)
       return { leaf, commandsDone: 0, knownSize: leaf, fromOldest: leaf === 0, since: ms }
     }
@@ -158,23 +160,36 @@ async function endsOf(
     }
   }
   const ms = millisecondsOf('until', until)
+  const states = await statesAt(logs, ms)
   return async (log) => {
-    if (startedAt(log) > ms) return 'nothing'
+    const state = states.get(log)
+    if (state === 'not begun') return 'nothing'
     const rest = { lastLeaf: Infinity, commands: Infinity, until: ms }
-    if (hasEndedBy(log, logs, ms)) return rest
+    if (state === 'ended') return rest
     const { leaf, isAhead } = await leafAt(log.context, log.generation, ms)
     return isAhead ? rest : { ...rest, lastLeaf: leaf - 1 }
   }
 }
 
-function startedAt({ context, generation }: Log): number {
-  const { groupStarts } = context.view.lineage
-  return groupStarts.find(({ start }) => start.generation === generation)?.start.startedAt ?? -Infinity
-}
+type LogState = 'not begun' | 'serving' | 'ended'
 
-/** Whether a successor of this log had begun by then. */
-function hasEndedBy({ origin }: Log, logs: readonly Log[], ms: number): boolean {
-  return logs.some((log) => log.before.includes(origin) && startedAt(log) <= ms)
+/**
+ * The state of each log at a time. A log had ended if a successor had begun, so the search goes back from the newest
+ * logs, and proves no start of a log that had ended.
+ */
+async function statesAt(logs: readonly Log[], ms: number): Promise<ReadonlyMap<Log, LogState>> {
+  const states = new Map<Log, Promise<LogState>>()
+  const ofSuccessors = new Map<string, Promise<LogState>[]>(logs.map(({ origin }) => [origin, []]))
+  const stateOf = async ({ context, generation, origin }: Log): Promise<LogState> => {
+    if ((await Promise.all(ofSuccessors.get(origin)!)).some((state) => state !== 'not begun')) return 'ended'
+    return (await context.view.lineage.startedAt(generation)) > ms ? 'not begun' : 'serving'
+  }
+  for (const log of logs.toReversed()) {
+    const state = stateOf(log)
+    states.set(log, state)
+    for (const origin of log.before) ofSuccessors.get(origin)!.push(state)
+  }
+  return new Map(await Promise.all([...states].map(async ([log, state]) => [log, await state] as const)))
 }
 
 /** How far a reader is. */
@@ -195,22 +210,22 @@ async function parseCursor(whole: LogContext, contexts: readonly LogContext[], c
   if (positions.some((text) => lineageOf(lineages, text) === undefined)) {
     lineages = (await contextsFor(whole, undefined)).map(({ view }) => view.lineage)
   }
-  requireKept(whole.view.logs, lineages, positions)
+  await requireKept(whole.view.logs, lineages, positions)
   for (const text of positions) {
     const { origin, leaf, command } = parsePosition(text)
     // For a position of another cluster, `locate` throws the error.
     const lineage = lineageOf(lineages, text) ?? contexts[0]!.view.lineage
-    const { generation } = locate(lineage, text)
+    const { generation } = await locate(lineage, text)
     const known = at.get(origin)
     const isLater =
       known === undefined ||
       leaf > known.leaf ||
       (leaf === known.leaf && (command ?? Infinity) > (known.command ?? Infinity))
     if (isLater) at.set(origin, command === undefined ? { leaf } : { leaf, command })
-    const left = [...predecessorsOf(lineage, generation)]
+    const left = [...lineage.before(generation)]
     for (let next = left.pop(); next !== undefined; next = left.pop()) {
       const name = lineage.originOf(next)
-      if (!before.has(name)) left.push(...predecessorsOf(lineage, next))
+      if (!before.has(name)) left.push(...lineage.before(next))
       before.add(name)
     }
   }

@@ -28,7 +28,7 @@ export async function leafAt(
 ): Promise<{ readonly leaf: number; readonly isAhead: boolean }> {
   if (view.logTime === undefined || ms > view.logTime) await view.refresh()
   const { lineage } = view
-  const size = lineage.endOf(generation)?.start.end.treeSize ?? view.trusted.head!.treeSize
+  const size = (await lineage.endOf(generation))?.treeSize ?? view.trusted.head!.treeSize
   const isNewest = generation === lineage.generation
   if (isNewest && view.logTime !== undefined && ms > view.logTime) return { leaf: size, isAhead: true }
   // Leaves below `low` are earlier, and those from `high` on are not.

@@ -106,7 +106,7 @@ async function* newestFirst(
   { share, max, signal }: { readonly share: number; readonly max: number; readonly signal: AbortSignal },
 ): AsyncGenerator<WatchEntry, undefined> {
   const { lineage } = context.view
-  const treeSize = lineage.endOf(generation)?.start.end.treeSize ?? Number.MAX_SAFE_INTEGER
+  const treeSize = (await lineage.endOf(generation))?.treeSize ?? Number.MAX_SAFE_INTEGER
   let last: Pick<PartEnd, 'lastLeaf' | 'commands'> = end ?? { lastLeaf: Infinity, commands: Infinity }
   for (let more = share; ; more = Math.min(2 * more, max)) {
     const fromLeaf = Math.min(last.lastLeaf, treeSize - 1)

@@ -1,7 +1,6 @@
 import { type PolicyError } from '@cipherlog/core'
-import { type SuccessorStart } from '@cipherlog/format'
 import { expect, test } from 'vitest'
-import { GroupLineage, type Lineage } from '../verify/lineage.ts'
+import { GroupLineage, RootLineage, type GroupOfLineage, type RootGenerations } from '../verify/lineage.ts'
 import { type Logs } from '../verify/logs.ts'
 import { requireKept } from './restored-cursor.ts'
 
@@ -9,34 +8,38 @@ const restoredAt = 500
 const end = (treeSize: number) => ({ treeSize, rootHash: new Uint8Array(32) })
 
 const rootStart = { start: { generation: 10, startedAt: restoredAt, end: end(9) } }
-const root: Lineage = {
-  generation: 10,
-  origin: 'root/10',
+const policy: RootGenerations = {
   groupStarts: [rootStart],
   originOf: (generation) => `root/${generation}`,
   endOf: (generation) => (generation === 0 ? rootStart : undefined),
 }
 
-function after(log: Lineage, [origin, size]: [string, number], next: string, startedAt: number): Lineage {
+/** The groups of a lineage, with one more that succeeds the last. */
+function after(
+  groups: GroupOfLineage[],
+  [origin, size]: [string, number],
+  next: string,
+  startedAt: number,
+): GroupOfLineage[] {
   const generation = Number(next.split('/')[1])
-  const start = { generation, startedAt, predecessors: [{ origin, end: end(size) }] }
-  return new GroupLineage([log], next, start as SuccessorStart)
+  const start = async () => ({ generation, startedAt, predecessors: [{ origin, end: end(size) }] })
+  return [...groups, { generation, origin: next, before: [groups.at(-1)?.generation ?? 0], start }]
 }
 
 // The backup has the groups left/2 with 20 leaves and right/3 with 30, which come from a split of first/1.
-const first = after(root, ['root/0', 5], 'first/1', 100)
+const first = after([], ['root/0', 5], 'first/1', 100)
 const lineages = [
   after(after(first, ['first/1', 10], 'left/2', 200), ['left/2', 20], 'left/11', restoredAt),
   after(after(first, ['first/1', 10], 'right/3', 200), ['right/3', 30], 'right/12', restoredAt),
-]
+].map((groups) => new GroupLineage(new RootLineage(policy, 0), groups))
 const logs = {
-  root: { view: { lineage: root } },
+  root: { view: { lineage: new RootLineage(policy, 10) } },
   generationOf: (origin: string) => (origin.startsWith('foreign') ? undefined : Number(origin.split('/')[1])),
 } as unknown as Logs
 
-function goOnAfter(place: string): unknown {
+async function goOnAfter(place: string): Promise<unknown> {
   try {
-    requireKept(logs, lineages, place.split(','))
+    await requireKept(logs, lineages, place.split(','))
     return 'kept'
   } catch (error) {
     return (error as PolicyError).details['goOnAfter']
@@ -50,6 +53,6 @@ test.each([
   ['a group was split after the backup', 'left/2#12.0,lower/4#3.0,upper/5#1.0', 'left/2#12.0,right/3#29'],
   ['the groups were merged after the backup', 'both/4#3.0', 'left/2#19,right/3#29'],
   ['the position is of another cluster, which the caller refuses', 'foreign/4#3.0', 'kept'],
-])('goOnAfter names every group if %s', (_what, place, expected) => {
-  expect(goOnAfter(place)).toBe(expected)
+])('goOnAfter names every group if %s', async (_what, place, expected) => {
+  expect(await goOnAfter(place)).toBe(expected)
 })

@@ -1,11 +1,10 @@
 /** Tells a reader where to continue when a restore has removed its position in one or more groups. */
-import { predecessorsOf, type Lineage } from '../verify/lineage.ts'
+import { type Lineage } from '../verify/lineage.ts'
 import { type Logs } from '../verify/logs.ts'
 import { joinPositions } from './cursor.ts'
 import {
   backupPointBefore,
   backupPointOf,
-  generationsOf,
   lineageOf,
   parsePosition,
   restored,
@@ -19,13 +18,18 @@ import {
  * @throws PolicyError `ERR_POLICY_RESTORED` if a position is lost. Its `goOnAfter` keeps the other positions, because a group
  *   that it did not name would be read from its beginning.
  */
-export function requireKept(logs: Logs, lineages: readonly Lineage[], positions: readonly string[]): void {
-  const points = positions.map((position): readonly BackupPoint[] => {
+export async function requireKept(
+  logs: Logs,
+  lineages: readonly Lineage[],
+  positions: readonly string[],
+): Promise<void> {
+  const pointsOf = async (position: string): Promise<readonly BackupPoint[]> => {
     const lineage = lineageOf(lineages, position)
-    if (lineage !== undefined) return [backupPointBefore(lineage, position) ?? []].flat()
+    if (lineage !== undefined) return [(await backupPointBefore(lineage, position)) ?? []].flat()
     const isOfCluster = logs.generationOf(parsePosition(position).origin) !== undefined
     return isOfCluster ? backupPointsOfLostGroups(logs, lineages, positions) : []
-  })
+  }
+  const points = await Promise.all(positions.map(pointsOf))
   const lost = points.findIndex(({ length }) => length > 0)
   if (lost === -1) return
   const kept = positions.flatMap((position, i) =>
@@ -40,28 +44,29 @@ export function requireKept(logs: Logs, lineages: readonly Lineage[], positions:
  * the logs of the backup in which the reader has no position, and the reader has read them to their ends. If there were
  * several restores, the first one is used: entries may then be repeated, but none is skipped.
  */
-function backupPointsOfLostGroups(
+async function backupPointsOfLostGroups(
   logs: Logs,
   lineages: readonly Lineage[],
   positions: readonly string[],
-): BackupPoint[] {
-  const restoredAt = logs.root.view.lineage.groupStarts[0]?.start.startedAt
+): Promise<BackupPoint[]> {
+  const restoredAt = (await logs.root.view.lineage.endOf(0))?.successor.startedAt
   if (restoredAt === undefined) return []
-  return lineages.flatMap((lineage) =>
-    generationsOf(lineage).flatMap((generation) => {
-      if (lineage.endOf(generation)?.start.startedAt !== restoredAt) return []
+  const points: BackupPoint[] = []
+  for (const lineage of lineages) {
+    for (const generation of lineage.generations) {
+      if ((await lineage.endOf(generation))?.successor.startedAt !== restoredAt) continue
       const line = originsUpTo(lineage, generation)
-      return positions.some((position) => line.has(parsePosition(position).origin))
-        ? []
-        : [backupPointOf(lineage, generation)!]
-    }),
-  )
+      if (positions.some((position) => line.has(parsePosition(position).origin))) continue
+      points.push((await backupPointOf(lineage, generation))!)
+    }
+  }
+  return points
 }
 
 /** The origins of a log and of all logs that it succeeds. */
 function originsUpTo(lineage: Lineage, generation: number): Set<string> {
   const generations = new Set([generation])
   // A set's iterator also visits what is added meanwhile.
-  for (const each of generations) for (const before of predecessorsOf(lineage, each)) generations.add(before)
+  for (const each of generations) for (const before of lineage.before(each)) generations.add(before)
   return new Set([...generations].map((each) => lineage.originOf(each)))
 }

@@ -4,9 +4,8 @@
  */
 import { PolicyError } from '@cipherlog/core'
 import { eachWithDeadline } from '../model/deadline.ts'
-import { retryTransient } from '../transport/read-retries.ts'
+import { retryUntilAborted } from '../transport/read-retries.ts'
 import { type LogView } from '../verify/log-view.ts'
-import { generationsOf } from '../verify/positions.ts'
 import { joinPositions, learnLogs } from './cursor.ts'
 import { followLog, type CaughtUp } from './follow-log.ts'
 import { contextsFor, type LogContext, type WatchEntry } from './log-entry.ts'
@@ -61,12 +60,7 @@ export async function* follow(
   whole.replicas.connection()
   const ended = new AbortController()
   const signal = AbortSignal.any([whole.replicas.closed, ended.signal, stop])
-  const persistently = <T>(work: () => Promise<T>): Promise<T | undefined> =>
-    retryTransient(whole.replicas, { timeoutMs: idleMsMax, signal }, work).catch((error: unknown) => {
-      // After an abort nobody waits for the work, so its error is dropped.
-      if (signal.aborted) return undefined
-      throw error
-    })
+  const persistently = <T>(work: () => Promise<T>) => retryUntilAborted(whole.replicas, idleMsMax, signal, work)
   let tellsEnd = options.caughtUp === true
   /** The logs that are being read, and finished logs that have no successor among them. */
   let legs: Leg[] = []
@@ -182,7 +176,7 @@ async function partsAfterEnd(
 }
 
 function hasLog({ lineage }: LogView, generation: number, origin: string): boolean {
-  return generationsOf(lineage).includes(generation) && lineage.originOf(generation) === origin
+  return lineage.generations.includes(generation) && lineage.originOf(generation) === origin
 }
 
 /** The position before the first entry. Leaf 0 holds no command. */
