@@ -7,11 +7,12 @@
  * old segments can be dropped.
  *
  * An append resolves once it is durable in two files. A short flush is written to the segment and to the doublewrite
- * file at the same time, so its appends wait for one sync. Those of a long flush wait for the refs file.
+ * file at the same time, so its appends wait for one sync, and its headers can wait for those of later flushes. The
+ * appends of a long flush wait for the refs file.
  *
  * After a failed write or sync nothing is retried: every pending and later append rejects.
  */
-import { concatBytes } from '@cipherlog/core'
+import { concatBytes, type TimedClock } from '@cipherlog/core'
 import { walRecordHeaderBytes } from '@cipherlog/format/wal-record'
 import { type Disk } from '../disk/disk.ts'
 import { StorageFailedError } from '../errors.ts'
@@ -21,6 +22,12 @@ import { type Groups } from './groups.ts'
 import { createSegment, type Segment } from './segment.ts'
 import { type WalIdentity } from './wal.ts'
 
+/** The longest time for which the headers of short flushes wait, so that they share one synced write. */
+const refsDelayMs = 50
+
+/** The space that a short flush allocates for later ones. */
+const allocatedAheadBytes = 256 * 1024
+
 export interface AppenderOptions {
   readonly identity: WalIdentity
   /** A segment of this size is followed by a new one. */
@@ -29,6 +36,8 @@ export interface AppenderOptions {
   readonly preallocatedBytes: number
   /** Payload bytes after which a flush takes no further batch. */
   readonly flushBytesMax: number
+  /** Without it, headers never wait. */
+  readonly clock: Pick<TimedClock, 'after'> | undefined
 }
 
 interface QueuedBatch extends Batch {
@@ -62,6 +71,7 @@ export class Appender {
   readonly #unresolved = new Set<QueuedBatch>()
   #writer: Promise<void> | undefined
   #confirmer: Promise<void> | undefined
+  #cancelDelay: (() => void) | undefined
 
   /**
    * @param segments - all of the log; new ones are added at the end.
@@ -119,6 +129,7 @@ export class Appender {
 
   /** Resolves once the refs files have the headers of all appends that have resolved. */
   async confirmed(): Promise<void> {
+    this.#startConfirming()
     await this.#confirmer
   }
 
@@ -135,7 +146,7 @@ export class Appender {
   /** Waits for the appends under way. */
   async close(): Promise<void> {
     await this.#writer
-    await this.#confirmer
+    await this.confirmed()
     await this.#doublewrite.close()
   }
 
@@ -145,14 +156,16 @@ export class Appender {
     try {
       while (this.#queue.length > 0 && this.#failure === undefined) {
         if (this.#mustForget) await this.#forget()
-        const segment = await this.#openSegment()
+        const segment = this.#openSegment ?? (await this.#beginSegment())
         const batches = this.#takeBatches()
         const flush = this.#encoder.encode(segment, batches)
         const isTwice = await this.#writeRecords(flush, batches)
         if (isTwice) this.#acknowledge(batches)
         const { firstSequence, headers } = flush
         this.#written.push({ segment, firstSequence, headers, waiting: isTwice ? [] : batches })
-        this.#confirmer ??= this.#confirm()
+        const { clock } = this.#options
+        if (!isTwice || clock === undefined) this.#startConfirming()
+        else this.#cancelDelay ??= clock.after(refsDelayMs, () => this.#startConfirming())
       }
     } catch (error) {
       this.fail(error)
@@ -163,15 +176,21 @@ export class Appender {
   async #forget(): Promise<void> {
     this.#mustForget = false
     // Until then the doublewrite file holds the only second copy of some records.
-    await this.#confirmer
+    await this.confirmed()
     await this.#doublewrite.clear()
   }
 
-  /** The segment that takes the next flush. */
-  async #openSegment(): Promise<Segment> {
+  /** The last segment, if it takes the next flush. */
+  get #openSegment(): Segment | undefined {
     const last = this.#segments.at(-1)
-    const { identity, segmentBytes, preallocatedBytes } = this.#options
-    if (last !== undefined && last.bytes < segmentBytes && !this.#mustRoll) return last
+    return last !== undefined && last.bytes < this.#options.segmentBytes && !this.#mustRoll ? last : undefined
+  }
+
+  async #beginSegment(): Promise<Segment> {
+    const last = this.#segments.at(-1)
+    const { identity, preallocatedBytes } = this.#options
+    // The doublewrite file repairs only the last segment.
+    await this.confirmed()
     // Truncates the unused part of the preallocated length. It is harmless if a crash prevents this.
     if (preallocatedBytes > 0 && !this.#mustRoll) await last?.wal.truncate(last.bytes)
     const segment = await createSegment(this.#disk, identity, this.#encoder.nextSequence, preallocatedBytes)
@@ -187,11 +206,25 @@ export class Appender {
     // Appends resolve in order, so a flush behind one that waits for the refs file waits too.
     const isNext = this.#unresolved.size === this.#queue.length + batches.length
     const frame = isNext ? this.#doublewrite.frame(flush, batches, this.#confirmedSequence) : undefined
-    const writes = [segment.wal.write(records, position)]
+    const writes = [segment.wal.write(frame === undefined ? records : this.#withZeros(flush), position)]
     if (frame !== undefined) writes.push(this.#doublewrite.write(frame))
     // Both must have ended before an error closes the files.
     for (const result of await Promise.allSettled(writes)) if (result.status === 'rejected') throw result.reason
     return frame !== undefined
+  }
+
+  /**
+   * The records of a short flush, now and then followed by zeros. A synced write into space that is not allocated yet
+   * must also sync the metadata of the file system, which takes several times as long.
+   */
+  #withZeros({ segment, records, position }: Flush): Uint8Array {
+    const end = position + records.length
+    const allocated = Math.min(end + allocatedAheadBytes, this.#options.preallocatedBytes)
+    if (end <= segment.allocatedBytes || allocated <= end) return records
+    segment.allocatedBytes = allocated
+    const bytes = new Uint8Array(allocated - position)
+    bytes.set(records)
+    return bytes
   }
 
   #takeBatches(): QueuedBatch[] {
@@ -200,6 +233,12 @@ export class Appender {
     do payloadBytes += this.#queue[count++]!.payloadBytes
     while (count < this.#queue.length && payloadBytes < this.#options.flushBytesMax)
     return this.#queue.splice(0, count)
+  }
+
+  #startConfirming(): void {
+    this.#cancelDelay?.()
+    this.#cancelDelay = undefined
+    if (this.#written.length > 0) this.#confirmer ??= this.#confirm()
   }
 
   /** Writes the headers of written flushes into the refs file, and then resolves the appends that wait for it. */

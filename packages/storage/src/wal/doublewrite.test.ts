@@ -11,6 +11,18 @@ import { type Wal } from './wal.ts'
 const options = { identity, segmentBytes: 1400 }
 const appends = 14
 
+/** A clock whose timers fire only when the test says so. */
+function manualClock() {
+  const timers = new Set<() => void>()
+  return {
+    timers,
+    after(_ms: number, run: () => void) {
+      timers.add(run)
+      return () => void timers.delete(run)
+    },
+  }
+}
+
 /** Appends one entry at a time, with a HardState now and then. Returns the last acknowledged index. */
 async function appendAll(wal: Wal): Promise<number> {
   for (let index = 1; index <= appends; index++) {
@@ -77,7 +89,8 @@ describe('a power loss while segment and doublewrite file are both being written
       let acknowledged = 0
       for (let seed = 0; seed < 20; seed++) {
         const disk = createMemoryDisk()
-        const wal = createWal(failingDuring(disk, at, seededRandom(seed)), { ...options, preallocate: seed % 2 === 0 })
+        const how = { ...options, preallocate: seed % 2 === 0, clock: seed % 4 < 2 ? manualClock() : undefined }
+        const wal = createWal(failingDuring(disk, at, seededRandom(seed)), how)
         await wal.open()
         acknowledged = await appendAll(wal)
         disk.crash()
@@ -123,6 +136,27 @@ describe('damage to the newest entries before the refs file has their headers', 
     }
   })
 
+  it('is repaired in any append of a flush that holds several', async () => {
+    const disk = createMemoryDisk()
+    const wal = createMemoryWal({ identity, clock: manualClock() }, disk)
+    await wal.open()
+    await wal.append(entries(1, 1, 1))
+    const { wal: name, refs } = segmentNames(0)
+    const from = (await disk.readFile(name))!.length
+    await Promise.all([2, 3, 4].map((index) => wal.append(entries(1, index, index))))
+    await wal.append(entries(1, 5, 5))
+    disk.crash()
+    disk.restart('lost')
+    const names = [name, refs, doublewriteName]
+    const good = await Promise.all(names.map(async (each) => (await disk.readFile(each))!))
+    expect(good[0]!.length).toBeGreaterThan(from)
+    for (let at = from; at < good[0]!.length; at++) {
+      names.forEach((each, number) => disk.damage(each, () => good[number]!))
+      disk.damage(name, (bytes) => bytes.with(at, bytes[at]! ^ 4))
+      await expectWhole(disk, 5)
+    }
+  })
+
   it('is harmless in the doublewrite file', async () => {
     const { disk, acknowledged } = await withoutHeaders()
     const twice = (await disk.readFile(doublewriteName))!
@@ -133,6 +167,21 @@ describe('damage to the newest entries before the refs file has their headers', 
       files.forEach((name, number) => disk.damage(name, () => good[number]!))
       await expectWhole(disk, acknowledged)
     }
+  })
+})
+
+describe('the headers of short flushes', () => {
+  it.each(['their timer fires', 'the log is closed'])('share one write to the refs file when %s', async (when) => {
+    const [disk, clock] = [createMemoryDisk(), manualClock()]
+    const wal = createMemoryWal({ identity, clock }, disk)
+    const headers = async () => ((await disk.readFile(segmentNames(0).refs))!.length - 512) / 100
+    await wal.open()
+    for (let index = 1; index <= 5; index++) await wal.append(entries(1, index, index))
+    expect([await headers(), clock.timers.size]).toEqual([1, 1])
+    if (when === 'the log is closed') await wal.close()
+    else for (const fire of clock.timers) fire()
+    await expect.poll(headers).toBe(5)
+    expect(clock.timers.size).toBe(0)
   })
 })
 

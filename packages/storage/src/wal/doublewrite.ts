@@ -8,7 +8,7 @@
  * Older versions ignore this file. The order in which segment and refs file are written, which they rely on, is kept.
  */
 import { crc32 } from 'node:zlib'
-import { concatBytes, equalBytes, readU32, writeU32 } from '@cipherlog/core'
+import { concatBytes, emptyBytes, equalBytes, readU32, writeU32 } from '@cipherlog/core'
 import { walRecordBytes, walRecordHeaderBytes, walRecordKinds } from '@cipherlog/format/wal-record'
 import { type Disk, type DiskFile } from '../disk/disk.ts'
 import { type Batch, type Flush } from './flush.ts'
@@ -16,10 +16,10 @@ import { type Batch, type Flush } from './flush.ts'
 export const doublewriteName = 'doublewrite'
 
 /**
- * Longest flush that is written twice: a few commands of one writer. For longer ones the second copy costs a busy disk
+ * Longest flush that is written twice: a few dozen commands. For longer ones the second copy costs a busy disk
  * more time than it saves.
  */
-const recordsBytesMax = 4 * 1024
+const recordsBytesMax = 32 * 1024
 const fileBytes = 1024 * 1024
 
 /** Before the records of a frame: their length, and the header of the record before them. */
@@ -128,13 +128,25 @@ export function recordsAfter(last: Uint8Array, file: Uint8Array): Uint8Array {
     if (length === 0 || crcAt + frameCrcBytes > file.length) break
     if (readU32(file, crcAt) !== crc32(file.subarray(at, crcAt))) break
     const records = file.subarray(at + frameHeadBytes, crcAt)
-    if (equalBytes(file.subarray(at + 4, at + frameHeadBytes), before)) {
-      found.push(records)
-      before = lastHeader(records)
+    const isNext = equalBytes(file.subarray(at + 4, at + frameHeadBytes), before)
+    const rest = isNext ? records : restAfter(before, records)
+    if (rest.length > 0) {
+      found.push(rest)
+      before = lastHeader(rest)
     }
     at = crcAt + frameCrcBytes
   }
   return concatBytes(...found)
+}
+
+/** A flush can hold several appends, and the segment may be whole only up to one of them. */
+function restAfter(header: Uint8Array, records: Uint8Array): Uint8Array {
+  for (let at = 0; at < records.length;) {
+    const next = at + walRecordBytes(readU32(records, at))
+    if (equalBytes(records.subarray(at, at + walRecordHeaderBytes), header)) return records.subarray(next)
+    at = next
+  }
+  return emptyBytes
 }
 
 function lastHeader(records: Uint8Array): Uint8Array {

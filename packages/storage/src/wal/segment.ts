@@ -35,6 +35,8 @@ export class Segment {
   #files: readonly [wal: DiskFile, refs: DiskFile] | undefined
   /** Position of the next record. */
   bytes: number
+  /** This process has written records or zeros up to here, so the file system has allocated the space. */
+  allocatedBytes = 0
   /** Sequence number after the last record. */
   nextSequence: number
   /** Highest entry index in this segment by group (hex). Compaction needs it. */

@@ -547,8 +547,8 @@ describe('group commit', () => {
       if (kind === 'write') writes++
       return undefined
     }
-    await Promise.all(Array.from({ length: 100 }, (_, number) => wal.append(entries(1, 2 + number, 2 + number))))
-    // The first turn's appends are one flush: its records, then their headers.
+    await Promise.all(Array.from({ length: 400 }, (_, number) => wal.append(entries(1, 2 + number, 2 + number))))
+    // The first turn's appends are one long flush: its records, then their headers.
     expect(writes).toBe(2)
   })
 

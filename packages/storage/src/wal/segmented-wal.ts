@@ -44,13 +44,14 @@ const flushBytesMaxDefault = 16 * 1024 * 1024
 
 /** The log in `directory`. Creates it if it is missing. */
 export async function createFileWal(directory: string, options: WalOptions): Promise<Wal> {
-  const { identity, onDamage, segmentBytes, flushBytesMax, preallocate: isPreallocated = true } = options
+  const { identity, onDamage, segmentBytes, flushBytesMax, clock, preallocate: isPreallocated = true } = options
   await opening(`the write-ahead log in ${directory}`, () => createDirectory(directory))
   return createWal(createFileDisk(directory), {
     identity,
     onDamage,
     segmentBytes,
     flushBytesMax,
+    clock,
     preallocate: isPreallocated,
   })
 }
@@ -135,7 +136,7 @@ class SegmentedWal implements Wal {
       for (const firstSequence of empty) await this.#removeSegment(firstSequence, 'none')
       if (last !== undefined && !mustRoll) await preallocate(last.segment, preallocatedBytes)
     }
-    const options = { identity, segmentBytes, preallocatedBytes, flushBytesMax }
+    const options = { identity, segmentBytes, preallocatedBytes, flushBytesMax, clock: this.#options.clock }
     const log = { segments: this.#segments, groups: this.#groups, mustRoll }
     return new Appender(this.#disk, options, log)
   }

@@ -4,6 +4,7 @@
  * Invariant: once `append` has resolved, its data survives a crash at any moment and is never truncated. Damage to it
  * is repaired from the second copy of its header, or reported.
  */
+import type { TimedClock } from '@cipherlog/core'
 import type { EntryRef, HardState } from '@cipherlog/raft'
 
 /** How `open` treats damage that no second copy on this disk repairs; docs/reference/formats/wal.md "Damage". */
@@ -149,6 +150,8 @@ export interface WalOptions {
   readonly segmentBytes?: number | undefined
   /** A flush takes no further append once it has this many payload bytes; default 16 MiB. An append is never split. */
   readonly flushBytesMax?: number | undefined
+  /** With a clock, short flushes share their write to the refs file. No append waits longer because of it. */
+  readonly clock?: Pick<TimedClock, 'after'> | undefined
 }
 
 /** The replica that owns the log. */

@@ -48,7 +48,7 @@ export interface NodeDisk {
  * @throws CipherlogError `ERR_DATA_DIR_*`, `ERR_WAL_*`
  */
 export async function openDisk(
-  { config, cluster, keys: { peerId }, logger, diskTimes, diskDamage }: NodeContext,
+  { config, cluster, keys: { peerId }, clock, logger, diskTimes, diskDamage }: NodeContext,
   opened: Disposables,
 ): Promise<NodeDisk> {
   const { dataDir } = config
@@ -56,7 +56,9 @@ export async function openDisk(
   const { onDamage, logBytesMax } = config.storage
   // Only whole segments are removed, so each is a small part of the log.
   const segmentBytes = Math.min(Math.max(Math.ceil(logBytesMax / 4), segmentBytesMin), segmentBytesMax)
-  const wal = opened.add(await createFileWal(directory.wal, { identity: { cluster, peerId }, onDamage, segmentBytes }))
+  const wal = opened.add(
+    await createFileWal(directory.wal, { identity: { cluster, peerId }, onDamage, segmentBytes, clock }),
+  )
   wal.append = diskTimes.timed('log', wal.append.bind(wal))
   const contents = await wal.open()
   for (const damage of contents.damage) logger.warn({ ...damage }, 'the write-ahead log is damaged or has a torn tail')

@@ -243,10 +243,10 @@ export class SimulatedReplica {
     const { scheduler, blueprint, tickMs, checkers, counts } = this.#world
     const { keys, disk, name, software } = this
     const identity = { cluster: blueprint.cluster, peerId: keys.peerId }
-    const wal = this.#watched(createMemoryWal({ identity, segmentBytes }, disk.files(process, 'wal')))
+    const clock = scheduler.clockOf(process, () => this.clockErrorMs)
+    const wal = this.#watched(createMemoryWal({ identity, segmentBytes, clock }, disk.files(process, 'wal')))
     const contents = await wal.open()
     checkers.opened(this.id, contents)
-    const clock = scheduler.clockOf(process, () => this.clockErrorMs)
     const fatal = (error: unknown): void => {
       // The process finishes this tick of the event loop and then exits.
       scheduler.after(0, undefined, 'exit', () => this.#stopped(process, error))
