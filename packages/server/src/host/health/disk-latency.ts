@@ -3,8 +3,9 @@
  * in the background. A write that hangs is reported before it ends.
  */
 import { type Clock } from '@cipherlog/core'
-import { Histogram, type Registry } from 'prom-client'
+import { type Registry } from 'prom-client'
 import { type Problem } from '../../problem.ts'
+import { BufferedHistogram } from '../telemetry/buffered-histogram.ts'
 import { durationBuckets, scrapedGauge } from '../telemetry/metrics.ts'
 
 export type WrittenStore = 'log' | 'trail' | 'state'
@@ -35,15 +36,15 @@ export interface DiskLatencyOptions {
 
 export class DiskLatency {
   readonly #options: DiskLatencyOptions
-  readonly #durations: Histogram<'store'>
-  /** The start time of each write in progress. */
-  readonly #open = new Map<symbol, { readonly store: WrittenStore; readonly since: number }>()
+  readonly #durations: BufferedHistogram<'store'>
+  /** The writes in progress, each with its start time. */
+  readonly #open = new Set<{ readonly store: WrittenStore; readonly since: number }>()
   /** The current window, then the one before. */
   readonly #windows = new Map<WrittenStore, readonly Window[]>()
 
   constructor(options: DiskLatencyOptions) {
     this.#options = options
-    this.#durations = new Histogram({
+    this.#durations = new BufferedHistogram({
       name: 'cipherlog_disk_write_duration_seconds',
       help: 'Time until a write is durable, by store: log, trail, or state, which is the database.',
       labelNames: ['store'],
@@ -65,15 +66,17 @@ export class DiskLatency {
     write: (...args: Args) => Promise<void>,
   ): (...args: Args) => Promise<void> {
     const { clock } = this.#options
+    const record = this.#durations.recorder({ store })
     return async (...args) => {
-      const key = Symbol(store)
-      const since = clock.monotonic()
-      this.#open.set(key, { store, since })
+      const open = { store, since: clock.monotonic() }
+      this.#open.add(open)
       try {
         await write(...args)
-        this.#add(store, clock.monotonic() - since)
+        const now = clock.monotonic()
+        record((now - open.since) / 1000)
+        this.#add(store, now, now - open.since)
       } finally {
-        this.#open.delete(key)
+        this.#open.delete(open)
       }
     }
   }
@@ -109,13 +112,10 @@ export class DiskLatency {
     return first && { store: first.store, ms: this.#options.clock.monotonic() - first.since }
   }
 
-  #add(store: WrittenStore, ms: number): void {
-    this.#durations.observe({ store }, ms / 1000)
-    const now = this.#options.clock.monotonic()
-    const windows = this.#recent(store)
-    const [present] = windows
+  #add(store: WrittenStore, now: number, ms: number): void {
+    const present = this.#windows.get(store)?.[0]
     if (present === undefined || now - present.since >= windowMs) {
-      this.#windows.set(store, [{ since: now, writes: 1, totalMs: ms }, ...windows.slice(0, 1)])
+      this.#windows.set(store, [{ since: now, writes: 1, totalMs: ms }, ...this.#recent(store).slice(0, 1)])
       return
     }
     present.writes++

@@ -3,7 +3,8 @@
  * a registry of its own, so that several nodes can run in one process (embedding, tests).
  */
 import { verdicts } from '@cipherlog/format'
-import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client'
+import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client'
+import { BufferedHistogram } from './buffered-histogram.ts'
 
 /** 0.1 ms to 3.3 s, doubling. The sync of a fast disk is at the low end, and a hanging one is above the high end. */
 export const durationBuckets = Array.from({ length: 16 }, (_, i) => 0.0001 * 2 ** i)
@@ -29,7 +30,7 @@ export function createMetrics(options: { readonly process: boolean }) {
   const counter = <const L extends string = never>(name: string, help: string, labelNames: readonly L[] = []) =>
     new Counter<L>({ name: `cipherlog_${name}`, help, labelNames, registers })
   const histogram = <const L extends string = never>(name: string, help: string, labelNames: readonly L[] = []) =>
-    new Histogram<L>({ name: `cipherlog_${name}`, help, labelNames, buckets: durationBuckets, registers })
+    new BufferedHistogram<L>({ name: `cipherlog_${name}`, help, labelNames, buckets: durationBuckets, registers })
   /** In a cluster with many logs: one series for each group beside the root log. */
   const ofGroup = (name: string, help: string) =>
     new Gauge({ name: `cipherlog_group_${name}`, help, labelNames: ['group'], registers })

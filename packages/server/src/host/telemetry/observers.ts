@@ -4,7 +4,7 @@ import { verdictName, verdicts } from '@cipherlog/format'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { type GroupMember } from '../../pipeline/group-member.ts'
 import { type MemberObserver } from '../../pipeline/member-options.ts'
-import { type ReplicaObserver } from '../../pipeline/replica.ts'
+import { type ReplicaObserver, type TimedStage } from '../../pipeline/replica.ts'
 import { type Leadership } from '../../replicator.ts'
 import { type NodeLogger } from './logging.ts'
 import { scrapedGauge, type Metrics } from './metrics.ts'
@@ -36,6 +36,8 @@ export function metricsOfGroup(metrics: Metrics, group: string): MemberMetrics {
 }
 
 export function memberObserver(metrics: MemberMetrics): MemberObserver {
+  const appendTook = metrics.walAppendDuration.recorder()
+  const stageTook = metrics.stageDuration.recorder({ stage: 'appended' })
   return {
     snapshotTaken: (bytes, durationMs) => {
       metrics.snapshotBytes.set(bytes)
@@ -54,8 +56,8 @@ export function memberObserver(metrics: MemberMetrics): MemberObserver {
     },
     appended: (bytes, durationMs) => {
       metrics.walWriteBytes.inc(bytes)
-      metrics.walAppendDuration.observe(durationMs / 1000)
-      metrics.stageDuration.observe({ stage: 'appended' }, durationMs / 1000)
+      appendTook(durationMs / 1000)
+      stageTook(durationMs / 1000)
     },
   }
 }
@@ -90,24 +92,26 @@ export function leadershipObserver(metrics: Metrics, logger: NodeLogger): (leade
 }
 
 export function replicaObserver(metrics: MemberMetrics): ReplicaObserver {
-  // Looked up once: finding a histogram by its labels takes longer than adding a value.
-  const stages = new Map<string, ReturnType<typeof metrics.stageDuration.labels>>()
-  const stageOf = (stage: string): ReturnType<typeof metrics.stageDuration.labels> => {
-    const known = stages.get(stage) ?? metrics.stageDuration.labels(stage)
-    stages.set(stage, known)
-    return known
+  const applyTook = metrics.applyDuration.recorder()
+  const of = (stage: TimedStage) => metrics.stageDuration.recorder({ stage })
+  const stagesTook = {
+    admitted: of('admitted'),
+    committed: of('committed'),
+    verified: of('verified'),
+    applied: of('applied'),
+    published: of('published'),
   }
   return {
     refused: (code) => metrics.proposalsRefused.inc({ code }),
     applied: ({ verdicts: all, durationMs }) => {
       metrics.proposalsCommitted.inc()
-      metrics.applyDuration.observe(durationMs / 1000)
+      applyTook(durationMs / 1000)
       const rejected = all.filter((verdict) => verdict !== verdicts.applied)
       metrics.proposalsApplied.inc(all.length - rejected.length)
       for (const verdict of rejected) metrics.proposalsRejected.inc({ verdict: verdictName(verdict) })
     },
     pending: (count) => metrics.proposalsPending.set(count),
-    stage: (stage, durationMs) => stageOf(stage).observe(durationMs / 1000),
+    stage: (stage, durationMs) => stagesTook[stage](durationMs / 1000),
     treeSize: (size) => metrics.treeSize.set(size),
     published: (size) => metrics.publishedSize.set(size),
   }
