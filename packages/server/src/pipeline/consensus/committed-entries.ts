@@ -6,6 +6,12 @@ import { type Wal, WalPayloadDamagedError } from '@cipherlog/storage'
 import { type CommittedEntry } from '../../replicator.ts'
 import { type PayloadCache } from './payload-cache.ts'
 
+/**
+ * A follower applies commands at most this often, unless a caller waits for them. Commands that are applied together
+ * cost much less than commands that each wake the process.
+ */
+const pacedMs = 25
+
 export interface CommittedEntriesOptions {
   readonly group: Uint8Array
   readonly wal: Pick<Wal, 'read'>
@@ -28,6 +34,10 @@ export class CommittedEntries {
   /** A reader waits with the same signal again and again, so one listener serves all of its waits. */
   readonly #signals = new WeakSet<AbortSignal>()
   #index: number
+  /** The highest index for which a linearizable read has waited. */
+  #wantedIndex = 0
+  #wokenAt = -Infinity
+  #cancelWake: (() => void) | undefined
   #stopped = false
 
   constructor(index: number, options: CommittedEntriesOptions) {
@@ -41,11 +51,32 @@ export class CommittedEntries {
     return this.#index
   }
 
-  committedUpTo(index: number): void {
+  /** @param isLeader - the writers of these entries wait for their answers here. */
+  committedUpTo(index: number, isLeader: boolean): void {
+    const { refOf, clock } = this.#options
+    let canWait = !isLeader && this.#index >= this.#wantedIndex
     for (let next = this.#index + 1; next <= index; next++) {
-      if (this.#options.refOf(next).kind === entryKinds.quarantine) this.#quarantines.push(next)
+      const { kind } = refOf(next)
+      if (kind === entryKinds.quarantine) this.#quarantines.push(next)
+      // A receipt waits for a mark, and the other kinds are rare.
+      canWait &&= kind === entryKinds.commandBundle
     }
     this.#index = index
+    const waitMs = canWait ? this.#wokenAt + pacedMs - clock.monotonic() : 0
+    if (waitMs > 0) this.#cancelWake ??= clock.after(Math.ceil(waitMs), () => this.#wake())
+    else this.#wake()
+  }
+
+  /** A read waits until the entries up to `index` are applied. */
+  wanted(index: number): void {
+    this.#wantedIndex = Math.max(this.#wantedIndex, index)
+    if (this.#cancelWake !== undefined) this.#wake()
+  }
+
+  #wake(): void {
+    this.#cancelWake?.()
+    this.#cancelWake = undefined
+    this.#wokenAt = this.#options.clock.monotonic()
     this.#news.wake()
   }
 
@@ -124,7 +155,7 @@ export class CommittedEntries {
   /** Ends all waiting reads. */
   stop(): void {
     this.#stopped = true
-    this.#news.wake()
+    this.#wake()
   }
 }
 

@@ -540,9 +540,10 @@ export class RaftReplicator implements Replicator {
       case 'committed':
         // The proposer learns the outcome before the entry is returned.
         this.#proposals.committedUpTo(effect.index)
-        this.#committed.committedUpTo(effect.index)
+        this.#committed.committedUpTo(effect.index, this.#leadership.since !== undefined)
         return
       case 'readReady':
+        this.#committed.wanted(effect.index)
         this.#reads.ready(effect.context, effect.index)
         return
       case 'readFailed':
