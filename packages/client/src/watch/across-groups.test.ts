@@ -2,7 +2,7 @@
 import { CipherlogError, compareBytes, NotLeaderError, RefusedError, utf8 } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
 import { allOf, dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { type TestLog } from '../fixtures/test-log.fixture.ts'
@@ -178,14 +178,12 @@ describe('an idempotency key in a namespace with two groups', () => {
 
   beforeEach(async () => {
     const { keyset } = world
-    await world.operator.createNamespace({
-      name: 'seats',
-      machine: 'kv',
-      suite: suites.hpkeXwing,
-      keyset,
-      ordered: true,
-    })
+    const seats = { name: 'seats', machine: 'kv', suite: suites.hpkeXwing, keyset, ordered: true } as const
+    // The call waits until the group has synced the event.
+    const created = world.operator.createNamespace(seats)
+    await vi.waitFor(() => expect(testLog.ledger.registry.namespace('seats')).toBeDefined())
     await testLog.groups[0]!.follow()
+    await created
   })
 
   test('holds in both, also for a handle from before the split, and after a merge', async () => {
