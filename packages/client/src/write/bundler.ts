@@ -4,7 +4,7 @@
  *
  * Invariants: commands keep the order in which they were enqueued, and those of one call stay together. A command keeps
  * its sequence number until it is known not to have been applied. The next bundle is sent before any caller gets the
- * result of the previous one.
+ * result of the previous one, unless it waits for the next round ({@link file://./rounds.ts}).
  */
 import { CipherlogError, errorCode, ProposalOutcomeUnknownError, sleep } from '@cipherlog/core'
 import { commandsPerBundleMax, entryKinds, splitBodies, type Verdict } from '@cipherlog/format'
@@ -12,6 +12,7 @@ import { type Deadline } from '../model/deadline.ts'
 import { logEnded } from '../model/errors.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { deliver, endsSession, outcomeUnknown, type Delivered } from './delivery.ts'
+import { type Rounds } from './rounds.ts'
 import { sizeOf, type Command } from './seal-bundle.ts'
 import { openSent, resolveRefusal } from './session-recovery.ts'
 import { ClientSession, type SealedCommand, type SessionOptions, type SignedBundle } from './session.ts'
@@ -93,6 +94,8 @@ export interface QueuedCommands {
 }
 
 export interface BundlerOptions extends SessionOptions {
+  /** Shared by the bundlers of all logs. Default: no bundle waits for another log. */
+  readonly rounds?: Rounds | undefined
   /** Takes the commands that an ended log has not applied. */
   readonly moveOn?: ((queued: readonly QueuedCommands[]) => void) | undefined
 }
@@ -217,6 +220,13 @@ export class Bundler {
     let tell = (): void => undefined
     let reopened = 0
     while (this.#queue.length > 0) {
+      const nextRound = this.#queue.length < commandsPerBundleMax ? this.#options.rounds?.next : undefined
+      if (nextRound !== undefined) {
+        tell()
+        tell = () => undefined
+        await nextRound
+        if (this.#queue.length === 0) break
+      }
       let session: ClientSession
       try {
         session = this.#session ??= await ClientSession.open(this.#options)
@@ -368,8 +378,13 @@ export class Bundler {
           },
         },
       )
-    const delivered = await sendTraced(attempt.units, send)
-    return { answered, delivered }
+    const leaveRound = this.#options.rounds?.sent(attempt.count)
+    try {
+      const delivered = await sendTraced(attempt.units, send)
+      return { answered, delivered }
+    } finally {
+      leaveRound?.()
+    }
   }
 }
 

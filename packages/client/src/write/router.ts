@@ -13,6 +13,7 @@ import { Bundler, type CommandOutcome, type QueuedCommands, type EnqueueOptions 
 import { type Deadline } from '../model/deadline.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { retryTransient } from '../transport/read-retries.ts'
+import { Rounds } from './rounds.ts'
 import { type Command } from './seal-bundle.ts'
 import { type SealedCommand, type SessionOptions } from './session.ts'
 
@@ -22,6 +23,7 @@ const envelopesMax = 64
 export class Router {
   readonly #options: SessionOptions
   readonly #ofLog = new Map<OpenLog, Bundler>()
+  readonly #rounds: Rounds
   /** Commands whose log is not known yet. Later commands wait behind them. */
   readonly #unrouted = new Backlog()
   /** Commands that put an envelope on a log, by hex of its id. Each log needs the envelopes that its commands name. */
@@ -31,6 +33,7 @@ export class Router {
 
   constructor(options: SessionOptions) {
     this.#options = options
+    this.#rounds = new Rounds(options.clock)
     this.#bundlerOf(options.view.logs.root)
   }
 
@@ -85,7 +88,7 @@ export class Router {
       const { view, replicas } = log
       const { identity, clock, random, deadlineMs } = this.#options
       const moveOn = (queued: readonly QueuedCommands[]): void => queued.forEach((each) => this.#findLog(each))
-      bundler = new Bundler({ view, replicas, identity, clock, random, deadlineMs, moveOn })
+      bundler = new Bundler({ view, replicas, identity, clock, random, deadlineMs, moveOn, rounds: this.#rounds })
       this.#ofLog.set(log, bundler)
     }
     return bundler
