@@ -84,12 +84,14 @@ describe('Marks', () => {
     const ms = 60 * interval
 
     /** @returns the marks of each group in a minute. */
-    async function marksOf(groups: readonly { readonly hasLeaves: boolean }[]): Promise<number[]> {
+    async function marksOf(
+      groups: readonly { readonly hasLeaves: boolean; readonly leads?: boolean }[],
+    ): Promise<number[]> {
       const ofNode: MarksOfNode = new Set()
-      const all = groups.map(({ hasLeaves }) => {
+      const all = groups.map(({ hasLeaves, leads = true }) => {
         const written: MemoryLog = { entries: [], term: 0 }
         const own = new MemoryReplicator({ log: written, id: 'me', now: () => createdAt })
-        own.lead()
+        if (leads) own.lead()
         const options = { batchIntervalMs: 80, idleMarkMs: interval, hasNewLeaves: () => hasLeaves, ofNode }
         return {
           written,
@@ -110,6 +112,10 @@ describe('Marks', () => {
     it('shares the idle interval: the node closes as many batches as if it had one group', async () => {
       expect(await marksOf([{ hasLeaves: true }])).toEqual([60])
       expect(await marksOf(Array.from({ length: 4 }, () => ({ hasLeaves: true })))).toEqual([15, 15, 15, 15])
+    })
+
+    it('shares it with the groups that other nodes lead', async () => {
+      expect(await marksOf([{ hasLeaves: true }, { hasLeaves: true, leads: false }])).toEqual([30, 0])
     })
 
     it('does not wait for groups without new leaves', async () => {

@@ -4,7 +4,8 @@
  * replicas must check: only its position counts.
  *
  * A checkpoint costs each replica signatures and synced writes, however few leaves it has. So a batch that closes
- * because it is full waits for the next mark, and the groups that a node leads close their idle batches one at a time.
+ * because it is full waits for the next mark, and the groups on a node share the idle interval. Those that other nodes
+ * lead count too, because their checkpoints cost this node as much.
  */
 import { encode, every, type TimedClock } from '@cipherlog/core'
 import { entryKinds, mark, markReasons } from '@cipherlog/format'
@@ -14,7 +15,7 @@ import { type Replicator } from '../../replicator.ts'
 const waitsMax = 10
 
 /** The marks of all groups of a node. */
-export type MarksOfNode = Set<Pick<Marks, 'isDue'>>
+export type MarksOfNode = Set<Pick<Marks, 'hasNewLeaves'>>
 
 export interface MarksOptions {
   readonly replicator: Replicator
@@ -46,8 +47,12 @@ export class Marks {
     this.#endIdle = every(options.clock, options.idleMarkMs, () => this.#idle())
   }
 
+  get hasNewLeaves(): boolean {
+    return this.#options.hasNewLeaves()
+  }
+
   /** Whether there are leaves that a mark of this replica would close. */
-  get isDue(): boolean {
+  get #isDue(): boolean {
     const { replicator, hasNewLeaves } = this.#options
     return !this.#inFlight && hasNewLeaves() && replicator.leadingSince() !== undefined
   }
@@ -66,9 +71,9 @@ export class Marks {
   }
 
   #idle(): void {
-    if (!this.isDue) return
+    if (!this.#isDue) return
     let due = 0
-    for (const marks of this.#ofNode) if (marks.isDue) due++
+    for (const marks of this.#ofNode) if (marks.hasNewLeaves) due++
     if (++this.#waited >= Math.min(due, waitsMax)) this.#propose(markReasons.interval)
   }
 
@@ -84,7 +89,7 @@ export class Marks {
 
   #propose(reason: (typeof markReasons)[keyof typeof markReasons]): void {
     const { replicator, clock } = this.#options
-    if (!this.isDue) return
+    if (!this.#isDue) return
     this.#inFlight = true
     this.#wanted = false
     this.#waited = 0
