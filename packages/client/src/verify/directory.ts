@@ -28,6 +28,7 @@ export class Directory {
   readonly checkpoint: VerifiedCheckpoint
   /** The addresses of replicas by their id in hex, as one replica claims. */
   readonly addresses: ReadonlyMap<string, string>
+  readonly #serving: readonly GroupEntry[]
   /** The predecessors of each group, by its id in hex. */
   readonly #before = new Map<string, GroupEntry[]>()
 
@@ -35,6 +36,7 @@ export class Directory {
     this.entries = parts.entries
     this.checkpoint = parts.checkpoint
     this.addresses = parts.addresses
+    this.#serving = parts.entries.filter(({ successors }) => successors === undefined)
     for (const entry of parts.entries) {
       for (const next of entry.successors ?? []) this.#before.set(toHex(next), [...this.before({ group: next }), entry])
     }
@@ -70,7 +72,7 @@ export class Directory {
 
   /** The group that serves a routing key. A group that is ending counts until its successors are recorded. */
   at(routingKey: Uint8Array): GroupEntry {
-    const found = this.entries.find((entry) => entry.successors === undefined && rangeContains(entry, routingKey))
+    const found = this.#serving.find((entry) => rangeContains(entry, routingKey))
     if (found === undefined) throw wrongDirectory('does not cover every key')
     return found
   }

@@ -22,12 +22,16 @@ import { type PolicyView } from './policy-chain.ts'
 /** The routing keys that a group serves: `from` is included, and `to` is not. */
 export type KeyRange = Pick<GroupEntry, 'from' | 'to'>
 
+/** The namespace of the last routing key, and its bytes. Encoding a name costs more than the rest of the routing. */
+let last: { readonly namespace: string; readonly prefix: Uint8Array } = { namespace: '', prefix: Uint8Array.of(0) }
+
 /**
  * The routing key of a command, which decides its group: the namespace, a zero byte, and the stored key. A command
  * without a key is routed by the empty key.
  */
 export function routingKeyOf(namespace: string, key: Uint8Array = new Uint8Array(0)): Uint8Array {
-  return concatBytes(utf8(namespace), Uint8Array.of(0), key)
+  if (namespace !== last.namespace) last = { namespace, prefix: concatBytes(utf8(namespace), Uint8Array.of(0)) }
+  return concatBytes(last.prefix, key)
 }
 
 /** Whether a routing key lies in a range. */
