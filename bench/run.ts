@@ -16,6 +16,7 @@ import { SkippedError, type Bench, type Choices } from './bench.ts'
 import { audit } from './audit.ts'
 import { client } from './client.ts'
 import { codec } from './codec.ts'
+import { cold } from './cold.ts'
 import { costs } from './costs.ts'
 import { etcd } from './etcd/etcd.ts'
 import { steady } from './etcd/steady.ts'
@@ -41,6 +42,7 @@ import { year } from './year.ts'
 const benches: readonly Bench[] = [
   codec,
   client,
+  cold,
   load,
   stored,
   proofs,

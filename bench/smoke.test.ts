@@ -63,6 +63,7 @@ describe.concurrent('a quick run', () => {
     ['placement', 1],
     ['wal', 1],
     ['client', 1],
+    ['cold', 1],
     ['stages', 2, '--callers', '8', '--identities', '2'],
     ['costs', 8],
     ['failover', 1, '--callers', '2'],

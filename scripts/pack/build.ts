@@ -4,7 +4,16 @@
  */
 import { cp, glob, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { dist, proverEntries, publicEntries, root, writeBuiltEntries } from './entries.ts'
+import {
+  bundledFileOf,
+  bundleFolder,
+  dist,
+  pathTo,
+  proverEntries,
+  publicEntries,
+  root,
+  writeBuiltEntries,
+} from './entries.ts'
 import { emit, relativeImport, sourceOf } from './emit.ts'
 
 /** The circuits as the manifest lists them. */
@@ -46,12 +55,12 @@ async function circuitFiles(kinds: readonly string[]): Promise<string[]> {
 }
 
 /** `dist` of the package `cipherlog`. */
-export async function buildMain(): Promise<void> {
-  await rm(dist, { recursive: true, force: true })
+export async function buildMain(out: string = dist): Promise<void> {
+  await rm(out, { recursive: true, force: true })
   const all = await sourcesOf('packages/*/src/**/*.ts')
   // The page is one bundle.
   const own = all.filter((file) => !/^packages\/(?:prover|testkit|web)\//.test(file))
-  emit([...own, ...publicEntries.map(({ source }) => source)], dist, (specifier, from) =>
+  emit([...own, ...publicEntries.map(({ source }) => source)], out, (specifier, from) =>
     // The prover is a separate package, which may not be installed.
     specifier === '@cipherlog/prover' ? specifier : relativeImport(specifier, from),
   )
@@ -62,19 +71,30 @@ export async function buildMain(): Promise<void> {
     const { version, imports } = await readJson<Manifest>(`packages/${name}/package.json`)
     const built = imports && (JSON.parse(JSON.stringify(imports).replaceAll('.ts"', '.js"')) as Manifest['imports'])
     const manifest = { type: 'module', version, ...(built === undefined ? {} : { imports: built }) }
-    await writeFile(join(dist, 'packages', name, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`)
+    await writeFile(join(out, 'packages', name, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`)
   }
-  for (const program of ['packages/cli/bin/cipherlog.js', 'packages/server/bin/cipherlog-node.js']) {
-    await mkdir(dirname(join(dist, program)), { recursive: true })
+  const inputs = [...publicEntries, ...proverEntries].map((entry): [string, string] => [
+    bundledFileOf(entry),
+    entry.source.replace(/\.ts$/, '.js'),
+  ])
+  // Imported late, because it needs a bundler, which an installation of the prover alone does not have.
+  const { writeBundle } = await import('./bundle.ts')
+  await writeBundle(out, { ...Object.fromEntries(inputs), command: 'packages/cli/src/main.js' })
+  const mains = {
+    'packages/cli/bin/cipherlog.js': `${bundleFolder}/command.js`,
+    'packages/server/bin/cipherlog-node.js': 'packages/server/src/main.js',
+  }
+  for (const [program, main] of Object.entries(mains)) {
+    await mkdir(dirname(join(out, program)), { recursive: true })
     const text = await readFile(join(root, program), 'utf8')
-    await writeFile(join(dist, program), text.replace("'../src/main.ts'", "'../src/main.js'"))
+    await writeFile(join(out, program), text.replace("'../src/main.ts'", `'${pathTo(program, main)}'`))
   }
   const binaries = await sourcesOf('packages/crypto/native/*.node')
   await copy(
     ['circuits/manifest.json', ...(await circuitFiles(['verificationKey'])), ...binaries, 'packages/web/dist'],
-    dist,
+    out,
   )
-  await writeBuiltEntries()
+  await writeBuiltEntries(out)
 }
 
 /** `dist` of the package `@cipherlog/prover`, with the circuits and their proving keys. */

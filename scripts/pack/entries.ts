@@ -10,6 +10,9 @@ export const root: string = join(import.meta.dirname, '../..')
 /** The folder that `files`, `exports` and `bin` in package.json name. */
 export const dist: string = join(root, 'dist')
 
+/** The folder of the bundle in a built `dist`. */
+export const bundleFolder = 'bundle'
+
 export interface Entry {
   /** As in `exports`. */
   readonly name: string
@@ -49,6 +52,9 @@ const commands = [
 /** File of an entry in `dist`, without its ending. */
 export const fileOf = ({ name }: Entry): string => (name === '.' ? 'index' : name.slice(2))
 
+/** File of an entry in the bundle's folder, without its ending. */
+export const bundledFileOf = (entry: Entry): string => fileOf(entry).replaceAll('/', '-')
+
 /** The entries as package.json must have them. A test compares the two. */
 export function manifestEntries(): { exports: Record<string, unknown>; bin: Record<string, string> } {
   const exports = [...publicEntries, ...proverEntries].map((entry): [string, unknown] => [
@@ -62,32 +68,40 @@ export function manifestEntries(): { exports: Record<string, unknown>; bin: Reco
 /** For a checkout: everything leads to the sources. */
 export async function writeSourceEntries(): Promise<void> {
   await rm(dist, { recursive: true, force: true })
-  await writeEntries(root, (source) => source)
+  await writeEntries(dist, root, (entry) => ({ code: entry.source, types: entry.source }))
 }
 
-/** For a package: everything leads to what was built in `dist`. */
-export async function writeBuiltEntries(): Promise<void> {
-  await writeEntries(dist, (source) => source.replace(/\.ts$/, '.js'))
-  await cp(join(import.meta.dirname, 'node-version.js'), join(dist, 'node-version.js'))
+/** For a package: the code leads to the bundle in `out`, and the types to the declarations there. */
+export async function writeBuiltEntries(out: string): Promise<void> {
+  await writeEntries(out, out, (entry) => ({
+    code: `${bundleFolder}/${bundledFileOf(entry)}.js`,
+    types: entry.source.replace(/\.ts$/, '.js'),
+  }))
+  await cp(join(import.meta.dirname, 'node-version.js'), join(out, 'node-version.js'))
   for (const entry of [...publicEntries, ...proverEntries]) {
-    const file = join(dist, `${fileOf(entry)}.js`)
+    const file = join(out, `${fileOf(entry)}.js`)
     // Imported first, so that an old Node reports which version is needed.
-    await writeFile(file, `import '${pathTo(file, join(dist, 'node-version.js'))}'\n${await readFile(file, 'utf8')}`)
+    await writeFile(file, `import '${pathTo(file, join(out, 'node-version.js'))}'\n${await readFile(file, 'utf8')}`)
   }
 }
 
-/** @param base - the folder that holds the `packages` to which the entries lead */
-async function writeEntries(base: string, targetOf: (source: string) => string): Promise<void> {
+/** @param base - the folder that holds the files to which the entries lead */
+async function writeEntries(
+  out: string,
+  base: string,
+  targetsOf: (entry: Entry) => { readonly code: string; readonly types: string },
+): Promise<void> {
   for (const entry of [...publicEntries, ...proverEntries]) {
-    const file = join(dist, `${fileOf(entry)}.js`)
-    const all = `export * from '${pathTo(file, join(base, targetOf(entry.source)))}'\n`
+    const file = join(out, `${fileOf(entry)}.js`)
+    const all = (target: string): string => `export * from '${pathTo(file, join(base, target))}'\n`
+    const { code, types } = targetsOf(entry)
     await mkdir(dirname(file), { recursive: true })
-    await writeFile(file, all)
-    await writeFile(file.replace(/\.js$/, '.d.ts'), all)
+    await writeFile(file, all(code))
+    await writeFile(file.replace(/\.js$/, '.d.ts'), all(types))
   }
-  await mkdir(join(dist, 'bin'), { recursive: true })
+  await mkdir(join(out, 'bin'), { recursive: true })
   for (const { name, program, shebang } of commands) {
-    const file = join(dist, 'bin', `${name}.js`)
+    const file = join(out, 'bin', `${name}.js`)
     await writeFile(file, `${shebang}\nimport '${pathTo(file, join(base, program))}'\n`, { mode: 0o755 })
   }
 }

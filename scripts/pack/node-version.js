@@ -1,5 +1,6 @@
 // The first thing that an application loads. Plain JavaScript, so that an old Node can say what is wrong.
-import process from 'node:process'
+// An import of `node:process` would open the standard streams, which slows the start.
+const { process } = globalThis
 
 const [major, minor] = process.versions.node.split('.').map(Number)
 if (major < 22 || (major === 22 && minor < 19)) {

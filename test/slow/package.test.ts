@@ -9,6 +9,7 @@ import { cp, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { suites } from '@cipherlog/format'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { publicEntries } from '../../scripts/pack/entries.ts'
 
@@ -67,15 +68,71 @@ test('npm pack writes both packages, and leaves the checkout on its sources', as
   expect(listed.dependencies['cipherlog']!.version).toBe(version)
 }, 600_000)
 
-test('the installed package finds its binary for Linux on x64, and does without it elsewhere', async () => {
-  const native = './node_modules/cipherlog/dist/packages/crypto/src/seal/native.js'
-  await writeFile(
-    join(app, 'native.mjs'),
-    `import { native } from '${native}'\nconsole.log(typeof native?.sealValues)\n`,
-  )
+test('the installed SDK and node use their binaries on Linux for x64, and do without them elsewhere', async () => {
+  const spy = `import { appendFileSync } from 'node:fs'
+    import { basename } from 'node:path'
+    const { dlopen } = process
+    process.dlopen = (module, ...rest) => {
+      dlopen(module, ...rest)
+      for (const name of ['sealValues', 'fillKeyTable']) {
+        const native = module.exports[name]
+        if (native === undefined) continue
+        module.exports[name] = (...given) => {
+          appendFileSync('native-calls', basename(process.argv[1]) + ' ' + name + '\\n')
+          return native(...given)
+        }
+      }
+    }`
+  const program = `import { mkdtempSync } from 'node:fs'
+    import { Cipherlog } from 'cipherlog'
+    import { createCluster, listNodes, registerOwnClient, startNodes, stopNodes } from 'cipherlog/cluster'
+    import { Operator } from 'cipherlog/operator'
+    const [directory, passphrase] = [mkdtempSync('../cluster-'), 'a passphrase of the test']
+    await createCluster(directory, { name: 'test.example', nodes: 1, passphrase, logN: 14 })
+    const nodes = await startNodes(await listNodes(directory))
+    try {
+      const log = await Cipherlog.open(directory, { passphrase })
+      await registerOwnClient(log)
+      const operator = new Operator(log)
+      const { keyset } = await operator.createKeyset({ suite: ${suites.hpkeXwing}, readers: [log.keyring] })
+      await operator.createNamespace({ name: 'notes', machine: 'kv', suite: ${suites.hpkeXwing}, keyset })
+      for (let i = 0; i < 40; i++) await log.kv('notes').put('name', i)
+      console.log((await log.kv('notes').get('name')).value)
+      await log.close()
+    } finally {
+      await stopNodes(nodes)
+    }`
+  await writeFile(join(app, 'spy.mjs'), spy)
+  await writeFile(join(app, 'native.mjs'), program)
+  const callsWith = async (native: string): Promise<string[]> => {
+    await writeFile(join(app, 'native-calls'), '')
+    expect(await shell(`CIPHERLOG_NATIVE=${native} NODE_OPTIONS=--import=./spy.mjs node native.mjs`)).toBe('39\n')
+    const calls = await readFile(join(app, 'native-calls'), 'utf8')
+    return [...new Set(calls.split('\n').slice(0, -1))].toSorted()
+  }
   const there = process.platform === 'linux' && process.arch === 'x64'
-  expect(await shell('node native.mjs')).toBe(there ? 'function\n' : 'undefined\n')
-  expect(await shell('CIPHERLOG_NATIVE=off node native.mjs')).toBe('undefined\n')
+  expect(await callsWith('on')).toEqual(there ? ['cipherlog-node.js fillKeyTable', 'native.mjs sealValues'] : [])
+  expect(await callsWith('off')).toEqual([])
+})
+
+test('the SDK starts from the bundle, which shares its classes among the entries and names its libraries', async () => {
+  await writeFile(
+    join(app, 'loaded.mjs'),
+    `import { registerHooks } from 'node:module'
+    const urls = []
+    registerHooks({ load: (url, context, next) => (urls.push(url), next(url, context)) })
+    const sdk = await import('cipherlog')
+    const outside = urls.filter((url) => url.includes('/node_modules/') && !url.includes('/cipherlog/dist/'))
+    const libraries = [...new Set(outside.map((url) => url.split('/node_modules/').at(-1).split('/')[0]))]
+    const separate = urls.filter((url) => url.includes('/dist/packages/'))
+    const shared = sdk.CipherlogError === (await import('cipherlog/internal/core')).CipherlogError
+    console.log(JSON.stringify({ libraries, separate, shared }))`,
+  )
+  expect(JSON.parse(await shell('node loaded.mjs'))).toEqual({ libraries: ['node-seal'], separate: [], shared: true })
+  const notices = await readFile(join(app, 'node_modules/cipherlog/dist/bundle/NOTICES.txt'), 'utf8')
+  expect(notices).toMatch(/^zod \S+, MIT\n\nMIT License$/m)
+  expect(notices).toMatch(/^mlkem \S+, MIT$/m)
+  expect(notices).toContain('Copyright 2008 Google Inc.')
 })
 
 test("the README's commands and example run in an application", async () => {

@@ -6,7 +6,7 @@
  * to writers. Each call deletes the SEAL objects that it makes, because the library has no finalizers.
  */
 import { CipherlogError, plainBytes } from '@cipherlog/core'
-import initializeSeal, { type ClassHandle, type MainModule } from 'node-seal'
+import type { ClassHandle, MainModule } from 'node-seal'
 import { createSealContext, sealErrorText } from '../evaluate/bfv/context.ts'
 import { type BfvSuiteNumber, bfvSuites, inspectBfvCiphertext, inspectBfvPublicKey } from '../evaluate/bfv/index.ts'
 import { keySwitchFrom } from './bfv-rekey.ts'
@@ -62,7 +62,8 @@ const clients = new Map<BfvSuiteNumber, Promise<BfvClient>>()
 export function loadBfvClient(suite: BfvSuiteNumber): Promise<BfvClient> {
   let client = clients.get(suite)
   if (client === undefined) {
-    instance ??= initializeSeal()
+    // Imported late, because most programs use no vectors.
+    instance ??= import('node-seal').then(({ default: initializeSeal }) => initializeSeal())
     client = instance.then((seal) => createClient(seal, suite))
     clients.set(suite, client)
   }

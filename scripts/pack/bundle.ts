@@ -1,0 +1,111 @@
+/**
+ * Bundles the entries and the `cipherlog` command with their libraries, because a short process spends most of its time
+ * on finding and linking hundreds of small modules.
+ *
+ * Invariants: all entries come from one build, so they share each class and each module's state. The program of a node
+ * and all threads load the separate modules beside the bundle, so a node still loads no module that can decrypt.
+ */
+import { readdir, readFile, writeFile } from 'node:fs/promises'
+import http from 'node:http'
+import { join, resolve } from 'node:path'
+import { rolldown, type Plugin } from 'rolldown'
+import { bundleFolder, pathTo } from './entries.ts'
+
+/**
+ * The libraries that go into the bundle; all others are imported from `node_modules`. A library belongs here only if it
+ * is loaded at the start, is made of ES modules, and has no file, thread or state that it shares with an application.
+ */
+const bundledLibraries = [
+  '@bufbuild/protobuf',
+  '@connectrpc/connect',
+  '@connectrpc/connect-node',
+  '@hpke/core',
+  '@hpke/hybridkem-x-wing',
+  '@noble/curves',
+  '@noble/hashes',
+  'cbor2',
+  'csv-parse',
+  'jsonc-parser',
+  'smol-toml',
+  'zod',
+]
+
+/**
+ * @param out - the folder with the separate modules, which receives the bundle
+ * @param inputs - for each file of the bundle, without its ending, the module that it stands for, from `out`
+ */
+export async function writeBundle(out: string, inputs: Readonly<Record<string, string>>): Promise<void> {
+  const folder = join(out, bundleFolder)
+  const isOwn = (file: string): boolean => file.startsWith(join(out, 'packages'))
+  const build = await rolldown({
+    input: Object.fromEntries(Object.entries(inputs).map(([name, file]) => [name, join(out, file)])),
+    platform: 'node',
+    // The main file of jsonc-parser is CommonJS.
+    resolve: { mainFields: ['module', 'main'] },
+    external: (specifier, importer, isResolved) =>
+      !isResolved &&
+      importer !== undefined &&
+      isOwn(importer) &&
+      !/^(?:[.#]|node:)/.test(specifier) &&
+      !bundledLibraries.some((name) => specifier === name || specifier.startsWith(`${name}/`)),
+    plugins: [keepLocations(folder, isOwn), httpWithoutWebSocket],
+  })
+  const { output } = await build.write({ dir: folder, format: 'esm', keepNames: true, comments: { jsdoc: false } })
+  await build.close()
+  const modules = output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []))
+  await writeFile(join(folder, 'NOTICES.txt'), await noticesOf(modules.filter((file) => !isOwn(file))))
+}
+
+/** A bundled module finds binaries, threads and other files from the place of its separate twin. */
+function keepLocations(folder: string, isOwn: (file: string) => boolean): Plugin {
+  return {
+    name: 'keep-locations',
+    transform(code, file) {
+      if (!isOwn(file) || !code.includes('import.meta')) return undefined
+      const url = `new URL('${pathTo(join(folder, 'any.js'), file)}', import.meta.url).href`
+      return code
+        .replaceAll('import.meta.url', url)
+        .replaceAll(/import\.meta\.resolve\(('\.[^']*')\)/g, `new URL($1, ${url}).href`)
+    },
+  }
+}
+
+/**
+ * An `import` of `node:http` reads all its exports, and the getter of `WebSocket` then loads Node's whole `fetch`. This
+ * stand-in has only the exports that are plain values.
+ */
+const httpWithoutWebSocket: Plugin = {
+  name: 'http-without-websocket',
+  resolveId: (specifier) => (specifier === 'node:http' ? '\0http' : null),
+  load(id) {
+    if (id !== '\0http') return null
+    const names = Object.keys(http).filter((name) => 'value' in Object.getOwnPropertyDescriptor(http, name)!)
+    return `export const { ${names.join(', ')} } = process.getBuiltinModule('node:http')`
+  },
+}
+
+/** The name, version and licence of each library that the modules belong to. */
+async function noticesOf(modules: readonly string[]): Promise<string> {
+  const libraryOf = (file: string) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file.replaceAll('\\', '/'))?.[0]
+  const notices: string[] = []
+  for (const [folder, files] of Map.groupBy(modules, libraryOf)) {
+    if (folder !== undefined) notices.push(await noticeOf(folder, files))
+  }
+  const head =
+    'The files in this folder contain the following libraries, each under its own licence.\n' +
+    'The text of the Apache License 2.0 is in the file LICENSE of this package.'
+  return `${[head, ...notices.toSorted()].join(`\n\n${'-'.repeat(80)}\n\n`)}\n`
+}
+
+async function noticeOf(folder: string, modules: readonly string[]): Promise<string> {
+  const read = (file: string): Promise<string> => readFile(resolve(folder, file), 'utf8')
+  const { name, version, license } = JSON.parse(await read('package.json')) as Record<string, string>
+  const files = (await readdir(folder)).filter((file) => /^(?:licen[cs]e|notice)/i.test(file))
+  // Some libraries state their licence only at the top of each module, and the bundle drops such comments.
+  const headers = (await Promise.all(modules.map(read))).flatMap(
+    (text) => /^\/\/ Copyright.*(?:\n\/\/.*)*/m.exec(text) ?? [],
+  )
+  const texts = new Set([...(await Promise.all(files.map(read))), ...headers].map((text) => text.trim()))
+  if (texts.size === 0) throw new Error(`${name} has no licence text, so it cannot be bundled.`)
+  return [`${name} ${version}, ${license}`, ...texts].join('\n\n')
+}
