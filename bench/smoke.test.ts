@@ -73,7 +73,7 @@ describe.concurrent('a quick run', () => {
     ['rekey', 1],
     ['traces', 1],
     ['scale', 6, '--entries', '1000'],
-    ['groups', 4],
+    ['groups', 5],
     ['year', 1],
   ]
   test.each(withLongTests ? [...benches, ...longBenches] : benches)(

@@ -66,7 +66,10 @@ export async function mergeAll(cluster: SealedCluster): Promise<void> {
 }
 
 /** Waits until the groups are as they were ordered, and each has a leader. */
-async function untilServing(cluster: SealedCluster, isDone: (groups: readonly GroupInfo[]) => boolean): Promise<void> {
+export async function untilServing(
+  cluster: SealedCluster,
+  isDone: (groups: readonly GroupInfo[]) => boolean,
+): Promise<void> {
   const deadline = performance.now() + changeMsMax
   for (;;) {
     const groups = await servingGroups(cluster)

@@ -1,22 +1,20 @@
 /**
- * The cost of many logs on the same nodes: puts, groups that sleep, pauses when they are split and merged, and starts.
+ * The cost of many logs: puts, more nodes, groups that sleep, pauses when they are split and merged, and starts.
  */
 import { join } from 'node:path'
-import { systemRandom } from '@cipherlog/core'
-import { type Done } from '@cipherlog/client'
 import { alone, inTurns, type Bench, type BenchContext } from '../bench.ts'
-import { closedLoop, type CallFigures } from '../closed-loop.ts'
-import { cpuSecondsOf, ownCpuSeconds } from '../cpu.ts'
 import { haveGroups } from './group-cluster.ts'
 import { measureChanges } from './group-changes.ts'
+import { putWindow, type PutWindow } from './group-puts.ts'
 import { measureStarts } from './group-starts.ts'
-import { valueBytes } from '../load.ts'
+import { measureNodes } from './more-nodes.ts'
 import { measured, ratio, type Cell, type Measured, type Table } from '../report.ts'
-import { namespace, SealedCluster } from '../sealed.ts'
+import { SealedCluster } from '../sealed.ts'
 import { measureSleeping } from './sleeping-groups.ts'
 
 const parts: Readonly<Record<string, (context: BenchContext) => Promise<Table>>> = {
   puts: measurePuts,
+  nodes: measureNodes,
   sleeping: measureSleeping,
   changes: measureChanges,
   starts: measureStarts,
@@ -24,7 +22,7 @@ const parts: Readonly<Record<string, (context: BenchContext) => Promise<Table>>>
 
 export const groups: Bench = {
   name: 'groups',
-  about: 'what many logs cost: puts, sleeping groups, pauses when groups change, and starts',
+  about: 'what many logs cost: puts, more nodes, sleeping groups, pauses when groups change, and starts',
   takes: ['callers', 'entries', 'groups', 'only'],
   rows: Object.keys(parts),
   async run(context) {
@@ -33,12 +31,6 @@ export const groups: Bench = {
     for (const name of only) tables.push(await alone(context, parts[name]!))
     return tables
   },
-}
-
-interface Window extends Pick<CallFigures, 'callsPerSecond' | 'p50Ms' | 'p99Ms'> {
-  /** CPU per put. */
-  readonly nodeMicros: number
-  readonly allMicros: number
 }
 
 async function measurePuts(context: BenchContext): Promise<Table> {
@@ -51,23 +43,24 @@ async function measurePuts(context: BenchContext): Promise<Table> {
   for (const count of quick ? [2] : [1, 2, 4, 16]) {
     say(`puts: splitting into ${count}`)
     await haveGroups(many, count)
-    const windows = { one: [] as Window[], many: [] as Window[] }
+    const windows = { one: [] as PutWindow[], many: [] as PutWindow[] }
     // Round 0 is the warm-up.
     for (let round = quick ? 1 : 0; round <= rounds; round++) {
-      const side = (cluster: SealedCluster, all: Window[]) => async (): Promise<void> => {
-        const window = await measure(cluster, callers, `${count}-${round}`, quick ? 100 : 3_000)
+      const side = (cluster: SealedCluster, all: PutWindow[]) => async (): Promise<void> => {
+        const window = await putWindow(cluster, callers, `${count}-${round}`, quick ? 100 : 3_000)
         if (round > 0) all.push(window)
       }
       say(`puts: ${count} groups, round ${round} of ${rounds}`)
       await inTurns(round, [side(one, windows.one), side(many, windows.many)])
     }
-    const of = (all: readonly Window[], key: keyof Window): Measured => measured(all.map((each) => each[key]))
+    const of = (all: readonly PutWindow[], key: keyof PutWindow): Measured => measured(all.map((each) => each[key]))
     rows.push([
       String(count),
       of(windows.many, 'callsPerSecond'),
       ratio(of(windows.many, 'callsPerSecond'), of(windows.one, 'callsPerSecond')),
       of(windows.many, 'p50Ms'),
       of(windows.many, 'p99Ms'),
+      of(windows.many, 'putsPerBundle'),
       of(windows.many, 'nodeMicros'),
       ratio(of(windows.many, 'nodeMicros'), of(windows.one, 'nodeMicros')),
       ratio(of(windows.many, 'allMicros'), of(windows.one, 'allMicros')),
@@ -81,6 +74,7 @@ async function measurePuts(context: BenchContext): Promise<Table> {
       'to one log',
       'latency, median, ms',
       'latency, 99th percentile, ms',
+      'puts per bundle',
       'CPU of the nodes, µs per put',
       'to one log',
       'CPU with the client, to one log',
@@ -88,24 +82,4 @@ async function measurePuts(context: BenchContext): Promise<Table> {
     rows,
     notes: ['Two clusters of three nodes take turns. One has one log, and in the other all nodes have all groups.'],
   }
-}
-
-async function measure(cluster: SealedCluster, callers: number, prefix: string, ms: number): Promise<Window> {
-  const { log, pids } = cluster
-  const kv = log.kv(namespace)
-  const value = systemRandom.bytes(valueBytes)
-  // Refreshes the registry now, so that it need not be proven again during the window.
-  await log.view.refresh()
-  const before = { nodes: await cpuSecondsOf(pids), client: ownCpuSeconds() }
-  let newest: Done | undefined
-  const figures = await closedLoop({ callers, ms, callsMax: Infinity }, async (n) => {
-    newest = await kv.put(`${prefix}-${n}`, value)
-  })
-  // The work that nodes do after they have answered counts too.
-  await newest!.receipt()
-  const { calls, callsPerSecond, p50Ms, p99Ms } = figures
-  const nodes = (await cpuSecondsOf(pids)) - before.nodes
-  const client = ownCpuSeconds() - before.client
-  const perPut = (seconds: number): number => (seconds * 1e6) / calls
-  return { callsPerSecond, p50Ms, p99Ms, nodeMicros: perPut(nodes), allMicros: perPut(nodes + client) }
 }
