@@ -2,7 +2,8 @@
 import { CipherlogError, compareBytes, NotLeaderError, RefusedError, utf8 } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
+import { eventually } from '@cipherlog/testkit/eventually'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
 import { allOf, dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { type TestLog } from '../fixtures/test-log.fixture.ts'
@@ -181,7 +182,7 @@ describe('an idempotency key in a namespace with two groups', () => {
     const seats = { name: 'seats', machine: 'kv', suite: suites.hpkeXwing, keyset, ordered: true } as const
     // The call waits until the group has synced the event.
     const created = world.operator.createNamespace(seats)
-    await vi.waitFor(() => expect(testLog.ledger.registry.namespace('seats')).toBeDefined())
+    await eventually(() => expect(testLog.ledger.registry.namespace('seats')).toBeDefined())
     await testLog.groups[0]!.follow()
     await created
   })
