@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from 'node:http'
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
-import { CipherlogError, every } from '@cipherlog/core'
+import { CipherlogError } from '@cipherlog/core'
 import { noteBytesMax } from '@cipherlog/merkle/verify'
 import { type GroupMember } from '../pipeline/group-member.ts'
 import { type SendToWitness } from '../pipeline/publish/ask-witness.ts'
@@ -12,6 +12,8 @@ import { witnessSettings } from './config/witness-settings.ts'
 import { scrapedGauge } from './telemetry/metrics.ts'
 
 const tickMs = 50
+/** A node without witnesses only checks whether a reload has added some. */
+const idleTickMs = 1_000
 const answerMsMax = 5_000
 /** Enough for a few signature lines. */
 const answerBytesMax = 65_536
@@ -59,7 +61,12 @@ export function witnessMember(
     'Size of the newest checkpoint that outside witnesses have signed; 0: none has, or there are none.',
     () => member.replica.witnessedReads.checkpoint.publishedSize,
   )
-  const endTicks = every(clock, tickMs, () => client.tick())
+  let endTicks = clock.after(tickMs, tick)
+  function tick(): void {
+    const hasWitnesses = (context.config.witnesses ?? []).length > 0
+    endTicks = clock.after(hasWitnesses ? tickMs : idleTickMs, tick)
+    if (hasWitnesses) client.tick()
+  }
   return {
     close: () => {
       endTicks()

@@ -3,8 +3,9 @@
  * a registry of its own, so that several nodes can run in one process (embedding, tests).
  */
 import { verdicts } from '@cipherlog/format'
-import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client'
+import { Counter, Gauge, Registry } from 'prom-client'
 import { BufferedHistogram } from './buffered-histogram.ts'
+import { observeProcess } from './process-metrics.ts'
 
 /** 0.1 ms to 3.3 s, doubling. The sync of a fast disk is at the low end, and a hanging one is above the high end. */
 export const durationBuckets = Array.from({ length: 16 }, (_, i) => 0.0001 * 2 ** i)
@@ -37,7 +38,7 @@ export function createMetrics(options: { readonly process: boolean }) {
   /** At the leader of the root log, which runs the placement driver. */
   const ofPlacement = <const L extends string = never>(name: string, help: string, labelNames: readonly L[] = []) =>
     new Gauge<L>({ name: `cipherlog_placement_${name}`, help, labelNames, registers })
-  if (options.process) collectDefaultMetrics({ register: registry })
+  if (options.process) observeProcess(registry)
   const proposalsRefused = counter('proposals_refused_total', 'Proposals refused without a leaf.', ['code'])
   for (const code of refusals) proposalsRefused.inc({ code }, 0)
   const proposalsRejected = counter('proposals_rejected_total', 'Commands rejected by a verdict.', ['verdict'])

@@ -85,6 +85,8 @@ export class Eraser {
   /** Leaves before this one remain only in the trail ({@link Eraser.forget}). */
   #forgotten = 0
   #pause = 0
+  /** At this size of the tree there was nothing to erase. Only a new leaf can change that. */
+  #doneAtSize = 0
   #stopped = false
 
   constructor(options: EraserOptions) {
@@ -102,8 +104,13 @@ export class Eraser {
   tick(): void {
     if (this.#pause > 0) this.#pause--
     if (this.#working !== undefined || this.#stopped || this.#pause > 0) return
-    const newest = newestFor(this.#options.applied().ledger)
-    if (newest === undefined || !isBehind(newest, this.#options.marker.read())) return
+    const { ledger } = this.#options.applied()
+    if (ledger.treeSize === this.#doneAtSize) return
+    const newest = newestFor(ledger)
+    if (newest === undefined || !isBehind(newest, this.#options.marker.read())) {
+      this.#doneAtSize = ledger.treeSize
+      return
+    }
     this.#pause = waitTicks
     this.#working = this.#erase(this.#pass?.upTo ?? newest)
       .catch((error: unknown) => {
