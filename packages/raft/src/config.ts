@@ -6,6 +6,7 @@ import { type RaftConfig } from './types.ts'
 export function completeConfig(config: RaftConfig): Required<RaftConfig> {
   const complete: Required<RaftConfig> = {
     ...config,
+    idleHeartbeatTicks: config.idleHeartbeatTicks ?? config.heartbeatTicks,
     priority: config.priority ?? 0,
     commitInRefusals: config.commitInRefusals ?? true,
     forwardProposals: config.forwardProposals ?? false,
@@ -20,8 +21,8 @@ export function completeConfig(config: RaftConfig): Required<RaftConfig> {
     caughtUpEntries: config.caughtUpEntries ?? 1000,
   }
   check(isPeerId(complete.id), 'a peer id is 32 lowercase hex digits')
-  const { heartbeatTicks, electionTicks, checkQuorum, leaseMs } = complete
-  for (const count of [heartbeatTicks, electionTicks, complete.maxInflightMessages]) {
+  const { heartbeatTicks, idleHeartbeatTicks, electionTicks, checkQuorum, leaseMs } = complete
+  for (const count of [heartbeatTicks, idleHeartbeatTicks, electionTicks, complete.maxInflightMessages]) {
     check(Number.isSafeInteger(count) && count >= 1, 'ticks and message limits are whole numbers from 1')
   }
   for (const bytes of [complete.maxInflightBytes, complete.maxAppendBytes, complete.maxUncommittedBytes]) {
@@ -36,6 +37,7 @@ export function completeConfig(config: RaftConfig): Required<RaftConfig> {
   }
   check(Number.isSafeInteger(complete.priority) && complete.priority >= 0, 'priority is a whole number from 0')
   check(electionTicks > heartbeatTicks, 'electionTicks must exceed heartbeatTicks')
+  check(electionTicks > idleHeartbeatTicks, 'electionTicks must exceed idleHeartbeatTicks')
   check(leaseMs === 0 || checkQuorum, 'leaseMs needs checkQuorum: without it nobody promises to refuse votes')
   check(
     complete.confChangeValidation || complete.confChangeOnApply,

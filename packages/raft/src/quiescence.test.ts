@@ -18,6 +18,19 @@ function sleeper(): TestNode {
 }
 
 describe('an idle leader', () => {
+  it('sends heartbeats at the idle interval, and at the usual one while a member lags', () => {
+    const node = new TestNode({ config: { idleHeartbeatTicks: 2 } })
+    node.lead()
+    node.replicate(b)
+    node.take()
+    node.tick(4)
+    expect(node.sent('heartbeat')).toHaveLength(2 * 4)
+    node.replicate(b, c)
+    node.take()
+    node.tick(4)
+    expect(node.sent('heartbeat')).toHaveLength(2 * 2)
+  })
+
   it('says so once and sends nothing any more', () => {
     const node = sleeper()
     expect(node.sent('quiesce')).toMatchObject([

@@ -92,7 +92,7 @@ export class Replication {
   }
 
   tick(): void {
-    const { config, election, reconfiguration, transfer, term } = this.#core
+    const { config, election, reads, reconfiguration, transfer, term } = this.#core
     // A leader with a blocked disk would keep its followers quiet with heartbeats and commit nothing.
     if (election.diskStalled) return election.becomeFollower(term, undefined)
     this.#heartbeatElapsed++
@@ -105,7 +105,9 @@ export class Replication {
       transfer.timeout()
     }
     if (config.snapshotRetryTicks > 0) this.#retrySnapshots()
-    if (this.#heartbeatElapsed >= config.heartbeatTicks) this.broadcastHeartbeat()
+    const isIdle = this.allCaughtUp && reads.idle
+    if (this.#heartbeatElapsed >= (isIdle ? config.idleHeartbeatTicks : config.heartbeatTicks))
+      this.broadcastHeartbeat()
   }
 
   handleAppendResponse(message: AppendRespMessage): void {

@@ -60,6 +60,8 @@ export interface RaftConfig {
   readonly electionTicks: number
   /** A leader sends heartbeats at this interval of ticks; less than `electionTicks`. */
   readonly heartbeatTicks: number
+  /** The interval while all members hold all entries and no read waits; less than `electionTicks`. Default: `heartbeatTicks`. */
+  readonly idleHeartbeatTicks?: number
   /** Ask for votes before raising the term (Raft §9.6). */
   readonly preVote: boolean
   /** A leader without contact to a quorum for `electionTicks` steps down; votes are refused while a leader is alive (Raft §6.2, §4.2.3). */

@@ -111,6 +111,9 @@ export const groupRaftSettings = (tuning: NodeConfig['tuning']): GroupMemberOpti
 export const raftSettings = (tuning: NodeConfig['tuning']): GroupMemberOptions['raft'] => ({
   electionTicks: tuning.electionTicks,
   heartbeatTicks: tuning.heartbeatTicks,
+  // Heartbeats are most of the work of an idle node. They also renew a lease, and five must fit into an election timeout.
+  idleHeartbeatTicks:
+    tuning.heartbeatTicks * (tuning.leaseMs === 0 && tuning.electionTicks >= 10 * tuning.heartbeatTicks ? 2 : 1),
   preVote: true,
   checkQuorum: true,
   maxInflightMessages: 256,

@@ -75,6 +75,7 @@ export interface ReplicaWorld {
 const raftConfig = {
   electionTicks: 10,
   heartbeatTicks: 1,
+  idleHeartbeatTicks: 2,
   preVote: true,
   checkQuorum: true,
   forwardReads: true,
