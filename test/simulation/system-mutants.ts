@@ -32,9 +32,9 @@ export const systemMutants: readonly Mutant[] = [
     patches: [
       {
         file: snapshotPairs,
-        find: '  for (const pairs of parts) yield* pairs\n',
+        find: '  return withoutExpired(ownPairs(state, log), logTime)\n',
         replace:
-          '  for (const pairs of parts) for await (const pair of pairs) if (![0x68, 0x73].includes(pair[0][0]!)) yield pair\n',
+          '  return filtered(withoutExpired(ownPairs(state, log), logTime), ([key]) => ![0x68, 0x73].includes(key[0]!))\n',
       },
     ],
     caughtBy: 'system',

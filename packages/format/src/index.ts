@@ -141,7 +141,14 @@ export {
   type SnapshotLeaf,
   type SnapshotManifest,
 } from './snapshot.ts'
-export { encodeSnapshotPair, SnapshotPairReader, snapshotValueBytesMax, type SnapshotPair } from './snapshot-pairs.ts'
+export {
+  encodeSnapshotPair,
+  snapshotPairBytes,
+  writeSnapshotPair,
+  SnapshotPairReader,
+  snapshotValueBytesMax,
+  type SnapshotPair,
+} from './snapshot-pairs.ts'
 export { leafRecord, leafRecordBytesMax, type LeafRecord } from './leaf-record.ts'
 export { applyNote, stoppedEntry, type ApplyNote, type StoppedEntry } from './apply-note.ts'
 export {

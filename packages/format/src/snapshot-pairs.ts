@@ -14,16 +14,28 @@ export type SnapshotPair = readonly [key: Uint8Array, value: Uint8Array]
 
 const headBytes = 6
 
-/** A pair in the bytes of the stream. @throws RangeError for a key or value out of bounds. */
-export function encodeSnapshotPair([key, value]: SnapshotPair): Uint8Array {
+/** The length of a pair in the stream. @throws RangeError for a key or value out of bounds. */
+export function snapshotPairBytes([key, value]: SnapshotPair): number {
   if (key.length < 1 || key.length > snapshotKeyBytesMax || value.length > snapshotValueBytesMax) {
     throw new RangeError(`a pair of ${key.length} and ${value.length} bytes does not fit into a snapshot`)
   }
-  const head = new Uint8Array(headBytes)
-  head[0] = key.length >> 8
-  head[1] = key.length
-  writeU32(head, 2, value.length)
-  return concatBytes(head, key, value)
+  return headBytes + key.length + value.length
+}
+
+/** Writes a pair in the bytes of the stream. `target` must have room for {@link snapshotPairBytes} from `at` on. */
+export function writeSnapshotPair(target: Uint8Array, at: number, [key, value]: SnapshotPair): void {
+  target[at] = key.length >> 8
+  target[at + 1] = key.length
+  writeU32(target, at + 2, value.length)
+  target.set(key, at + headBytes)
+  target.set(value, at + headBytes + key.length)
+}
+
+/** A pair in the bytes of the stream. @throws RangeError for a key or value out of bounds. */
+export function encodeSnapshotPair(pair: SnapshotPair): Uint8Array {
+  const bytes = new Uint8Array(snapshotPairBytes(pair))
+  writeSnapshotPair(bytes, 0, pair)
+  return bytes
 }
 
 /** Finds the pairs in the chunks of a stream. The chunks are pushed in order. */

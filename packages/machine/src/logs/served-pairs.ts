@@ -3,7 +3,17 @@
  * a while: data that the root log has handed over, and data that a group's predecessor had outside the group's range.
  * Replicas delete these at different times, so nothing may depend on them.
  */
-import { compareBytes, concatBytes, emptyBytes, utf8 } from '@cipherlog/core'
+import {
+  Batched,
+  batchesOf,
+  compareBytes,
+  concatBytes,
+  concatenated,
+  emptyBytes,
+  filtered,
+  utf8,
+  type Sequence,
+} from '@cipherlog/core'
 import { storedCell, type SnapshotPair } from '@cipherlog/format'
 import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
 import { withoutExpired } from '../state/retention.ts'
@@ -12,7 +22,7 @@ import { type LogRole } from './log-role.ts'
 import { stateLetters } from './state-records.ts'
 import { decodeStored, type ReadableState } from '../state/state.ts'
 
-type Pairs = Iterable<SnapshotPair> | AsyncIterable<SnapshotPair>
+type Pairs = Sequence<SnapshotPair>
 
 /** Kinds of records that are stored under their routing key: values, names of cells, erasures. */
 const routedLetters = ['k', 'n', 'z']
@@ -24,13 +34,13 @@ export function snapshotPairs(
   state: ReadableState,
   log: Pick<LogRole, 'kept'>,
   logTime: number,
-): AsyncGenerator<SnapshotPair> {
+): Batched<SnapshotPair> {
   return withoutExpired(ownPairs(state, log), logTime)
 }
 
-function ownPairs(state: ReadableState, { kept }: Pick<LogRole, 'kept'>): AsyncGenerator<SnapshotPair> {
+function ownPairs(state: ReadableState, { kept }: Pick<LogRole, 'kept'>): Pairs {
   if (kept === undefined) return concatenated([...rootLetters].map((letter) => state.iterate(utf8(letter))))
-  if (isWhole(kept)) return concatenated([state.iterate(emptyBytes)])
+  if (isWhole(kept)) return state.iterate(emptyBytes)
   return concatenated(
     stateLetters.map((letter): Pairs => {
       const prefix = utf8(letter)
@@ -102,47 +112,29 @@ export function pairsInRange(state: ReadableState, prefix: Uint8Array, after: Ui
   const letter = prefix.subarray(0, 1)
   const first = concatBytes(letter, from)
   const end = to && concatBytes(letter, to)
-  if (compareBytes(first, after) <= 0) return upTo(end, [], state.iterate(prefix, after))
+  if (compareBytes(first, after) <= 0) return upTo(end, state.iterate(prefix, after))
   const startsHere = compareBytes(first.subarray(0, prefix.length), prefix) === 0
   const value = startsHere ? state.get(first) : undefined
-  return upTo(end, value === undefined ? [] : [[first, value]], state.iterate(prefix, first))
+  const rest = upTo(end, state.iterate(prefix, first))
+  return value === undefined ? rest : concatenated([[[first, value]], rest])
 }
 
 function isWhole({ from, to }: KeyRange): boolean {
   return from.length === 0 && to === undefined
 }
 
-async function* upTo(
-  end: Uint8Array | undefined,
-  first: readonly SnapshotPair[],
-  rest: Pairs,
-): AsyncGenerator<SnapshotPair> {
-  try {
-    yield* first
-    for await (const pair of rest) {
-      if (end !== undefined && compareBytes(pair[0], end) >= 0) return
-      yield pair
-    }
-  } finally {
-    await release(rest)
+function upTo(end: Uint8Array | undefined, pairs: Pairs): Pairs {
+  return end === undefined ? pairs : new Batched(batchesUpTo(end, pairs))
+}
+
+async function* batchesUpTo(end: Uint8Array, pairs: Pairs): AsyncGenerator<readonly SnapshotPair[]> {
+  for await (const batch of batchesOf(pairs)) {
+    const beyond = batch.findIndex(([key]) => compareBytes(key, end) >= 0)
+    yield beyond === -1 ? batch : batch.slice(0, beyond)
+    if (beyond !== -1) return
   }
 }
 
-async function* cellsIn(pairs: Pairs, range: KeyRange): AsyncGenerator<SnapshotPair> {
-  for await (const pair of pairs) {
-    if (rangeContains(range, routingKeyOfPair(...pair))) yield pair
-  }
-}
-
-async function* concatenated(parts: readonly Pairs[]): AsyncGenerator<SnapshotPair> {
-  try {
-    for (const pairs of parts) yield* pairs
-  } finally {
-    for (const pairs of parts) await release(pairs)
-  }
-}
-
-/** Ends an iteration that may not have begun. Until then the store keeps the old values for it, also erased ones. */
-async function release(pairs: Pairs): Promise<void> {
-  for await (const _ of pairs) return
+function cellsIn(pairs: Pairs, range: KeyRange): Pairs {
+  return filtered(pairs, (pair) => rangeContains(range, routingKeyOfPair(...pair)))
 }

@@ -9,12 +9,14 @@
  * Values and idempotency keys also expire by log time alone (rules 3). Their records then count as absent. Snapshots
  * leave them out, and each replica deletes them at its own pace.
  */
+import { filtered, type Batched, type Sequence } from '@cipherlog/core'
 import {
   storedKeyUse,
   storedValue,
   type CommandBundle,
   type CommandHead,
   type NamespaceDefinition,
+  type SnapshotPair,
   type StoredValue,
 } from '@cipherlog/format'
 import { routingKeyOf, rangeContains, type Registry } from '@cipherlog/registry'
@@ -113,8 +115,6 @@ export class Retention {
   }
 }
 
-type Pairs = AsyncIterable<readonly [Uint8Array, Uint8Array]> | Iterable<readonly [Uint8Array, Uint8Array]>
-
 /** First bytes of the keys of values and of idempotency keys. */
 const [values, keyUses] = [0x6b, 0x69]
 
@@ -131,11 +131,8 @@ function isExpiredRecord([key, value]: readonly [Uint8Array, Uint8Array], logTim
 }
 
 /** The pairs that still count. */
-export async function* withoutExpired(
-  pairs: Pairs,
-  logTime: number,
-): AsyncGenerator<readonly [key: Uint8Array, value: Uint8Array]> {
-  for await (const pair of pairs) if (!isExpiredRecord(pair, logTime)) yield pair
+export function withoutExpired(pairs: Sequence<SnapshotPair>, logTime: number): Batched<SnapshotPair> {
+  return filtered(pairs, (pair) => !isExpiredRecord(pair, logTime))
 }
 
 /**

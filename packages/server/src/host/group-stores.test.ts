@@ -11,7 +11,7 @@ import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, expect, it, vi } from 'vitest'
 import { type GroupMember } from '../pipeline/group-member.ts'
 import { until } from '../pipeline/replica.fixture.ts'
-import { SnapshotPauses } from '../pipeline/snapshots/snapshot-pauses.ts'
+import { SnapshotPacer } from '../pipeline/snapshots/snapshot-pacer.ts'
 import { NodeCluster } from './cluster.fixture.ts'
 import { type RunningNode } from './node.ts'
 
@@ -92,9 +92,8 @@ it('keeps a group in a folder of its own, with tables that it shares with the lo
   await expect(cluster.start(place)).rejects.toMatchObject({ code: 'ERR_SIGNED_HEAD' })
 })
 
-it('lets the end of one log pause the snapshots of another', async () => {
-  const watch = vi.spyOn(SnapshotPauses.prototype, 'watch')
-  const paced = vi.spyOn(SnapshotPauses.prototype, 'paced')
+it('paces the snapshots of its groups', async () => {
+  const paced = vi.spyOn(SnapshotPacer.prototype, 'paced')
   cluster = await NodeCluster.create(1, {}, 3)
   await cluster.startAll()
   const { replica } = await cluster.ready()
@@ -103,10 +102,8 @@ it('lets the end of one log pause the snapshots of another', async () => {
   const [node] = [...cluster.running.values()] as [RunningNode]
   await expect.poll(() => groupOf(node)?.snapshotIndex ?? 0).toBeGreaterThan(0)
   expect(node.member.ledger.hasEnded).toBe(true)
-  const ofRootLog = watch.mock.contexts[watch.mock.calls.findIndex(([log]) => log === node.member.ledger.role)]
-  expect(ofRootLog).toBeInstanceOf(SnapshotPauses)
   expect(paced).toHaveBeenCalled()
-  for (const pauses of paced.mock.contexts) expect(pauses).toBe(ofRootLog)
+  expect(new Set(paced.mock.contexts).size).toBe(1)
 })
 
 it('runs no group whose members were named before the node joined', async () => {

@@ -77,7 +77,7 @@ export class GroupMember implements GroupEndpoint {
 
   private constructor(options: GroupMemberOptions, node: NodeLinks, log: OpenedLog) {
     const { keys, stores, raft, retention, send, connected, memberObserver, clock, logger } = options
-    const { role, snapshotPauses } = node
+    const { role, snapshotPacer } = node
     const { replicator, repair, addresses } = log
     this.#options = options
     this.#node = node
@@ -110,7 +110,7 @@ export class GroupMember implements GroupEndpoint {
       stores,
       transitionPublished: (treeSize, waitMs) => this.#replica.transitionPublished(treeSize, waitMs),
       retention,
-      snapshotPauses,
+      snapshotPacer,
       send,
       clock,
       logger,
@@ -435,7 +435,6 @@ export class GroupMember implements GroupEndpoint {
     this.#sharing.exchange.tick()
     if (this.#phase !== 'running' || this.#installer.isReplacing) return
     this.#rootSync?.tick()
-    this.#node.snapshotPauses?.watch(this.#applied.ledger.role)
     this.#sharing.backfill.tick()
     this.#publishing.tick()
     this.#lag.tick()

@@ -15,7 +15,7 @@ import { type ReplicaOptions } from './replica.ts'
 import { type MemberStores } from './snapshots/installation.ts'
 import { type SnapshotProblem } from './snapshots/snapshot-fetcher.ts'
 import { SnapshotInstaller, type SnapshotInstallerOptions } from './snapshots/snapshot-installer.ts'
-import { type SnapshotPauses } from './snapshots/snapshot-pauses.ts'
+import { type SnapshotPacer } from './snapshots/snapshot-pacer.ts'
 
 /** The events of a member, for metrics. */
 export interface MemberObserver {
@@ -73,8 +73,8 @@ export interface GroupMemberOptions extends ReplicaSettings {
 /** The links between a member and the other logs of its node. */
 export interface NodeLinks extends Pick<ReplicaOptions, 'ledgersOfNode'> {
   readonly role: MemberRole
-  /** Default: snapshots never pause. */
-  readonly snapshotPauses?: SnapshotPauses
+  /** Default: snapshots run at full speed. */
+  readonly snapshotPacer?: SnapshotPacer
 }
 
 /** Connects the Raft core of a log to the write-ahead log and the transport of the host. */

@@ -13,7 +13,7 @@ import { type GroupMemberOptions } from './member-options.ts'
 import { groupRole, rootRole, type MemberRole } from './member-role.ts'
 import { memberApi } from './node-facade.ts'
 import { rootLogOf } from './root/root-log.ts'
-import { SnapshotPauses } from './snapshots/snapshot-pauses.ts'
+import { SnapshotPacer } from './snapshots/snapshot-pacer.ts'
 
 /** Opens this node's member of a log. Does not start it. @throws as {@link GroupMember.open} */
 export type OpenMember = (options: GroupMemberOptions) => Promise<GroupMember>
@@ -70,13 +70,17 @@ export class NodePipeline {
 
   /** Opens the root log. The groups are opened by {@link start}. @throws as {@link GroupMember.open} */
   static async open(options: NodePipelineOptions): Promise<NodePipeline> {
-    const snapshotPauses = new SnapshotPauses(options.clock)
-    const ledgersOfNode = () => node.groups.members.map(({ ledger }) => ledger)
+    // The root log may begin a snapshot while it is opened, before the node exists.
+    let groups: NodePipeline['groups'] | undefined = undefined
+    const ledgersOfNode = () => groups?.members.map(({ ledger }) => ledger) ?? []
+    const appliedEntries = (): number => ledgersOfNode().reduce((sum, { appliedIndex }) => sum + appliedIndex, 0)
+    const snapshotPacer = new SnapshotPacer(options.clock, appliedEntries)
     const openAs =
       (role: MemberRole): OpenMember =>
       (member) =>
-        GroupMember.open(member, { role, snapshotPauses, ledgersOfNode })
-    const node: NodePipeline = new NodePipeline(options, await openAs(rootRole)(options.root), openAs)
+        GroupMember.open(member, { role, snapshotPacer, ledgersOfNode })
+    const node = new NodePipeline(options, await openAs(rootRole)(options.root), openAs)
+    groups = node.groups
     return node
   }
 

@@ -13,6 +13,7 @@
  */
 import { hash } from 'node:crypto'
 import {
+  batchesOf,
   compareBytes,
   DecodeError,
   emptyBytes,
@@ -29,7 +30,9 @@ import {
   encodeSnapshotPair,
   snapshotChunkBytes,
   snapshotChunkLength,
+  snapshotPairBytes,
   SnapshotPairReader,
+  writeSnapshotPair,
   type OpenedSnapshotManifest,
   type SnapshotPair,
 } from '@cipherlog/format'
@@ -53,6 +56,8 @@ import {
 
 const writing = 'writing'
 const incoming = 'incoming'
+/** A stream is synced after this many chunks. One large sync at its end would hold up the syncs of the log. */
+const chunksPerSync = 4
 const wholeName = /^[0-9a-f]{64}$/
 
 /** The snapshots in `directory`, created if it is missing. @throws `ERR_STORAGE_FAILED`. */
@@ -160,10 +165,10 @@ class FileSnapshots implements SnapshotStore {
     return this.#keep(writing, { ...decodeSnapshotManifest(manifestBytes), manifestBytes })
   }
 
-  async *#whileOpen(pairs: AsyncIterable<SnapshotPair>): AsyncGenerator<SnapshotPair> {
-    for await (const pair of pairs) {
+  async *#whileOpen(pairs: AsyncIterable<SnapshotPair>): AsyncGenerator<readonly SnapshotPair[]> {
+    for await (const batch of batchesOf(pairs)) {
       this.#checkOpen()
-      yield pair
+      yield batch
     }
   }
 
@@ -407,10 +412,10 @@ class Download implements SnapshotDownload {
   }
 }
 
-/** Writes the stream of `pairs` in chunks. */
+/** Writes the stream of the pairs in chunks. */
 async function writeStream(
   file: DiskFile,
-  pairs: AsyncIterable<SnapshotPair>,
+  batches: AsyncIterable<readonly SnapshotPair[]>,
 ): Promise<{ pairs: number; bytes: number; chunks: Uint8Array[] }> {
   const chunks: Uint8Array[] = []
   const chunk = new Uint8Array(snapshotChunkBytes)
@@ -422,12 +427,9 @@ async function writeStream(
     await guarded(() => file.write(bytes, chunks.length * snapshotChunkBytes))
     chunks.push(sha256(bytes))
     used = 0
+    if (chunks.length % chunksPerSync === 0) await guarded(() => file.datasync())
   }
-  for await (const pair of pairs) {
-    invariant(compareBytes(last, pair[0]) < 0, 'Pairs of a snapshot came out of order.')
-    last = pair[0]
-    count++
-    const bytes = encodeSnapshotPair(pair)
+  async function writeAcrossChunks(bytes: Uint8Array): Promise<void> {
     for (let at = 0; at < bytes.length;) {
       const part = bytes.subarray(at, at + snapshotChunkBytes - used)
       chunk.set(part, used)
@@ -435,6 +437,20 @@ async function writeStream(
       at += part.length
       if (used === snapshotChunkBytes) await flush()
     }
+  }
+  for await (const batch of batches) {
+    for (const pair of batch) {
+      invariant(compareBytes(last, pair[0]) < 0, 'Pairs of a snapshot came out of order.')
+      last = pair[0]
+      const end = used + snapshotPairBytes(pair)
+      if (end < snapshotChunkBytes) {
+        writeSnapshotPair(chunk, used, pair)
+        used = end
+      } else {
+        await writeAcrossChunks(encodeSnapshotPair(pair))
+      }
+    }
+    count += batch.length
   }
   const bytes = chunks.length * snapshotChunkBytes + used
   if (used > 0) await flush()

@@ -2,8 +2,9 @@ import { hash } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
+import { Readable } from 'node:stream'
 import { beforeEach, describe, expect, it } from 'vitest'
-import { encode, equalBytes, toHex, utf8 } from '@cipherlog/core'
+import { Batched, encode, equalBytes, toHex, utf8 } from '@cipherlog/core'
 import {
   batchRecord,
   encodeSnapshotManifest,
@@ -116,6 +117,30 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
         expect(equalBytes(second, stream.subarray(snapshotChunkBytes, 2 * snapshotChunkBytes))).toBe(true)
         expect((await again.readChunk(written.digest, 2)).length).toBe(stream.length - 2 * snapshotChunkBytes)
       }))
+
+    it.each([-7, -1, 0, 1])(
+      'writes the specified stream from batches, if a pair ends %i bytes after a chunk',
+      (beyond) =>
+        on(async (store) => {
+          const first: SnapshotPair = [utf8('a'), new Uint8Array(snapshotChunkBytes - 7 + beyond).fill(1)]
+          const long: SnapshotPair = [utf8('z'.repeat(300)), new Uint8Array(3 * snapshotChunkBytes).fill(2)]
+          const batches = [[first, ...large.slice(0, 3)], [], large.slice(3, 50), [long]]
+          const stream = Buffer.concat(
+            batches.flat().flatMap(([key, value]) => {
+              const head = Buffer.alloc(6)
+              head.writeUInt16BE(key.length)
+              head.writeUInt32BE(value.length, 2)
+              return [head, key, value]
+            }),
+          )
+          const chunks = [0, 1, 2, 3, 4].map((n) =>
+            sha256(stream.subarray(n * snapshotChunkBytes, (n + 1) * snapshotChunkBytes)),
+          )
+          const { manifest, digest } = await store.write(headOf(5), new Batched(Readable.from(batches)))
+          expect(manifest).toMatchObject({ pairs: 52, bytes: stream.length, chunks })
+          await store.verify(digest)
+        }),
+    )
 
     it('is the same for the same pairs, and stores it once', () =>
       on(async (store) => {

@@ -22,7 +22,7 @@ import { copyLevel } from './copy-level.ts'
 import { StorageFailedError } from '../errors.ts'
 import { JoinedBackend, joinedKey, takenAtOnce, wholeRanges } from './joined-backend.ts'
 import { keyOfBytes } from './keys.ts'
-import { OpenIterators } from './open-iterators.ts'
+import { batchBytesMax, OpenIterators } from './open-iterators.ts'
 import { OverlayStateStore, type StateBackend } from './overlay-state-store.ts'
 import { type KeyRange, type StateStore, stateKeyBytesMax } from './state-store.ts'
 
@@ -141,7 +141,7 @@ function levelBackend({ directory, disk, generation, level }: LevelDatabase): St
     iterate(prefix, after = new Uint8Array(0)) {
       const start = after.length > 0 && compareBytes(after, prefix) >= 0 ? { gt: after } : { gte: prefix }
       // An iterator reads the state at the time when it was made. So it is made here and not at the first step.
-      const iterator = level.iterator({ ...start, ...upperBound(prefix) })
+      const iterator = level.iterator({ ...start, ...upperBound(prefix), highWaterMarkBytes: batchBytesMax })
       return iterators.read(iterator)
     },
     async purge(prefix) {

@@ -1,11 +1,21 @@
 /** The open iterators of a LevelDB database. Each keeps the values and the tables of its time on the disk. */
-import { plainBytes, sleep, type TimedClock } from '@cipherlog/core'
+import { Batched, plainBytes, sleep, type TimedClock } from '@cipherlog/core'
 
 /** Most iterations read one page. Longer ones, such as that of a snapshot, are not waited for. */
 const waitMsMax = 1_000
 const pollMs = 10
 
-interface LevelIterator extends AsyncIterable<[Uint8Array, Uint8Array]> {
+/** Batches grow from the first size to the second: a short read wastes little, and no batch holds up the event loop. */
+const batchPairsMin = 8
+const batchPairsMax = 512
+/** LevelDB ends a batch with the pair that exceeds this size. */
+export const batchBytesMax = 64 * 1024
+
+type Pair = readonly [key: Uint8Array, value: Uint8Array]
+
+interface LevelIterator {
+  /** Up to `size` pairs; none at the end. */
+  nextv(size: number): Promise<Pair[]>
   close(): Promise<void>
 }
 
@@ -22,16 +32,20 @@ export class OpenIterators {
   }
 
   /** The pairs of an iterator, which counts as open until they end. */
-  read(iterator: LevelIterator): AsyncGenerator<readonly [Uint8Array, Uint8Array]> {
+  read(iterator: LevelIterator): Batched<Pair> {
     this.#open.add(iterator)
-    const pairs = this.#pairs(iterator)
-    this.#dropped.register(pairs, iterator, iterator)
-    return pairs
+    const batches = this.#batches(iterator)
+    this.#dropped.register(batches, iterator, iterator)
+    return new Batched(batches)
   }
 
-  async *#pairs(iterator: LevelIterator): AsyncGenerator<readonly [Uint8Array, Uint8Array]> {
+  async *#batches(iterator: LevelIterator): AsyncGenerator<Pair[]> {
     try {
-      for await (const [key, value] of iterator) yield [plainBytes(key), plainBytes(value)]
+      for (let size = batchPairsMin; ; size = Math.min(4 * size, batchPairsMax)) {
+        const batch = await iterator.nextv(size)
+        if (batch.length === 0) return
+        yield batch.map(([key, value]) => [plainBytes(key), plainBytes(value)])
+      }
     } finally {
       this.#dropped.unregister(iterator)
       await this.#close(iterator)

@@ -5,7 +5,7 @@
  * backend. A batch leaves the layers only after the backend has it, so every read finds it. It stays for one more
  * batch, because recent changes are read most, and a read of the backend takes ten times as long.
  */
-import { invariant } from '@cipherlog/core'
+import { Batched, batchesOf, compareBytes, invariant } from '@cipherlog/core'
 import { StorageClosedError, StorageFailedError } from '../errors.ts'
 import { bytesOfKey, keyOfBytes } from './keys.ts'
 import {
@@ -120,7 +120,7 @@ export class OverlayStateStore implements StateStore {
     for (const layer of [...this.#frozen.map((batch) => batch.layer), this.#overlay]) {
       for (const [key, value] of layer) if (key.startsWith(text) && key > start) changed.set(key, value)
     }
-    return merge(this.#backend.iterate(prefix, after), changed)
+    return new Batched(merge(this.#backend.iterate(prefix, after), changed))
   }
 
   checkpoint(): PendingBatch {
@@ -261,18 +261,28 @@ async function writeAll(
 async function* merge(
   stored: AsyncIterable<readonly [Uint8Array, Uint8Array]>,
   changed: Layer,
-): AsyncGenerator<[Uint8Array, Uint8Array]> {
-  const keys = [...changed.keys()].sort()
-  let next = 0
-  for await (const [key, value] of stored) {
-    const text = keyOfBytes(key)
-    for (; next < keys.length && keys[next]! < text; next++) yield* pair(keys[next]!, changed)
-    if (!changed.has(text)) yield [key, value]
+): AsyncGenerator<[Uint8Array, Uint8Array][]> {
+  const changes = inOrder(changed)
+  let change = changes.next().value
+  for await (const batch of batchesOf(stored)) {
+    const merged: [Uint8Array, Uint8Array][] = []
+    for (const [key, value] of batch) {
+      let isChanged = false
+      for (; change !== undefined; change = changes.next().value) {
+        const order = compareBytes(change.key, key)
+        if (order > 0) break
+        isChanged = order === 0
+        if (change.value !== undefined) merged.push([change.key, change.value])
+      }
+      if (!isChanged) merged.push([key, value])
+    }
+    yield merged
   }
-  for (; next < keys.length; next++) yield* pair(keys[next]!, changed)
+  for (; change !== undefined; change = changes.next().value) {
+    if (change.value !== undefined) yield [[change.key, change.value]]
+  }
 }
 
-function* pair(key: string, changed: Layer): Generator<[Uint8Array, Uint8Array]> {
-  const value = changed.get(key)
-  if (value !== undefined) yield [bytesOfKey(key), value]
+function* inOrder(layer: Layer): Generator<{ key: Uint8Array; value: Uint8Array | undefined }, undefined> {
+  for (const key of [...layer.keys()].sort()) yield { key: bytesOfKey(key), value: layer.get(key) }
 }

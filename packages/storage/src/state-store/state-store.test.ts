@@ -104,6 +104,20 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       expect(await dump(store, 'x')).toEqual([])
     })
 
+    it('merges the layers across the batches of a long iteration', async () => {
+      const names = Array.from({ length: 1_500 }, (_, n) => String(n).padStart(4, '0'))
+      const expected = new Map(names.filter((_, n) => n % 5 > 0 && n < 1_480).map((name) => [name, 'old']))
+      for (const [name, value] of expected) put(store, name, value)
+      await store.persist(store.checkpoint())
+      for (const [n, name] of names.entries()) {
+        if (n % 3 === 0) put(store, name, expected.set(name, 'new').get(name)!)
+        if (n % 7 > 0 && (n < 5 || n > 100)) continue
+        store.delete(key(name))
+        expected.delete(name)
+      }
+      expect(await dump(store)).toEqual([...expected].map(([name, value]) => `${name}=${value}`).sort())
+    })
+
     it('iterates after a key that is the prefix itself', async () => {
       for (const text of ['b', 'b1']) put(store, text, 'old')
       await store.persist(store.checkpoint())

@@ -54,7 +54,8 @@ export interface StateStore {
   put(key: Uint8Array, value: Uint8Array): void
   delete(key: Uint8Array): void
   /**
-   * Pairs whose key starts with `prefix`, in order of key. Changes after the call are not included.
+   * Pairs whose key starts with `prefix`, in order of key. Changes after the call are not included. A long scan
+   * reads them with `batchesOf`.
    * @param after - begins after this key, which need not exist.
    */
   iterate(prefix: Uint8Array, after?: Uint8Array): AsyncIterable<[key: Uint8Array, value: Uint8Array]>

@@ -4,7 +4,17 @@
  *
  * Invariant: compactedIndex <= persistedIndex.
  */
-import { CipherlogError, encode, errorCode, toHex, VerificationError, type Clock, type Logger } from '@cipherlog/core'
+import {
+  CipherlogError,
+  concatenated,
+  encode,
+  errorCode,
+  release,
+  toHex,
+  VerificationError,
+  type Clock,
+  type Logger,
+} from '@cipherlog/core'
 import {
   entryKinds,
   mark,
@@ -13,6 +23,7 @@ import {
   toStoredConfState,
   trailFromOf,
   type SnapshotManifest,
+  type SnapshotPair,
 } from '@cipherlog/format'
 import { type PeerHeader } from '@cipherlog/format/peer-frame'
 import { type ClosedBatch, type Ledger } from '@cipherlog/machine'
@@ -24,8 +35,7 @@ import { type AppliedState } from '../applied-state.ts'
 import { edgeAsOf, type EdgeTrail } from '../erase/edge-as-of.ts'
 import { type MemberStores } from './installation.ts'
 import { type RaftReplicator } from '../consensus/raft-replicator.ts'
-import { joined, release } from './snapshot-pairs.ts'
-import { type SnapshotPauses } from './snapshot-pauses.ts'
+import { type SnapshotPacer } from './snapshot-pacer.ts'
 import { SnapshotServer, type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
 import { SnapshotQueue } from './snapshot-queue.ts'
 import { type MemberObserver } from '../member-options.ts'
@@ -56,7 +66,7 @@ export interface OwnSnapshotsOptions {
   readonly transitionPublished: (treeSize: number, waitMs: number) => Promise<boolean>
   /** How much of the log is kept for lagging peers although a snapshot covers it. */
   readonly retention: WalRetention
-  readonly snapshotPauses?: SnapshotPauses | undefined
+  readonly snapshotPacer?: SnapshotPacer | undefined
   readonly send: (to: string, header: SnapshotReply | SnapshotWish, bodies: readonly Uint8Array[]) => void
   readonly clock: Pick<Clock, 'monotonic'>
   readonly logger: Logger
@@ -81,6 +91,8 @@ export class OwnSnapshots {
   #compacting: Promise<void> | undefined
   #requestedAt = -Infinity
   #stopped = false
+  /** Callers that wait for the end of the current write. */
+  #waiting = 0
 
   constructor(options: OwnSnapshotsOptions) {
     this.#options = options
@@ -179,15 +191,14 @@ export class OwnSnapshots {
   }
 
   async #write({ taken, trail, raft: { term, configuration } }: DueSnapshot): Promise<void> {
-    const { stores, replicator, transitionPublished, snapshotPauses, clock, logger, observer } = this.#options
+    const { stores, replicator, transitionPublished, clock, logger, observer } = this.#options
     // A replica that begins with the snapshot needs the checkpoint of the newest cosigners, and a lagging replica may
     // still have to sign it. Until it is published, the previous snapshot and the log after it are kept instead.
     if (!(await transitionPublished(taken.treeSize, transitionMsMax))) return release(taken.pairs)
     const start = clock.monotonic()
     const { pairs, ...head } = taken
     const confState = sortedConfState(toStoredConfState(configuration))
-    const paced = snapshotPauses?.paced(pairs, () => this.#stopped) ?? pairs
-    const stream = joined(trailEdge(trail, head.treeSize), paced)
+    const stream = this.#paced(concatenated([trailEdge(trail, head.treeSize), pairs]))
     const { digest, manifest } = await stores.snapshots
       .write({ ...head, term, confState }, stream)
       .finally(() => release(pairs))
@@ -202,6 +213,10 @@ export class OwnSnapshots {
     void this.compact()
   }
 
+  #paced(pairs: AsyncIterable<SnapshotPair>): AsyncIterable<SnapshotPair> {
+    return this.#options.snapshotPacer?.paced(pairs, () => this.#stopped || this.#waiting > 0) ?? pairs
+  }
+
   /**
    * Checks a snapshot after it was written. A snapshot with damaged bytes of this trail would be offered to others, and
    * could be the only state from which this replica can start.
@@ -209,7 +224,7 @@ export class OwnSnapshots {
   async #check(manifest: SnapshotManifest, digest: Uint8Array): Promise<void> {
     const { snapshots } = this.#options.stores
     try {
-      await readTrailEdge(manifest, snapshots.pairs(digest))
+      await readTrailEdge(manifest, this.#paced(snapshots.pairs(digest)))
     } catch (cause) {
       if (!(cause instanceof VerificationError)) throw cause
       await snapshots.remove(digest)
@@ -272,8 +287,9 @@ export class OwnSnapshots {
   }
 
   /** Resolves once no snapshot is being written. Waiting snapshots are dropped. */
-  idle(): Promise<void> {
-    return this.#queue.end()
+  async idle(): Promise<void> {
+    this.#waiting++
+    await this.#queue.end().finally(() => this.#waiting--)
   }
 
   /** Stops offering snapshots and compacting the log. */

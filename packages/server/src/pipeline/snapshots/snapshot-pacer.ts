@@ -1,0 +1,69 @@
+/**
+ * Paces the snapshots of a node. All replicas of a log take a snapshot at the same entry, so no quorum is free of that
+ * work. While the node applies entries, its snapshots therefore work in short slices and leave the time between them to
+ * the writers. On an idle node they run at full speed.
+ *
+ * Invariant: a wait ends one period after its slice began. So a snapshot ends under any load, and an event loop that
+ * is slow by itself causes no further wait.
+ */
+import { Batched, batchesOf, sleep, type Sequence, type TimedClock } from '@cipherlog/core'
+
+/** A slice ends with the first batch after this time. */
+export const sliceMs = 2
+/** Under load, the node begins one slice in this time. */
+export const periodMs = 16
+/** A snapshot does not wait during its first moments, so that a small one is not delayed at all. */
+export const unpacedMs = 100
+/** The node counts as idle after this time without an entry. It spans the gap in which writers wait for a split. */
+export const idleAfterMs = 2_000
+
+/** All logs of a node share one instance. */
+export class SnapshotPacer {
+  readonly #clock: TimedClock
+  readonly #progress: () => number
+  #lastProgress: number | undefined
+  #idleAt = -Infinity
+  /** The sequences that are being read. They share the slices. */
+  #running = 0
+
+  /** @param progress - a number that changes whenever a log of the node applies an entry. */
+  constructor(clock: TimedClock, progress: () => number) {
+    this.#clock = clock
+    this.#progress = progress
+  }
+
+  /**
+   * The same items, with waits between their batches. The time that the reader spends on a batch counts as work.
+   * @param isUrgent - whether something waits for the end. Then there are no more waits.
+   */
+  paced<T>(items: Sequence<T>, isUrgent: () => boolean): Batched<T> {
+    return new Batched(this.#batches(items, isUrgent))
+  }
+
+  async *#batches<T>(items: Sequence<T>, isUrgent: () => boolean): AsyncGenerator<readonly T[]> {
+    const clock = this.#clock
+    const start = clock.monotonic()
+    let sliceStart = start
+    this.#lastProgress = this.#running === 0 ? this.#progress() : this.#lastProgress
+    this.#running++
+    try {
+      for await (const batch of batchesOf(items)) {
+        yield batch
+        const now = clock.monotonic()
+        if (now - sliceStart < sliceMs) continue
+        const waitMs = sliceStart + periodMs * this.#running - now
+        if (this.#hasLoad(now) && now - start >= unpacedMs && waitMs > 0 && !isUrgent()) await sleep(clock, waitMs)
+        sliceStart = clock.monotonic()
+      }
+    } finally {
+      this.#running--
+    }
+  }
+
+  #hasLoad(now: number): boolean {
+    const progress = this.#progress()
+    if (progress !== this.#lastProgress) this.#idleAt = now + idleAfterMs
+    this.#lastProgress = progress
+    return now < this.#idleAt
+  }
+}
