@@ -32,6 +32,7 @@ import { toJson, toMarkdown, type Report } from './report.ts'
 import { raftLog } from './raft-log.ts'
 import { rekey } from './rekey.ts'
 import { scale } from './scale.ts'
+import { snapshot } from './snapshot.ts'
 import { stagesBench } from './stages.ts'
 import { stored } from './stored.ts'
 import { sums } from './sums.ts'
@@ -61,6 +62,7 @@ const benches: readonly Bench[] = [
   rekey,
   traces,
   scale,
+  snapshot,
   groups,
   year,
 ]

@@ -73,6 +73,7 @@ describe.concurrent('a quick run', () => {
     ['rekey', 1],
     ['traces', 1],
     ['scale', 6, '--entries', '1000'],
+    ['snapshot', 1],
     ['groups', 5],
     ['year', 1],
   ]

@@ -1,0 +1,159 @@
+/** How much a snapshot of a large state slows down a steady load of puts. */
+import { existsSync } from 'node:fs'
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type NodeFiles } from '@cipherlog/cli/cluster'
+import { systemRandom } from '@cipherlog/core'
+import { type Bench, type BenchContext } from './bench.ts'
+import { closedLoop } from './closed-loop.ts'
+import { valueBytes } from './load.ts'
+import { measured, median, ratio, type Table } from './report.ts'
+import { namespace, SealedCluster } from './sealed.ts'
+
+/** Enough callers to keep several full bundles under way. */
+const fillers = 2_048
+/** With this limit on its log, a node requests no snapshot. */
+const logBytesUnlimited = 2 ** 40
+/** The work that follows a snapshot, such as compaction, counts as a part of it for this time. */
+const afterMs = 3_000
+const snapshotMsMax = 600_000
+/** Puts are counted in steps of this length, and a second may begin at any step. */
+const stepMs = 100
+const stepsPerSecond = 1_000 / stepMs
+
+/** A snapshot as a node logs it. */
+interface TakenSnapshot {
+  readonly time: string
+  readonly bytes: number
+  readonly durationMs: number
+}
+
+export const snapshot: Bench = {
+  name: 'snapshot',
+  about: 'the rate of puts while all replicas take a snapshot of a million values',
+  takes: ['callers', 'entries'],
+  async run(context) {
+    return [await measureSnapshot(context)]
+  },
+}
+
+async function measureSnapshot(context: BenchContext): Promise<Table> {
+  const { quick, choices, folder, say } = context
+  const { callers = 256, entries = quick ? 200 : 1_000_000 } = choices
+  const cluster = await SealedCluster.create(join(folder, 'cluster'), context)
+  const limitLog = await logLimiter(cluster)
+  await limitLog(logBytesUnlimited)
+  say(`storing ${entries} values`)
+  const kv = cluster.log.kv(namespace)
+  // The state holds the position of a value and not its bytes, so small values give the same snapshot sooner.
+  await closedLoop({ callers: fillers, ms: Infinity, callsMax: entries }, async (n) => {
+    await kv.put(`value-${n}`, null)
+  })
+
+  say(`putting with ${callers} callers`)
+  const value = systemRandom.bytes(valueBytes)
+  const puts = new PutCounts()
+  let isEnding = false
+  const load = Array.from({ length: callers }, async (_, caller) => {
+    while (!isEnding) {
+      await kv.put(`caller-${caller}`, value)
+      puts.count()
+    }
+  })
+  const observing = observe(cluster, limitLog, context).finally(() => (isEnding = true))
+  const [{ usualFrom, usualTo, taken }] = await Promise.all([observing, ...load])
+
+  const ends = taken.map(({ time }) => Date.parse(time))
+  const from = Math.min(...taken.map(({ durationMs }, node) => ends[node]! - durationMs))
+  const [before, during] = [
+    puts.rates(usualFrom, usualTo - 1_000),
+    puts.rates(from, Math.max(...ends) + (quick ? 0 : afterMs)),
+  ]
+  const [usual, worst] = [measured([median(measured(before))]), measured([Math.min(...during)])]
+  return {
+    title: `A snapshot of ${entries.toLocaleString('en-US')} values under the puts of ${callers} callers`,
+    columns: ['figure', 'value'],
+    rows: [
+      ['usual rate, puts/s', usual],
+      ['worst second before the snapshot, puts/s', measured([Math.min(...before)])],
+      ['median second during the snapshot, puts/s', measured([median(measured(during))])],
+      ['worst second during the snapshot, puts/s', worst],
+      ['worst second during the snapshot / usual rate', ratio(worst, usual)],
+      ['size of the snapshot, bytes', measured([taken[0]!.bytes])],
+      ['duration on the slowest replica, s', measured([Math.max(...taken.map(({ durationMs }) => durationMs)) / 1000])],
+    ],
+    notes: [
+      'One snapshot is measured, whatever `--rounds` says. The usual rate is the median second before it.',
+      `The seconds during the snapshot include ${afterMs / 1000} s after its end.`,
+    ],
+  }
+}
+
+/** Lets the load run for a while, and then causes one snapshot. Times are those of `Date.now`, as in a node's log. */
+async function observe({ nodes }: SealedCluster, limitLog: (bytes: number) => Promise<void>, context: BenchContext) {
+  const { quick, say } = context
+  await sleep(quick ? 0 : 3_000)
+  const usualFrom = Date.now()
+  await sleep(quick ? 1_000 : 8_000)
+  const usualTo = Date.now()
+  const earlier = await Promise.all(nodes.map(async (node) => (await snapshotsOf(node)).length))
+  const taken = (): Promise<(TakenSnapshot | undefined)[]> =>
+    Promise.all(nodes.map(async (node, at) => (await snapshotsOf(node))[earlier[at]!]))
+  say('taking a snapshot')
+  await limitLog(1)
+  const writing = join(nodes[0]!.dataDirectory, 'snapshots', 'writing')
+  await until(async () => existsSync(writing) || (await taken())[0] !== undefined)
+  // Otherwise the next snapshot would follow at once.
+  await limitLog(logBytesUnlimited)
+  await until(async () => !(await taken()).includes(undefined))
+  // The last second that is measured must end under load.
+  await sleep((quick ? 0 : afterMs) + 1_000 + stepMs)
+  return { usualFrom, usualTo, taken: (await taken()).filter((each) => each !== undefined) }
+}
+
+/** Returns a function that sets `log_bytes_max` on the running nodes. A log beyond that limit causes a snapshot. */
+async function logLimiter({ nodes, pids }: SealedCluster): Promise<(bytes: number) => Promise<void>> {
+  const configs = await Promise.all(nodes.map(({ configFile }) => readFile(configFile, 'utf8')))
+  return async (bytes) => {
+    for (const [at, { configFile }] of nodes.entries()) {
+      await writeFile(configFile, `${configs[at]!}\n[storage]\nlog_bytes_max = ${bytes}\n`)
+      process.kill(pids[at]!, 'SIGHUP')
+    }
+  }
+}
+
+async function snapshotsOf({ logFile }: NodeFiles): Promise<TakenSnapshot[]> {
+  const wholeLines = (await readFile(logFile, 'utf8')).split('\n').slice(0, -1)
+  return wholeLines
+    .filter((line) => line.includes('"a snapshot was taken"'))
+    .map((line) => JSON.parse(line) as TakenSnapshot)
+}
+
+async function until(holds: () => Promise<boolean>): Promise<void> {
+  const deadline = performance.now() + snapshotMsMax
+  while (!(await holds())) {
+    if (performance.now() > deadline) throw new Error('a node did not take its snapshot')
+    await sleep(250)
+  }
+}
+
+/** The number of puts that were answered in each step of time. */
+class PutCounts {
+  readonly #counts = new Map<number, number>()
+
+  count(): void {
+    const step = Math.floor(Date.now() / stepMs)
+    this.#counts.set(step, (this.#counts.get(step) ?? 0) + 1)
+  }
+
+  /** The puts of each second that begins between two times. */
+  rates(from: number, to: number): number[] {
+    const rates: number[] = []
+    for (let first = Math.floor(from / stepMs); first * stepMs <= to; first++) {
+      const steps = Array.from({ length: stepsPerSecond }, (_, at) => this.#counts.get(first + at) ?? 0)
+      rates.push(steps.reduce((sum, count) => sum + count, 0))
+    }
+    return rates
+  }
+}
