@@ -569,8 +569,9 @@ export class Ledger {
    * The manifest's fields and the state for a snapshot at the batch record that was just closed. The pairs show the
    * present state, even if more is applied while they are read. Call it in the same step in which `close` returned,
    * after {@link newestBatch}, or after entries without a leaf.
+   * @param onExpired - called for each expired record that the pairs leave out.
    */
-  snapshot(closed: ClosedBatch): LedgerSnapshot {
+  snapshot(closed: ClosedBatch, onExpired?: () => void): LedgerSnapshot {
     invariant(
       this.openLeaves === 0 && closed.size === this.#tree.size,
       'A snapshot was asked for at something else than the newest batch record.',
@@ -586,7 +587,7 @@ export class Ledger {
       treeSize: closed.size,
       rootHash: closed.rootHash,
       batchRecord: closed.leaf.record,
-      pairs: snapshotPairs(this.#context.state, this.#context.log, this.#logTime),
+      pairs: snapshotPairs(this.#context.state, this.#context.log, this.#logTime, onExpired),
     }
   }
 
@@ -609,7 +610,7 @@ export class Ledger {
   }
 
   /** Deletes expired values and idempotency keys. It yields the key of each record. */
-  deleteExpired(): AsyncGenerator<Uint8Array> {
+  deleteExpired(): AsyncIterable<Uint8Array> {
     return deleteExpired(this.#context.state, () => this.#logTime)
   }
 

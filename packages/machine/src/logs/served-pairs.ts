@@ -29,13 +29,18 @@ const routedLetters = ['k', 'n', 'z']
 /** Kinds of records that the root log keeps once it has handed its data over. */
 const rootLetters = 'BEGLOadgrtu'
 
-/** The pairs of a snapshot, in order of key, as of the call. @param logTime - the time of the batch record. */
+/**
+ * The pairs of a snapshot, in order of key, as of the call.
+ * @param logTime - the time of the batch record.
+ * @param onExpired - called for each record that is left out because it has expired.
+ */
 export function snapshotPairs(
   state: ReadableState,
   log: Pick<LogRole, 'kept'>,
   logTime: number,
+  onExpired?: () => void,
 ): Batched<SnapshotPair> {
-  return withoutExpired(ownPairs(state, log), logTime)
+  return withoutExpired(ownPairs(state, log), logTime, onExpired)
 }
 
 function ownPairs(state: ReadableState, { kept }: Pick<LogRole, 'kept'>): Pairs {

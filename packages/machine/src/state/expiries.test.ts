@@ -115,6 +115,23 @@ describe('a value that expires', () => {
     }
   })
 
+  test('is reported by a snapshot that leaves it out, until it is deleted', async () => {
+    const { driver, alice, put } = await started()
+    await driver.apply(alice.bundle([put('a', after(10)), put('b')]))
+    const leftOut = async (): Promise<number> => {
+      let count = 0
+      for await (const _ of driver.ledger.snapshot((await driver.mark())!, () => count++).pairs);
+      return count
+    }
+    expect(await leftOut()).toBe(0)
+    driver.now += 10
+    await driver.apply(alice.bundle([alice.envelope()]))
+    expect(await leftOut()).toBe(1)
+    await deleteExpired(driver)
+    await driver.apply(alice.bundle([alice.envelope()]))
+    expect(await leftOut()).toBe(0)
+  })
+
   test('is refused by older rules, by other machines and in deletions', async () => {
     const older = await started(2)
     expect(await older.driver.apply(older.alice.bundle([older.put('a', after(1)), older.put('a')]))).toEqual([

@@ -9,7 +9,7 @@
  * Values and idempotency keys also expire by log time alone (rules 3). Their records then count as absent. Snapshots
  * leave them out, and each replica deletes them at its own pace.
  */
-import { filtered, type Batched, type Sequence } from '@cipherlog/core'
+import { Batched, batchesOf, filtered, type Sequence } from '@cipherlog/core'
 import {
   storedKeyUse,
   storedValue,
@@ -130,23 +130,38 @@ function isExpiredRecord([key, value]: readonly [Uint8Array, Uint8Array], logTim
   return key[0] === keyUses && isFree(decodeStored(storedKeyUse, value).logTime, logTime)
 }
 
-/** The pairs that still count. */
-export function withoutExpired(pairs: Sequence<SnapshotPair>, logTime: number): Batched<SnapshotPair> {
-  return filtered(pairs, (pair) => !isExpiredRecord(pair, logTime))
+/** The pairs that still count. @param onExpired - called for each of the others. */
+export function withoutExpired(
+  pairs: Sequence<SnapshotPair>,
+  logTime: number,
+  onExpired?: () => void,
+): Batched<SnapshotPair> {
+  return filtered(pairs, (pair) => {
+    const isExpired = isExpiredRecord(pair, logTime)
+    if (isExpired) onExpired?.()
+    return !isExpired
+  })
 }
 
 /**
- * Deletes expired records. It yields the key of each, so that the caller can pause.
+ * Deletes expired records while the result is read. It yields their keys for each batch that it has searched, so that
+ * the caller can pause.
  * @param logTime - returns the current log time.
  */
-export async function* deleteExpired(state: State, logTime: () => number): AsyncGenerator<Uint8Array> {
-  for (const letter of [keyUses, values]) {
-    for await (const [key] of state.iterate(Uint8Array.of(letter))) {
-      // The log advances meanwhile, and may have written the key again.
-      const value = state.get(key)
-      if (value === undefined || !isExpiredRecord([key, value], logTime())) continue
-      state.delete(key)
-      yield key
+export function deleteExpired(state: State, logTime: () => number): Batched<Uint8Array> {
+  // The log advances meanwhile, and may have written the key again.
+  function isStillExpired(key: Uint8Array): boolean {
+    const value = state.get(key)
+    return value !== undefined && isExpiredRecord([key, value], logTime())
+  }
+  async function* batches(): AsyncGenerator<Uint8Array[]> {
+    for (const letter of [keyUses, values]) {
+      for await (const batch of batchesOf(state.iterate(Uint8Array.of(letter)))) {
+        const expired = batch.filter((pair) => isExpiredRecord(pair, logTime()) && isStillExpired(pair[0]))
+        for (const [key] of expired) state.delete(key)
+        yield expired.map(([key]) => key)
+      }
     }
   }
+  return new Batched(batches())
 }

@@ -379,6 +379,8 @@ export class GroupMember implements GroupEndpoint {
     return cleanUpState({
       ledger,
       state,
+      foundNoneExpired: this.ownSnapshots.foundNoneExpired,
+      pacer: this.#node.snapshotPacer,
       persist: () => replica.persist(),
       clock: this.#options.clock,
       stopped: () => this.#isStopped || this.#installer.isReplacing || state !== this.#applied.state,

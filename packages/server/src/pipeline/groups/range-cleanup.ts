@@ -5,10 +5,11 @@
  *   and the root log keeps the data that it has handed over.
  * - It deletes the records that have expired by the log time.
  */
-import { equalBytes, sleep, toHex, type Logger, type TimedClock } from '@cipherlog/core'
+import { batchesOf, equalBytes, sleep, toHex, type Logger, type TimedClock } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { type StateStore } from '@cipherlog/storage'
+import { type SnapshotPacer } from '../snapshots/snapshot-pacer.ts'
 
 /** The number of keys that are deleted in one step. They stay in memory until the state is written next. */
 const keysMax = 1_000
@@ -18,6 +19,10 @@ const pauseMs = 100
 export interface StateCleanupOptions {
   readonly ledger: Pick<Ledger, 'outOfRangeKeys' | 'deleteExpired'>
   readonly state: Pick<StateStore, 'delete' | 'takeOver'>
+  /** Whether the newest snapshot found no expired record. That saves a scan of all values. */
+  readonly foundNoneExpired: boolean
+  /** That scan costs about as much as a snapshot, and all replicas begin it together. So it is paced like one. */
+  readonly pacer: SnapshotPacer | undefined
   /** Writes the state soon. */
   readonly persist: () => void
   readonly clock: TimedClock
@@ -26,7 +31,8 @@ export interface StateCleanupOptions {
 }
 
 /** Resolves with the number of deleted keys, once none is left to delete or the log has stopped. */
-export async function cleanUpState({ ledger, state, persist, clock, stopped }: StateCleanupOptions): Promise<number> {
+export async function cleanUpState(options: StateCleanupOptions): Promise<number> {
+  const { ledger, state, foundNoneExpired, pacer, persist, clock, stopped } = options
   let deleted = 0
   const rest = async (): Promise<void> => {
     if (++deleted % keysMax !== 0) return
@@ -40,9 +46,10 @@ export async function cleanUpState({ ledger, state, persist, clock, stopped }: S
       state.delete(key)
       await rest()
     }
-    for await (const _ of ledger.deleteExpired()) {
+    const expired = foundNoneExpired ? [] : ledger.deleteExpired()
+    for await (const keys of batchesOf(pacer?.paced(expired, stopped) ?? expired)) {
       if (stopped()) return deleted
-      await rest()
+      for (const _ of keys) await rest()
     }
     if (deleted > 0 && !stopped()) persist()
   } catch (error) {

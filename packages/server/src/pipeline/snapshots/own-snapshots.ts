@@ -80,6 +80,8 @@ interface DueSnapshot {
   /** Its last leaves as they were then. */
   readonly trail: EdgeTrail
   readonly raft: TermAndConfiguration
+  /** The expired records that its pairs have left out so far. */
+  readonly expired: { count: number }
 }
 
 export class OwnSnapshots {
@@ -89,6 +91,8 @@ export class OwnSnapshots {
   /** Index up to which state and trail are durable. */
   #persistedIndex: number
   #compacting: Promise<void> | undefined
+  /** Index of the newest snapshot that left out no expired record. */
+  #indexWithoutExpired: number | undefined
   #requestedAt = -Infinity
   #stopped = false
   /** Callers that wait for the end of the current write. */
@@ -117,6 +121,12 @@ export class OwnSnapshots {
   /** Size of the tree at the oldest snapshot that is kept; 0: there is none. */
   get oldestTreeSize(): number {
     return this.#options.stores.snapshots.list().at(-1)?.manifest.treeSize ?? 0
+  }
+
+  /** Whether the state is known to have had no expired record at the newest snapshot. */
+  get foundNoneExpired(): boolean {
+    const [newest] = this.#options.stores.snapshots.list()
+    return newest !== undefined && newest.manifest.index === this.#indexWithoutExpired
   }
 
   /** Bytes of the log that are kept until there is a newer snapshot. */
@@ -178,19 +188,21 @@ export class OwnSnapshots {
     const { ledger, trail } = applied()
     // A newer snapshot from a peer is replacing the state and the log.
     if (replicator.isRecovering || ledger.appliedIndex < replicator.status().compactedIndex) return
+    const expired = { count: 0 }
     // A consistent view: entries that are applied while it is read do not change it.
-    const taken = ledger.snapshot(closed)
+    const taken = ledger.snapshot(closed, () => expired.count++)
     // The first batch of a restored cluster comes before all entries, but a snapshot must name an entry. So the next
     // batch takes it.
     if (taken.index === 0) return void release(taken.pairs)
     this.#queue.add({
       taken,
+      expired,
       trail: edgeAsOf(trail, ledger, taken.treeSize),
       raft: replicator.configurationAt(taken.index),
     })
   }
 
-  async #write({ taken, trail, raft: { term, configuration } }: DueSnapshot): Promise<void> {
+  async #write({ taken, expired, trail, raft: { term, configuration } }: DueSnapshot): Promise<void> {
     const { stores, replicator, transitionPublished, clock, logger, observer } = this.#options
     // A replica that begins with the snapshot needs the checkpoint of the newest cosigners, and a lagging replica may
     // still have to sign it. Until it is published, the previous snapshot and the log after it are kept instead.
@@ -202,6 +214,7 @@ export class OwnSnapshots {
     const { digest, manifest } = await stores.snapshots
       .write({ ...head, term, confState }, stream)
       .finally(() => release(pairs))
+    if (expired.count === 0) this.#indexWithoutExpired = head.index
     await this.#check(manifest, digest)
     const durationMs = clock.monotonic() - start
     logger.info({ index: head.index, digest: toHex(digest), bytes: manifest.bytes, durationMs }, 'a snapshot was taken')

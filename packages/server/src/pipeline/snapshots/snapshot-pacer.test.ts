@@ -1,6 +1,6 @@
 import { release, type TimedClock } from '@cipherlog/core'
 import { expect, test } from 'vitest'
-import { idleAfterMs, periodMs, sliceMs, SnapshotPacer, unpacedMs } from './snapshot-pacer.ts'
+import { idleAfterMs, periodMs, sliceMs, SnapshotPacer, unpacedItems, unpacedMs } from './snapshot-pacer.ts'
 
 interface Scene {
   readonly items: number
@@ -31,11 +31,10 @@ async function read({ items, itemMs = sliceMs, loadUntilMs = Infinity, urgentFro
   const numbers = Array.from({ length: items }, (_, i) => i)
   // One that has ended takes no share.
   await release(pacer.paced(numbers, () => false))
-  for (let i = 0; i < others; i++)
-    await pacer
-      .paced(numbers, () => false)
-      [Symbol.asyncIterator]()
-      .next()
+  for (let i = 0; i < others; i++) {
+    const other = pacer.paced(numbers, () => false)
+    await other[Symbol.asyncIterator]().next()
+  }
   const found: number[] = []
   for await (const item of pacer.paced(numbers, () => ms >= urgentFromMs)) {
     found.push(item)
@@ -49,6 +48,11 @@ test('under load a snapshot works for one slice in each period', async () => {
   const { waits } = await read({ items: 1_000, itemMs: sliceMs / 4 })
   expect(waits).toHaveLength(250 - unpacedMs / sliceMs + 1)
   expect(waits).toEqual(waits.map((_, i) => ({ atMs: unpacedMs + i * periodMs, waitMs: periodMs - sliceMs })))
+})
+
+test('a snapshot with many items is paced from its beginning', async () => {
+  const { waits } = await read({ items: 2 * unpacedItems, itemMs: sliceMs / 256 })
+  expect(waits[0]!.atMs).toBe(Math.ceil(unpacedItems / 256) * sliceMs)
 })
 
 test('the snapshots of a node share the slices', async () => {

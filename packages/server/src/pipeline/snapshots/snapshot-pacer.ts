@@ -11,9 +11,10 @@ import { Batched, batchesOf, sleep, type Sequence, type TimedClock } from '@ciph
 /** A slice ends with the first batch after this time. */
 export const sliceMs = 2
 /** Under load, the node begins one slice in this time. */
-export const periodMs = 16
-/** A snapshot does not wait during its first moments, so that a small one is not delayed at all. */
+export const periodMs = 20
+/** A small snapshot is not delayed at all: pacing begins after this time or this many items. */
 export const unpacedMs = 100
+export const unpacedItems = 1_000
 /** The node counts as idle after this time without an entry. It spans the gap in which writers wait for a split. */
 export const idleAfterMs = 2_000
 
@@ -44,15 +45,18 @@ export class SnapshotPacer {
     const clock = this.#clock
     const start = clock.monotonic()
     let sliceStart = start
+    let count = 0
     this.#lastProgress = this.#running === 0 ? this.#progress() : this.#lastProgress
     this.#running++
     try {
       for await (const batch of batchesOf(items)) {
         yield batch
+        count += batch.length
         const now = clock.monotonic()
         if (now - sliceStart < sliceMs) continue
         const waitMs = sliceStart + periodMs * this.#running - now
-        if (this.#hasLoad(now) && now - start >= unpacedMs && waitMs > 0 && !isUrgent()) await sleep(clock, waitMs)
+        const isSmall = now - start < unpacedMs && count < unpacedItems
+        if (this.#hasLoad(now) && !isSmall && waitMs > 0 && !isUrgent()) await sleep(clock, waitMs)
         sliceStart = clock.monotonic()
       }
     } finally {
