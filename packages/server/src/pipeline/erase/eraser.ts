@@ -52,7 +52,7 @@ export type ErasureMarker = Marker<StoredErasure>
 export interface EraserOptions {
   /** The current ledger and stores. They change when a snapshot is installed. */
   readonly applied: () => {
-    readonly ledger: Pick<Ledger, 'erasures' | 'generation' | 'group'>
+    readonly ledger: Pick<Ledger, 'erasures' | 'generation' | 'group' | 'treeSize'>
     readonly trail: TrailStore
     readonly state: Pick<StateStore, 'purge' | 'iterate' | 'get'>
   }
