@@ -205,12 +205,12 @@ export class Appender {
     if (records.length === 0) return false
     // Appends resolve in order, so a flush behind one that waits for the refs file waits too.
     const isNext = this.#unresolved.size === this.#queue.length + batches.length
-    const frame = isNext ? this.#doublewrite.frame(flush, batches, this.#confirmedSequence) : undefined
-    const writes = [segment.wal.write(frame === undefined ? records : this.#withZeros(flush), position)]
-    if (frame !== undefined) writes.push(this.#doublewrite.write(frame))
+    const frames = isNext ? this.#doublewrite.frames(flush, batches, this.#confirmedSequence) : undefined
+    const writes = [segment.wal.write(frames === undefined ? records : this.#withZeros(flush), position)]
+    if (frames !== undefined) writes.push(this.#doublewrite.write(frames))
     // Both must have ended before an error closes the files.
     for (const result of await Promise.allSettled(writes)) if (result.status === 'rejected') throw result.reason
-    return frame !== undefined
+    return frames !== undefined
   }
 
   /**

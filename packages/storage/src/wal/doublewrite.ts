@@ -8,7 +8,7 @@
  * Older versions ignore this file. The order in which segment and refs file are written, which they rely on, is kept.
  */
 import { crc32 } from 'node:zlib'
-import { concatBytes, emptyBytes, equalBytes, readU32, writeU32 } from '@cipherlog/core'
+import { concatBytes, equalBytes, readU32, writeU32 } from '@cipherlog/core'
 import { walRecordBytes, walRecordHeaderBytes, walRecordKinds } from '@cipherlog/format/wal-record'
 import { type Disk, type DiskFile } from '../disk/disk.ts'
 import { type Batch, type Flush } from './flush.ts'
@@ -27,7 +27,7 @@ const frameHeadBytes = 4 + walRecordHeaderBytes
 const frameCrcBytes = 4
 
 /** A flush as it is stored in the doublewrite file. */
-export interface Frame {
+export interface Frames {
   readonly position: number
   readonly bytes: Uint8Array
 }
@@ -50,27 +50,29 @@ export class Doublewrite {
   }
 
   /**
-   * The frame for a flush; undefined if the flush is not written twice.
+   * The frames for a flush; undefined if the flush is not written twice.
    * @param confirmedSequence - the refs file has the headers of all records below this number, so their frames may be
    *   overwritten.
    */
-  frame(
+  frames(
     { before, records, endSequence }: Flush,
     batches: readonly Batch[],
     confirmedSequence: number,
-  ): Frame | undefined {
-    const bytes = frameHeadBytes + records.length + frameCrcBytes
+  ): Frames | undefined {
+    // A frame without records would end the file.
+    const written = batches.filter(({ drafts }) => drafts.length > 0)
+    const bytes = records.length + written.length * (frameHeadBytes + frameCrcBytes)
     if (before === undefined || records.length === 0 || records.length > recordsBytesMax) return undefined
     if (!batches.every(onlyGrows)) return undefined
     const position = confirmedSequence >= this.#endSequence ? 0 : this.#position
     if (position + bytes > fileBytes) return undefined
     this.#position = position + bytes
     this.#endSequence = endSequence
-    return { position, bytes: encodeFrame(before, records) }
+    return { position, bytes: encodeFrames(before, records, written, bytes) }
   }
 
-  /** Resolves once the frame is durable. */
-  async write({ position, bytes }: Frame): Promise<void> {
+  /** Resolves once the frames are durable. */
+  async write({ position, bytes }: Frames): Promise<void> {
     this.#file ??= await this.#create()
     this.#writtenBytes = Math.max(this.#writtenBytes, position + bytes.length)
     await this.#file.write(bytes, position)
@@ -108,13 +110,22 @@ function onlyGrows({ drafts }: Batch): boolean {
   return drafts.every(({ kind }) => kind === walRecordKinds.entry || kind === walRecordKinds.hardState)
 }
 
-function encodeFrame(before: Uint8Array, records: Uint8Array): Uint8Array {
-  const out = new Uint8Array(frameHeadBytes + records.length + frameCrcBytes)
-  writeU32(out, 0, records.length)
-  out.set(before, 4)
-  out.set(records, frameHeadBytes)
-  const crcAt = out.length - frameCrcBytes
-  writeU32(out, crcAt, crc32(out.subarray(0, crcAt)))
+/** Each batch gets a frame, because a damaged segment can be whole up to any batch of a flush. */
+function encodeFrames(before: Uint8Array, flush: Uint8Array, batches: readonly Batch[], bytes: number): Uint8Array {
+  const out = new Uint8Array(bytes)
+  let [previous, from, at] = [before, 0, 0]
+  for (const { drafts } of batches) {
+    const length = drafts.reduce((sum, { payload }) => sum + walRecordBytes(payload.length), 0)
+    const records = flush.subarray(from, from + length)
+    const crcAt = at + frameHeadBytes + length
+    writeU32(out, at, length)
+    out.set(previous, at + 4)
+    out.set(records, at + frameHeadBytes)
+    writeU32(out, crcAt, crc32(out.subarray(at, crcAt)))
+    previous = lastHeader(records)
+    from += length
+    at = crcAt + frameCrcBytes
+  }
   return out
 }
 
@@ -128,25 +139,13 @@ export function recordsAfter(last: Uint8Array, file: Uint8Array): Uint8Array {
     if (length === 0 || crcAt + frameCrcBytes > file.length) break
     if (readU32(file, crcAt) !== crc32(file.subarray(at, crcAt))) break
     const records = file.subarray(at + frameHeadBytes, crcAt)
-    const isNext = equalBytes(file.subarray(at + 4, at + frameHeadBytes), before)
-    const rest = isNext ? records : restAfter(before, records)
-    if (rest.length > 0) {
-      found.push(rest)
-      before = lastHeader(rest)
+    if (equalBytes(file.subarray(at + 4, at + frameHeadBytes), before)) {
+      found.push(records)
+      before = lastHeader(records)
     }
     at = crcAt + frameCrcBytes
   }
   return concatBytes(...found)
-}
-
-/** A flush can hold several appends, and the segment may be whole only up to one of them. */
-function restAfter(header: Uint8Array, records: Uint8Array): Uint8Array {
-  for (let at = 0; at < records.length;) {
-    const next = at + walRecordBytes(readU32(records, at))
-    if (equalBytes(records.subarray(at, at + walRecordHeaderBytes), header)) return records.subarray(next)
-    at = next
-  }
-  return emptyBytes
 }
 
 function lastHeader(records: Uint8Array): Uint8Array {
