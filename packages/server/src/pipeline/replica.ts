@@ -117,8 +117,12 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   readonly #leaves: Signal
   /** The newest batch record, and the log entry that closed it. */
   #closedBatch: { readonly batch: ClosedBatch; readonly index: number } | undefined
-  /** The size of the newest batch that does not wait for a mark before it is written and signed. */
+  /** The size of the newest batch that every replica writes and signs without waiting for another mark. */
   #markedSize: number
+  /** Whether the newest batch waits for a mark on this replica. */
+  #isBatchWaiting = false
+  /** The entries up to here were in the log when this replica started. */
+  #replayedIndex = 0
   #cosignerSets: number
   #phase: 'open' | 'stopping' | 'halted' = 'open'
   #running: Promise<void> | undefined
@@ -179,6 +183,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       idleMarkMs: options.idleMarkMs,
       ofNode: role.marks,
       hasNewLeaves: () => ledger.treeSize > this.#markedSize,
+      hasFullBatch: () => ledger.treeSize - ledger.openLeaves > this.#markedSize,
     })
     this.#proposer = new Proposer({
       ledger,
@@ -205,6 +210,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       onLeaf: (leaf) => this.#leaf(leaf),
       onClosed: (closed, canWait) => this.#closed(closed, canWait),
       onEmptyMark: (wantsSnapshot) => {
+        this.#markedSize = ledger.treeSize
         this.#releaseBatch()
         if (wantsSnapshot) options.onClosed?.({ ...this.#closedBatch!.batch, snapshotDue: true })
       },
@@ -230,7 +236,6 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       olderTrails: options.olderTrails ?? new Map(),
       ledgersOfNode: options.ledgersOfNode,
       caughtUp: async () => this.#apply.reached(await replicator.readBarrier()),
-      isMarked: (leaf: number) => leaf < this.#markedSize,
       wantMark: () => this.#marks.want(),
     }
     this.#reads = new Reads(reading, { root: role.root, publisher: this.#publisher, note: () => trail.checkpoint() })
@@ -294,6 +299,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
 
   /** Applies entries until it is stopped, then resolves. A fault goes to `onFatal`. */
   run(): Promise<void> {
+    this.#replayedIndex = this.#options.replicator.status().lastIndex
     const endTicks = every(this.#clock, cosignTickMs, () => {
       // No mark may follow: the leader can be of an older version, or have signed the batch before a restart.
       if (this.#phase === 'open') this.#releaseBatch()
@@ -388,16 +394,17 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     this.#options.onClosed?.(closed)
     this.#publication.closed(closed.size)
     if (!canWait) this.#markedSize = closed.size
-    this.#persistence.closed(canWait)
-    this.#publisher.closed(closed, canWait)
+    // A replay may pause at an entry before it reaches the next mark.
+    this.#isBatchWaiting = canWait && this.#closedBatch.index > this.#replayedIndex
+    this.#persistence.closed(this.#isBatchWaiting)
+    this.#publisher.closed(closed, this.#isBatchWaiting)
     this.#leaves.wake()
   }
 
   /** Writes and signs a waiting batch that no leaf has followed. */
   #releaseBatch(): void {
-    const { treeSize, openLeaves } = this.#options.ledger
-    if (treeSize === this.#markedSize || openLeaves > 0) return
-    this.#markedSize = treeSize
+    if (!this.#isBatchWaiting || this.#options.ledger.openLeaves > 0) return
+    this.#isBatchWaiting = false
     this.#persistence.closed()
     this.#publisher.signNewest()
   }

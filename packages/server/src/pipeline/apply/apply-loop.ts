@@ -109,8 +109,6 @@ export class ApplyLoop {
    * entry is being applied.
    */
   #reached: number
-  /** The last index of the log when the run began. */
-  #logTo = 0
 
   constructor(options: ApplyLoopOptions) {
     this.#options = options
@@ -121,8 +119,8 @@ export class ApplyLoop {
   /** Runs until {@link stop} or until the replicator stops; rejects when the node must stop. */
   async run(): Promise<void> {
     const { ledger, replicator, backpressure, marker, software } = this.#options
-    this.#logTo = replicator.status().lastIndex
-    const guard = await ApplyGuard.begin(marker, { from: ledger.appliedIndex, logTo: this.#logTo, software })
+    const logTo = replicator.status().lastIndex
+    const guard = await ApplyGuard.begin(marker, { from: ledger.appliedIndex, logTo, software })
     while (!this.#ending) {
       const entries = await replicator.committed(ledger.appliedIndex + 1, piecesBytesMax, this.#stopped.signal)
       if (entries.length === 0) break
@@ -342,9 +340,8 @@ export class ApplyLoop {
       proposals.settle(digest, stamp.logIndex, outcome)
       return undefined
     }
-    // A batch that is replayed after a restart does not wait: the loop may pause before it reaches the next mark.
     const canWait =
-      kind === entryKinds.commandBundle && ledger.openLeaves >= batchLeavesMax && stamp.logIndex > this.#logTo
+      kind === entryKinds.commandBundle && ledger.openLeaves >= batchLeavesMax && !ledger.erasures.endsBatch
     return this.#close(stamp, { canWait }).then(() => proposals.settle(digest, stamp.logIndex, outcome))
   }
 

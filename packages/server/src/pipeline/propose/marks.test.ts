@@ -85,14 +85,20 @@ describe('Marks', () => {
 
     /** @returns the marks of each group in a minute. */
     async function marksOf(
-      groups: readonly { readonly hasLeaves: boolean; readonly leads?: boolean }[],
+      groups: readonly { readonly hasLeaves: boolean; readonly leads?: boolean; readonly isFull?: boolean }[],
     ): Promise<number[]> {
       const ofNode: MarksOfNode = new Set()
-      const all = groups.map(({ hasLeaves, leads = true }) => {
+      const all = groups.map(({ hasLeaves, leads = true, isFull = false }) => {
         const written: MemoryLog = { entries: [], term: 0 }
         const own = new MemoryReplicator({ log: written, id: 'me', now: () => createdAt })
         if (leads) own.lead()
-        const options = { batchIntervalMs: 80, idleMarkMs: interval, hasNewLeaves: () => hasLeaves, ofNode }
+        const options = {
+          batchIntervalMs: 80,
+          idleMarkMs: interval,
+          hasNewLeaves: () => hasLeaves,
+          hasFullBatch: () => isFull,
+          ofNode,
+        }
         return {
           written,
           own,
@@ -116,6 +122,10 @@ describe('Marks', () => {
 
     it('shares it with the groups that other nodes lead', async () => {
       expect(await marksOf([{ hasLeaves: true }, { hasLeaves: true, leads: false }])).toEqual([30, 0])
+    })
+
+    it('does not wait for other groups while a full batch waits', async () => {
+      expect(await marksOf([{ hasLeaves: true, isFull: true }, { hasLeaves: true }])).toEqual([60, 30])
     })
 
     it('does not wait for groups without new leaves', async () => {

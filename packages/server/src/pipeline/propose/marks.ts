@@ -24,6 +24,8 @@ export interface MarksOptions {
   readonly idleMarkMs: number
   /** Whether leaves wait for a mark: those of the open batch, or of a full batch that is not signed yet. */
   readonly hasNewLeaves: () => boolean
+  /** Whether a full batch waits for a mark. Such a log does not share the idle interval. Default: never. */
+  readonly hasFullBatch?: () => boolean
   /** Default: this log does not wait for other logs. */
   readonly ofNode?: MarksOfNode | undefined
 }
@@ -74,7 +76,8 @@ export class Marks {
     if (!this.#isDue) return
     let due = 0
     for (const marks of this.#ofNode) if (marks.hasNewLeaves) due++
-    if (++this.#waited >= Math.min(due, waitsMax)) this.#propose(markReasons.interval)
+    const waits = this.#options.hasFullBatch?.() === true ? 1 : Math.min(due, waitsMax)
+    if (++this.#waited >= waits) this.#propose(markReasons.interval)
   }
 
   #schedule(): void {

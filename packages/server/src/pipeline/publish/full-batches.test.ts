@@ -81,6 +81,21 @@ describe('a batch that closes because it is full', () => {
     expect(log.entries).toHaveLength(entries)
   })
 
+  it('still gets a mark for a receipt after this replica alone has signed it', async () => {
+    await start(true)
+    const first = bench.ledger.treeSize
+    // The checkpoint cannot be published until the signature is recorded.
+    const { promise: recorded, resolve: release } = Promise.withResolvers<void>()
+    disk.signedHead.after = () => recorded
+    await put(batchLeavesMax)
+    await until(() => signed.length > 0, 'the batch is signed')
+    const entries = log.entries.length
+    const receipt = bench.replica.receipt(first, patienceMs)
+    await until(() => log.entries.length > entries, 'a mark is appended')
+    release()
+    await receipt
+  })
+
   it('does not wait when it is replayed after a restart', async () => {
     await start()
     const first = bench.ledger.treeSize

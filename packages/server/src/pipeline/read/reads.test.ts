@@ -62,7 +62,6 @@ describe('Reads', () => {
         olderTrails: new Map(),
         policyChain: () => new Uint8Array(0),
         caughtUp: () => Promise.resolve(),
-        isMarked: () => false,
         wantMark: () => {},
       },
       {

@@ -87,8 +87,6 @@ export interface ReadsOptions {
   readonly leaves: Signal
   readonly stopped: () => boolean
   readonly lastClosed: () => ClosedBatch | undefined
-  /** Whether a checkpoint will cover this leaf without another mark. */
-  readonly isMarked: (leaf: number) => boolean
   readonly policyChain: () => Uint8Array
   /** The trails of this log's predecessors. */
   readonly olderTrails: TrailsByGeneration
@@ -206,12 +204,13 @@ export class Reads {
   }
 
   async receipt(leaf: number, waitMs: number, signal?: AbortSignal, generation?: number): Promise<Uint8Array> {
-    const { ledger, trail, isMarked, wantMark, policyChain } = this.#options
+    const { ledger, trail, wantMark, policyChain } = this.#options
     const { publisher, root } = this.#proofs
     const ended = this.#endedLog(generation)
     if (ended !== undefined) return this.#receiptOfEnded(ended, leaf)
     this.#requireLeaf(leaf)
-    if (!isMarked(leaf)) wantMark()
+    // The leaf may be in a closed batch that waits for a mark.
+    if (leaf >= publisher.publishedSize) wantMark()
     if (!(await publisher.published(leaf + 1, waitMs, signal))) {
       throw new CipherlogError(
         'ERR_NOT_PUBLISHED',
@@ -336,6 +335,7 @@ export class Reads {
     const proven = ledger.reads.cell(namespace, key)
     if (proven === undefined) return undefined
     const cell = encode(cellProof, proven)
+    if (closed.size > publisher.publishedSize) wantMark()
     if (!(await publisher.published(closed.size, cellMsMax))) {
       throw new CipherlogError('ERR_NOT_PUBLISHED', 'The batch record has no quorum of signatures yet; try again.')
     }
