@@ -1,4 +1,7 @@
-/** A node whose signature tables are wrong stops, and runs again without them. No other program uses the tables. */
+/**
+ * A node whose signature tables are wrong stops, and runs again without them. The SDK uses tables only for the answers of
+ * replicas, and no other program uses them.
+ */
 import { globSync, readFileSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -41,11 +44,15 @@ nodeTest(
   },
 )
 
-test('only the program of a node can turn the tables on: not an auditor, the SDK, the command or startNode()', () => {
+function sourceFinder(): (name: RegExp) => string[] {
   const sources = globSync('packages/*/{src,bin}/**/*.{ts,js}', { cwd: root })
     .filter((path) => !/\.(?:test|fixture)\.ts$/.test(path))
     .map((path) => ({ path: path.replaceAll('\\', '/'), text: readFileSync(join(root, path), 'utf8') }))
-  const naming = (name: RegExp) => sources.flatMap(({ path, text }) => (name.test(text) ? [path] : [])).toSorted()
+  return (name) => sources.flatMap(({ path, text }) => (name.test(text) ? [path] : [])).toSorted()
+}
+
+test('only the program of a node can turn on tables for all signatures: not an auditor, the SDK, the command or startNode()', () => {
+  const naming = sourceFinder()
   const [tables, wiring] = [
     'packages/crypto/src/signature/tables/index.ts',
     'packages/server/src/host/signature-tables.ts',
@@ -53,4 +60,15 @@ test('only the program of a node can turn the tables on: not an auditor, the SDK
   expect(naming(/\buseTables\b/)).toEqual(['packages/crypto/src/signature/signature.ts', tables])
   expect(naming(/\bverifyWithTables\b/)).toEqual([tables, wiring])
   expect(naming(/\buseSignatureTables\b/)).toEqual([wiring, 'packages/server/src/main.ts'])
+})
+
+test('the SDK has tables only for the answers to its proposals', () => {
+  const naming = sourceFinder()
+  const inCrypto = (...names: string[]) => names.map((name) => `packages/crypto/src/signature/${name}.ts`)
+  expect(naming(/\bnew KeyTables\b/)).toEqual(inCrypto('tables/answer-tables', 'tables/index'))
+  expect(naming(/\bverifyUsing\b/)).toEqual(inCrypto('answer', 'signature'))
+  expect(naming(/\banswerTables\b/)).toEqual(
+    inCrypto('answer', 'tables/answer-tables-unsupported', 'tables/answer-tables'),
+  )
+  expect(naming(/signature\/answer'/)).toEqual(['packages/client/src/write/delivery.ts'])
 })

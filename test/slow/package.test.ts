@@ -96,7 +96,7 @@ test('the installed SDK and node use their binaries on Linux for x64, and do wit
       const operator = new Operator(log)
       const { keyset } = await operator.createKeyset({ suite: ${suites.hpkeXwing}, readers: [log.keyring] })
       await operator.createNamespace({ name: 'notes', machine: 'kv', suite: ${suites.hpkeXwing}, keyset })
-      for (let i = 0; i < 40; i++) await log.kv('notes').put('name', i)
+      for (let i = 0; i < 300; i++) await log.kv('notes').put('name', i)
       console.log((await log.kv('notes').get('name')).value)
       await log.close()
     } finally {
@@ -106,12 +106,14 @@ test('the installed SDK and node use their binaries on Linux for x64, and do wit
   await writeFile(join(app, 'native.mjs'), program)
   const callsWith = async (native: string): Promise<string[]> => {
     await writeFile(join(app, 'native-calls'), '')
-    expect(await shell(`CIPHERLOG_NATIVE=${native} NODE_OPTIONS=--import=./spy.mjs node native.mjs`)).toBe('39\n')
+    expect(await shell(`CIPHERLOG_NATIVE=${native} NODE_OPTIONS=--import=./spy.mjs node native.mjs`)).toBe('299\n')
     const calls = await readFile(join(app, 'native-calls'), 'utf8')
     return [...new Set(calls.split('\n').slice(0, -1))].toSorted()
   }
   const there = process.platform === 'linux' && process.arch === 'x64'
-  expect(await callsWith('on')).toEqual(there ? ['cipherlog-node.js fillKeyTable', 'native.mjs sealValues'] : [])
+  expect(await callsWith('on')).toEqual(
+    there ? ['cipherlog-node.js fillKeyTable', 'native.mjs fillKeyTable', 'native.mjs sealValues'] : [],
+  )
   expect(await callsWith('off')).toEqual([])
 })
 

@@ -14,8 +14,8 @@ import {
   VerificationError,
   type TimedClock,
 } from '@cipherlog/core'
-import { labels, sha256 } from '@cipherlog/crypto/hash'
-import { verifyLabelled } from '@cipherlog/crypto/signature'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { verifyAnswer } from '@cipherlog/crypto/signature/answer'
 import {
   applied as appliedCodec,
   entryKinds,
@@ -187,7 +187,7 @@ export function openApplied(bytes: Uint8Array, { signers, trusted }: Pick<LogVie
     throw wrongAnswer(bytes, 'cannot be read', cause)
   }
   const last = lastToAnswer.get(signers)
-  const hasSigned = ({ answerKey }: CosignerMember) => verifyLabelled(answerKey, labels.applied, answerBytes, signature)
+  const hasSigned = ({ answerKey }: CosignerMember) => verifyAnswer(answerKey, answerBytes, signature)
   const signer = last !== undefined && hasSigned(last) ? last : signers.members.find(hasSigned)
   if (signer === undefined) throw wrongAnswer(bytes, 'is not signed by a replica of the cosigner set')
   lastToAnswer.set(signers, signer)

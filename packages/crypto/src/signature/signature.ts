@@ -36,8 +36,8 @@ export interface Tables {
   countGood(publicKey: Uint8Array, message: Uint8Array, signature: Uint8Array, verifier: Verifier): void
 }
 
-/** Only the process of a node has tables. */
-let tables: Tables | undefined
+/** The tables for all signatures. Only the process of a node has them. */
+let nodeTables: Tables | undefined
 
 /**
  * Verifiers of keys that passed the check, which takes about a millisecond. The number is bounded, because keys come
@@ -70,8 +70,18 @@ export function sign(secretKey: Uint8Array, message: Uint8Array): Uint8Array {
 
 /** Whether `signature` is valid for `message` under `publicKey`. Malformed bytes give false and never an exception. */
 export function verify(publicKey: Uint8Array, message: Uint8Array, signature: Uint8Array): boolean {
+  return verifyUsing(nodeTables, publicKey, message, signature)
+}
+
+/** {@link verify} with the given tables. The package does not export it. */
+export function verifyUsing(
+  tables: Tables | undefined,
+  publicKey: Uint8Array,
+  message: Uint8Array,
+  signature: Uint8Array,
+): boolean {
   if (publicKey.length !== 32 || signature.length !== 64 || startsWithIdentity(signature)) return false
-  // A table is cheap enough that its verdicts are not remembered.
+  // A table is cheap enough that its verdicts are not remembered, so they never reach a caller without tables.
   const verdict = tables?.verify(publicKey, message, signature)
   if (verdict !== undefined) return verdict
   // Key and signature have fixed lengths, so the digest covers exactly one triple.
@@ -86,7 +96,7 @@ export function verify(publicKey: Uint8Array, message: Uint8Array, signature: Ui
 
 /** Sets the tables of this thread. The package exports it only through tables/index.ts. */
 export function useTables(next: Tables | undefined): void {
-  tables = next
+  nodeTables = next
 }
 
 /** The verifier of a key, or a text that says what is wrong with the key. */

@@ -17,8 +17,8 @@ export interface KeyTablesOptions {
   /** Chooses the acceptances that OpenSSL confirms. Clients must not be able to predict it. */
   readonly random: Random
   /**
-   * Called inside `verify` if a table and OpenSSL differ. It must end the process before it returns, because a caller of
-   * `verify` could catch an exception and take it for a refusal.
+   * Called inside `verify` if a table and OpenSSL differ. It must end the process, or throw to an owner that then asks
+   * OpenSSL. Any other caller of `verify` could catch the exception and take it for a refusal.
    */
   readonly onDifference: (difference: InvariantViolation) => never
 }
