@@ -19,6 +19,7 @@ export class Poison {
   #wanted: 'nowhere' | 'in the root log' | 'in a group' = 'nowhere'
   /** By hex of the group: highest index of the entries that any replica was given to apply. */
   readonly #highestIndex = new Map<string, number>()
+  readonly #infected = new WeakSet<object>()
   #entry: { readonly group: string; readonly index: number; readonly digest: Uint8Array } | undefined
 
   /**
@@ -36,11 +37,17 @@ export class Poison {
     this.#entry = { group, index: found.index, digest: sha256(signed) }
   }
 
-  /** Called before each entry is applied. @throws PoisonError */
-  applying(ledger: GroupMember['ledger']): void {
-    const entry = this.#entry
-    if (entry?.index !== ledger.appliedIndex + 1 || entry.group !== toHex(ledger.group)) return
-    if (!ledger.isQuarantined(entry)) throw new PoisonError()
+  /** Makes a ledger throw {@link PoisonError} when it applies the poisoned entry, unless that is quarantined. */
+  infect(ledger: GroupMember['ledger']): void {
+    if (this.#infected.has(ledger)) return
+    this.#infected.add(ledger)
+    const apply = ledger.apply.bind(ledger)
+    ledger.apply = (kind, plan, proofsGood, stamp) => {
+      const entry = this.#entry
+      const isPoisoned = entry?.index === stamp.logIndex && entry.group === toHex(ledger.group)
+      if (isPoisoned && !ledger.isQuarantined(entry)) throw new PoisonError()
+      return apply(kind, plan, proofsGood, stamp)
+    }
   }
 
   /** Runs until the entry is quarantined, if needed after the faults have ended. */

@@ -350,7 +350,7 @@ export class SimulatedReplica {
       connected: (peerId) => this.#isLinkedTo(peerId),
       snapshotBytesPerSecond,
       retention: { entriesMax: retainedEntriesMax, bytesMax: retainedBytesMax },
-      verifier: this.#verifier(process, group),
+      verifier: this.#verifier(process),
       applyMarker: folder.applyMarker(process),
       observer,
       crossCheck: (closed) => {
@@ -421,12 +421,15 @@ export class SimulatedReplica {
       const entries = await committed(from, bytesMax, signal)
       raft.applying(this.id, entries)
       poison.handedOut(group, entries)
+      // An installed snapshot brings a new ledger.
+      const member = this.#running?.groups.find(toHex(group))
+      if (member !== undefined) poison.infect(member.ledger)
       return entries
     }
     replicator.onConfigurationChange((configuration, index) => raft.configured(index, configuration))
   }
 
-  #verifier(process: SimulatedProcess, group: Uint8Array): ProofVerifier {
+  #verifier(process: SimulatedProcess): ProofVerifier {
     const { scheduler } = this.#world
     const slow: ProofVerifier = {
       async verify(checks, options) {
@@ -437,15 +440,7 @@ export class SimulatedReplica {
       },
       close: () => Promise.resolve(),
     }
-    const verifier = this.cached ? cachedVerifier(slow, 1024) : slow
-    return override(verifier, {
-      verify: async (checks, options) => {
-        // Admission stops at the first failure, and applying does not.
-        const member = options === undefined ? this.#running!.groups.find(toHex(group)) : undefined
-        if (member !== undefined) this.#world.poison.applying(member.ledger)
-        return verifier.verify(checks, options)
-      },
-    })
+    return this.cached ? cachedVerifier(slow, 1024) : slow
   }
 
   // Reads
