@@ -48,7 +48,8 @@ export interface ApiServiceOptions {
   readonly node: NodeApi
   readonly nodeOfGroup?: NodeOfGroup | undefined
   readonly propose: Propose
-  readonly budget: RequestBudget
+  /** Counts the reads on streams. */
+  readonly readBudget: RequestBudget
   /** Larger answers are refused before they are encoded. */
   readonly answerBytesMax: number
   /** Aborted when the host stops: streams then end. */
@@ -152,7 +153,7 @@ function getMany(
   requests: AsyncIterable<GetValuesStreamRequest>,
   context: HandlerContext,
 ): AsyncIterable<GetValuesStreamResponse> {
-  const { budget, answerBytesMax, draining, logger } = options
+  const { readBudget: budget, answerBytesMax, draining, logger } = options
   const call = valuesCall({
     nodeFor: (group) => nodeFor(options, context, group),
     unread: context.values.get(unreadAnswerKey),

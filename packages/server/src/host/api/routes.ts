@@ -49,7 +49,7 @@ const messageBytesMax = 10_485_760
 const jsonMessageBytesMax = 262_144
 /** Longer than the longest wait for a receipt. A client may set a shorter deadline. Streams have no limit. */
 const unaryMsMax = 60_000
-/** Requests in memory over all connections. */
+/** Requests in memory over all connections. Reads on streams have a separate budget of the same size. */
 const requestBytesMax = 268_435_456
 /** Unread answers in memory. A connection may hold a piece of the trail for each of its calls, or seven full leaves. */
 const answerLimits: AnswerLimits = { bytesMax: 268_435_456, connectionBytesMax: 67_108_864 }
@@ -82,6 +82,8 @@ export class Routes {
   readonly #options: RoutesOptions
   readonly #draining: AbortSignal
   readonly #requests: RequestBudget
+  /** A small read counts for much and may wait long for a quorum, so it must not take the budget of proposals. */
+  readonly #reads: RequestBudget
   readonly #answers: AnswerBudget
   readonly #propose: Propose
   /** The handlers of RPCs by path. Those for JSON have a lower size limit. */
@@ -93,6 +95,7 @@ export class Routes {
     this.#options = options
     this.#draining = draining
     this.#requests = new RequestBudget(options.requestBytesMax ?? requestBytesMax)
+    this.#reads = new RequestBudget(options.requestBytesMax ?? requestBytesMax)
     this.#answers = new AnswerBudget(options.answerLimits ?? answerLimits)
     this.#propose = createPropose({ node: options.node, budget: this.#requests, logger: options.logger })
     this.#binaryHandlers = this.#rpcHandlers(messageBytesMax)
@@ -148,7 +151,7 @@ export class Routes {
   #handleValues(request: Http2ServerRequest, response: Response): void {
     const { node, nodeOfGroup, logger } = this.#options
     response.writeHead(200, { 'content-type': envelopeContentType })
-    const [budget, unread] = [this.#requests, unreadAnswer(this.#answers, request, response)]
+    const [budget, unread] = [this.#reads, unreadAnswer(this.#answers, request, response)]
     const nodeFor = (group = groupOf(request)): NodeApi => {
       const target = routeToGroup(group, node, nodeOfGroup)
       return request.headers[witnessedHeader] === undefined ? target : witnessedNode(target)
@@ -250,12 +253,16 @@ export class Routes {
       node,
       nodeOfGroup,
       propose: this.#propose,
-      budget: this.#requests,
+      readBudget: this.#reads,
       answerBytesMax: bytesMax,
       draining,
       logger,
     })
     router.service(CipherlogService, service)
+    // Replaces the handler for the same path with one that has the size limit of the direct stream.
+    router.rpc(CipherlogService.method.getValuesStream, service.getValuesStream, {
+      readMaxBytes: Math.min(bytesMax, valuesRequestBytesMax),
+    })
     router.service(
       Health,
       createHealthService(() => node.ready(), draining),

@@ -1,4 +1,5 @@
 import { connect } from 'node:http2'
+import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire'
 import {
   envelopeContentType,
   EnvelopeReader,
@@ -72,6 +73,14 @@ function answerWithBytes(node: NodeApi, bytes: number) {
   const ciphertext = new Uint8Array(bytes)
   const leaf = { generation: 0, leaf: 1, record: new Uint8Array(0), signed: new Uint8Array(0), proof: undefined }
   return vi.spyOn(node, 'values').mockResolvedValue({ values: [{ leaf, command: 0, ciphertext }], appliedLeafCount: 2 })
+}
+
+/** Appends a field that no version knows to a message in its envelope. */
+function padded(message: Uint8Array, bytes: number): Uint8Array {
+  const field = new BinaryWriter().tag(99, WireType.LengthDelimited).bytes(new Uint8Array(bytes)).finish()
+  const longer = Buffer.concat([message, field])
+  longer.writeUInt32BE(longer.length - 5, 1)
+  return longer
 }
 
 const kindOf = ({ outcome }: GetValuesStreamResponse) => (outcome.case === 'error' ? outcome.value.code : outcome.case)
@@ -160,6 +169,36 @@ describe.each([
     await eventually(() => expect(answers).toHaveLength(3))
     send({ query }, { query })
     await eventually(() => expect(held).toHaveLength(4))
+  })
+
+  it.each([
+    ['a long trace context', writeValuesRequest(1n, { query, traceparent: 'x'.repeat(100_000) })],
+    ['an unknown field', padded(writeValuesRequest(1n, { query }), 100_000)],
+  ])('counts %s against the budget', async (_what, message) => {
+    const { address } = await start({ requestBytesMax: 120_000 })
+    const { stream, finish } = open(address.port, headers)
+    stream.write(message)
+    expect((await finish()).map(kindOf)).toEqual(['ERR_BUSY'])
+  })
+
+  it('ends at a message above the limit', async () => {
+    const { address } = await start()
+    const { send, listen, answers } = open(address.port, headers)
+    send({ query, traceparent: 'x'.repeat(valuesRequestBytesMax) })
+    expect(await listen()).toHaveProperty('error')
+    expect(answers).toEqual([])
+  })
+
+  it('leaves the budget of proposals to them while reads wait', async () => {
+    const { address, node, client } = await start({ requestBytesMax: 70_000 })
+    holdReads(node)
+    const proposing = vi.spyOn(node as NodeApi, 'propose')
+    const { send, listen, answers } = open(address.port, headers)
+    void listen()
+    send({ query }, { query }, { query })
+    await eventually(() => expect(answers.map(kindOf)).toEqual(['ERR_BUSY']))
+    await client.propose({ kind: 3, signed: new Uint8Array(30_000) })
+    expect(proposing).toHaveBeenCalledOnce()
   })
 
   it('refuses answers above the share of a connection until the client has read the others', async () => {

@@ -1,7 +1,7 @@
 /**
  * `GetValuesStream`: answers each request of a stream as `GetValues` does, with the same checks, errors and spans.
  *
- * Invariant: a request counts against the budget of requests until it is answered, and its answer counts against the
+ * Invariant: a request counts against the budget of reads until it is answered, and its answer counts against the
  * budget of answers until the connection has taken it.
  */
 import {
@@ -24,12 +24,13 @@ import { type TaggedCall } from './tagged-stream.ts'
 export const valuesRequestBytesMax = 262_144
 /** What a read counts besides its message. The budget then allows as many reads on streams as a node allows calls. */
 const readBytes = 32_768
-/** The memory of a decoded key besides its bytes, and that of a decoded number. */
-const [keyBytes, numberBytes] = [100, 8]
+/** The memory of a decoded key besides its bytes, that of a decoded number, and the most for a character. */
+const [keyBytes, numberBytes, characterBytes] = [100, 8, 2]
 
 export interface ValuesCallOptions {
   /** The node for the group that a request names; undefined: it names none. @throws if the group is not here. */
   readonly nodeFor: (group: string | undefined) => NodeApi
+  /** The budget of reads, which proposals do not use. */
   readonly budget: RequestBudget
   readonly unread: UnreadAnswer | undefined
   /** Larger answers are refused before they are encoded. */
@@ -74,10 +75,17 @@ export function valuesCall(options: ValuesCallOptions): TaggedCall<GetValuesStre
   }
 }
 
-function bytesOf({ query }: GetValuesStreamRequest): number {
+function bytesOf({ query, group, traceparent }: GetValuesStreamRequest): number {
   if (query === undefined) return 0
-  let bytes = readBytes + query.knownLeaves.length * numberBytes
-  for (const key of query.keys) bytes += keyBytes + key.length
+  const { namespace, keys, reader, knownLeaves } = query
+  let bytes = readBytes + keys.length * keyBytes + knownLeaves.length * numberBytes
+  bytes += (namespace.length + group.length + traceparent.length) * characterBytes
+  // A view keeps its whole buffer in memory: the message with any fields that the decoder skipped.
+  let counted: ArrayBufferLike | undefined
+  for (const { buffer } of reader === undefined ? keys : [...keys, reader.client, reader.signature, reader.replica]) {
+    if (buffer !== counted) bytes += buffer.byteLength
+    counted = buffer
+  }
   return bytes
 }
 
