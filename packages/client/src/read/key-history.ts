@@ -230,7 +230,7 @@ async function readPage(reader: Reader, name: string, query: HistoryQuery, until
   const seenSize = Math.max(view.trusted.head!.treeSize, end?.generation === view.generation ? end.leaf + 1 : 0)
   return replicas.read(async (connection) => {
     if (connection.history === undefined) throw notKnown('search for older values')
-    const answer: KeyHistory = await reader.verifier.ask((knownLeaves) =>
+    const answer: KeyHistory = await reader.verifier.ask(namespace, (knownLeaves) =>
       connection.history!({ ...query, before, knownLeaves }),
     )
     if (answer.appliedLeafCount < seenSize) throw olderState(namespace)

@@ -212,7 +212,7 @@ async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
   const seenSize = trusted.head!.treeSize
   return replicas.read(async (connection) => {
     if (connection.list === undefined) throw notKnown('list values')
-    const answer = await reader.verifier.ask((knownLeaves) => connection.list!({ ...query, knownLeaves }))
+    const answer = await reader.verifier.ask(namespace, (knownLeaves) => connection.list!({ ...query, knownLeaves }))
     const { values, next, appliedLeafCount } = answer
     const puts = await Promise.all(values.map((value) => reader.prove(connection, namespace, value)))
     let last = after

@@ -63,7 +63,7 @@ async function removalOf(
   const query = { namespace, key, max: 1, linearizable: false }
   if (connection.history === undefined) return undefined
   try {
-    const answer = await reader.verifier.ask((knownLeaves) => connection.history!({ ...query, knownLeaves }))
+    const answer = await reader.verifier.ask(namespace, (knownLeaves) => connection.history!({ ...query, knownLeaves }))
     const [command] = answer.values
     if (command === undefined) return undefined
     const last = await reader.prove(connection, namespace, command, ['put', 'delete'])

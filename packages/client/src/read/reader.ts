@@ -239,7 +239,7 @@ export class Reader {
         throw olderState(namespace)
       }
       if (value === undefined) return undefined
-      const verified = await this.verifier.verify(connection, value.leaf)
+      const verified = await this.verifier.verify(connection, namespace, value.leaf)
       const proven =
         value.ciphertext.length > 0
           ? withCiphertext(provenIn(verified, namespace, value, putOnly))
@@ -314,12 +314,17 @@ export class Reader {
     command: ProvenCommand,
     ops: readonly string[] = putOnly,
   ): Promise<ProvenPut> {
-    return withCiphertext(provenIn(await this.verifier.verify(connection, command.leaf), namespace, command, ops))
+    return withCiphertext(
+      provenIn(await this.verifier.verify(connection, namespace, command.leaf), namespace, command, ops),
+    )
   }
 
   /** As {@link Reader.prove}, for a command that comes without its ciphertext because that was erased. */
   async proveErased(connection: Connection, namespace: string, command: ProvenCommand): Promise<ProvenPut> {
-    return provenIn(await this.verifier.verify(connection, command.leaf), namespace, command, ['put', 'delete'])
+    return provenIn(await this.verifier.verify(connection, namespace, command.leaf), namespace, command, [
+      'put',
+      'delete',
+    ])
   }
 }
 

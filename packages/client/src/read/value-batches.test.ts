@@ -1,4 +1,5 @@
 import { CipherlogError } from '@cipherlog/core'
+import { suites } from '@cipherlog/format'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
 import { type Dial } from '../transport/connection.ts'
@@ -159,6 +160,28 @@ test('a leaf that was verified for one key is not sent again for a key whose pos
   const [leaf, together] = [...byLeaf].find(([, inLeaf]) => inLeaf.length >= 4)!
   for (const name of together.slice(0, 4)) expect((await log.kv('orders').get(name))?.value).toBe(`value of ${name}`)
   expect(sent).toEqual([leaf])
+})
+
+test('a read lists only the leaves that were read for its namespace, in ascending order', async () => {
+  let listed: readonly number[] | undefined
+  await connect((...args) => {
+    const connection = dialManyValues(world.testLog, requests)(...args)
+    const values = connection.values!
+    const noting: typeof values = (query) => {
+      listed = query.knownLeaves
+      return values(query)
+    }
+    return Object.assign(connection, { values: noting })
+  })
+  await world.operator.createNamespace({ name: 'seats', machine: 'kv', suite: suites.hpkeXwing, keyset: world.keyset })
+  await log.view.refresh()
+  const newer = await log.kv('orders').get('order 299')
+  const older = await log.kv('orders').get('order 100')
+  await log.kv('orders').get('none')
+  expect(older!.leaf).toBeLessThan(newer!.leaf)
+  expect(listed).toEqual([older!.leaf, newer!.leaf])
+  await log.kv('seats').get('none')
+  expect(listed).toEqual([])
 })
 
 test('a replica that leaves out a leaf which the client has not got is not believed', async () => {

@@ -132,6 +132,7 @@ export class ValueBatches {
         const rest = waiting.slice(done)
         const keys = rest.map(({ key }) => key)
         const found = await this.#verifier.ask(
+          namespace,
           (knownLeaves) => connection.values!({ namespace, linearizable, keys, knownLeaves }),
           rest.map(({ leaf }) => leaf),
         )

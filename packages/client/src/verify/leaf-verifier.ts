@@ -4,6 +4,9 @@
  * Values from the same leaf share one object, which is verified once for all of them. A checkpoint that proves many
  * leaves is also verified once. Recently used leaves are cached so that replicas need not send them again: a bundle
  * holds up to 256 commands, and can only be verified as a whole.
+ *
+ * Invariant: a request lists only leaves that were read for its namespace, and in ascending order, because the list
+ * tells the replica about earlier reads (docs/reference/threat-model.md, "Metadata").
  */
 import { DecodeError, decode } from '@cipherlog/core'
 import { knownLeavesMax, type ProvenCommand, type ProvenLeaf } from '@cipherlog/api'
@@ -38,6 +41,15 @@ interface ListedLeaves {
   readonly numbers: readonly number[]
 }
 
+/** The cached leaves that were read for one namespace. */
+interface LeavesOfNamespace {
+  readonly all: Set<number>
+  /** The most recently verified leaves with several commands, oldest first. */
+  readonly shared: Map<number, VerifiedLeaf>
+  /** A copy of `shared` for requests, which must not change while they are in flight. */
+  listed: ListedLeaves | undefined
+}
+
 const noLeaves: ListedLeaves = { byNumber: new Map(), numbers: [] }
 
 export class LeafVerifier {
@@ -47,10 +59,7 @@ export class LeafVerifier {
   /** Cached leaves of this log by number, least recently used first. */
   readonly #kept = new Map<number, VerifiedLeaf>()
   #keptBytes = 0
-  /** The most recently verified leaves with several commands, oldest first. All of them are cached. */
-  readonly #shared = new Map<number, VerifiedLeaf>()
-  /** A copy of `#shared` for requests, which must not change while they are in flight. */
-  #sharedCopy: ListedLeaves | undefined
+  readonly #ofNamespace = new Map<string, LeavesOfNamespace>()
   /** The last checkpoint that was opened. Under load it comes with many answers. */
   #last: { readonly note: string; readonly opened: Promise<VerifiedCheckpoint> } | undefined
 
@@ -64,23 +73,28 @@ export class LeafVerifier {
    *   request lists the leaves with several commands, since the client may have verified it for another key.
    */
   async ask<Answer extends { readonly values: readonly (ProvenCommand | undefined)[] }>(
+    namespace: string,
     ask: (knownLeaves: number[]) => Promise<Answer>,
     leaves?: Iterable<number | undefined>,
   ): Promise<Answer> {
     const known = new Map<number, VerifiedLeaf>()
     let shared = noLeaves
-    if (leaves === undefined) for (const [leaf, kept] of this.#kept) known.set(leaf, kept)
-    else {
+    const own = this.#ofNamespace.get(namespace)
+    if (own !== undefined && leaves === undefined) {
+      for (const [leaf, kept] of this.#kept) if (own.all.has(leaf)) known.set(leaf, kept)
+    } else if (own !== undefined && leaves !== undefined) {
       for (const leaf of leaves) {
         if (leaf === undefined) {
-          shared = this.#sharedCopy ??= { byNumber: new Map(this.#shared), numbers: [...this.#shared.keys()] }
-        } else if (!known.has(leaf)) {
+          shared = own.listed ??= { byNumber: new Map(own.shared), numbers: ascending([...own.shared.keys()]) }
+        } else if (!known.has(leaf) && own.all.has(leaf)) {
           const kept = this.#use(leaf)
           if (kept !== undefined) known.set(leaf, kept)
         }
       }
     }
-    const answer = await ask(shared.numbers.concat([...known.keys()]).slice(-knownLeavesMax))
+    const others = [...known.keys()].filter((leaf) => !shared.byNumber.has(leaf))
+    const numbers = shared.numbers.concat(others).slice(-knownLeavesMax)
+    const answer = await ask(others.length === 0 ? numbers : ascending(numbers))
     for (const value of answer.values) {
       if (value === undefined || value.leaf.record.length > 0) continue
       const { leaf, generation } = value.leaf
@@ -95,19 +109,20 @@ export class LeafVerifier {
   }
 
   /**
+   * @param namespace - the namespace that the leaf was read for.
    * @returns undefined if the leaf holds no bundle.
    * @throws VerificationError `ERR_VERIFY_*`; CipherlogError `ERR_NOT_PUBLISHED`
    */
-  verify(connection: Connection, leaf: ProvenLeaf): Promise<VerifiedLeaf | undefined> {
+  verify(connection: Connection, namespace: string, leaf: ProvenLeaf): Promise<VerifiedLeaf | undefined> {
     let verifying = this.#verified.get(leaf)
     if (verifying === undefined) {
-      verifying = this.#verify(connection, leaf)
+      verifying = this.#verify(connection, namespace, leaf)
       this.#verified.set(leaf, verifying)
     }
     return verifying
   }
 
-  async #verify(connection: Connection, leaf: ProvenLeaf): Promise<VerifiedLeaf | undefined> {
+  async #verify(connection: Connection, namespace: string, leaf: ProvenLeaf): Promise<VerifiedLeaf | undefined> {
     const { signed } = leaf
     const { record, proof } = leaf.proof === undefined ? await published(connection, leaf) : leaf
     const checkpoint = await this.#open(connection, proof!.checkpoint)
@@ -117,7 +132,8 @@ export class LeafVerifier {
     if (stored === undefined) return undefined
     const heads = new BundleHeads(decode(signedCommandBundle, signed)[0])
     const verified = { record: stored.record, heads, client: stored.bundle.client.slice(), checkpoint }
-    if (isSameLog(log, this.#view)) this.#keep(leaf.leaf, verified)
+    if (isSameLog(log, this.#view) && leaf.leaf <= 0xffff_ffff)
+      this.#note(namespace, leaf.leaf, this.#keep(leaf.leaf, verified))
     return verified
   }
 
@@ -129,20 +145,38 @@ export class LeafVerifier {
     return kept
   }
 
-  #keep(leaf: number, verified: VerifiedLeaf): void {
-    if (this.#kept.has(leaf) || leaf > 0xffff_ffff) return
+  /** @returns the cached leaf, which is an earlier copy if there is one. */
+  #keep(leaf: number, verified: VerifiedLeaf): VerifiedLeaf {
+    const earlier = this.#kept.get(leaf)
+    if (earlier !== undefined) return earlier
     this.#kept.set(leaf, verified)
     this.#keptBytes += verified.heads.bytes
     for (const [oldest, { heads }] of this.#kept) {
       if (this.#keptBytes <= keptBytesMax) break
       this.#kept.delete(oldest)
       this.#keptBytes -= heads.bytes
-      if (this.#shared.delete(oldest)) this.#sharedCopy = undefined
+      for (const own of this.#ofNamespace.values()) {
+        own.all.delete(oldest)
+        if (own.shared.delete(oldest)) own.listed = undefined
+      }
     }
-    if (verified.record.verdicts!.length < sharedCommandsMin) return
-    this.#shared.set(leaf, verified)
-    if (this.#shared.size > sharedLeavesMax) this.#shared.delete(this.#shared.keys().next().value!)
-    this.#sharedCopy = undefined
+    return verified
+  }
+
+  /** Lets requests for a namespace list a cached leaf. */
+  #note(namespace: string, leaf: number, kept: VerifiedLeaf): void {
+    const own: LeavesOfNamespace = this.#ofNamespace.get(namespace) ?? {
+      all: new Set(),
+      shared: new Map(),
+      listed: undefined,
+    }
+    this.#ofNamespace.set(namespace, own)
+    if (own.all.has(leaf)) return
+    own.all.add(leaf)
+    if (kept.record.verdicts!.length < sharedCommandsMin) return
+    own.shared.set(leaf, kept)
+    if (own.shared.size > sharedLeavesMax) own.shared.delete(own.shared.keys().next().value!)
+    own.listed = undefined
   }
 
   #open(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
@@ -155,6 +189,8 @@ export class LeafVerifier {
     return opened
   }
 }
+
+const ascending = (numbers: number[]): number[] => numbers.sort((a, b) => a - b)
 
 /** Waits until a leaf is published, and returns its record and proof. */
 async function published(connection: Connection, { leaf }: ProvenLeaf) {
