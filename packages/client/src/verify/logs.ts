@@ -50,6 +50,8 @@ export class Logs {
   /** Logs whose trusted state is loaded, by group id in hex. Their replicas may not have been contacted yet. */
   readonly #known = new Map<string, Promise<GroupLog>>()
   readonly #opened = new Map<string, OpenLog>()
+  /** Computed on demand from the directory and the opened logs. */
+  #ended: readonly OpenLog[] | undefined
   readonly #opening = new Map<string, Promise<OpenLog>>()
   /** The first leaves of groups that are proven, or are being proven. */
   readonly #starts = new Map<string, Promise<SuccessorStart>>()
@@ -66,6 +68,13 @@ export class Logs {
   /** Whether the root log has handed its data over to groups, as far as this client has proven. */
   get areMany(): boolean {
     return this.#directory !== undefined || hasDirectory(this.#options.view.current.batchRecord)
+  }
+
+  /** The opened logs that have successors in the directory, oldest first. */
+  get ended(): readonly OpenLog[] {
+    return (this.#ended ??= (this.#directory?.entries ?? [])
+      .filter(({ successors }) => successors !== undefined)
+      .flatMap(({ number, group }) => (number === 0 ? this.root : (this.#opened.get(toHex(group)) ?? []))))
   }
 
   /** The log that serves a routing key. Undefined if a replica must be asked first. */
@@ -281,6 +290,7 @@ export class Logs {
       .read((connection) => Directory.fetch(connection, view))
       .then((directory) => {
         this.#directory = directory
+        this.#ended = undefined
         for (const [entry, ofGroup] of this.#replicasOfGroups) ofGroup.learn(addressesOf(directory, entry))
         return directory
       })
@@ -306,6 +316,7 @@ export class Logs {
       const log = entry.number === 0 ? this.root : await this.#know(entry)
       if (log !== this.root) await log.replicas.read((connection) => acceptNewest(log.view, connection))
       this.#opened.set(toHex(entry.group), log)
+      this.#ended = undefined
       return log
     })
   }

@@ -12,17 +12,23 @@ type Step = () => Promise<void> | void
 export class Backlog {
   readonly #steps: { readonly step: Step; readonly reject: (error: unknown) => void }[] = []
   #isEmpty = true
+  #drained = Promise.resolve()
 
   /** If false, a new write must be added, so that it does not overtake an earlier one. */
   get isEmpty(): boolean {
     return this.#isEmpty
   }
 
+  /** Resolves when the backlog has become empty. */
+  get drained(): Promise<void> {
+    return this.#drained
+  }
+
   /** @param reject - gets the error if the step fails. The later steps still run. */
   add(step: Step, reject: (error: unknown) => void): void {
     // Each write stays in the trace of its own caller.
     this.#steps.push({ step: tracing()?.bind(step) ?? step, reject })
-    if (this.#isEmpty) void this.#drain()
+    if (this.#isEmpty) this.#drained = this.#drain()
   }
 
   async #drain(): Promise<void> {

@@ -117,6 +117,11 @@ export class Bundler {
     this.#options = options
   }
 
+  /** Whether commands are queued or in flight. */
+  get hasCommands(): boolean {
+    return this.#queue.length > 0 || this.#attempts.length > 0
+  }
+
   /**
    * Enqueues commands that go into one bundle, in this order. `resolve` gets one outcome each, whatever the verdict.
    * `reject` gets a RangeError if they cannot fit a bundle, and what {@link deliver} and {@link ClientSession.open}

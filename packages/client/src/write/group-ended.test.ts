@@ -52,6 +52,31 @@ test('a write ends with an error in its time if no other log takes over', async 
   await hasty.close()
 })
 
+test.each([true, false])('writes to one name keep their order (successor is open: %s)', async (isOpen) => {
+  const { testLog } = world
+  const orders = log.kv('orders')
+  await orders.put('7', 0)
+  await testLog.groups[0]!.split(routingKeyOf('orders'))
+  await testLog.groups[0]!.record()
+  const [sent, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+  testLog.intercept = async ({ method }, next) => {
+    if (method !== 'propose') return next()
+    testLog.intercept = (_call, pass) => pass()
+    sent.resolve()
+    await released.promise
+    return next()
+  }
+  const first = orders.put('7', 1)
+  await sent.promise
+  await log.view.logs.renew()
+  if (isOpen) await orders.get('7')
+  const second = orders.put('7', 2)
+  await orders.get('7')
+  released.resolve()
+  await Promise.all([first, second])
+  expect((await orders.get('7'))?.value).toBe(2)
+})
+
 test('the successors are asked about an erasure, and each of their replicas counts', async () => {
   const { position } = await log.kv('orders').put('7', 'paid')
   const [group] = world.testLog.groups

@@ -2,7 +2,8 @@
  * Routes commands to the log that serves their key. Each log has its own bundler and session.
  *
  * Invariants: the commands of one log keep the order in which they were enqueued. A command for a log that has ended
- * moves to the successor as it was sealed, and only once it is certain that the ended log has not applied it.
+ * moves to the successor as it was sealed, and only once it is certain that the ended log has not applied it. A later
+ * command for the same key does not overtake it, unless the caller names the log.
  */
 import { decode, DecodeError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
@@ -26,6 +27,8 @@ export class Router {
   readonly #rounds: Rounds
   /** Commands whose log is not known yet. Later commands wait behind them. */
   readonly #unrouted = new Backlog()
+  /** Commands on their way from an ended log to its successor. Unrouted commands wait for them, never the reverse. */
+  readonly #moving = new Backlog()
   /** Commands that put an envelope on a log, by hex of its id. Each log needs the envelopes that its commands name. */
   readonly #envelopes = new Map<string, SealedCommand>()
   /** Envelopes of {@link #envelopes} that a log was given. */
@@ -50,9 +53,11 @@ export class Router {
     options?: EnqueueOptions & { readonly log?: OpenLog | undefined },
   ): void {
     const { logs } = this.#options.view
-    const log = options?.log ?? (this.#unrouted.isEmpty ? logs.at(() => routingKeyFor(commands)) : undefined)
-    if (log !== undefined) this.#give(log, { commands, resolve, reject, options })
-    else this.#findLog({ commands, resolve, reject, options })
+    const queued = { commands, resolve, reject, options }
+    if (options?.log !== undefined) return this.#give(options.log, queued)
+    const log = this.#unrouted.isEmpty && this.#moving.isEmpty ? logs.at(() => routingKeyFor(commands)) : undefined
+    if (log !== undefined) this.#giveInOrder(log, queued)
+    else this.#findLog(queued, this.#unrouted)
   }
 
   /** Commands that were not sent reject with `ERR_CLOSED`. */
@@ -60,7 +65,7 @@ export class Router {
     for (const bundler of this.#ofLog.values()) bundler.close()
   }
 
-  #findLog(queued: QueuedCommands): void {
+  #findLog(queued: QueuedCommands, backlog: Backlog): void {
     const { view, replicas, deadlineMs } = this.#options
     const routingKey = () => routingKeyFor(queued.commands)
     const find = () => view.logs.find(routingKey)
@@ -68,12 +73,30 @@ export class Router {
     const opening = retryTransient(replicas, { timeoutMs: deadlineMs, signal: queued.options?.limits?.signal }, find)
     let isOpen = false
     opening.then(() => (isOpen = true), ignore)
-    this.#unrouted.add(() => {
+    const give = (log: OpenLog): Promise<void> | void =>
+      backlog === this.#moving || this.#moving.isEmpty
+        ? this.#giveInOrder(log, queued)
+        : this.#moving.drained.then(step)
+    const step = (): Promise<void> | void => {
       // The directory may have changed while earlier commands waited.
       const log = isOpen ? view.logs.at(routingKey) : undefined
-      if (log !== undefined) return this.#give(log, queued)
-      return opening.then(find).then((found) => this.#give(found, queued))
-    }, queued.reject)
+      return log === undefined ? opening.then(find).then(give) : give(log)
+    }
+    backlog.add(step, queued.reject)
+  }
+
+  /**
+   * While an ended log that served the key still has commands, these join its queue instead of overtaking them. The log
+   * refuses them all, and they move on in their order.
+   */
+  #giveInOrder(log: OpenLog, queued: QueuedCommands): void {
+    const { logs } = this.#options.view
+    for (const ended of logs.ended) {
+      if (this.#ofLog.get(ended)?.hasCommands === true && logs.hasServed(ended.view, routingKeyFor(queued.commands))) {
+        return this.#give(ended, queued)
+      }
+    }
+    this.#give(log, queued)
   }
 
   #give(log: OpenLog, { commands, resolve, reject, options }: QueuedCommands): void {
@@ -87,7 +110,8 @@ export class Router {
     if (bundler === undefined) {
       const { view, replicas } = log
       const { identity, clock, random, deadlineMs } = this.#options
-      const moveOn = (queued: readonly QueuedCommands[]): void => queued.forEach((each) => this.#findLog(each))
+      const moveOn = (queued: readonly QueuedCommands[]): void =>
+        queued.forEach((each) => this.#findLog(each, this.#moving))
       bundler = new Bundler({ view, replicas, identity, clock, random, deadlineMs, moveOn, rounds: this.#rounds })
       this.#ofLog.set(log, bundler)
     }
