@@ -175,10 +175,12 @@ describe.each([
     ['a long trace context', writeValuesRequest(1n, { query, traceparent: 'x'.repeat(100_000) })],
     ['an unknown field', padded(writeValuesRequest(1n, { query }), 100_000)],
   ])('counts %s against the budget', async (_what, message) => {
-    const { address } = await start({ requestBytesMax: 120_000 })
-    const { stream, finish } = open(address.port, headers)
-    stream.write(message)
-    expect((await finish()).map(kindOf)).toEqual(['ERR_BUSY'])
+    const { address, node } = await start({ requestBytesMax: 250_000 })
+    holdReads(node)
+    const { stream, listen, answers } = open(address.port, headers)
+    void listen()
+    stream.write(Buffer.concat([message, message]))
+    await eventually(() => expect(answers.map(kindOf)).toContain('ERR_BUSY'))
   })
 
   it('ends at a message above the limit', async () => {
