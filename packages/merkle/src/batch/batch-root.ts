@@ -18,6 +18,8 @@ import { emptyRoot, hashBytes } from '../verify/hashing.ts'
  */
 export const batchLeavesMax = 256
 
+const nodePrefix = Buffer.of(1)
+
 /**
  * The RFC 6962 root of up to 256 leaf hashes as a tree of their own, by merkletreejs alone.
  * @param leafHashes - 32 bytes each; any node hashes do, such as a tile's.
@@ -71,16 +73,19 @@ export function rootOfBatch(leafHashes: readonly Uint8Array[]): Uint8Array {
   return root
 }
 
-/** The library takes strings for hex and copies other arrays. So it gets Buffers over the same memory. */
+/**
+ * The library takes strings for hex and converts other arrays, so it gets Buffers. A copy in Node's pool is cheaper than
+ * a view, for which V8 would have to give each hash an ArrayBuffer of its own.
+ */
 function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  return Buffer.from(bytes)
 }
 
 function hashOf(bytes: Uint8Array): Buffer {
-  return asBuffer(sha256(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength)))
+  return asBuffer(sha256(bytes))
 }
 
 /** 01 ‖ left ‖ right. */
 function prefixed(nodes: Buffer[]): Buffer {
-  return Buffer.concat([Buffer.of(1), ...nodes])
+  return Buffer.concat([nodePrefix, ...nodes])
 }
