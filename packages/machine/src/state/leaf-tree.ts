@@ -85,8 +85,7 @@ export class LeafTree {
     }
     this.#batch.push(hash)
     this.#bytesSinceSnapshot += content.record.length + content.signed.length + content.trailBody.length
-    const { record, signed, trailBody, digest, verdicts } = content
-    return { record, signed, trailBody, digest, verdicts, kind, leafIndex, tiles }
+    return { ...content, kind, leafIndex, tiles }
   }
 
   /** Ends the batch, whose record is the newest leaf. */
