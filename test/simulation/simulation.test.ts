@@ -5,7 +5,7 @@ import { manyLogsKinds, missingKinds } from './kinds.ts'
 import { SimulationPool } from './pool.ts'
 
 /** Together they meet every kind of fault. `npm run test:long` has thousands more. */
-const seeds = [1, 2, 3, 4, 5, 6, 8, 10, 12, 19, 22, 24, 27, 31, 33, 38, 41, 45, 49, 78]
+const seeds = [1, 2, 3, 4, 5, 6, 8, 10, 12, 14, 19, 22, 24, 27, 41, 45, 58, 60, 64, 71]
 
 describe('the whole system on virtual time', () => {
   const pool = new SimulationPool()
