@@ -56,6 +56,11 @@ export class NodeGroups {
     return this.#running.find(group)
   }
 
+  /** As {@link RunningGroups.isJoining}. */
+  isJoining(group: string): boolean {
+    return this.#running.isJoining(group)
+  }
+
   /** The trail of a log, also of one that has no replica here. @param group - its id in hex. */
   trailOf(group: string): TrailStore | undefined {
     return this.#running.trailOf(group)

@@ -130,6 +130,11 @@ export class RunningGroups {
     this.#routes.set(toHex(group), this.#options.router.add(group, member))
   }
 
+  /** Whether this node waits for the state of a group from its members. @param group - its id in hex. */
+  isJoining(group: string): boolean {
+    return this.#joining.has(group)
+  }
+
   /** Advances the timers of all members, and begins, joins and leaves groups. */
   tick(): void {
     this.#tickMembers()

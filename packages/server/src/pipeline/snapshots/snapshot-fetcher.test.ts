@@ -3,6 +3,7 @@ import { silentLogger, encode, equalBytes, utf8, VerificationError } from '@ciph
 import { batchRecord, snapshotChunkBytes, type SnapshotPair } from '@cipherlog/format'
 import { openMemorySnapshots, type SnapshotStore, type StoredSnapshot } from '@cipherlog/storage'
 import { type Configuration, type OfferedSnapshot } from '../../replicator.ts'
+import { type SnapshotWish } from './own-snapshots.ts'
 import { SnapshotFetcher, type SnapshotProblem } from './snapshot-fetcher.ts'
 import { SnapshotServer, type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
 
@@ -53,7 +54,7 @@ async function snapshotIn(store: SnapshotStore, flavour = 0): Promise<StoredSnap
 describe('SnapshotFetcher', () => {
   let store: SnapshotStore
   let problems: SnapshotProblem[]
-  let asked: [to: string, request: SnapshotRequest][]
+  let asked: [to: string, request: SnapshotRequest | SnapshotWish][]
   let servers: Map<string, SnapshotServer>
   let fetcher: SnapshotFetcher
   let check: (snapshot: StoredSnapshot) => Promise<boolean>
@@ -111,7 +112,7 @@ describe('SnapshotFetcher', () => {
       send: (to, request) => {
         asked.push([to, request])
         const server = servers.get(to)
-        if (server !== undefined) setImmediate(() => server.receive('me', request))
+        if (request.type !== 'snapshotWish') setImmediate(() => server?.receive('me', request))
         return server !== undefined
       },
       check: (snapshot) => check(snapshot),
@@ -133,10 +134,10 @@ describe('SnapshotFetcher', () => {
     expect([problems, faults]).toEqual([[], []])
   })
 
-  it('takes nothing on the claim of one voter of three', async () => {
+  it('takes nothing on the claim of one voter of three, and asks it for a new snapshot', async () => {
     const made = await peers({ a: 0 })
     expect(await outcome(fetcher.fetch(offerOf(made.get('a')!), 'a'))).toBe(false)
-    expect(asked.every(([, request]) => request.type === 'snapshotQuery')).toBe(true)
+    expect(asked.filter(([, { type }]) => type !== 'snapshotQuery')).toEqual([['a', { type: 'snapshotWish', group }]])
     expect(store.list()).toEqual([])
   })
 

@@ -18,6 +18,7 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { decodeSnapshotManifest, snapshotChunkLength } from '@cipherlog/format'
 import { type SnapshotDownload, type SnapshotStore, type StoredSnapshot } from '@cipherlog/storage'
 import { type OfferedSnapshot } from '../../replicator.ts'
+import type { SnapshotWish } from './own-snapshots.ts'
 import { type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
 
 /** Ticks after which an unanswered request is made again, to another peer. */
@@ -40,7 +41,7 @@ export interface SnapshotFetcherOptions {
   readonly snapshots: SnapshotStore
   /** Replicas that can be asked now. */
   readonly connected: (peerId: string) => boolean
-  readonly send: (to: string, request: SnapshotRequest) => boolean
+  readonly send: (to: string, request: SnapshotRequest | SnapshotWish) => boolean
   /**
    * Checks the content of a whole snapshot. False if it cannot be used yet. @throws VerificationError, DecodeError if
    * it is wrong.
@@ -59,6 +60,8 @@ export interface SnapshotFetcherOptions {
 
 interface Fetch {
   readonly offer: OfferedSnapshot
+  /** The peer that has offered it. */
+  readonly from: string
   readonly settle: (ok: boolean) => void
   readonly promise: Promise<boolean>
   /** The digest that each voter named. */
@@ -110,6 +113,7 @@ export class SnapshotFetcher {
     logger.info({ index: offer.index, digest: toHex(offer.digest), from }, 'a snapshot is offered: fetching it')
     this.#fetch = {
       offer,
+      from,
       settle,
       promise,
       answers: new Map([[from, offer.digest]]),
@@ -139,6 +143,9 @@ export class SnapshotFetcher {
     fetch.queryTicks++
     if (++fetch.ticks === unopposedTicks) this.#chooseUnopposed(fetch)
     if (fetch.working === 0 && ++fetch.idleTicks > giveUpTicks) {
+      // A voter that crashed while it wrote this snapshot never confirms it, and an idle log takes no other one by itself.
+      if (fetch.chosen === undefined)
+        this.#options.send(fetch.from, { type: 'snapshotWish', group: this.#options.group })
       this.#end(fetch, false, 'nobody sends it')
       return
     }
