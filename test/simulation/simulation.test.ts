@@ -41,8 +41,9 @@ describe('the whole system on virtual time', () => {
 })
 
 describe('clusters that get many logs under faults', () => {
-  // Few and short, and together they meet every kind. In 184 a backup comes at the end of a move.
-  const few = [14, 77, 82, 95, 105, 122, 184]
+  // Few and short, and together they meet every kind. In 184 a backup comes at the end of a move. In 66 too few
+  // voters can confirm the snapshot that a new node needs.
+  const few = [14, 66, 77, 82, 95, 105, 122, 184]
   const pool = new SimulationPool(0, { manyLogs: true })
   afterAll(() => pool.close())
 

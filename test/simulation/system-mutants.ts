@@ -22,7 +22,7 @@ export const systemMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'system',
-    seeds: 10,
+    seeds: 30,
     says: /A write replaced what it had not read/,
   },
   {

@@ -291,7 +291,7 @@ class SimulationWorld {
     const suffices = this.#run.seed % 4 !== 0 && fleet.replicas.every((each) => each === faulty || !each.damaged)
     // A node that replaced a wiped one may not have its groups yet, and counts as away too.
     const wasWiped = fleet.replicas.length > this.#blueprint.names.length
-    const away = suffices && !wasWiped && faulty?.lost === false ? faulty : undefined
+    let away = suffices && !wasWiped && faulty?.lost === false ? faulty : undefined
     if (away !== undefined) fleet.takeAway(away)
     const { entries } = fleet.directory
     const sizes = entries.map((entry) => ({ entry, size: Math.max(...fleet.sizesOf(entry, 'treeSize')) }))
@@ -304,12 +304,25 @@ class SimulationWorld {
         // All members may have left a group that has ended. They do so only once it is published.
         return (entry.successors !== undefined && published.length === 0) || published.some((each) => each >= size)
       })
-    await this.#expectations.expect(
-      () => client.finished && isPublished(),
-      'service by each group, and receipt for each leaf,',
-      serviceMsMax,
-    )
+    const isServed = (): boolean => client.finished && isPublished()
+    await this.#expectations.until(isServed, this.#scheduler.now + serviceMsMax / 2)
+    if (!isServed() && away !== undefined && this.#hasMemberWithoutState()) {
+      fleet.bringBack(away)
+      away = undefined
+    }
+    await this.#expectations.expect(isServed, 'service by each group, and receipt for each leaf,', serviceMsMax / 2)
     if (away !== undefined) fleet.bringBack(away)
+  }
+
+  /**
+   * A node that got the root log from a snapshot must fetch its groups from their leaders, and does not vote until then.
+   * So it counts as away, and a group of three that lacks a second node has no majority.
+   */
+  #hasMemberWithoutState(): boolean {
+    const fleet = this.#fleet
+    return fleet.directory.entries.some((entry) =>
+      fleet.membersOf(entry).some(({ running }) => running?.groups.isJoining(toHex(entry.group)) === true),
+    )
   }
 
   /** In some runs the members change. */
