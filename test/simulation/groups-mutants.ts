@@ -146,7 +146,7 @@ export const groupsMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
-    seeds: 10,
+    seeds: 30,
     says: /applied twice|said never to be applied/,
   },
 ]
