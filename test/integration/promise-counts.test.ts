@@ -75,8 +75,8 @@ test('a put and a get create no more promises than their limits allow', async ({
 })
 
 /**
- * The lower quartile. Heartbeats and the closing of batches follow the clock and add to some calls, and to more of them
- * on a busy machine.
+ * The lower quartile. Timers for heartbeats and batches add promises to some calls, and to more calls when the test
+ * runs slowly.
  */
 function usual(counts: readonly number[]): number {
   return counts.toSorted((a, b) => a - b)[Math.floor(counts.length / 4)]!

@@ -112,6 +112,7 @@ export function eachField(
       const [field, wireType] = reader.tag()
       if (take(reader, field, wireType)) continue
       tookAll = false
+      // Protobuf readers skip unknown fields, because a newer version may add some.
       reader.skip(wireType, field)
     }
     return tookAll

@@ -101,7 +101,7 @@ export class Tracing {
     })
   }
 
-  /** Returns a function that runs `work` under the span that is active now, whoever calls it. */
+  /** Binds `work` to the active span, so that a later call from another context still runs in that span. */
   bind<Args extends unknown[], T>(work: (...args: Args) => T): (...args: Args) => T {
     const { context } = this.#api
     return context.bind(context.active(), work)

@@ -44,7 +44,7 @@ export interface GroupViewOptions {
   /** Proves the newest checkpoint of the group. */
   readonly newest: () => Promise<unknown>
   readonly trusted: TrustedState
-  /** What this client has used in the groups that this one succeeds, the newest first. */
+  /** The client's trusted state of each predecessor of this group, the newest first. */
   readonly before: readonly (LogId & { readonly trusted: TrustedState })[]
   /** Builds the lineage, which only readers of the log need. */
   readonly lineage: () => Lineage

@@ -13,7 +13,7 @@ export const untakenMax = 64
 /** The bytes of the requests in flight on one stream. The first request is accepted whatever its size. */
 const inFlightBytesMax = 33_554_432
 
-/** What one stream does with its requests, in any protocol. */
+/** The handler for the requests of one stream, independent of the wire protocol. */
 export interface TaggedCall<Request, Response> {
   readonly inFlightMax: number
   /** The memory that a request takes until it is answered. */

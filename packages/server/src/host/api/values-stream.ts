@@ -22,7 +22,7 @@ import { type TaggedCall } from './tagged-stream.ts'
 
 /** Holds the most keys and known leaves that a request may have. */
 export const valuesRequestBytesMax = 262_144
-/** What a read counts besides its message. The budget then allows as many reads on streams as a node allows calls. */
+/** The fixed charge for a read, in addition to its message. It limits reads on streams to the node's limit of calls. */
 const readBytes = 32_768
 /** The memory of a decoded key besides its bytes, that of a decoded number, and the most for a character. */
 const [keyBytes, numberBytes, characterBytes] = [100, 8, 2]

@@ -21,7 +21,7 @@ export interface StateCleanupOptions {
   readonly state: Pick<StateStore, 'delete' | 'takeOver'>
   /** Whether the newest snapshot found no expired record. That saves a scan of all values. */
   readonly foundNoneExpired: boolean
-  /** That scan costs about as much as a snapshot, and all replicas begin it together. So it is paced like one. */
+  /** Paces the scan for expired values, which costs about as much as a snapshot and runs on all replicas at once. */
   readonly pacer: SnapshotPacer | undefined
   /** Writes the state soon. */
   readonly persist: () => void
