@@ -36,6 +36,7 @@ function audited(hasRetention: boolean, other: CommandHead, verdict: number, las
 test('a value that was replaced may be missing from a namespace that does not keep everything, and the newest may not', () => {
   expect(audited(true, put(2), applied, put(2))).toEqual(['erased 2'])
   expect(audited(true, put(2), applied, put(3))).toEqual(['ERR_AUDIT_BODY command 1', 'erased 1'])
+  expect(audited(true, put(2), applied, { ...put(2), op: 'check' })).toEqual(['ERR_AUDIT_BODY command 1', 'erased 1'])
   // Nothing replaces these.
   expect(audited(true, put(2), rejected, put(3))).toEqual(['erased 2'])
   expect(audited(true, put(undefined), applied, put(3))).toEqual(['erased 2'])

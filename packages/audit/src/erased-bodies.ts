@@ -21,6 +21,7 @@ import {
   type ListedErasures,
 } from '@cipherlog/format'
 import { envelopeOperation, eraseOperation, rewrapIn } from '@cipherlog/machine'
+import { checkOperation } from '@cipherlog/registry'
 import { type Remarks } from './report.ts'
 
 interface Position {
@@ -105,7 +106,8 @@ export class ErasedBodies {
       if (onKey !== undefined && !this.#newest.has(onKey)) this.#newest.set(onKey, undefined)
     }
     for (const [command, { op, namespace, key, args, keyset, suite }] of heads.entries()) {
-      if (suite !== suites.hpkeXwing || decided[command] !== verdicts.applied) continue
+      // A check replaces no value, so it explains no missing body.
+      if (suite !== suites.hpkeXwing || decided[command] !== verdicts.applied || op === checkOperation) continue
       const onKey = key && keyName(namespace, key)
       if (onKey !== undefined && (this.isBeforeOlderTrails || this.#newest.has(onKey))) {
         const [before, position] = [this.#newest.get(onKey), { generation, leaf, command }]

@@ -113,6 +113,7 @@ export {
   adjustmentsSince,
   rangeCircuits,
   rangeProofsSince,
+  transactionsSince,
   cellNamesSince,
   erasureEndsBatchSince,
   erasuresSince,
@@ -190,3 +191,4 @@ export {
   type RootWord,
 } from './deprecated.ts'
 export { checkRuleOfNamespace, hasRule, ownCircuitsSince, problemOfOwnCircuitId } from './model/own-circuits.ts'
+export { checkOperation, grantsOfCheck, isCheck } from './model/checks.ts'

@@ -15,6 +15,7 @@ import {
   type TrustPolicy,
   type Verdict,
 } from '@cipherlog/format'
+import { isCheck } from '@cipherlog/registry'
 import { type CallOptions } from '../model/deadline.ts'
 import { type Value } from '../model/content.ts'
 import { type ReadContext } from '../read/reader.ts'
@@ -25,7 +26,7 @@ import { isProblemOfValue } from '../model/value-problems.ts'
 const erased = 'ERR_ERASED'
 const notGranted = 'ERR_POLICY_READ'
 
-/** One command. Commands that put key envelopes on the log are left out. */
+/** One command. Checks, and commands that put key envelopes on the log, are left out. */
 export interface WatchEntry {
   /** `origin#leaf.command`. */
   readonly position: string
@@ -108,9 +109,11 @@ export async function entriesOf(
   const { heads } = stored.bundle
   const bodies = bodiesOf(heads, leaf.body)
   const withheld = new Set(leaf.withheld)
+  const { registry } = view.current
   const entries: WatchEntry[] = []
   for (const [command, head] of heads.entries()) {
     if (head.op === 'envelope' || (namespace !== undefined && head.namespace !== namespace)) continue
+    if (isCheck(head.op, registry.namespace(head.namespace), registry.rulesVersion)) continue
     const ciphertext = withheld.has(command) ? 'withheld' : bodies?.[command]?.ciphertext
     const entry = await entryOf(context, leaf, stored, command, ciphertext)
     entries.push(context.withStored ? Object.assign(entry, { stored: { head, bodies: bodies?.[command] } }) : entry)

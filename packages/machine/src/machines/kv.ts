@@ -15,7 +15,7 @@ import {
 } from '@cipherlog/format'
 import { type Transition } from '@cipherlog/format/own-circuit'
 import { proofBytes } from '@cipherlog/proof'
-import { routingKeyOf, rangeContains } from '@cipherlog/registry'
+import { checkOperation, routingKeyOf, rangeContains, transactionsSince } from '@cipherlog/registry'
 import { hasExactly } from '../state/command-arguments.ts'
 import { isGone } from '../state/newest-value.ts'
 import { mayBeDeleted } from '../state/retention.ts'
@@ -31,12 +31,11 @@ const provenParts = [...plainParts, 'circuit', 'proof'] as const
 export const kvMachine: StateMachine = {
   name: 'kv',
   version: 1,
-  operations: ['put', 'delete'],
+  operations: ['put', 'delete', checkOperation],
+  operationsSince: { [checkOperation]: transactionsSince },
   accepts: (head, { ordered }) =>
     head.suite === suites.hpkeXwing &&
-    // A deletion carries a sealed value too. The name in it proves to readers which name was deleted.
-    hasExactly(head, head.proof?.bytes === proofBytes ? provenParts : plainParts) &&
-    head.ciphertext!.bytes >= sealedValueBytesMin &&
+    (head.op === checkOperation ? hasExactly(head, ['key']) : hasValue(head)) &&
     // A writer that does not know yet that names are clear here would add a blinded name among them.
     (ordered !== true || isText(head.key!)),
   // A proof costs one Groth16 verification in a batch.
@@ -45,6 +44,7 @@ export const kvMachine: StateMachine = {
     const { args, state, namespace } = context
     if (args?.condition !== undefined && !holds(args.condition, head.key!, context)) return verdicts.changed
     if (args?.transition !== undefined && !follows(args.transition, head.key!, context)) return verdicts.changed
+    if (head.op === checkOperation) return verdicts.applied
     const key = stateKeys.value(namespace.name, head.key!)
     if (head.op === 'put') state.put(key, encode(storedValue, valueOf(context, head)))
     else if (context.hasEarlierNames === true)
@@ -52,6 +52,12 @@ export const kvMachine: StateMachine = {
     else state.delete(key)
     return verdicts.applied
   },
+}
+
+/** A deletion carries a sealed value too. The name in it proves to readers which name was deleted. */
+function hasValue(head: CommandHead): boolean {
+  const parts = head.proof?.bytes === proofBytes ? provenParts : plainParts
+  return hasExactly(head, parts) && head.ciphertext!.bytes >= sealedValueBytesMin
 }
 
 function isText(key: Uint8Array): boolean {

@@ -34,8 +34,8 @@ import {
   type Verdict,
 } from '@cipherlog/format'
 import { storedSlicesMax } from '@cipherlog/format/cell'
-import { erasureEndsBatchSince, erasuresSince, hasRule, type Registry } from '@cipherlog/registry'
-import { argumentsOf, headForMachine } from '../state/command-arguments.ts'
+import { erasureEndsBatchSince, erasuresSince, hasRule, isCheck, type Registry } from '@cipherlog/registry'
+import { argumentsOf, headForMachine, isOnlyCondition } from '../state/command-arguments.ts'
 import { keepCellName } from '../cells/cell-names.ts'
 import {
   acceptsEnvelope,
@@ -298,6 +298,9 @@ function acceptsForm(
   if (namespace.poll !== undefined) {
     return machine.operations.includes(head.op) && machine.accepts(head, namespace) && !namesNoTrustee(registry, head)
   }
+  if (isCheck(head.op, namespace, rulesVersion) && !isOnlyCondition(argumentsOf(head, namespace, rulesVersion))) {
+    return false
+  }
   // The namespace's circuit decides which commands have a proof. The machine does not decide this.
   const proven = hasRule(namespace)
     ? acceptsTransition(head, namespace, rulesVersion)
@@ -473,7 +476,8 @@ function applyCommand(
     const maxCount = route.namespace!.vector?.maxCount
     return applyRekey({ cells: context.cells, state, maxCount }, { ...of, client: bundle.client }, head, bodies)
   }
-  if (head.suite === suites.hpkeXwing && !context.envelopes.mayUse(state, bundle.client, head)) return verdicts.envelope
+  const needsEnvelope = head.suite === suites.hpkeXwing && !isCheck(head.op, route.namespace, rulesVersion)
+  if (needsEnvelope && !context.envelopes.mayUse(state, bundle.client, head)) return verdicts.envelope
   const verdict = route.machine!.apply(
     {
       namespace: route.namespace!,

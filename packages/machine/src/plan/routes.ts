@@ -8,7 +8,7 @@
 import { equalBytes } from '@cipherlog/core'
 import { type CommandHead, type Grant, type NamespaceDefinition } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
-import { type Registry } from '@cipherlog/registry'
+import { grantsOfCheck, isCheck, type Registry } from '@cipherlog/registry'
 import { eraseOperation } from '../state/erasures.ts'
 import { type Machines } from '../machines/built-in.ts'
 import { type StateMachine } from '../machines/state-machine.ts'
@@ -49,9 +49,12 @@ export class Routes {
     if (this.#last !== undefined && haveSameRoute(this.#last.head, head)) return this.#last.route
     const { registry, machines, versionUses, client, logTime } = this.#options
     const namespace = registry.namespace(head.namespace)
+    const grantFor = (op: string) => registry.grantFor(client, head.namespace, op, logTime)
     const route = {
       namespace,
-      grant: registry.grantFor(client, head.namespace, head.op, logTime),
+      grant: isCheck(head.op, namespace, registry.rulesVersion)
+        ? grantsOfCheck.map(grantFor).find((grant) => grant !== undefined)
+        : grantFor(head.op),
       coversKeyset:
         head.op === eraseOperation &&
         registry

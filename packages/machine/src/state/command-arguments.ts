@@ -46,6 +46,11 @@ function isProvable({ transition, expiry }: CommandArguments): boolean {
   return expiry === undefined && isSignal(transition?.commitment) && isSignal(transition?.previous)
 }
 
+/** Whether the arguments are a condition and nothing else. */
+export function isOnlyCondition(args: CommandArguments | undefined): boolean {
+  return args?.condition !== undefined && Object.values(args).filter((field) => field !== undefined).length === 1
+}
+
 /** The head for the state machine, without the arguments that the ledger handles. */
 export function headForMachine(
   head: CommandHead,

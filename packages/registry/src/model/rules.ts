@@ -73,6 +73,9 @@ export const erasureEndsBatchSince = 4
 /** First rules under which trustees can make a key, and a namespace can be a poll. */
 export const pollsSince = 4
 
+/** First rules with transactions. */
+export const transactionsSince = 4
+
 /** First rules under which amounts can be proven without a set-up. */
 export const rangeProofsSince = 4
 
