@@ -114,6 +114,11 @@ export const commandArguments = refine(
       subject: [5, bytes(1, 64)],
       /** Rules 4: required for a put to a `kv` namespace with a circuit, and allowed nowhere else. It excludes `expiry`. */
       transition: [8, transition],
+      /**
+       * Rules 4: this many commands of the bundle, beginning with this one, are applied together or not at all. Machine
+       * `kv` only.
+       */
+      atomic: [9, uint(commandsPerBundleMax, 2)],
     },
   ),
   (value) => (Object.values(value).every((field) => field === undefined) ? 'there is no argument' : undefined),

@@ -54,6 +54,8 @@ import {
   type Subject,
 } from '../state/erasures.ts'
 import { type EntryStamp, type LeafContent, type NeededProof, type Proposal } from '../state/entry.ts'
+import { type KeysOfBundle } from '../state/idempotency-keys.ts'
+import { partsOf } from './atomic-runs.ts'
 import { bodiesOf, isSignedBy, openBundle, type OpenedBundle } from './open-bundle.ts'
 import { type LogRole } from '../logs/log-role.ts'
 import { checkServes, entryCostMs, type PlanContext, type Planned, type PlanMode } from './context.ts'
@@ -350,15 +352,16 @@ function applyBundle(
   invariant(proofsGood.length === proofs.length, 'A bundle was applied without the results of its proofs.')
   const firstBadProof = proofsGood.indexOf(false)
 
-  const transaction = new Transaction(context.state, bundle.atomic === true)
-  const keys = context.idempotencyKeys.ofBundle(bundle.client, logTime)
-  let subjects: Subject[] = []
-  let decided = commands.map(({ head, bodies, route, verdict, proof }, command): Verdict => {
+  const { rulesVersion } = context.registry
+  const allArgs = commands.map(({ head, route }) => argumentsOf(head, route.namespace, rulesVersion))
+  const subjects: Subject[] = []
+  const decide = (command: number, transaction: Transaction, keys: KeysOfBundle): Verdict => {
+    const { head, bodies, route, verdict, proof } = commands[command]!
     if (verdict !== verdicts.applied) return verdict
     if (proof !== undefined && firstBadProof !== -1 && proof >= firstBadProof) {
       return proof === firstBadProof ? verdicts.proof : verdicts.notVerified
     }
-    const args = argumentsOf(head, route.namespace, context.registry.rulesVersion)
+    const args = allArgs[command]
     const key = args?.idempotencyKey?.key
     if (key !== undefined && keys.has(head.namespace, key)) return verdicts.repeated
     const changes = transaction.writes + context.cells.uncommitted
@@ -371,16 +374,25 @@ function applyBundle(
       { leaf, command },
     )
     return result
-  })
+  }
 
-  if (bundle.atomic === true && decided.some((verdict) => verdict !== verdicts.applied)) {
-    decided = decided.map((verdict) => (verdict === verdicts.applied ? verdicts.atomic : verdict))
-    context.cells.rollback()
-    subjects = []
-  } else {
-    transaction.commit()
-    context.cells.commit()
-    keys.record({ leaf, generation: context.generation })
+  const decided: Verdict[] = []
+  for (const { first, end, isAtomic } of partsOf(bundle.atomic === true, allArgs)) {
+    const transaction = new Transaction(context.state, isAtomic)
+    const keys = context.idempotencyKeys.ofBundle(bundle.client, logTime)
+    const subjectsBefore = subjects.length
+    for (let command = first; command < end; command++) decided.push(decide(command, transaction, keys))
+    if (isAtomic && decided.slice(first).some((verdict) => verdict !== verdicts.applied)) {
+      for (let command = first; command < end; command++) {
+        if (decided[command] === verdicts.applied) decided[command] = verdicts.atomic
+      }
+      context.cells.rollback()
+      subjects.length = subjectsBefore
+    } else {
+      transaction.commit()
+      context.cells.commit()
+      keys.record({ leaf, generation: context.generation })
+    }
   }
   context.erasures.applied(subjects)
 

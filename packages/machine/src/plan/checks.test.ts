@@ -78,3 +78,45 @@ test('a check needs no proof in a namespace with a circuit', async () => {
   const checks = [at(leaf), absent].map((args) => checkBy(alice, 'a', args, { namespace: 'stock' }))
   expect(await driver.apply(alice.bundle(checks))).toEqual([applied, changed])
 })
+
+test('each run of a bundle is applied as a whole or not at all, and the commands between them one by one', async () => {
+  const { driver, alice } = await started()
+  const envelope = alice.envelope()
+  await driver.apply(alice.bundle([envelope]))
+  const put = (name: string, args?: CommandArguments) =>
+    alice.put(name, envelope.id, args && { args: encode(commandArguments, args) })
+  const idempotencyKey = { key: opaque('key', 32), content: opaque('content', 32) }
+  const parts = [
+    [put('a', { atomic: 2 }), put('b', absent)],
+    [put('a', absent), put('c')],
+    // The inner argument does not prolong the run.
+    [put('d', { atomic: 3, idempotencyKey }), checkBy(alice, 'b', absent), put('e', { atomic: 2 })],
+    [put('f', { idempotencyKey })],
+    [checkBy(alice, 'd', { ...absent, atomic: 2 }), put('g')],
+    [put('h', { atomic: 256 }), put('g', absent)],
+  ]
+  const expected = [
+    [applied, applied],
+    [changed, applied],
+    [atomic, changed, atomic],
+    [applied],
+    [applied, applied],
+    [atomic, changed],
+  ]
+  expect(await driver.apply(alice.bundle(parts.flat()))).toEqual(expected.flat())
+  const written = 'abcdefgh'.split('').filter((name) => driver.ledger.reads.value('orders', keyOf(name)) !== undefined)
+  expect(written.join('')).toBe('abcfg')
+})
+
+test('a run fails if its first command is rejected before it is applied, and rules 3 know no runs', async () => {
+  for (const [rules, grants, expected] of [
+    [4, ['put', 'envelope'], [grant, atomic]],
+    [3, undefined, [command, applied]],
+  ] as const) {
+    const { driver, alice } = await started(rules, grants && [...grants])
+    const envelope = alice.envelope()
+    await driver.apply(alice.bundle([envelope]))
+    const first = alice.put('a', envelope.id, { op: 'delete', args: encode(commandArguments, { atomic: 2 }) })
+    expect(await driver.apply(alice.bundle([first, alice.put('b', envelope.id)]))).toEqual(expected)
+  }
+})

@@ -15,7 +15,7 @@ import {
   type CommandHead,
   type NamespaceDefinition,
 } from '@cipherlog/format'
-import { hasRule, idempotencyKeysSince } from '@cipherlog/registry'
+import { hasRule, idempotencyKeysSince, transactionsSince } from '@cipherlog/registry'
 import { envelopeOperation } from './envelopes.ts'
 
 /** The command's arguments; undefined if it has none or the rules do not know them. */
@@ -28,7 +28,8 @@ export function argumentsOf(
   if (namespace === undefined || namespace.application !== undefined || namespace.poll !== undefined) return undefined
   try {
     const found = decode(commandArguments, args)
-    const isForValues = found.condition !== undefined || found.expiry !== undefined
+    if (found.atomic !== undefined && rulesVersion < transactionsSince) return undefined
+    const isForValues = found.condition !== undefined || found.expiry !== undefined || found.atomic !== undefined
     if (isForValues && namespace.machine !== 'kv') return undefined
     // The other suites are those of cells.
     if (found.cellName !== undefined && namespace.suite === suites.hpkeXwing) return undefined
@@ -46,9 +47,10 @@ function isProvable({ transition, expiry }: CommandArguments): boolean {
   return expiry === undefined && isSignal(transition?.commitment) && isSignal(transition?.previous)
 }
 
-/** Whether the arguments are a condition and nothing else. */
+/** Whether the arguments are a condition and nothing else, apart from the length of a run. */
 export function isOnlyCondition(args: CommandArguments | undefined): boolean {
-  return args?.condition !== undefined && Object.values(args).filter((field) => field !== undefined).length === 1
+  const { condition, atomic: _atomic, ...others } = args ?? {}
+  return condition !== undefined && Object.values(others).every((field) => field === undefined)
 }
 
 /** The head for the state machine, without the arguments that the ledger handles. */
