@@ -14,6 +14,7 @@ const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, cov
   bundle: ['signature, client key', 'command bundle bytes'],
   applied: ['signature, answer key', 'applied bytes'],
   statement: ['signature, reader or answer key', 'statement bytes (reserved)'],
+  confirmation: ['signature, answer key', 'confirmation bytes'],
   readRequest: ['signature, client or reader key', 'read request bytes'],
   clientKey: ['signature, client key', 'CBOR [cluster, client, new key]'],
   joinRequest: ['signature, client key and reader key', 'join request bytes'],

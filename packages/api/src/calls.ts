@@ -175,6 +175,16 @@ export interface ListedValues {
   readonly appliedLeafCount: number
 }
 
+/** The keys, or the page, that a replica is asked to confirm. */
+export type ConfirmedRange =
+  | { readonly namespace: string; readonly keys: Uint8Array[] }
+  | Pick<ListQuery, 'namespace' | 'prefix' | 'after' | 'max'>
+
+export type ConfirmQuery = ConfirmedRange & {
+  /** 16 random bytes. */
+  readonly nonce: Uint8Array
+}
+
 export interface HistoryQuery extends KnownLeaves {
   readonly namespace: string
   readonly key: Uint8Array

@@ -115,6 +115,8 @@ export {
   type ClientSessions,
   type CommandPlace,
   type CommandPosition,
+  type ConfirmedRange,
+  type ConfirmQuery,
   type FoundValues,
   type GroupNode,
   type HistoryQuery,

@@ -206,6 +206,16 @@ export {
   type StoredSlice,
 } from './cell.ts'
 export { applied, signedApplied, type Applied } from './applied.ts'
+export {
+  confirmation,
+  confirmationNonceBytes,
+  confirmationRequest,
+  confirmedKey,
+  signedConfirmation,
+  type Confirmation,
+  type ConfirmationRequest,
+  type ConfirmedKey,
+} from './confirmation.ts'
 export { erasureStatement, signedErasureStatement, type ErasureStatement } from './erasure-statement.ts'
 export { trustPolicy, type TrustPolicy } from './trust-policy.ts'
 export { policyChain, policyChainLink, type PolicyChainLink } from './policy-chain.ts'

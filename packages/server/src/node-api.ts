@@ -10,6 +10,7 @@ import {
   type CellsQuery,
   type ClientSessions,
   type CommandPosition,
+  type ConfirmQuery,
   type EnvelopesQuery,
   type FoundValues,
   type HistoryQuery,
@@ -183,6 +184,7 @@ interface ManyValues extends FromReader {
 export interface ValuesRequest extends ValuesQuery, ManyValues {}
 export interface ListRequest extends ListQuery, ManyValues {}
 export interface HistoryRequest extends HistoryQuery, ManyValues {}
+export type ConfirmRequest = ConfirmQuery & FromReader
 export interface CellsRequest extends CellsQuery, FromReader {}
 export interface EnvelopesRequest extends EnvelopesQuery, FromReader {}
 
@@ -268,6 +270,8 @@ export interface NodeApi {
   values(query: ValuesRequest): Promise<FoundValues>
   /** A page of a kv namespace, in order of stored key. @throws as `value` */
   list(query: ListRequest): Promise<ListedValues>
+  /** A `signedConfirmation` of the newest commands under some keys, or in a page. @throws as `value` */
+  confirm?(query: ConfirmRequest): Promise<Uint8Array>
   /** The commands that wrote or deleted a key, the newest first. @throws as `value`; `ERR_TRAIL_NOT_HERE` */
   history(query: HistoryRequest): Promise<KeyHistory>
   /** A cell as of a published batch record; undefined if that record has no such cell. @throws as `value` */

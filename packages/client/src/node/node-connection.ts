@@ -218,6 +218,12 @@ class NodeConnection implements Connection {
     }
   }
 
+  async confirm(query: api.ConfirmQuery, sign?: SignRead): Promise<Uint8Array> {
+    const reader = await this.#signed(sign)
+    const { confirmation } = await this.#call((options) => this.#client.confirmValues({ ...query, ...reader }, options))
+    return copyOf(confirmation)
+  }
+
   async history({ before, knownLeaves = [], ...query }: api.HistoryQuery, sign?: SignRead): Promise<api.KeyHistory> {
     const reader = await this.#signed(sign)
     const position = before && { ...before, generation: BigInt(before.generation), leaf: BigInt(before.leaf) }

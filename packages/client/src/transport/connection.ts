@@ -128,6 +128,8 @@ export interface Connection {
   list?(query: api.ListQuery, sign?: SignRead): Promise<api.ListedValues>
   /** The commands that wrote or deleted a key, the newest first. */
   history?(query: api.HistoryQuery, sign?: SignRead): Promise<api.KeyHistory>
+  /** A `signedConfirmation` of some keys or of a page. Optional, like `values`. */
+  confirm?(query: api.ConfirmQuery, sign?: SignRead): Promise<Uint8Array>
   cell(
     query: { readonly namespace: string; readonly key: Uint8Array },
     sign?: SignRead,

@@ -56,6 +56,16 @@ export function signing(connection: Connection, signer: () => ReadSigner | undef
         return ask(asked, namespace, (sign) => connection.values!(query, sign))
       },
     }),
+    ...(connection.confirm && {
+      confirm(query) {
+        const { namespace } = query
+        const range =
+          'keys' in query
+            ? { call: readCalls.values, keys: query.keys }
+            : { call: readCalls.list, key: query.prefix, after: query.after, max: query.max }
+        return ask({ ...range, namespace, linearizable: true }, namespace, (sign) => connection.confirm!(query, sign))
+      },
+    }),
     ...(connection.history && {
       history(query) {
         const { namespace, key, max, linearizable, before } = query

@@ -14,6 +14,7 @@ export const labels = Object.freeze({
   bundle: 'cipherlog/v1/bundle',
   applied: 'cipherlog/v1/applied',
   statement: 'cipherlog/v1/statement',
+  confirmation: 'cipherlog/v1/confirmation',
   readRequest: 'cipherlog/v1/read-request',
   clientKey: 'cipherlog/v1/client-key',
   joinRequest: 'cipherlog/v1/join-request',

@@ -25,6 +25,7 @@ export function memberApi(
     value: (query) => member.replica.value(query),
     values: (query) => member.replica.values(query),
     list: (query) => member.replica.list(query),
+    confirm: (query) => member.replica.confirm(query),
     history: (query) => member.replica.history(query),
     cell: (query) => member.replica.cell(query),
     cells: (query) => member.replica.cells(query),

@@ -43,6 +43,7 @@ import { Proposer, type ProposerObserver, type ProposerOptions } from './propose
 import { Publication, type Resumed } from './publish/publication.ts'
 import { Publisher, type CosigningMessage, type PublisherOptions } from './publish/publisher.ts'
 import { type TrailsByGeneration } from './read/ended-logs.ts'
+import { confirm } from './read/confirmations.ts'
 import { Reads, type ReadsOptions } from './read/reads.ts'
 import { WitnessedReads } from './read/witnessed-reads.ts'
 import { type MemberRole } from './member-role.ts'
@@ -489,6 +490,10 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   readonly value: NodeApi['value'] = (query) => this.#guarded(() => this.#reads.value(query))
   readonly values: NodeApi['values'] = (query) => this.#guarded(() => this.#reads.many.values(query))
   readonly list: NodeApi['list'] = (query) => this.#guarded(() => this.#reads.many.list(query))
+  readonly confirm: NonNullable<NodeApi['confirm']> = (query) => {
+    const { ledger, keys } = this.#options
+    return this.#guarded(() => confirm({ ledger, keys, reads: this.#reads.many }, query))
+  }
   readonly history: NodeApi['history'] = (query) => this.#guarded(() => this.#reads.older.history(query))
   readonly cell: NodeApi['cell'] = (query) => this.#guarded(() => this.#reads.cell(query))
   readonly cells: NodeApi['cells'] = (query) => this.#guarded(() => this.#reads.many.cells(query))

@@ -8,7 +8,7 @@ import {
   type GetValuesResponse,
 } from '@cipherlog/api'
 import { CipherlogError } from '@cipherlog/core'
-import { commandsPerBundleMax, keyBytesMax } from '@cipherlog/format'
+import { commandsPerBundleMax, confirmationNonceBytes, keyBytesMax } from '@cipherlog/format'
 import { type NodeApi } from '../../node-api.ts'
 import { badRequest } from './api-errors.ts'
 import { checkBytes, checkKnownLeaves, checkNamespace, generationOf, readerOf, safeNumber } from './request-checks.ts'
@@ -146,6 +146,24 @@ export async function listValues(
     next,
     appliedLeafCount: BigInt(appliedLeafCount),
   }
+}
+
+export async function confirmValues(
+  { nonce, namespace, keys, prefix, after, max, reader }: RequestOf<'confirmValues'>,
+  node: NodeApi,
+): Promise<ResponseOf<'confirmValues'>> {
+  if (node.confirm === undefined) throw new CipherlogError('ERR_UNIMPLEMENTED', 'This node does not confirm reads.')
+  checkBytes('nonce', nonce, confirmationNonceBytes, confirmationNonceBytes)
+  checkNamespace(namespace)
+  if (keys.length > valuesMax) throw badRequest('keys', `must have at most ${valuesMax} keys`)
+  for (const key of keys) checkBytes('keys', key, 1, keyBytesMax)
+  checkBytes('prefix', prefix, 0, keyBytesMax)
+  checkBytes('after', after, 0, keyBytesMax)
+  if (keys.length > 0 && prefix.length + after.length + max > 0) {
+    throw badRequest('keys', 'cannot be combined with prefix, after or max')
+  }
+  const range = keys.length > 0 ? { keys } : { prefix, after, max: pageSize(max, valuesMax) }
+  return { confirmation: await node.confirm({ nonce, namespace, ...range, reader: readerOf(reader) }) }
 }
 
 export async function getHistory(

@@ -26,6 +26,11 @@ export interface ValueReadsOptions {
   readonly clock: Clock
 }
 
+export interface KeyPosition {
+  readonly key: Uint8Array
+  readonly position: ValuePosition
+}
+
 /** The number of values whose leaves are read ahead. Files are slow, so they are read concurrently. */
 const aheadMax = 16
 
@@ -36,7 +41,21 @@ export class ValueReads {
     this.#options = options
   }
 
-  async values({ namespace, keys, linearizable, reader, bytesMax, knownLeaves }: ValuesRequest): Promise<FoundValues> {
+  async values(request: ValuesRequest): Promise<FoundValues> {
+    const { appliedLeafCount, positions } = await this.positionsOf(request)
+    return { appliedLeafCount, values: await this.#commands(positions, request.bytesMax, request.knownLeaves) }
+  }
+
+  /** Admits the reader, and looks up the position of each key's value. */
+  async positionsOf({
+    namespace,
+    keys,
+    linearizable,
+    reader,
+  }: Omit<ValuesRequest, 'bytesMax'>): Promise<{
+    readonly appliedLeafCount: number
+    readonly positions: readonly (ValuePosition | undefined)[]
+  }> {
     const { ledger, permission, clock } = this.#options
     const asked = { call: readCalls.values, namespace, keys: [...keys], linearizable }
     await permission.admit(reader, asked)
@@ -46,24 +65,43 @@ export class ValueReads {
       const stored = ledger.reads.value(namespace, key, now)
       return stored && decode(storedValue, stored)
     })
-    return { appliedLeafCount, values: await this.#commands(positions, bytesMax, knownLeaves) }
+    return { appliedLeafCount, positions }
   }
 
-  async list({ reader, bytesMax, knownLeaves, ...query }: ListRequest): Promise<ListedValues> {
+  async list(request: ListRequest): Promise<ListedValues> {
+    const { appliedLeafCount, found, more } = await this.pageOf(request)
+    const page = found.map(({ position }) => position)
+    const values = (await this.#commands(page, request.bytesMax, request.knownLeaves)) as ProvenCommand[]
+    const next = more || values.length < found.length ? found[values.length - 1]!.key : undefined
+    return { appliedLeafCount, values, next }
+  }
+
+  /**
+   * Admits the reader, and looks up the keys of a page. `appliedLeafCount` is from before the scan, so the page reflects
+   * every leaf that it counts.
+   */
+  async pageOf({
+    namespace,
+    prefix,
+    after,
+    max,
+    linearizable,
+    reader,
+  }: Omit<ListRequest, 'bytesMax'>): Promise<{
+    readonly appliedLeafCount: number
+    readonly found: readonly KeyPosition[]
+    readonly more: boolean
+  }> {
     const { ledger, permission, clock } = this.#options
-    const { namespace, prefix, after, max, linearizable } = query
     const asked = { call: readCalls.list, namespace, key: prefix, after, max, linearizable }
     await permission.admit(reader, asked)
     const appliedLeafCount = ledger.treeSize
-    const found: { readonly key: Uint8Array; readonly position: ValuePosition }[] = []
+    const found: KeyPosition[] = []
     for await (const [key, stored] of ledger.reads.values(namespace, { prefix, after }, steadyNow(clock))) {
       found.push({ key, position: decode(storedValue, stored) })
       if (found.length > max) break
     }
-    const page = found.slice(0, max).map(({ position }) => position)
-    const values = (await this.#commands(page, bytesMax, knownLeaves)) as ProvenCommand[]
-    const next = values.length < found.length ? found[values.length - 1]!.key : undefined
-    return { appliedLeafCount, values, next }
+    return { appliedLeafCount, found: found.slice(0, max), more: found.length > max }
   }
 
   async cells({ reader, ...query }: CellsRequest): Promise<ListedCells> {

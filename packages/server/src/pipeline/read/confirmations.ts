@@ -1,0 +1,52 @@
+/**
+ * Signs which command is the newest under some keys (docs/reference/protocol.md "Confirmed reads"). The keys are looked
+ * up as for any linearizable read, and the trail is not read.
+ */
+import { encode } from '@cipherlog/core'
+import { labels, sha256 } from '@cipherlog/crypto/hash'
+import {
+  confirmation,
+  confirmationRequest,
+  formatVersion,
+  signedConfirmation,
+  type ConfirmedKey,
+  type NodeKeys,
+} from '@cipherlog/format'
+import { type Ledger } from '@cipherlog/machine'
+import { type ConfirmRequest } from '../../node-api.ts'
+import { signAnswer } from './sign-answer.ts'
+import { type KeyPosition, type ValueReads } from './value-reads.ts'
+
+export interface ConfirmOptions {
+  readonly ledger: Pick<Ledger, 'origin' | 'registry'>
+  readonly keys: Pick<NodeKeys, 'peerId' | 'answer'>
+  readonly reads: Pick<ValueReads, 'positionsOf' | 'pageOf'>
+}
+
+/** @returns a `signedConfirmation`. */
+export async function confirm({ ledger, keys, reads }: ConfirmOptions, request: ConfirmRequest): Promise<Uint8Array> {
+  const { reader: _reader, ...query } = request
+  const { appliedLeafCount, found, more } = await lookUp(reads, request)
+  const statement = encode(confirmation, {
+    version: formatVersion,
+    origin: ledger.origin,
+    replica: keys.peerId,
+    request: sha256(encode(confirmationRequest, { version: formatVersion, ...query })),
+    treeSize: appliedLeafCount,
+    nameKeyEvent: ledger.registry.nameKeys.at(-1)?.eventNumber ?? 0,
+    found: found.map(confirmedKeyOf),
+    more,
+  })
+  return encode(signedConfirmation, [statement, signAnswer(keys.answer, labels.confirmation, statement)])
+}
+
+async function lookUp(reads: ConfirmOptions['reads'], request: ConfirmRequest): ReturnType<ValueReads['pageOf']> {
+  if (!('keys' in request)) return reads.pageOf({ ...request, linearizable: true })
+  const { appliedLeafCount, positions } = await reads.positionsOf({ ...request, linearizable: true })
+  const found = positions.flatMap((position, i) => (position === undefined ? [] : { key: request.keys[i]!, position }))
+  return { appliedLeafCount, found, more: false }
+}
+
+function confirmedKeyOf({ key, position: { generation = 0, leaf, command, removed } }: KeyPosition): ConfirmedKey {
+  return { key, generation, leaf, command, gone: removed === true }
+}
