@@ -1,4 +1,5 @@
 /** The CPU time, memory and disk use of processes, including all their threads. Linux only. */
+import { readFileSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 
 /** Linux counts in hundredths of a second towards user space, whatever its own clock does (proc_pid_stat(5)). */
@@ -31,6 +32,12 @@ function secondsIn(stat: string): number {
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   const [utime, stime] = [Number(fields[11]), Number(fields[12])]
   return (utime + stime) / ticksPerSecond
+}
+
+/** Seconds of CPU that a hypervisor has withheld from this machine: `steal` in proc_stat(5). 0 on other systems. */
+export function stolenSeconds(): number {
+  if (process.platform !== 'linux') return 0
+  return Number(readFileSync('/proc/stat', 'utf8').split(/ +/, 9)[8]) / ticksPerSecond
 }
 
 /** Seconds of CPU that this process has used. */

@@ -1,12 +1,14 @@
 /** How much a snapshot of a large state slows down a steady load of puts. */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
+import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type NodeFiles } from '@cipherlog/cli/cluster'
 import { systemRandom } from '@cipherlog/core'
 import { alone, type Bench, type BenchContext } from './bench.ts'
 import { closedLoop } from './closed-loop.ts'
+import { stolenSeconds } from './cpu.ts'
 import { valueBytes } from './load.ts'
 import { logBytesUnlimited, logLimiter } from './log-limit.ts'
 import { measured, median, ratio, type Measured } from './report.ts'
@@ -20,6 +22,14 @@ const snapshotMsMax = 600_000
 /** Puts are counted in steps of this length, and a second may begin at any step. */
 const stepMs = 100
 const stepsPerSecond = 1_000 / stepMs
+/** A second in which a hypervisor withheld more than this share of the processors says little about the cluster. */
+const stolenShareMax = 0.2
+
+interface Second {
+  readonly puts: number
+  /** The share of the processors that a hypervisor withheld. */
+  readonly stolen: number
+}
 
 /** A snapshot as a node logs it. */
 interface TakenSnapshot {
@@ -29,9 +39,8 @@ interface TakenSnapshot {
 }
 
 interface SnapshotRun {
-  /** The puts of each second. */
-  readonly before: readonly number[]
-  readonly during: readonly number[]
+  readonly before: readonly Second[]
+  readonly during: readonly Second[]
   /** One for each node. */
   readonly taken: readonly TakenSnapshot[]
 }
@@ -51,17 +60,23 @@ export const snapshot: Bench = {
       runs.push(await alone(own, (each) => measureSnapshot(each, callers, entries)))
     }
     const of = (figure: (run: SnapshotRun) => number): Measured => measured(runs.map(figure))
-    const [usual, worst] = [of(({ before }) => median(measured(before))), of(({ during }) => Math.min(...during))]
+    const usual = of(({ before }) => medianOf(before))
+    const worst = of(({ during }) => worstOf(during).puts)
+    const worstUndisturbed = of(({ during }) => worstOf(undisturbed(during)).puts)
     return [
       {
         title: `A snapshot of ${entries.toLocaleString('en-US')} values under the puts of ${callers} callers`,
         columns: ['figure', 'value'],
         rows: [
           ['usual rate, puts/s', usual],
-          ['worst second before the snapshot, puts/s', of(({ before }) => Math.min(...before))],
-          ['median second during the snapshot, puts/s', of(({ during }) => median(measured(during)))],
+          ['worst second before the snapshot, puts/s', of(({ before }) => worstOf(before).puts)],
+          ['median second during the snapshot, puts/s', of(({ during }) => medianOf(during))],
           ['worst second during the snapshot, puts/s', worst],
           ['worst second during the snapshot / usual rate', ratio(worst, usual)],
+          ['steal time in that second, %', of(({ during }) => 100 * worstOf(during).stolen)],
+          ['undisturbed seconds, %', of(({ during }) => (100 * undisturbed(during).length) / during.length)],
+          ['worst undisturbed second, puts/s', worstUndisturbed],
+          ['worst undisturbed second / usual rate', ratio(worstUndisturbed, usual)],
           ['size of the snapshot, bytes', of(({ taken }) => taken[0]!.bytes)],
           [
             'duration on the slowest replica, s',
@@ -70,11 +85,21 @@ export const snapshot: Bench = {
         ],
         notes: [
           'Each round measures one snapshot. The usual rate is the median second before it.',
+          `A second is undisturbed if a hypervisor withheld at most ${stolenShareMax * 100} % of the processors (steal time).`,
           `The seconds during the snapshot include ${afterMs / 1000} s after its end.`,
         ],
       },
     ]
   },
+}
+
+const medianOf = (seconds: readonly Second[]): number => median(measured(seconds.map(({ puts }) => puts)))
+const worstOf = (seconds: readonly Second[]): Second => seconds.reduce((a, b) => (b.puts < a.puts ? b : a))
+
+/** If all seconds were disturbed, the least disturbed ones stand in. */
+function undisturbed(seconds: readonly Second[]): Second[] {
+  const limit = Math.max(stolenShareMax, Math.min(...seconds.map(({ stolen }) => stolen)))
+  return seconds.filter(({ stolen }) => stolen <= limit)
 }
 
 async function measureSnapshot(context: BenchContext, callers: number, entries: number): Promise<SnapshotRun> {
@@ -105,8 +130,8 @@ async function measureSnapshot(context: BenchContext, callers: number, entries: 
   const ends = taken.map(({ time }) => Date.parse(time))
   const from = Math.min(...taken.map(({ durationMs }, node) => ends[node]! - durationMs))
   return {
-    before: puts.rates(usualFrom, usualTo - 1_000),
-    during: puts.rates(from, Math.max(...ends) + (quick ? 0 : afterMs)),
+    before: puts.seconds(usualFrom, usualTo - 1_000),
+    during: puts.seconds(from, Math.max(...ends) + (quick ? 0 : afterMs)),
     taken,
   }
 }
@@ -148,22 +173,33 @@ async function until(holds: () => Promise<boolean>): Promise<void> {
   }
 }
 
-/** The number of puts that were answered in each step of time. */
+/** The number of puts that were answered in each step of time, and the steal time since the step before it. */
 class PutCounts {
-  readonly #counts = new Map<number, number>()
+  readonly #steps = new Map<number, { puts: number; readonly stolenSeconds: number }>()
+  #stolenSeconds = stolenSeconds()
 
   count(): void {
-    const step = Math.floor(Date.now() / stepMs)
-    this.#counts.set(step, (this.#counts.get(step) ?? 0) + 1)
+    const number = Math.floor(Date.now() / stepMs)
+    let step = this.#steps.get(number)
+    if (step === undefined) {
+      const before = this.#stolenSeconds
+      this.#stolenSeconds = stolenSeconds()
+      step = { puts: 0, stolenSeconds: this.#stolenSeconds - before }
+      this.#steps.set(number, step)
+    }
+    step.puts++
   }
 
-  /** The puts of each second that begins between two times. */
-  rates(from: number, to: number): number[] {
-    const rates: number[] = []
+  /** Each second that begins between two times. */
+  seconds(from: number, to: number): Second[] {
+    const seconds: Second[] = []
     for (let first = Math.floor(from / stepMs); first * stepMs <= to; first++) {
-      const steps = Array.from({ length: stepsPerSecond }, (_, at) => this.#counts.get(first + at) ?? 0)
-      rates.push(steps.reduce((sum, count) => sum + count, 0))
+      const sum = (figure: 'puts' | 'stolenSeconds', start: number): number =>
+        Array.from({ length: stepsPerSecond }, (_, at) => this.#steps.get(start + at)?.[figure] ?? 0).reduce(
+          (a, b) => a + b,
+        )
+      seconds.push({ puts: sum('puts', first), stolen: sum('stolenSeconds', first + 1) / availableParallelism() })
     }
-    return rates
+    return seconds
   }
 }
