@@ -51,6 +51,7 @@ interface Operation {
 }
 
 const sectorBytes = 512
+const doublewriteName = 'doublewrite'
 /** Milliseconds of one operation of a healthy disk. */
 const operationMsMin = 0.05
 const operationMsMax = 2
@@ -77,6 +78,8 @@ export class SimulatedDisk {
   readonly #scheduler: Scheduler
   readonly #prng: Prng
   readonly #underWay = new Set<Operation>()
+  /** The files of the log that were damaged since a process last opened it. */
+  readonly #damagedLogFiles = new Set<string>()
   #waiting: Operation[] = []
   /** The folders of groups, by hex of the group. The log of the root folder is that of all. */
   readonly groups = new Map<string, SimulatedDisk>()
@@ -164,12 +167,23 @@ export class SimulatedDisk {
   #damageFile(store: FileStore, path: string, edit: (bytes: Uint8Array) => void): boolean {
     let damaged = false
     this.stores[store].damage(path, (bytes) => {
-      const before = bytes.slice()
-      if (bytes.length > 0) edit(bytes)
-      damaged = bytes.some((byte, at) => byte !== before[at])
-      return bytes
+      const edited = bytes.slice()
+      if (bytes.length > 0) edit(edited)
+      damaged = edited.some((byte, at) => byte !== bytes[at]) && !(store === 'wal' && this.#isLastCopy(path))
+      return damaged ? edited : bytes
     })
+    if (damaged && store === 'wal') this.#damagedLogFiles.add(path)
     return damaged
+  }
+
+  /**
+   * Until the refs file has its headers, a short flush exists only in the newest segment and in the doublewrite file.
+   * Damage to both looks exactly like a torn write, which docs/reference/formats/wal.md states as a limit. So one of
+   * the two files is spared until the log has been opened again.
+   */
+  #isLastCopy(path: string): boolean {
+    const copies = [doublewriteName, this.stores.wal.paths().findLast((each) => each.endsWith('.wal'))!]
+    return copies.includes(path) && copies.some((copy) => copy !== path && this.#damagedLogFiles.has(copy))
   }
 
   /** An operator's remedy for a damaged trail, while the replica is down. */
@@ -230,6 +244,7 @@ export class SimulatedDisk {
 
   files(process: SimulatedProcess, store: FileStore): MemoryDisk {
     const inner = this.stores[store]
+    if (store === 'wal') this.#damagedLogFiles.clear()
     const change = <T>(effect: () => Promise<T>, tear?: (part: number) => void): Promise<T> =>
       this.#submit(process, () => this.#guarded(inner, effect), { tear, changes: true })
     const look = <T>(effect: () => Promise<T>): Promise<T> => this.#submit(process, effect, { changes: false })
