@@ -105,6 +105,7 @@ export class GroupMember implements GroupEndpoint {
       onFatal,
     })
     this.ownSnapshots = new OwnSnapshots({
+      self: toHex(this.#options.keys.peerId),
       applied,
       replicator,
       stores,

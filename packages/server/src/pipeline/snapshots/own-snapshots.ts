@@ -59,6 +59,8 @@ const edgeBytesMin = 1024 * 1024
 export type SnapshotWish = Extract<PeerHeader, { readonly type: 'snapshotWish' }>
 
 export interface OwnSnapshotsOptions {
+  /** The peer id of this replica, in hex. */
+  readonly self: string
   readonly applied: () => AppliedState
   readonly replicator: RaftReplicator
   readonly stores: Pick<MemberStores, 'snapshots' | 'wal'>
@@ -210,7 +212,8 @@ export class OwnSnapshots {
     const start = clock.monotonic()
     const { pairs, ...head } = taken
     const confState = sortedConfState(toStoredConfState(configuration))
-    const stream = this.#paced(concatenated([trailEdge(trail, head.treeSize), pairs]))
+    const turn = Math.max(0, configuration.voters.toSorted().indexOf(this.#options.self))
+    const stream = this.#paced(concatenated([trailEdge(trail, head.treeSize), pairs]), turn)
     const { digest, manifest } = await stores.snapshots
       .write({ ...head, term, confState }, stream)
       .finally(() => release(pairs))
@@ -226,8 +229,8 @@ export class OwnSnapshots {
     void this.compact()
   }
 
-  #paced(pairs: AsyncIterable<SnapshotPair>): AsyncIterable<SnapshotPair> {
-    return this.#options.snapshotPacer?.paced(pairs, () => this.#stopped || this.#waiting > 0) ?? pairs
+  #paced(pairs: AsyncIterable<SnapshotPair>, turn?: number): AsyncIterable<SnapshotPair> {
+    return this.#options.snapshotPacer?.paced(pairs, () => this.#stopped || this.#waiting > 0, turn) ?? pairs
   }
 
   /**

@@ -1,6 +1,6 @@
 import { release, type TimedClock } from '@cipherlog/core'
 import { expect, test } from 'vitest'
-import { idleAfterMs, periodMs, sliceMs, SnapshotPacer, unpacedItems, unpacedMs } from './snapshot-pacer.ts'
+import { idleAfterMs, periodMs, sliceMs, SnapshotPacer, turnMs, unpacedItems, unpacedMs } from './snapshot-pacer.ts'
 
 interface Scene {
   readonly items: number
@@ -11,10 +11,18 @@ interface Scene {
   readonly urgentFromMs?: number
   /** Other snapshots of the node that have begun. */
   readonly others?: number
+  readonly turn?: number
 }
 
 /** Reads a paced sequence on a clock that jumps to each timer. @returns the time at its end, and its waits. */
-async function read({ items, itemMs = sliceMs, loadUntilMs = Infinity, urgentFromMs = Infinity, others = 0 }: Scene) {
+async function read({
+  items,
+  itemMs = sliceMs,
+  loadUntilMs = Infinity,
+  urgentFromMs = Infinity,
+  others = 0,
+  turn,
+}: Scene) {
   let ms = 0
   const waits: { atMs: number; waitMs: number }[] = []
   const clock: TimedClock = {
@@ -36,7 +44,7 @@ async function read({ items, itemMs = sliceMs, loadUntilMs = Infinity, urgentFro
     await other[Symbol.asyncIterator]().next()
   }
   const found: number[] = []
-  for await (const item of pacer.paced(numbers, () => ms >= urgentFromMs)) {
+  for await (const item of pacer.paced(numbers, () => ms >= urgentFromMs, turn)) {
     found.push(item)
     ms += itemMs
   }
@@ -53,6 +61,17 @@ test('under load a snapshot works for one slice in each period', async () => {
 test('a snapshot with many items is paced from its beginning', async () => {
   const { waits } = await read({ items: 2 * unpacedItems, itemMs: sliceMs / 256 })
   expect(waits[0]!.atMs).toBe(Math.ceil(unpacedItems / 256) * sliceMs)
+})
+
+test('a replica waits for its turn only with many items, under load, and while nothing is urgent', async () => {
+  const delayOf = async (scene: Scene): Promise<number> =>
+    (await read({ ...scene, turn: 2 })).ms - (await read(scene)).ms
+  const items = 2 * unpacedItems
+  expect(await delayOf({ items })).toBeGreaterThan(2 * turnMs - periodMs)
+  expect(await delayOf({ items })).toBeLessThanOrEqual(2 * turnMs)
+  expect(await delayOf({ items: unpacedItems - 1 })).toBe(0)
+  expect(await delayOf({ items, loadUntilMs: 0 })).toBe(0)
+  expect(await delayOf({ items, urgentFromMs: 0 })).toBe(0)
 })
 
 test('the snapshots of a node share the slices', async () => {
