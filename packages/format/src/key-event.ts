@@ -330,6 +330,11 @@ export const keyOperation = choice('key-operation', {
   replaceNameKey: [25, replaceNameKey],
   /** Rules 3: erasures that do not fit into `restoreGroup`. A later `restoreGroup` event starts the group. */
   listErasures: [26, record('list-erasures', { group: [1, groupId], erasures: [2, listedErasures] })],
+  /**
+   * Rules 4: a `backup` follows within a minute. Until it does, a group's leader asks the root log for it before each
+   * bundle, so that the backup is one moment for all clients. A node can sign this event alone, as it can a `backup`.
+   */
+  announceBackup: [27, record('announce-backup', {}, { node: [1, peerId] })],
 })
 export type KeyOperation = TypeOf<typeof keyOperation>
 
@@ -350,7 +355,7 @@ export const keyEventBytesMax = 1_048_576
 
 /**
  * [role, index of the key in its list, signature]. A client (role 4) and a node (role 3) have index 0. They sign nothing but a change
- * of the client's own key, and a backup.
+ * of the client's own key, a backup and its announcement.
  */
 const eventSignature = tuple(uint(4, 1), uint(15), signature)
 

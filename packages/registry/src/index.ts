@@ -89,7 +89,7 @@ export {
   type OpenedKeyEvent,
 } from './events/key-event.ts'
 export { clientKeySignature, hasSigned } from './events/check-client.ts'
-export { signAsClient, signAsNode } from './events/signed-alone.ts'
+export { backupAnnouncedMsMax, signAsClient, signAsNode } from './events/signed-alone.ts'
 export { openListing } from './events/listing.ts'
 export {
   signersOf,
@@ -120,6 +120,7 @@ export {
   idempotencyKeysSince,
   keyLifeSince,
   pollsSince,
+  announcedBackupsSince,
   rekeySince,
   rulesVersionMax,
   retentionSince,

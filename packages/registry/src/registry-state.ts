@@ -82,6 +82,8 @@ export interface RegistryState {
   readonly groups: GroupSettings | undefined
   /** Number of the newest `backup` event; 0 if there was none. */
   readonly lastBackup: number
+  /** Number of the newest `announceBackup` event; 0 if there was none. */
+  readonly lastAnnouncement: number
   /** The name keys that events have named, in order of version. */
   readonly nameKeys: readonly NameKeyEntry[]
   /** The name key that was current when a namespace was created, unless that was before the first such event. */
@@ -103,6 +105,7 @@ export interface MutableRegistryState extends RegistryState {
   readonly nodes: Map<string, NodeEntry>
   groups: GroupSettings | undefined
   lastBackup: number
+  lastAnnouncement: number
   readonly nameKeys: NameKeyEntry[]
   readonly firstNameKeys: Map<string, number>
   readonly keyUses: Map<string, string>
@@ -124,6 +127,7 @@ export function stateOfGenesis(cluster: Uint8Array, genesis: Genesis): MutableRe
     nodes: new Map(),
     groups: undefined,
     lastBackup: 0,
+    lastAnnouncement: 0,
     nameKeys: [],
     firstNameKeys: new Map(),
     keyUses: new Map(),
@@ -286,6 +290,10 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
     case 'listErasures':
     case 'restoreGroup':
       return
+    case 'announceBackup': {
+      state.lastAnnouncement = stamp.number
+      return
+    }
     case 'backup': {
       state.lastBackup = stamp.number
       return

@@ -229,8 +229,9 @@ export class Registry {
     if (operation.type === 'changeClientKey' && isByClient(opened)) {
       checkNotChangedLately(this.client(operation.client)!, logTime)
     }
-    if (operation.type === 'backup' && this.lastBackup > 0) {
-      checkBackupDue(operation, this.event(this.lastBackup)?.logTime, logTime)
+    if (operation.type === 'backup' || operation.type === 'announceBackup') {
+      const last = (operation.type === 'announceBackup' ? this.announcedBackup : undefined) ?? this.lastBackup
+      if (last > 0) checkBackupDue(operation, this.event(last)?.logTime, logTime)
     }
   }
 
@@ -375,6 +376,12 @@ export class Registry {
   /** Number of the newest `backup` event; 0 if there was none. */
   get lastBackup(): number {
     return this.#state.lastBackup
+  }
+
+  /** Number of the newest `announceBackup` event, unless a `backup` has followed it. */
+  get announcedBackup(): number | undefined {
+    const { lastAnnouncement, lastBackup } = this.#state
+    return lastAnnouncement > lastBackup ? lastAnnouncement : undefined
   }
 
   /** The current rules after the newest event. */

@@ -83,6 +83,7 @@ export const groupSamples: readonly Sample[] = [
   }),
   caseOf(format.keyOperation, { type: 'groups', membersMin: 3, zonesMin: 1, registryAgeMsMax: 60_000 }),
   caseOf(format.keyOperation, { type: 'backup' }),
+  caseOf(format.keyOperation, { type: 'announceBackup' }),
   caseOf(format.keyOperation, {
     type: 'restoreGroup',
     start: encode(format.successorStart, start),

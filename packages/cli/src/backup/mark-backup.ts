@@ -1,6 +1,7 @@
 /**
  * The backup barrier: a key event `backup` that gives all logs of a cluster a common backup point. Each group is copied
- * up to the leaf at which it syncs that event.
+ * up to the leaf at which it syncs that event. An announcement first makes all groups watch for the event, so that the
+ * backup never has a write without those that were acknowledged before it began.
  */
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,7 +10,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
 import { CipherlogError, decode, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { batchRecord, type GroupEntry, type NodeKeys } from '@cipherlog/format'
-import { signAsNode } from '@cipherlog/registry'
+import { announcedBackupsSince, backupAnnouncedMsMax, signAsNode } from '@cipherlog/registry'
 
 /** Time for a group to answer its order, and for all groups to follow the event. */
 const msMax = 60_000
@@ -21,21 +22,38 @@ export function hasGroups(dataDir: string): boolean {
   return existsSync(folder) && readdirSync(folder).length > 0
 }
 
+export interface BackupPoint {
+  /** False if the node may not sign yet, so soon after the last backup. That backup point is reused. */
+  readonly isNew: boolean
+  /** The reason why a new backup point may have a write and lack an earlier one in another group. */
+  readonly gap?: 'rules' | 'announcement'
+}
+
 /**
  * Resolves once every replica that answers has published the backup point of each group that it has.
  * @param node - signs in place of an operator.
- * @returns false if the node may not sign yet, so soon after the last backup. That backup point is reused.
  */
-export async function markBackup(operator: Operator, log: Cipherlog, node?: NodeKeys): Promise<boolean> {
-  const end = performance.now() + msMax
-  const marking = await marked(operator, { node, end })
-  const number = marking ?? log.view.current.registry.lastBackup
+export async function markBackup(operator: Operator, log: Cipherlog, node?: NodeKeys): Promise<BackupPoint> {
+  const start = performance.now()
+  const signing = { node, end: start + msMax }
+  const mayAnnounce = (await log.view.refresh()).registry.rulesVersion >= announcedBackupsSince
+  const announcement = mayAnnounce ? await marked(operator, 'announceBackup', signing) : undefined
+  if (announcement !== undefined) await syncedByAll(log, announcement, signing.end)
+  const backup = await marked(operator, 'backup', signing)
+  const isInTime = performance.now() - start < backupAnnouncedMsMax
+  await syncedByAll(log, backup ?? log.view.current.registry.lastBackup, performance.now() + msMax)
+  if (backup === undefined) return { isNew: false }
+  if (!mayAnnounce) return { isNew: true, gap: 'rules' }
+  // An event in between may be the backup of another command, which ends the announcement.
+  return announcement === backup - 1 && isInTime ? { isNew: true } : { isNew: true, gap: 'announcement' }
+}
+
+async function syncedByAll(log: Cipherlog, event: number, end: number): Promise<void> {
   for (const entry of [undefined, ...(await log.view.logs.renew()).entries.slice(1)]) {
     if (entry?.successors !== undefined) continue
     const limits = { msMax: end - performance.now(), pollMs }
-    if (!(await pollUntil(systemClock, limits, () => hasSynced(log, entry, number)))) throw notSynced(entry)
+    if (!(await pollUntil(systemClock, limits, () => hasSynced(log, entry, event)))) throw notSynced(entry)
   }
-  return marking !== undefined
 }
 
 /** `ERR_GROUP_ORDER`: a group is being split or merged. The others: somebody else has signed an event at the same time. */
@@ -46,12 +64,13 @@ const transient: ReadonlySet<string | undefined> = new Set([
 /** @returns the number of the key event; undefined if the node may not sign yet. */
 async function marked(
   operator: Operator,
+  type: 'announceBackup' | 'backup',
   { node, end }: { readonly node: NodeKeys | undefined; readonly end: number },
 ): Promise<number | undefined> {
   for (;;) {
     try {
-      if (node === undefined) return (await operator.submit({ type: 'backup' })).number
-      const event = await operator.build({ type: 'backup', node: node.peerId })
+      if (node === undefined) return (await operator.submit({ type })).number
+      const event = await operator.build({ type, node: node.peerId })
       return (await operator.propose(signAsNode(event, node.answer))).number
     } catch (error) {
       const code = errorCode(error)
@@ -85,6 +104,6 @@ function notSynced(entry: GroupEntry | undefined): CipherlogError {
   const which = entry === undefined ? 'The root log' : `Group ${toHex(entry.group)}`
   return new CipherlogError(
     'ERR_TIMEOUT',
-    `${which} has not published the backup point yet; check with \`cipherlog cluster status\` that a quorum of its nodes is running.`,
+    `${which} has not published the key event of the backup yet; check with \`cipherlog cluster status\` that a quorum of its nodes is running.`,
   )
 }

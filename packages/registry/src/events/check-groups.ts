@@ -8,7 +8,7 @@ import { provesPossession } from '../model/claims.ts'
 import { usesOfCosignerSet } from '../model/key-uses.ts'
 import { refuse } from '../model/refusal.ts'
 import { newestCosignerSet, nodeWithId, type RegistryState, type Operation } from '../registry-state.ts'
-import { groupsSince, requireRules } from '../model/rules.ts'
+import { announcedBackupsSince, groupsSince, requireRules } from '../model/rules.ts'
 
 /** A node that operators have listed, or a replica of the root log that has retired. */
 export interface NodeEntry {
@@ -69,6 +69,11 @@ export function checkGroups(state: RegistryState, { membersMin, zonesMin }: Oper
 export function checkBackup({ groups }: RegistryState): void {
   if (groups !== undefined) return
   refuse('ERR_REGISTRY_RULES', 'The cluster has one log, which is backed up without a key event.')
+}
+
+export function checkAnnounceBackup(state: RegistryState): void {
+  requireRules(state, announcedBackupsSince, 'do not announce backups')
+  checkBackup(state)
 }
 
 /** The root log checks the rest against its directory. */

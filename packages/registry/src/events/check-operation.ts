@@ -5,7 +5,7 @@
 import { type KeyOperation } from '@cipherlog/format'
 import { checkAddClient, checkChangeClientKey, checkLiveClient, checkSetGrants } from './check-client.ts'
 import { checkCosignerSet } from './check-cosigner-set.ts'
-import { checkBackup, checkGroups, checkRestoreGroup, checkNodes } from './check-groups.ts'
+import { checkAnnounceBackup, checkBackup, checkGroups, checkRestoreGroup, checkNodes } from './check-groups.ts'
 import {
   checkActivate,
   checkAddKeyVersion,
@@ -67,6 +67,8 @@ export function checkOperation(state: RegistryState, operation: KeyOperation): v
       return checkNodes(state, operation)
     case 'groups':
       return checkGroups(state, operation)
+    case 'announceBackup':
+      return checkAnnounceBackup(state)
     case 'backup':
       return checkBackup(state)
     case 'listErasures':

@@ -61,7 +61,7 @@ export function checkEventSignatures(
   if (type === 'changeClientKey' && isByClient(opened)) {
     return checkSignedAlone(opened, quorum, roles.client, alone?.client(operation.client))
   }
-  if (type === 'backup' && operation.node !== undefined) {
+  if ((type === 'backup' || type === 'announceBackup') && operation.node !== undefined) {
     return checkSignedAlone(opened, quorum, roles.answer, alone?.node(operation.node))
   }
   const isRecovery = type === 'announceOperators' || (type === 'setOperators' && isByRecovery({ signatures }))

@@ -47,6 +47,22 @@ test('a node signs no other event', () => {
   }
 })
 
+test('a node announces a backup under rules 4, once in ten minutes, and may then sign that backup', () => {
+  const example = exampleOf()
+  const announcement = (): Uint8Array => byNode(example, { type: 'announceBackup', node: idOf('r1') }, 'r1')
+  expect(codeFor(example, announcement())).toBe('ERR_REGISTRY_RULES')
+  example.apply({ type: 'setRules', rulesVersion: 4 })
+  expect(codeFor(example, announcement())).toBeUndefined()
+  example.apply({ type: 'announceBackup' })
+  expect(example.registry.announcedBackup).toBe(example.registry.head.number)
+  expect(codeFor(example, announcement())).toBe('ERR_REGISTRY_BACKUP')
+  expect(codeFor(example, announcement(), nodeBackupMsMin)).toBeUndefined()
+  expect(codeFor(example, byNode(example, backupBy('r1'), 'r1'))).toBeUndefined()
+  example.apply({ type: 'backup' })
+  expect(example.registry.announcedBackup).toBeUndefined()
+  expect(codeFor(example, announcement())).toBe('ERR_REGISTRY_BACKUP')
+})
+
 test('a thief of a node key holds up operators once in ten minutes at most', () => {
   const example = exampleOf()
   example.apply({ type: 'backup' })

@@ -76,6 +76,9 @@ export const pollsSince = 4
 /** First rules with transactions. */
 export const transactionsSince = 4
 
+/** The first rules under which a backup of many logs is announced, and is therefore one moment for all clients. */
+export const announcedBackupsSince = 4
+
 /** First rules under which amounts can be proven without a set-up. */
 export const rangeProofsSince = 4
 

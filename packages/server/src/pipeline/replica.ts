@@ -236,7 +236,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       policyChain: () => this.#publication.policyChain(),
       olderTrails: options.olderTrails ?? new Map(),
       ledgersOfNode: options.ledgersOfNode,
-      caughtUp: async () => this.#apply.reached(await replicator.readBarrier()),
+      caughtUp: () => this.caughtUp(),
       wantMark: () => this.#marks.want(),
     }
     this.#reads = new Reads(reading, { root: role.root, publisher: this.#publisher, note: () => trail.checkpoint() })
@@ -414,6 +414,11 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
 
   propose(proposal: Proposal): Promise<ProposalAnswer> {
     return this.#proposer.propose(proposal)
+  }
+
+  /** Resolves once this replica has applied every entry that was committed before the call. */
+  async caughtUp(): Promise<void> {
+    await this.#apply.reached(await this.#options.replicator.readBarrier())
   }
 
   /** The checkpoint of the newest backup point, if this replica has it. */

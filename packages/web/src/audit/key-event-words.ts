@@ -32,6 +32,7 @@ const words: Words = {
   nodes: ({ listed = [], retired = [] }) =>
     `Changes the list of nodes: ${count(listed.length, 'node')} new, ${retired.length} retired.`,
   groups: ({ membersMin }) => `Spreads the data over groups with at least ${count(membersMin, 'member')} each.`,
+  announceBackup: () => 'Announces a backup.',
   backup: () => 'Marks the moment of a backup.',
   restoreGroup: ({ members }) => `Restores a group that lost its majority, on ${count(members.length, 'node')}.`,
   listErasures: ({ erasures: { names, subjects } }) =>

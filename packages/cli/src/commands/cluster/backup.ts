@@ -11,6 +11,7 @@ import type { BackupContents, ClusterClient } from '@cipherlog/server'
 import { integer } from '../../arguments/arguments.ts'
 import type { Checked } from '../../backup/checked-backup.ts'
 import type { FetchedBackup } from '../../backup/fetch-backup.ts'
+import type { BackupPoint } from '../../backup/mark-backup.ts'
 import { listNodes, nodeNumbered, type NodeFiles } from '../../cluster/layout.ts'
 import { stopRunning } from '../../cluster/processes/pid-file.ts'
 import { readProfile } from '@cipherlog/client/profile'
@@ -180,7 +181,8 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
     async mark() {
       const { markBackup } = await import('../../backup/mark-backup.ts')
       context.output.progress('Waiting for all groups …')
-      const byOperator = async (): Promise<void> => void (await withOperator(context, markBackup))
+      const noteGap = ({ gap }: BackupPoint): void => void (gap && context.output.note(gapNotes[gap]))
+      const byOperator = async (): Promise<void> => noteGap(await withOperator(context, markBackup))
       if (node === undefined) return byOperator()
       const log = await logBy(node)
       const { threshold } = log.view.current.registry.operators
@@ -189,7 +191,8 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
         throw new CipherlogError('ERR_KEY_MISSING', message)
       }
       const { Operator } = await import('@cipherlog/client/operator')
-      if (await markBackup(new Operator(log, { signers: [] }), log, await keysOf(node.configFile))) return
+      const point = await markBackup(new Operator(log, { signers: [] }), log, await keysOf(node.configFile))
+      if (point.isNew) return noteGap(point)
       // The folder of the cluster has an operator's key.
       if (node.files !== undefined) return byOperator()
       context.output.note(
@@ -201,6 +204,12 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
       await (await ownLog)?.close()
     },
   }
+}
+
+const mayHaveGap = 'This backup may contain a write and lack an earlier write of another program to another group'
+const gapNotes = {
+  rules: `${mayHaveGap}. To prevent this, raise the rules with \`cipherlog cluster rules 4\`.`,
+  announcement: `${mayHaveGap}, because it was slow to begin or met another key event. Back up again to prevent this.`,
 }
 
 interface ChosenNode {

@@ -1,6 +1,8 @@
+import { backupAnnouncedMsMax } from '@cipherlog/registry'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { afterEach, expect, test } from 'vitest'
-import { ManyLogs } from '../fixtures/many-logs.fixture.ts'
+import { appliedOf } from '../fixtures/cluster.fixture.ts'
+import { leaderOf, ManyLogs } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
 
 let many: ManyLogs | undefined
@@ -52,4 +54,55 @@ test('every replica publishes the checkpoints of the backup points, while client
     expect(parseCheckpoint(parseNote(replica.backupPointNote()!).text).size).toBe(ledger.backupPoint!.size)
   }
   expect(many.faults).toEqual([])
+})
+
+/** A cluster under rules 4 whose group is led by a node that does not lead the root log. */
+async function withTwoLeaders({ isAnnounced }: { isAnnounced: boolean }) {
+  const cluster = (many = await ManyLogs.start())
+  const writer = await cluster.writer()
+  const root = await leaderOf(cluster.up, (node) => node.groups.root)
+  const node = cluster.nodes.find(({ groups }) => groups.root !== root)!
+  await until(() => node.group !== undefined, 'the node has the group')
+  const leader = await cluster.group()
+  if (leader !== node.group) await leader.replicator.transferLeadership(node.id)
+  await cluster.toRoot(cluster.cluster.event({ type: 'setRules', rulesVersion: 4 }))
+  if (isAnnounced) await cluster.toRoot(cluster.cluster.event({ type: 'announceBackup' }))
+  const { ledger } = node.group!
+  await until(() => ledger.registry.head.number === root.ledger.registry.head.number, 'the group has synced')
+  return { cluster, writer, node, ledger }
+}
+
+test('after an announcement, a leader that has not heard of the backup keeps a later write out of it', async () => {
+  const { cluster, writer, node, ledger } = await withTwoLeaders({ isAnnounced: true })
+  node.missesRootLog = true
+  await cluster.toRoot(cluster.cluster.event({ type: 'backup' }))
+  const effect = { ...writer.bundle(writer.put('effect')), receipt: false }
+  await expect(node.group!.replica.propose(effect)).rejects.toMatchObject({ code: 'ERR_GROUP_STALE' })
+  node.missesRootLog = false
+  await until(() => node.groups.root.replicator.status().leaderId !== undefined, 'the node hears the root log')
+  const { leaf } = appliedOf(await node.group!.replica.propose(effect))
+  expect(ledger.backupPoint?.size).toBeGreaterThan(0)
+  expect(leaf).toBeGreaterThanOrEqual(ledger.backupPoint!.size)
+  expect(cluster.faults).toEqual([])
+})
+
+test('without an announcement, such a write is in the backup', async () => {
+  const { cluster, writer, node, ledger } = await withTwoLeaders({ isAnnounced: false })
+  node.missesRootLog = true
+  await cluster.toRoot(cluster.cluster.event({ type: 'backup' }))
+  const { leaf } = await cluster.write(writer, 'effect')
+  node.missesRootLog = false
+  await until(() => (ledger.backupPoint?.size ?? 0) > 0, 'the group has its backup point')
+  expect(leaf).toBeLessThan(ledger.backupPoint!.size)
+})
+
+test('a group stops asking the root log a minute after an announcement that no backup follows', async () => {
+  const { cluster, writer, node, ledger } = await withTwoLeaders({ isAnnounced: true })
+  const announcedAt = node.groups.root.ledger.logTime
+  for (const each of cluster.nodes) each.laterMs += backupAnnouncedMsMax + 1
+  await cluster.toRoot(cluster.cluster.event(cluster.cluster.addClient('zoe', [])))
+  await until(() => ledger.role.attestedAt! > announcedAt + backupAnnouncedMsMax, 'the group has synced')
+  node.missesRootLog = true
+  await expect(cluster.write(writer, 'later')).resolves.toMatchObject({ verdicts: [0] })
+  expect(ledger.registry.announcedBackup).toBeDefined()
 })

@@ -15,7 +15,7 @@ import {
   type Seen,
 } from '@cipherlog/format'
 import { formatCheckpoint, formatTlogProof } from '@cipherlog/merkle/verify'
-import { originOfGroup } from '@cipherlog/registry'
+import { backupAnnouncedMsMax, originOfGroup } from '@cipherlog/registry'
 import { type TrailStore } from '@cipherlog/storage'
 import { type ProvenAnswers } from '../../node-api.ts'
 import { type ReplicaAddress } from '../../replicator.ts'
@@ -80,6 +80,11 @@ export interface RootLog {
    * @throws as {@link RootLog.attestation}
    */
   backupAttestation(known: number): Promise<RootAttestation | undefined>
+  /**
+   * The number of the newest `backup` event. While the announcement lasts, a quorum of the root log confirms it first.
+   * @param announcement - the number of an `announceBackup` event. @throws as a linearizable read.
+   */
+  newestBackup(announcement: number): Promise<number>
   /** Signed key events from number `from` on, at most `count`. */
   keyEvents(from: number, count: number): Promise<readonly Uint8Array[]>
 }
@@ -146,6 +151,11 @@ export function rootLogOf(
     policyChain: () => member.replica.policyChain(),
     keyEvents: (from, count) => member.replica.keyEvents(from, count),
     backupAttestation: (known) => backupAttestation(member, known),
+    async newestBackup(announcement) {
+      const announcedAt = member.ledger.registry.event(announcement)?.logTime ?? Infinity
+      if (member.ledger.logTime <= announcedAt + backupAnnouncedMsMax) await member.replica.caughtUp()
+      return member.ledger.registry.lastBackup
+    },
     attestation: (group) => attestationFrom(member.replica, group),
     // The witnessed answers of the root log include both calls.
     witnessedAttestation: (group) => attestationFrom(member.replica.witnessedReads.answers as ProvenRoot, group),

@@ -89,6 +89,8 @@ export class RootSync {
         this.tick()
         await (this.#syncing ?? sleep(clock, pollMs))
       }
+      const { announcedBackup } = this.#options.ledger().registry
+      if (announcedBackup !== undefined) await this.#followBackup(announcedBackup)
     }
     const decide = this.#options.admit ?? admit
     try {
@@ -107,11 +109,29 @@ export class RootSync {
    */
   async #awaitEvent({ code, details }: RefusedError): Promise<boolean> {
     const { registry: named } = details
-    if (code !== 'ERR_REGISTRY_AHEAD' || typeof named !== 'number') return false
+    return code === 'ERR_REGISTRY_AHEAD' && typeof named === 'number' && (await this.#follow(named))
+  }
+
+  /**
+   * Another group may have passed its backup point already, and this bundle may be the effect of a write there. The
+   * bundle must then come after the backup point here too.
+   * @throws RefusedError `ERR_GROUP_STALE`.
+   */
+  async #followBackup(announcement: number): Promise<void> {
+    const { root, ledger } = this.#options
+    if (ledger().hasEnded) return
+    const backup = await root.newestBackup(announcement).catch((cause: unknown) => {
+      throw errorCode(cause) === undefined ? cause : backupUnknown(cause)
+    })
+    if (!(await this.#follow(backup))) throw backupUnknown()
+  }
+
+  /** @returns whether the group has synced a key event, after a wait of a few seconds at most. */
+  async #follow(event: number): Promise<boolean> {
     const { clock, root, ledger } = this.#options
     const deadline = clock.monotonic() + staleWaitMsMax
-    const isSynced = (): boolean => ledger().registry.head.number >= named
-    while (!isSynced() && named <= root.registryNumber && clock.monotonic() < deadline) {
+    const isSynced = (): boolean => ledger().registry.head.number >= event
+    while (!isSynced() && event <= root.registryNumber && clock.monotonic() < deadline) {
       this.tick()
       await (this.#syncing ?? sleep(clock, pollMs))
     }
@@ -220,4 +240,9 @@ export class RootSync {
     if (entry === undefined) this.#retryAt = clock.monotonic() + retryMs
     this.#isWritten = false
   }
+}
+
+function backupUnknown(cause?: unknown): RefusedError {
+  const message = 'A backup is announced, and the group has not heard of it from the root log; try again when it has.'
+  return new RefusedError('ERR_GROUP_STALE', message, { cause })
 }
