@@ -31,6 +31,8 @@ const kindNames: Readonly<Record<number, string>> = {
   [leafKinds.groupStart]: 'group start',
   [leafKinds.handOver]: 'hand-over',
   [leafKinds.checkpoints]: 'checkpoints of groups',
+  [leafKinds.decide]: 'request to decide',
+  [leafKinds.decisions]: 'decisions of the root log',
   [leafKinds.order]: 'order',
   [leafKinds.members]: 'exchange of members',
   [leafKinds.registry]: 'word of the root log',

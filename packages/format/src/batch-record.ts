@@ -28,6 +28,10 @@ export const batchRecord = record(
     registryHead: [9, registryHead],
     rulesVersion: [10, uint(0xffff, 1)],
   },
-  { stateRoot: [8, tuple(uint(255, 1), bytes(32))] },
+  {
+    stateRoot: [8, tuple(uint(255, 1), bytes(32))],
+    /** Rules 4: the head of the root log's chain of decisions, once it has decided a transaction in this generation. */
+    decisions: [11, digest],
+  },
 )
 export type BatchRecord = TypeOf<typeof batchRecord>

@@ -33,6 +33,7 @@ import {
   timeMs,
 } from './common.ts'
 import { verdicts } from './numbers.ts'
+import { transactionDescriptor } from './transaction.ts'
 
 export const commandsPerBundleMax = 256
 /** Longest stored key. A blinded key has 33 bytes (version ‖ HMAC); a clear key may be longer. */
@@ -83,7 +84,12 @@ export const commandBundle = record(
     auth: [10, constant(1, 'auth')],
     heads: [11, array(commandHead, commandsPerBundleMax, 1)],
   },
-  { notAfter: [8, timeMs], atomic: [9, boolean()] },
+  {
+    notAfter: [8, timeMs],
+    atomic: [9, boolean()],
+    /** Rules 4: the bundle is one group's part of this transaction. It locks its keys, and waits for the decision. */
+    transaction: [12, transactionDescriptor],
+  },
 )
 export type CommandBundle = TypeOf<typeof commandBundle>
 
@@ -211,7 +217,7 @@ export function zeroedCommands(heads: readonly CommandHead[], bodies: readonly C
 /** The verdicts that a command can get only after its proof was checked. */
 const afterProof: readonly number[] = [
   ...[verdicts.applied, verdicts.proof, verdicts.notVerified, verdicts.repeated],
-  ...[verdicts.envelope, verdicts.changed, verdicts.atomic],
+  ...[verdicts.envelope, verdicts.changed, verdicts.atomic, verdicts.locked, verdicts.prepared],
 ]
 
 /**

@@ -12,7 +12,7 @@ export const suiteNames: Readonly<Record<Suite, string>> = {
   5: 'bfv-8192',
 }
 
-/** Kinds of leaves of the tree. 9 to 11 are reserved. From 7 on they belong to clusters with many logs (rules 3). */
+/** Kinds of leaves of the tree. 11 is reserved. From 7 on they belong to clusters with many logs (rules 3). */
 export const leafKinds = {
   genesis: 0,
   keyEvent: 1,
@@ -25,6 +25,10 @@ export const leafKinds = {
   handOver: 7,
   /** The root log records the checkpoints of groups. */
   checkpoints: 8,
+  /** The root log commits or aborts transactions (rules 4). */
+  decide: 9,
+  /** A group learns decisions of the root log (rules 4). */
+  decisions: 10,
   /** The root log asks a group for a change. */
   order: 12,
   /** A group changes its members. */
@@ -41,6 +45,8 @@ export const entryKinds = {
   quarantine: 4,
   handOver: 7,
   checkpoints: 8,
+  decide: 9,
+  decisions: 10,
   order: 12,
   members: 13,
   registry: 14,
@@ -54,7 +60,7 @@ export const roles = { operator: 1, recovery: 2, answer: 3, client: 4, reader: 5
 export type Role = (typeof roles)[keyof typeof roles]
 
 /**
- * Outcome of a committed command. 0 is applied. Every other verdict leaves the state unchanged. Verdicts from 64 on
+ * Outcome of a committed command. 0 is applied. Every other verdict leaves all values unchanged. Verdicts from 64 on
  * belong to the state machines.
  */
 export const verdicts = {
@@ -79,6 +85,10 @@ export const verdicts = {
   changed: 16,
   /** The command's name is blinded with a name key that has been rotated (rules 3). */
   nameKey: 17,
+  /** A transaction has locked the command's key, or the group takes no further locks at the moment (rules 4). */
+  locked: 18,
+  /** The command has locked its key. If its transaction commits, it is applied in a second leaf (rules 4). */
+  prepared: 19,
   /** The poll has a ballot of this client already (rules 4). */
   voted: 20,
   /** The ballot came before the poll opened or after it closed (rules 4). */
@@ -87,6 +97,10 @@ export const verdicts = {
   pollRunning: 22,
   /** The poll has closed with fewer ballots than it needs to be opened (rules 4). */
   fewBallots: 23,
+  /** The transaction does not name the newest key event (rules 4). */
+  overtaken: 24,
+  /** The client has aborted the transaction (rules 4). */
+  aborted: 25,
   /** The namespace's state machine does not accept such a command: wrong operation, key, arguments or bodies. */
   command: 64,
 } as const

@@ -17,6 +17,7 @@ import { operatorSamples } from './operator-samples.ts'
 import { pollSamples } from './poll-samples.ts'
 import { ownCircuitSamples } from './own-circuit-samples.ts'
 import { rekeySamples } from './rekey-samples.ts'
+import { transactionSamples } from './transaction-samples.ts'
 import { caseOf, sample, type Sample } from './sample.ts'
 import * as world from './world.ts'
 
@@ -776,4 +777,5 @@ export const samples: readonly Sample[] = [
   ...ownCircuitSamples,
   ...rekeySamples,
   ...pollSamples,
+  ...transactionSamples,
 ]

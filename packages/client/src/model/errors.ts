@@ -64,6 +64,10 @@ const advice: Readonly<Record<string, string>> = {
   changed:
     'The name already exists (ifAbsent), or its value has changed (ifPosition): read the name again, then write.',
   nameKey: 'The name key was replaced; write again, so that the new key is used.',
+  locked: 'A transaction has locked its name; write again in a moment.',
+  prepared: 'It waits for the decision about its transaction.',
+  overtaken: 'A key event came before its transaction could commit; run the transaction again.',
+  aborted: 'Its client has aborted the transaction.',
   voted: 'This client has already voted, and its first ballot counts.',
   pollClosed: 'The poll has not opened yet, or has closed.',
   pollRunning: 'The poll has not closed by log time; try again after its close.',

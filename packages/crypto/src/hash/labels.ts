@@ -19,6 +19,7 @@ export const labels = Object.freeze({
   clientKey: 'cipherlog/v1/client-key',
   joinRequest: 'cipherlog/v1/join-request',
   dealing: 'cipherlog/v1/dealing',
+  decide: 'cipherlog/v1/decide',
   // Hashes, SHA-256(label ‖ 00 ‖ bytes).
   context: 'cipherlog/v1/context',
   envelopeId: 'cipherlog/v1/envelope-id',
@@ -29,6 +30,8 @@ export const labels = Object.freeze({
   batchSeed: 'cipherlog/v1/batch-seed',
   elgamalPop: 'cipherlog/v1/elgamal-pop',
   successor: 'cipherlog/v1/successor',
+  transaction: 'cipherlog/v1/transaction',
+  decisionChain: 'cipherlog/v1/decision-chain',
   rekey: 'cipherlog/v1/rekey',
   transcript: 'cipherlog/v1/transcript',
   generator: 'cipherlog/v1/generator',

@@ -68,6 +68,8 @@ const kindsInWords: Readonly<Record<number, string>> = {
   [leafKinds.groupStart]: 'The log continues after a restore',
   [leafKinds.handOver]: 'The log hands its data over',
   [leafKinds.checkpoints]: 'Checkpoints of groups',
+  [leafKinds.decide]: 'Transactions decided',
+  [leafKinds.decisions]: 'Decisions from the root log',
   [leafKinds.order]: 'Order to a group',
   [leafKinds.members]: 'Group membership changed',
   [leafKinds.registry]: 'Sync from the root log',

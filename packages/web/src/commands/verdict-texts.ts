@@ -27,6 +27,13 @@ const texts: Readonly<Record<Exclude<keyof typeof verdicts, 'applied'>, Texts>> 
   repeated: ['An earlier command had the same idempotency key', 'No action is needed: the first command counts.'],
   changed: ['The value did not match its condition', 'Read the current value and try again.'],
   nameKey: ['Its name was blinded with a name key that has been rotated', 'Send it again.'],
+  locked: ['A transaction had locked its name', 'Send it again.'],
+  prepared: [
+    'It has locked its name for a transaction',
+    'No action is needed: if the transaction commits, a later leaf applies it.',
+  ],
+  overtaken: ['A key event came before its transaction could commit', 'Run the transaction again.'],
+  aborted: ['Its client has aborted the transaction', ''],
   voted: ['Its client has already voted in the poll', 'No action is needed: the first ballot counts.'],
   pollClosed: ['The poll had not opened yet, or had closed', ''],
   pollRunning: ['A trustee tried to open a poll before its close', 'Open it after the close.'],
