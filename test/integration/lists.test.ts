@@ -38,6 +38,14 @@ test('pages have every customer exactly once, though a replica is killed and cus
   expect(new Set(found).size).toBe(found.length)
 })
 
+test('a quorum confirms a list of several pages while a replica is down', async () => {
+  await cluster.kill(2)
+  const found: string[] = []
+  for await (const { name } of customers().list({ prefix: 'customer-', confirmed: true })) found.push(name)
+  await cluster.start(2)
+  expect(found.toSorted()).toEqual(names.toSorted())
+})
+
 test('200 customers are read at once', async () => {
   const some = names.slice(300, 500)
   const read = await Promise.all(some.map((name) => customers().get(name)))
@@ -77,6 +85,19 @@ test('the command line lists ranges of an ordered namespace, and shows what was 
   expect(await lines('list', 'cities', '--prefix', 'B', '--after', after!)).toEqual(['Bern = 4'])
   expect(await lines('list', 'cities', '--prefix', 'B', '--cursor', after!)).toEqual(['Bern = 4'])
   await cities.put('Bern', 'new')
+  expect(await run('list', 'cities', '--to', 'C', '--limit', '2', '--confirmed')).toMatchObject({
+    lines: ['Basel = 5', 'Bern = new'],
+    err: expect.stringContaining(' --confirmed --cursor ') as string,
+  })
+  for (const args of [
+    ['get', 'cities', 'Zug'],
+    ['list', 'cities', '--from', 'Z'],
+  ]) {
+    expect(JSON.parse((await lines(...args, '--confirmed', '--json'))[0]!)).toMatchObject({
+      value: 3,
+      newest: 'confirmed',
+    })
+  }
   const versions = await lines('history', 'cities', 'Bern', '--json')
   const found = versions.map((line) => JSON.parse(line) as { readonly value: unknown; readonly position: string })
   expect(found.map(({ value }) => value)).toEqual(['new', 4])
@@ -87,6 +108,8 @@ test('the command line lists ranges of an ordered namespace, and shows what was 
   expect(await lines('history', 'cities', 'Bern', '--until', short)).toHaveLength(1)
   for (const args of [
     ['list', 'customers', '--from', 'a'],
+    ['get', 'cities', 'Bern', '--confirmed', '--at', short],
+    ['get', 'cities', 'Bern', '--confirmed', '--replicas', 'one'],
     ['list', 'cities', '--after', 'Bern'],
     ['history', 'cities', 'Bern', '--until', 'yesterday'],
   ]) {

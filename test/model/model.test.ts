@@ -39,6 +39,7 @@ const tour: readonly Step[] = [
   ],
   ...[
     { op: 'get', ...ada, replicas: 'quorum' },
+    ...['get', 'list', 'page'].map((op) => ({ op, ...ada, confirmed: true })),
     { op: 'at', by, version: 0, moment: 0 },
     { op: 'history', ...ada },
   ],

@@ -18,6 +18,7 @@ const pages = [
   'connect',
   'values',
   'lists',
+  'confirmed-reads',
   'sums',
   'amounts',
   'watch',

@@ -57,6 +57,9 @@ test.each(releases)(
     const page = () => mixed!.log.kv('upgrade-registers').page()
     const listed = () => page().then(({ entries }) => entries.map(({ name }) => name), errorCode)
     await expect.poll(listed).toContain('old')
+    // A confirmed read needs a quorum that knows the call.
+    const confirmed = mixed.log.kv('upgrade-registers').get('old', { confirmed: true })
+    expect(await confirmed.catch(errorCode)).toBe('ERR_UNIMPLEMENTED')
     await mixed.change(node)
     await mixed.finish()
   },

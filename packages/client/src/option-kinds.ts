@@ -80,8 +80,15 @@ export const optionKinds = {
     subject: stringOrNull,
     expiresAt: [...expiry.expiresAt, 'null'],
   }),
-  get: kindsOf<GetOptions>({ ...call, linearizable: boolean, replicas: string, at: string }),
-  list: kindsOf<ListOptions>({ ...paging, from: string, to: string, linearizable: boolean, allPartitions: boolean }),
+  get: kindsOf<GetOptions>({ ...call, linearizable: boolean, confirmed: boolean, replicas: string, at: string }),
+  list: kindsOf<ListOptions>({
+    ...paging,
+    from: string,
+    to: string,
+    linearizable: boolean,
+    confirmed: boolean,
+    allPartitions: boolean,
+  }),
   history: kindsOf<HistoryOptions>({ ...call, until: string, limit: number }),
   append: kindsOf<WriteOptions & SubjectOptions>({ ...write, ...subject }),
   addAmount: kindsOf<Parameters<Counter['add']>[1]>({

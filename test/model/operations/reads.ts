@@ -9,12 +9,21 @@ import { by, cells, codeOf, counters, kvNamespace, kvOf, names, oneOf, operation
 import { partition, pick, picked, target } from './operation.ts'
 
 const bound = oneOf(undefined, undefined, 'a', ...names, 'ada\0', 'ada/1\0', 'bob\u{10ffff}', 't')
+const confirmed = oneOf(undefined, true)
 
 export const reads = {
-  get: operation('read', 8, { by, ...target, replicas: oneOf('one', 'one', 'quorum', 'all') }, async (scene, step) => {
-    const read = await kvOf(await scene.handle(step.by), step).get(step.name, { replicas: step.replicas })
-    assert.deepEqual(factsOf(read), factsOf(scene.model.get(step)), 'the newest value')
-  }),
+  get: operation(
+    'read',
+    8,
+    { by, ...target, confirmed, replicas: oneOf('one', 'one', 'quorum', 'all') },
+    async (scene, step) => {
+      const { confirmed } = step
+      const replicas = confirmed && step.replicas === 'one' ? undefined : step.replicas
+      const read = await kvOf(await scene.handle(step.by), step).get(step.name, { replicas, confirmed })
+      assert.deepEqual(factsOf(read), factsOf(scene.model.get(step)), 'the newest value')
+      checkNewest(read === undefined ? [] : [read], confirmed)
+    },
+  ),
 
   at: operation('read', 5, { by, version: pick, moment: pick }, async (scene, { by, version, moment }) => {
     const { commands } = scene.model.stored
@@ -32,20 +41,25 @@ export const reads = {
   list: operation(
     'read',
     5,
-    { by, namespace: kvNamespace, partition, prefix: bound, from: bound, to: bound },
-    async (scene, { by, namespace, partition, prefix, from, to }) => {
+    { by, namespace: kvNamespace, partition, prefix: bound, from: bound, to: bound, confirmed },
+    async (scene, { by, namespace, partition, prefix, from, to, confirmed }) => {
       const isOrdered = namespace === 'sorted'
       const bounds = isOrdered ? { prefix, from, to } : { prefix }
-      await checkList(scene, await scene.handle(by), { namespace, partition }, bounds)
+      await checkList(scene, await scene.handle(by), { namespace, partition }, bounds, confirmed)
     },
   ),
 
   /** The next page of a list that an earlier step has begun. A name that exists throughout is returned exactly once. */
-  page: operation('read', 4, { by, namespace: kvNamespace }, async (scene, { by, namespace }) => {
+  page: operation('read', 4, { by, namespace: kvNamespace, confirmed }, async (scene, { by, namespace, confirmed }) => {
     const { model, kept } = scene
     const lasting = model.values(namespace).filter(({ partition }) => partition === undefined)
     const list = kept.lists.get(namespace) ?? { after: undefined, seen: [], lasting }
-    const { entries, next } = await (await scene.handle(by)).kv(namespace).page({ limit: 2, after: list.after })
+    const { entries, next } = await (
+      await scene.handle(by)
+    )
+      .kv(namespace)
+      .page({ limit: 2, after: list.after, confirmed })
+    checkNewest(entries, confirmed)
     for (const entry of entries) {
       assert.deepEqual(factsOf(entry), factsOf(model.get({ namespace, name: entry.name })), 'an entry of a page')
     }
@@ -93,6 +107,11 @@ function factsOf(
   return read && { value: read.value, position: read.position, expires: read.expiresAt !== undefined }
 }
 
+function checkNewest(reads: readonly Read[], confirmed: boolean | undefined): void {
+  for (const { newest } of reads)
+    assert.equal(newest, confirmed ? 'confirmed' : 'claimed', 'who says that it is the newest')
+}
+
 export async function checkGet({ model }: Scene, log: Cipherlog, target: Target): Promise<void> {
   const read = await kvOf(log, target).get(target.name)
   assert.deepEqual(factsOf(read), factsOf(model.get(target)), `the newest value of ${target.namespace} ${target.name}`)
@@ -136,9 +155,11 @@ async function checkList(
   { model }: Scene,
   log: Cipherlog,
   { namespace, partition }: Omit<Target, 'name'>,
-  bounds: Bounds = {},
+  bounds: Bounds,
+  confirmed: boolean | undefined,
 ): Promise<void> {
-  const listed = await collect(kvOf(log, { namespace, partition }).list(bounds))
+  const listed = await collect(kvOf(log, { namespace, partition }).list({ ...bounds, confirmed }))
+  checkNewest(listed, confirmed)
   const expected = model.values(namespace, bounds).filter((each) => each.partition === partition)
   const isOrdered = namespace === 'sorted'
   const [found, wanted] = [listed, expected].map((all) => all.map((each) => ({ name: each.name, ...factsOf(each) })))

@@ -7,7 +7,7 @@ import { sleep } from './sleep.ts'
 
 export const failingCalls = [
   ...['propose', 'values', 'list', 'history', 'envelope', 'receipt', 'checkpoint', 'groups'],
-  ...['leaf', 'tile', 'session', 'keyEvents', 'findCommand', 'cell'],
+  ...['leaf', 'tile', 'session', 'keyEvents', 'findCommand', 'cell', 'confirm'],
 ] as const
 
 /** `refused`: the request is not sent. `lost`: the answer is lost. `stalled`: no answer comes until the transport gives up. */

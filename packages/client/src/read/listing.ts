@@ -1,5 +1,6 @@
 /**
- * Lists a kv namespace. Each value is proven, but that none is missing is only the replica's claim.
+ * Lists a kv namespace. Each value is proven, but that none is missing is only the replica's claim, unless a
+ * quorum confirms the pages.
  *
  * Replicas return pages in order of stored key. They cannot read blinded names, so names are opened and compared here.
  */
@@ -12,6 +13,7 @@ import { type Value } from '../model/content.ts'
 import { keyBefore } from '../model/key-before.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { isBefore } from '../verify/recent-keys.ts'
+import { ConfirmedRead } from './confirmed/confirmed-read.ts'
 import { isGone, type ProvenPut, type Read, type ReadContext, type Reader } from './reader.ts'
 import { olderState } from '../transport/replicas.ts'
 import { composed } from '../model/unicode-forms.ts'
@@ -40,6 +42,11 @@ export interface ListOptions extends CallOptions {
   readonly limit?: number | undefined
   /** If true, a quorum confirms before each page that no newer value has been acknowledged. Default: true. */
   readonly linearizable?: boolean | undefined
+  /**
+   * If true, a quorum of replicas signs that each page is complete and has the newest values. Entries then have
+   * `newest: 'confirmed'`. Default: false.
+   */
+  readonly confirmed?: boolean | undefined
   /**
    * Called for a value that cannot be opened, such as one whose key is not in this keyring. The list then continues.
    * Without this callback, the list fails at that value.
@@ -84,6 +91,7 @@ export async function* listNames(
 ): AsyncGenerator<Listed> {
   let left = checkedLimit(slice.limit)
   const { allPartitions = false } = options
+  checkConfirmed(options)
   if (allPartitions && scope.partition !== undefined) {
     throw new TypeError('allPartitions lists a whole namespace; use a handle without a partition')
   }
@@ -120,7 +128,7 @@ async function* listUnder(
   context: ReadContext,
   scope: NameScope,
   { wanted, prefix, after, limit }: KeyRange,
-  { from, to, linearizable = true, allPartitions, onProblem }: Omit<ListOptions, keyof ListSlice>,
+  { from, to, linearizable = true, confirmed, allPartitions, onProblem }: Omit<ListOptions, keyof ListSlice>,
 ): AsyncGenerator<Listed> {
   const isOrdered = context.reader.names.isOrdered(scope.namespace)
   const end = to === undefined ? undefined : utf8(composed(to))
@@ -128,7 +136,7 @@ async function* listUnder(
   const pageAfter = (last: Uint8Array, left: number): Promise<Page> => {
     const max = wanted === '' || isOrdered ? Math.min(left, valuesMax) : valuesMax
     const query = { namespace: scope.namespace, prefix, after: last, max, linearizable }
-    const page = context.view.logs.unlessEnded(() => readPage(context, query))
+    const page = context.view.logs.unlessEnded(() => (confirmed ? confirmPage : readPage)(context, query))
     // The caller may stop before it awaits this page.
     page.catch(() => undefined)
     return page
@@ -145,10 +153,15 @@ async function* listUnder(
     // The next page is prefetched while this one is opened, unless this one may be enough.
     reading = next !== undefined && puts.length < left ? pageAfter(next, left - puts.length) : undefined
     const openOne = async (put: ProvenPut) => {
-      const entry = await openEntry(reader, scope, put, { allPartitions, onProblem })
+      const entry = await openEntry(reader, scope, put, { allPartitions, confirmed, onProblem })
       if (entry?.name.startsWith(wanted) !== true) return undefined
       return context.reader.names.areSeveral(scope.namespace)
-        ? newestOf(context, { ...scope, partition: entry.partition }, { put, entry }, { linearizable, onProblem })
+        ? newestOf(
+            context,
+            { ...scope, partition: entry.partition },
+            { put, entry },
+            { linearizable, confirmed, onProblem },
+          )
         : entry
     }
     // With several name keys each entry needs another request, so all are sent together.
@@ -172,16 +185,20 @@ async function newestOf(
   { reader }: ReadContext,
   scope: NameScope,
   { put, entry }: { readonly put: ProvenPut; readonly entry: Listed },
-  { linearizable, onProblem }: Pick<ListOptions, 'onProblem'> & { readonly linearizable: boolean },
+  {
+    linearizable,
+    confirmed,
+    onProblem,
+  }: Pick<ListOptions, 'confirmed' | 'onProblem'> & { readonly linearizable: boolean },
 ): Promise<Listed | undefined> {
-  const all = await reader.newestUnderEach(scope, [entry.name], { linearizable, replicas: 'one' })
+  const all = await reader.newestUnderEach(scope, [entry.name], { linearizable, confirmed, replicas: 'one' })
   const [newest] = all
   const first = all.findLast((each) => !isGone(each.put))
   if (newest === undefined || first === undefined || isGone(newest.put)) return undefined
   if (first.version !== nameKeyVersionOf(put.head.key!)) return undefined
   if (newest === first) return entry
   const value = await reader.at(scope.namespace, newest.put.head.key!, (there) =>
-    openEntry(there, scope, newest.put, { onProblem }),
+    openEntry(there, scope, newest.put, { confirmed, onProblem }),
   )
   return value && { ...value, cursor: entry.cursor }
 }
@@ -230,6 +247,15 @@ async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
   })
 }
 
+async function confirmPage(context: ReadContext, { namespace, prefix, after, max }: ListQuery): Promise<Page> {
+  const { log, last: lastOfLog } = await context.view.logs.behind(namespace, after, prefix)
+  const reader = context.reader.of(log)
+  const { clock, readMsMax } = log.replicas
+  const read = new ConfirmedRead(reader.context, { namespace, prefix, after, max }, 'quorum')
+  const { puts, reach } = await read.run(clock.monotonic() + readMsMax)
+  return { reader, puts: puts.filter((put) => !isGone(put)), next: reach ?? lastOfLog }
+}
+
 /**
  * Returns undefined if the value is erased, belongs to another partition, or cannot be opened and went to `onProblem`.
  */
@@ -237,23 +263,30 @@ async function openEntry(
   reader: Reader,
   { namespace, partition }: NameScope,
   put: ProvenPut,
-  { allPartitions, onProblem }: Pick<ListOptions, 'allPartitions' | 'onProblem'>,
+  { allPartitions, confirmed, onProblem }: Pick<ListOptions, 'allPartitions' | 'confirmed' | 'onProblem'>,
 ): Promise<Listed | undefined> {
   const { head, client, origin, leaf, command } = put
   const key = head.key!
   try {
-    const content = await reader.openUnlessErased(put)
+    const content = await (confirmed ? reader.openConfirmed(put) : reader.openUnlessErased(put))
     if (content === undefined) return undefined
     const { name } = content
     if (!reader.names.isKeyOf({ namespace, partition: content.partition }, name, key)) throw wrongName(put)
     if (content.partition !== partition && allPartitions !== true) return undefined
     const inPartition = content.partition === undefined ? {} : { partition: content.partition }
-    return { name, ...inPartition, ...reader.readOf(namespace, put, content), cursor: toHex(key) }
+    const entry = { name, ...inPartition, ...reader.readOf(namespace, put, content), cursor: toHex(key) }
+    return confirmed ? { ...entry, newest: 'confirmed' } : entry
   } catch (error) {
     if (onProblem === undefined || !isProblemOfValue(error)) throw error
     onProblem({ position: `${origin}#${leaf}.${command}`, client, error })
     return undefined
   }
+}
+
+/** @throws TypeError if a confirmed read is not linearizable. */
+export function checkConfirmed({ confirmed, linearizable }: Pick<ListOptions, 'confirmed' | 'linearizable'>): void {
+  if (confirmed && linearizable === false)
+    throw new TypeError('a confirmed read is always linearizable; leave out linearizable')
 }
 
 /** @throws RangeError unless it is a number of entries. */

@@ -24,8 +24,9 @@ import { findNamespace } from '../verify/namespaces.ts'
 import { isBefore, type Position } from '../verify/recent-keys.ts'
 import { bodyOf } from '../verify/stored-command.ts'
 import { openCommitted } from './committed-value.ts'
+import { ConfirmedKeys } from './confirmed/confirmed-keys.ts'
 import { newestValue } from './quorum-value.ts'
-import { ValueBatches } from './value-batches.ts'
+import { ValueBatches, type ValueQuery } from './value-batches.ts'
 
 export interface ReaderOptions {
   readonly cluster: Uint8Array
@@ -49,8 +50,11 @@ export interface Read<T = Value> {
   readonly command: number
   /** The id of the client that wrote the value, 16 bytes. Its signature proves that. */
   readonly client: Uint8Array
-  /** The replica claims that there is no newer value. This is not proven. */
-  readonly newest: 'claimed'
+  /**
+   * `claimed`: a replica says that there is no newer value. `confirmed`: a quorum of replicas has signed that, for a read
+   * with `confirmed: true`.
+   */
+  readonly newest: 'claimed' | 'confirmed'
   /** The tree size of the checkpoint that proves the value. */
   readonly treeSize: number
   /** The log time at which the value expires, in milliseconds since 1970. Undefined if it does not expire. */
@@ -68,6 +72,8 @@ export interface OpenedContent extends Content, Pick<Read, 'subjectId'> {}
 interface HowAsked {
   readonly linearizable: boolean
   readonly replicas: ReplicasAsked
+  /** Whether a quorum, or all members if `replicas` says so, must sign the answer. Implies `linearizable`. */
+  readonly confirmed?: boolean | undefined
 }
 
 /** A proven put that is not opened yet. Without ciphertext, it is the command that left the name without a value. */
@@ -105,6 +111,7 @@ export class Reader {
   readonly names: Names
   readonly #options: ReaderOptions
   readonly #batches: ValueBatches
+  readonly #confirmed: ConfirmedKeys
   readonly verifier: LeafVerifier
   /** Readers of other logs. */
   readonly #others = new WeakMap<OpenLog, Reader>()
@@ -115,6 +122,7 @@ export class Reader {
     this.names = new Names(options)
     this.verifier = new LeafVerifier(view)
     this.#batches = new ValueBatches(this.verifier, options.replicas.clock)
+    this.#confirmed = new ConfirmedKeys(this.context)
   }
 
   /**
@@ -163,10 +171,10 @@ export class Reader {
       const { put } = newest
       // A replica that is behind may still name the erased value.
       if (erased !== undefined && equalBytes(erased.head.commandId, put.head.commandId)) return undefined
-      const content = await newest.reader.openUnlessErased(put)
+      const content = await (asked.confirmed ? newest.reader.openConfirmed(put) : newest.reader.openUnlessErased(put))
       if (content !== undefined) {
         if (content.name !== newest.name || content.partition !== scope.partition) throw wrongName(put)
-        return readFrom(put, content)
+        return asked.confirmed ? { ...readFrom(put, content), newest: 'confirmed' } : readFrom(put, content)
       }
       // The subject was erased during the read, and the name may have got another value before that.
       erased = put
@@ -223,46 +231,51 @@ export class Reader {
     namespace: string,
     name: string,
     { key, version }: StoredName,
-    { linearizable, replicas: asked }: HowAsked,
+    { linearizable, replicas: asked, confirmed }: HowAsked,
   ): Promise<NewestCommand | undefined> {
-    const { replicas, view } = this.#options
-    const prove = async (connection: Connection): Promise<ProvenPut | undefined> => {
-      const known = view.trusted.position(namespace, key)
-      const seenSize = view.trusted.head!.treeSize
-      const { value, appliedLeafCount } = await this.#batches.value(
-        connection,
-        { namespace, key, linearizable },
-        known?.leaf,
-      )
-      const behind = value === undefined ? known !== undefined && appliedLeafCount <= known.leaf : false
-      if (
-        behind ||
-        appliedLeafCount < seenSize ||
-        (value !== undefined && known !== undefined && isBefore(positionOf(value), known))
-      ) {
-        throw olderState(namespace)
-      }
-      if (value === undefined) return undefined
-      const verified = await this.verifier.verify(connection, namespace, value.leaf)
-      const proven =
-        value.ciphertext.length > 0
-          ? withCiphertext(provenIn(verified, namespace, value, putOnly))
-          : provenIn(verified, namespace, value, lastOperations)
-      if (!equalBytes(proven.head.key!, key)) throw anotherCommand()
-      if (known !== undefined && proven.origin !== view.trusted.origin) {
-        throw new BehindError(
-          `The replica has a value of ${namespace} from before the restore, this client a newer one.`,
-        )
-      }
-      if (known === undefined && isBeforeSeen(view, namespace, proven)) {
-        throw new BehindError(`The replica has an older value of ${namespace} than this client has seen.`)
-      }
-      return proven
-    }
-    const put = await (asked === 'one' ? replicas.read(prove) : newestValue(this, asked, { namespace, key }, prove))
+    const prove = (connection: Connection) => this.valueOn(connection, { namespace, key, linearizable })
+    const put = await (confirmed
+      ? this.#confirmed.newest(namespace, key, asked === 'all' ? 'all' : 'quorum')
+      : asked === 'one'
+        ? this.#options.replicas.read(prove)
+        : newestValue(this, asked, { namespace, key }, prove))
     if (put === undefined) return undefined
     this.#record(namespace, put)
     return { put, version, name, reader: this }
+  }
+
+  /** Fetches and proves the newest command of a key on one replica. @throws BehindError if this client has seen a newer one. */
+  async valueOn(connection: Connection, { namespace, key, linearizable }: ValueQuery): Promise<ProvenPut | undefined> {
+    const { view } = this.#options
+    const known = view.trusted.position(namespace, key)
+    const seenSize = view.trusted.head!.treeSize
+    const { value, appliedLeafCount } = await this.#batches.value(
+      connection,
+      { namespace, key, linearizable },
+      known?.leaf,
+    )
+    const behind = value === undefined ? known !== undefined && appliedLeafCount <= known.leaf : false
+    if (
+      behind ||
+      appliedLeafCount < seenSize ||
+      (value !== undefined && known !== undefined && isBefore(positionOf(value), known))
+    ) {
+      throw olderState(namespace)
+    }
+    if (value === undefined) return undefined
+    const verified = await this.verifier.verify(connection, namespace, value.leaf)
+    const proven =
+      value.ciphertext.length > 0
+        ? withCiphertext(provenIn(verified, namespace, value, putOnly))
+        : provenIn(verified, namespace, value, lastOperations)
+    if (!equalBytes(proven.head.key!, key)) throw anotherCommand()
+    if (known !== undefined && proven.origin !== view.trusted.origin) {
+      throw new BehindError(`The replica has a value of ${namespace} from before the restore, this client a newer one.`)
+    }
+    if (known === undefined && isBeforeSeen(view, namespace, proven)) {
+      throw new BehindError(`The replica has an older value of ${namespace} than this client has seen.`)
+    }
+    return proven
   }
 
   /** The newest value of a name, opened. The client remembers its position. */
@@ -310,6 +323,18 @@ export class Reader {
       if (errorCode(error) === 'ERR_ERASED') return undefined
       throw error
     }
+  }
+
+  /**
+   * Opens a value that a quorum has confirmed. One replica's claim that its subject is erased must not hide it.
+   * @throws BehindError after such a claim. The read is then repeated, and the next replica is asked for the envelope.
+   */
+  async openConfirmed(put: ProvenPut): Promise<OpenedContent> {
+    const content = await this.openUnlessErased(put)
+    if (content !== undefined) return content
+    const { replicas } = this.#options
+    replicas.next(replicas.preferred)
+    throw new BehindError('A replica says that a confirmed value is erased; read again.')
   }
 
   /** This log may have ended since it returned the command. The log that now serves the key has its envelopes. */

@@ -105,6 +105,10 @@ export class Replicas {
     return this.#options.clock
   }
 
+  get random(): Random {
+    return this.#options.random
+  }
+
   /** Time for which a read tries one replica after another, in milliseconds. */
   get readMsMax(): number {
     return this.#options.readMsMax

@@ -9,7 +9,7 @@ import { withDeadline, type Deadline, type CallOptions } from '../model/deadline
 import { readableForms, storedForms } from '../model/unicode-forms.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { valueAt, versionsOf, type HistoryOptions, type Version } from '../read/key-history.ts'
-import { listNames, pageOf, type Listed, type ListOptions, type ListPage } from '../read/listing.ts'
+import { checkConfirmed, listNames, pageOf, type Listed, type ListOptions, type ListPage } from '../read/listing.ts'
 import { type Read, type Reader } from '../read/reader.ts'
 import { type ReplicasAsked } from '../transport/quorum-read.ts'
 import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
@@ -46,9 +46,14 @@ export interface GetOptions extends CallOptions {
   /** If true, a quorum confirms that no newer value has been acknowledged. Default: true. */
   readonly linearizable?: boolean | undefined
   /**
-   * How many replicas are asked. Default: `one`. With `quorum`, a single replica cannot hide the newest value. With
-   * `all`, every replica has this value or a newer one when the call returns, and the call fails if one does not
-   * answer.
+   * If true, a quorum of replicas signs that the value is the newest, or that the name has none. The value then has
+   * `newest: 'confirmed'`. With `replicas: 'all'`, every replica must sign. Default: false.
+   */
+  readonly confirmed?: boolean | undefined
+  /**
+   * How many replicas are asked. Default: `one`. With `quorum`, a single follower cannot hide the newest value, but a
+   * lying leader can, by keeping a follower behind. `all` also withstands that leader, and fails if one replica does not
+   * answer. Without `confirmed`, `all` returns only once every replica has this value or a newer one.
    */
   readonly replicas?: ReplicasAsked | undefined
   /** Reads the value that the name had at this position, which can be the `position` of any read or write. */
@@ -119,21 +124,27 @@ export class Kv<T = Value> {
   /**
    * Reads and opens the newest value of a name. Returns undefined if the replica knows none.
    * @param options.linearizable - if true, the default, a quorum confirms that no newer value has been acknowledged.
+   * @param options.confirmed - if true, a quorum of replicas signs that the value is the newest, or that there is none.
    * @param options.replicas - `one`, `quorum` or `all`: see {@link GetOptions}.
    * @param options.at - reads the value that the name had at this position instead, which can be the `position` of any
    *   read or write.
    * @throws CipherlogError `ERR_KEY_MISSING`, `ERR_OPEN_FAILED`; `ERR_REPLICA_BEHIND` if every replica has an older
-   *   state than this client wrote or read; VerificationError, PolicyError if an answer is not valid.
+   *   state than this client wrote or read; VerificationError, PolicyError if an answer is not valid; `ERR_UNIMPLEMENTED`
+   *   if too few replicas can confirm a read.
    */
   async get(name: string, options: GetOptions = {}): Promise<Read<T> | undefined> {
     checkOptions('get', options, optionKinds.get)
     checkedName(name)
-    const { at, linearizable = true, replicas = 'one' } = options
+    const { at, confirmed, linearizable = true, replicas = 'one' } = options
     if (!['one', 'quorum', 'all'].includes(replicas)) throw new RangeError("replicas must be 'one', 'quorum' or 'all'")
     if (at !== undefined && replicas !== 'one') throw new TypeError('replicas is for the newest value, not for `at`')
+    checkConfirmed(options)
+    if (confirmed && at !== undefined) throw new TypeError('confirmed is for the newest value, not for `at`')
+    if (confirmed && options.replicas === 'one')
+      throw new TypeError("a confirmed read needs a quorum; leave out replicas: 'one'")
     return readWithDeadline(this.#reader.context.replicas, options, () =>
       at === undefined
-        ? this.#reader.read(this, name, { linearizable, replicas })
+        ? this.#reader.read(this, name, { linearizable, replicas, confirmed })
         : valueAt(this.#reader.context, this, name, at),
     ) as Promise<Read<T> | undefined>
   }
@@ -142,7 +153,7 @@ export class Kv<T = Value> {
    * Yields all names with their newest values, in a stable order that is arbitrary unless the namespace is ordered. A
    * name that exists throughout the iteration appears exactly once, whatever is written meanwhile.
    *
-   * Each value is proven, but that none is missing is only one replica's claim.
+   * Each value is proven, but that none is missing is only one replica's claim, unless the list is `confirmed`.
    * @param options.allPartitions - also lists the names of every partition.
    * @throws RangeError on invalid options; CipherlogError `ERR_UNIMPLEMENTED` if every replica runs older software;
    *   otherwise as {@link Kv.get}.

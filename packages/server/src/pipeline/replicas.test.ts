@@ -1,10 +1,10 @@
 import { decode, equalBytes, errorCode, InvariantViolation } from '@cipherlog/core'
-import { group0, policyChain, type TrustPolicy } from '@cipherlog/format'
+import { confirmation, group0, policyChain, signedConfirmation, type TrustPolicy } from '@cipherlog/format'
 import { type Proposal } from '@cipherlog/machine'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openPolicyChain, verifyReceipt } from '@cipherlog/registry'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { appliedOf, ledgerOptions, opaque, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
 import { RaftCluster, type RaftNode } from './consensus/raft-cluster.fixture.ts'
 import { type RaftReplicator } from './consensus/raft-replicator.ts'
@@ -101,6 +101,25 @@ describe('three replicas on Raft', () => {
     }
     for (const { faults } of benches.values()) expect(faults).toEqual([])
   }
+
+  it('confirm an old state only if the leader keeps them behind and lies about the read index', async () => {
+    const writer = await setUp()
+    const [kept, current] = [...benches.values()].filter((bench) => bench !== leader())
+    const query = { namespace: 'orders', keys: [opaque('key a', 33)], nonce: new Uint8Array(16) }
+    const foundBy = async ({ replica }: Bench) =>
+      decode(confirmation, decode(signedConfirmation, await replica.confirm(query))[0]).found
+    expect(await foundBy(kept!)).toEqual([])
+    const index = kept!.ledger.appliedIndex
+    const receive = kept!.replicator.receive.bind(kept!.replicator)
+    const lying = vi.spyOn(kept!.replicator, 'receive').mockImplementation((message, payloads) => {
+      if (payloads.length === 0) receive(message.type === 'readIndexResp' ? { ...message, index } : message, payloads)
+    })
+    const { leaf } = appliedOf(await propose(writer.bundle(writer.put('a'))))
+    await allPublished(leaf + 1, [leader(), current!])
+    expect([await foundBy(kept!), await foundBy(current!)]).toMatchObject([[], [{ leaf }]])
+    lying.mockRestore()
+    expect(await foundBy(kept!)).toMatchObject([{ leaf }])
+  })
 
   it('publish the same history, each for itself, and any of them hands out receipts', async () => {
     const writer = await setUp()

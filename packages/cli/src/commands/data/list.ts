@@ -27,6 +27,7 @@ interface ListOptions extends PartitionOptions {
   readonly after?: string
   readonly namesOnly?: true
   readonly allPartitions?: true
+  readonly confirmed?: true
 }
 
 interface Entry {
@@ -46,10 +47,11 @@ export function addLists(program: CliCommand): void {
   withPartition(program.command('list'))
     .summary('list names with their values or sums')
     .description(
-      'list the names of a namespace with their values (kv) or sums (counter, vector). Each entry is verified, but a replica could omit one',
+      'list the names of a namespace with their values (kv) or sums (counter, vector). Each entry is verified, but without --confirmed a replica could omit one',
     )
     .argument('[namespace]', 'the namespace')
     .option('--all-partitions', 'kv: include the names in every partition')
+    .option('--confirmed', 'kv: a quorum of replicas must sign that each page is complete and has the newest values')
     .option('--prefix <text>', 'only names that start with this text')
     .option('--from <name>', 'ordered namespaces: start at this name')
     .option('--to <name>', 'ordered namespaces: stop before this name')
@@ -83,6 +85,7 @@ export function addLists(program: CliCommand): void {
           options[name] === undefined ? [] : [` --${name} ${shellWord(options[name])}`],
         )
         if (options.allPartitions) others.push(' --all-partitions')
+        if (options.confirmed) others.push(' --confirmed')
         context.output.note(`To continue: \`cipherlog list ${namespace}${others.join('')} --cursor ${cursor}\``)
       }
     })
@@ -120,11 +123,11 @@ async function* entriesOf(
   options: ListOptions,
   { onProblem, onPartitions }: { readonly onProblem: () => void; readonly onPartitions: () => void },
 ): AsyncGenerator<Entry> {
-  const { prefix, from, to, limit, namesOnly, allPartitions, partition } = options
+  const { prefix, from, to, limit, namesOnly, allPartitions, partition, confirmed } = options
   const after = options.cursor ?? options.after
   const machine = (await log.view.find(({ registry }) => registry.namespace(namespace)))?.machine
   if (machine === 'counter' || machine === 'vector') {
-    const wrong = (['partition', 'from', 'to'] as const).find((name) => options[name] !== undefined)
+    const wrong = (['partition', 'from', 'to', 'confirmed'] as const).find((name) => options[name] !== undefined)
     if (wrong !== undefined) throw new UsageError(`--${wrong} is for a kv, and ${namespace} is a ${machine}.`)
     if (allPartitions) throw new UsageError(`--all-partitions is for a kv, and ${namespace} is a ${machine}.`)
     yield* sumsOf(log, namespace, machine, { prefix, limit, after, namesOnly, onProblem })
@@ -134,7 +137,7 @@ async function* entriesOf(
     throw new UsageError('--names-only is for sums. The name of a value is sealed together with the value.')
   if (allPartitions && partition !== undefined) throw new UsageError('Give --partition or --all-partitions, not both.')
   const kv = kvOf(log, namespace, options)
-  const range = { prefix, from, to, limit, after, onProblem }
+  const range = { prefix, from, to, limit, after, confirmed, onProblem }
   const entries =
     allPartitions || partition !== undefined
       ? kv.list({ ...range, allPartitions })

@@ -38,6 +38,7 @@ interface GetOptions extends PartitionOptions {
   readonly out?: string
   readonly at?: string
   readonly replicas?: 'one' | 'quorum' | 'all'
+  readonly confirmed?: true
 }
 
 const valueHelp = 'JSON or text; @file reads a file, - reads standard input'
@@ -125,16 +126,20 @@ export function addValues(program: CliCommand): void {
     .argument('<name>', 'the name of the value')
     .option('--out <file>', 'write the value to a new file; bytes and text are written unchanged')
     .option('--at <position>', 'print the value that the name had at this position, such as 17.0')
+    .option('--confirmed', 'a quorum of replicas must sign that the value is the newest, or that there is none')
     .option('--replicas <one|quorum|all>', 'how many replicas are asked for the newest value', (text) =>
       oneOf(text, ['one', 'quorum', 'all'], 'number of replicas'),
     )
     .handle(async (context, namespace: string, name: string, options: GetOptions) => {
-      const { out, at, replicas } = options
+      const { out, at, replicas, confirmed } = options
       if (at !== undefined && replicas !== undefined)
         throw new UsageError('--replicas applies to the newest value, and cannot be combined with --at.')
+      if (confirmed && at !== undefined)
+        throw new UsageError('--confirmed applies to the newest value, and cannot be combined with --at.')
+      if (confirmed && replicas === 'one') throw new UsageError('--confirmed needs a quorum; leave out --replicas one.')
       if (out !== undefined) await requireWritable(out)
       const read = await withLog(context, async (log) =>
-        kvOf(log, namespace, options).get(name, { at: await longPosition(log, at), replicas }),
+        kvOf(log, namespace, options).get(name, { at: await longPosition(log, at), replicas, confirmed }),
       )
       if (read === undefined) {
         const when = at === undefined ? 'is' : `was, at ${at},`
@@ -199,8 +204,9 @@ function fileContent(value: Value): Uint8Array | string {
   return value instanceof Uint8Array || typeof value === 'string' ? value : toExactJson(value)
 }
 
-function provenance({ position, client, treeSize }: Read): string {
-  return `Written at ${shortPosition(position)} by ${toHex(client)}, proven by a checkpoint of ${treeSize} leaves.`
+function provenance({ position, client, treeSize, newest }: Read): string {
+  const confirmed = newest === 'confirmed' ? ' A quorum has confirmed that it is the newest.' : ''
+  return `Written at ${shortPosition(position)} by ${toHex(client)}, proven by a checkpoint of ${treeSize} leaves.${confirmed}`
 }
 
 /** `append --lines`. @param source - a file, or `-` for standard input. */

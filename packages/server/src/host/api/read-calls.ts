@@ -152,7 +152,6 @@ export async function confirmValues(
   { nonce, namespace, keys, prefix, after, max, reader }: RequestOf<'confirmValues'>,
   node: NodeApi,
 ): Promise<ResponseOf<'confirmValues'>> {
-  if (node.confirm === undefined) throw new CipherlogError('ERR_UNIMPLEMENTED', 'This node does not confirm reads.')
   checkBytes('nonce', nonce, confirmationNonceBytes, confirmationNonceBytes)
   checkNamespace(namespace)
   if (keys.length > valuesMax) throw badRequest('keys', `must have at most ${valuesMax} keys`)
@@ -162,6 +161,7 @@ export async function confirmValues(
   if (keys.length > 0 && prefix.length + after.length + max > 0) {
     throw badRequest('keys', 'cannot be combined with prefix, after or max')
   }
+  if (node.confirm === undefined) throw new CipherlogError('ERR_UNIMPLEMENTED', 'This node does not confirm reads.')
   const range = keys.length > 0 ? { keys } : { prefix, after, max: pageSize(max, valuesMax) }
   return { confirmation: await node.confirm({ nonce, namespace, ...range, reader: readerOf(reader) }) }
 }

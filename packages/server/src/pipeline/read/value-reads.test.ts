@@ -1,12 +1,19 @@
-import { type ProvenCommand, type ProvenLeaf, type SignedReader } from '@cipherlog/api'
-import { compareBytes, encode, toHex } from '@cipherlog/core'
-import { labels } from '@cipherlog/crypto/hash'
-import { signLabelled } from '@cipherlog/crypto/signature'
-import { readCalls, readRequest, type CommandBundle } from '@cipherlog/format'
+import { type ConfirmedRange, type ProvenCommand, type ProvenLeaf, type SignedReader } from '@cipherlog/api'
+import { compareBytes, decode, encode, toHex } from '@cipherlog/core'
+import { labels, sha256 } from '@cipherlog/crypto/hash'
+import { publicKeyOf, signLabelled, verifyLabelled } from '@cipherlog/crypto/signature'
+import {
+  confirmation,
+  confirmationRequest,
+  readCalls,
+  readRequest,
+  signedConfirmation,
+  type CommandBundle,
+} from '@cipherlog/format'
 import { leafHash, parseCheckpoint, parseNote, verifyInclusion } from '@cipherlog/merkle/verify'
 import { bundleOfLeaf } from '@cipherlog/storage'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { appliedOf, idOf, opaque, seedOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
+import { appliedOf, idOf, nodeKeysOf, opaque, seedOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { createReplicaDisk, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
 import { type ReadAsked } from './read-permission.ts'
@@ -127,9 +134,14 @@ test('values of a namespace that is not public are for the signed request of a r
   const cells = (reader: SignedReader | undefined, max = 9) =>
     bench.replica.cells({ ...log, after: nothing, max, reader }).then((found) => found.cells.length)
   expect([await read(forValues), await list(forList), await cells(forCells)]).toEqual([2, 1, 0])
+  const confirm = (reader: SignedReader | undefined, range: typeof listed | { keys: Uint8Array[] }) =>
+    bench.replica.confirm({ namespace: 'secrets', nonce: new Uint8Array(16), reader, ...range })
+  await Promise.all([confirm(forValues, { keys }), confirm(forList, listed)])
   for (const refused of [
     read(undefined),
     list(undefined),
+    confirm(undefined, { keys }),
+    confirm(forValues, listed),
     read(forList),
     list(forValues),
     read(forValues, [keys[0]!]),
@@ -186,6 +198,48 @@ describe('list()', () => {
     for (const name of names.slice(0, 5)) await write(writer.put(name))
     const { values, next } = await page({ bytesMax: 1 })
     expect([values.length, next]).toEqual([1, signedKey(values[0]!)])
+  })
+})
+
+describe('confirm()', () => {
+  const nonce = new Uint8Array(16).fill(5)
+  const wholePage = { namespace: 'orders', prefix: nothing, after: nothing, max: 9 }
+  async function confirm(range: ConfirmedRange) {
+    const [bytes, signature] = decode(signedConfirmation, await bench.replica.confirm({ ...range, nonce }))
+    expect(verifyLabelled(publicKeyOf(nodeKeysOf('r1').answer), labels.confirmation, bytes, signature)).toBe(true)
+    const opened = decode(confirmation, bytes)
+    expect(opened.request).toEqual(sha256(encode(confirmationRequest, { version: 1, nonce, ...range })))
+    return opened
+  }
+
+  test('signs the positions of the keys that have a value, and whether a page has an end', async () => {
+    const leaf = await write(writer.put('a'), writer.put('b'))
+    expect(await confirm({ namespace: 'orders', keys: ['none', 'b'].map(keyOf) })).toMatchObject({
+      origin: bench.ledger.origin,
+      replica: idOf('r1'),
+      found: [{ key: keyOf('b'), generation: 0, leaf, command: 1, gone: false }],
+      more: false,
+    })
+    const sorted = ['a', 'b'].map(keyOf).sort(compareBytes)
+    expect(await confirm({ ...wholePage, max: 1 })).toMatchObject({ found: [{ key: sorted[0] }], more: true })
+    expect(await confirm({ ...wholePage, max: 2 })).toMatchObject({
+      found: sorted.map((key) => ({ key })),
+      more: false,
+    })
+  })
+
+  test('signs the tree size from before a scan, so that a write which the scan misses lies beyond it', async () => {
+    await write(writer.put('a'))
+    const { reads } = bench.ledger
+    const scan = reads.values.bind(reads)
+    let leaf = 0
+    vi.spyOn(reads, 'values').mockImplementation(async function* (...asked) {
+      yield* scan(...asked)
+      leaf = await write(writer.put('during the scan'))
+    })
+    const { found, treeSize } = await confirm(wholePage)
+    expect(found).toHaveLength(1)
+    expect(treeSize).toBeLessThanOrEqual(leaf)
   })
 })
 

@@ -1,0 +1,219 @@
+/**
+ * One confirmed read of some keys, or of a page, in one log (docs/reference/protocol.md "Confirmed reads").
+ *
+ * All replicas are asked for a confirmation. Once a quorum has answered, the values are fetched from one member, and
+ * from the next one for each key that is still disputed. If that settles nothing, the members are asked again.
+ *
+ * Invariant: a replica that lies, refuses or is silent does not end the read while the others can form a quorum,
+ * unless it reports a fork.
+ */
+import { type ConfirmedRange } from '@cipherlog/api'
+import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
+import { confirmationNonceBytes } from '@cipherlog/format'
+import { logEnded } from '../../model/errors.ts'
+import { Answers } from '../../transport/hedged-request.ts'
+import { faultOf } from '../../transport/replicas.ts'
+import { type ProvenPut, type ReadContext } from '../reader.ts'
+import { askMember, cannotConfirm, memberOf, openConfirmation, type Question } from './ask-member.ts'
+import { namedKeys, reachOf, type Vote } from './tally.ts'
+
+/** After this time without the values, the next member is asked for them too. */
+const fetchMsMax = 500
+
+/** The members that must support an outcome. */
+export type Confirmers = 'quorum' | 'all'
+
+export interface ConfirmedCommands {
+  /** The newest command of each key that has one, in order of key. */
+  readonly puts: readonly ProvenPut[]
+  /** The last key of a page that is not the last one in this log. */
+  readonly reach: Uint8Array | undefined
+}
+
+export class ConfirmedRead {
+  readonly #context: ReadContext
+  readonly #confirmers: Confirmers
+  readonly #question: Question
+  /** The requests in flight, at most one for each address. */
+  readonly #requests: Answers<void>
+  /** The newest confirmation from each address. */
+  readonly #votes = new Map<string, Vote>()
+  /** The votes whose members were asked for values. */
+  readonly #fetched = new WeakSet<Vote>()
+  /** The proven commands of each key, by key in hex. */
+  readonly #candidates = new Map<string, ProvenPut[]>()
+  /** The outcomes that enough members have supported, by key in hex. They stay valid for the rest of the read. */
+  readonly #settled = new Map<string, ProvenPut | undefined>()
+  /** Addresses that are not asked again, with the reason. */
+  readonly #refusals = new Map<string, CipherlogError>()
+  #lastFault: unknown
+  #fetches = 0
+  #isOver = false
+
+  constructor(context: ReadContext, range: ConfirmedRange, confirmers: Confirmers) {
+    const { view, replicas } = context
+    this.#context = context
+    this.#confirmers = confirmers
+    this.#requests = new Answers(replicas.clock)
+    // The client's own writes may be newer than its checkpoint.
+    const seen = 'keys' in range ? range.keys.map((key) => view.trusted.position(range.namespace, key)?.leaf ?? 0) : []
+    this.#question = {
+      query: { ...range, nonce: replicas.random.bytes(confirmationNonceBytes) },
+      treeSizeMin: Math.max(view.trusted.head!.treeSize, ...seen.map((leaf) => leaf + 1)),
+    }
+  }
+
+  /**
+   * @param deadline - by the monotonic clock.
+   * @throws CipherlogError `ERR_UNAVAILABLE` at the deadline; the error of a replica once too many have refused.
+   */
+  async run(deadline: number): Promise<ConfirmedCommands> {
+    const { replicas } = this.#context
+    try {
+      this.#askAll(false)
+      for (let round = 0; ;) {
+        const { disputed, confirmed } = this.#tally()
+        if (confirmed !== undefined) return confirmed
+        if (this.#fetches === 0) this.#fetchFromNext(disputed)
+        const left = deadline - replicas.clock.monotonic()
+        if (left <= 0) throw this.#unconfirmed(disputed)
+        const pause = this.#fetches > 0 ? fetchMsMax : replicas.backoff(round * replicas.addresses.length)
+        const answer = await this.#requests.next(Math.min(left, pause))
+        if (answer !== undefined) {
+          if ('error' in answer) this.#failed(answer.address, answer.error)
+        } else if (!this.#fetchFromNext(disputed)) {
+          round++
+          this.#askAll(true)
+        }
+      }
+    } finally {
+      this.#isOver = true
+    }
+  }
+
+  get #needed(): number {
+    const { members, quorum } = this.#context.view.signers
+    return this.#confirmers === 'all' ? members.length : quorum
+  }
+
+  /** One vote of each current member, at however many addresses it answers. */
+  get #counted(): Vote[] {
+    const votes = [...this.#votes.values()].filter(({ confirmation }) =>
+      memberOf(this.#context.view, confirmation.replica),
+    )
+    return [...new Map(votes.map((vote) => [toHex(vote.confirmation.replica), vote])).values()]
+  }
+
+  #tally(): { readonly disputed: readonly Uint8Array[]; readonly confirmed?: ConfirmedCommands } {
+    const [votes, needed] = [this.#counted, this.#needed]
+    if (votes.length < needed) return { disputed: [] }
+    const isSupported = (by: (vote: Vote) => boolean): boolean => votes.filter(by).length >= needed
+    const reach = reachOf(votes, needed)
+    const puts: ProvenPut[] = []
+    const disputed: Uint8Array[] = []
+    for (const key of namedKeys(votes, reach)) {
+      const name = toHex(key)
+      if (!this.#settled.has(name)) {
+        const put = this.#candidates
+          .get(name)
+          ?.find((put) => isSupported((vote) => vote.supports(put, this.#context.view)))
+        if (put !== undefined || isSupported((vote) => vote.supportsAbsence(key))) this.#settled.set(name, put)
+        else disputed.push(key)
+      }
+      const put = this.#settled.get(name)
+      if (put !== undefined) puts.push(put)
+    }
+    return disputed.length > 0 ? { disputed } : { disputed, confirmed: { puts, reach } }
+  }
+
+  /** Asks the replicas without a vote. If there are enough votes, they disagree, so all replicas are asked. */
+  #askAll(isRepeated: boolean): void {
+    const { view, replicas } = this.#context
+    const disagree = this.#counted.length >= this.#needed
+    const ask = async (address: string): Promise<void> => {
+      const signed = await askMember(replicas.connection(address), this.#question)
+      if (!this.#isOver) this.#votes.set(address, await openConfirmation(view, this.#question, signed, isRepeated))
+    }
+    for (const address of replicas.addresses) {
+      if (this.#isFree(address) && (disagree || !this.#votes.has(address))) this.#send(address, ask(address))
+    }
+  }
+
+  /** @returns false if no member is left that names one of these keys. */
+  #fetchFromNext(disputed: readonly Uint8Array[]): boolean {
+    for (const [address, vote] of this.#votes) {
+      const keys = this.#isFree(address) && !this.#fetched.has(vote) ? disputed.filter((key) => vote.names(key)) : []
+      if (keys.length === 0) continue
+      this.#fetched.add(vote)
+      this.#send(address, this.#fetch(address, keys))
+      return true
+    }
+    return false
+  }
+
+  /** The member has passed its read barrier for the confirmation, so it needs no second one. */
+  async #fetch(address: string, keys: readonly Uint8Array[]): Promise<void> {
+    const { reader, replicas } = this.#context
+    const { namespace } = this.#question.query
+    const connection = replicas.connection(address)
+    this.#fetches++
+    const results = await Promise.allSettled(
+      keys.map(async (key) => {
+        const put = await reader.valueOn(connection, { namespace, key, linearizable: false })
+        if (put !== undefined) this.#candidates.set(toHex(key), [put, ...(this.#candidates.get(toHex(key)) ?? [])])
+      }),
+    )
+    this.#fetches--
+    for (const result of results) if (result.status === 'rejected') throw result.reason
+  }
+
+  #isFree(address: string): boolean {
+    return !this.#refusals.has(address) && !this.#requests.awaited.includes(address)
+  }
+
+  #send(address: string, request: Promise<void>): void {
+    const { view, replicas } = this.#context
+    const failed = async (error: unknown): Promise<never> => {
+      replicas.events.failed(address, error, replicas.addresses)
+      if (errorCode(error) !== logEnded || this.#isOver || (await view.logs.hasEnded(view))) throw error
+      throw new CipherlogError(
+        'ERR_UNAVAILABLE',
+        'The log has ended, and the root log does not name its successor yet.',
+      )
+    }
+    this.#requests.add(
+      address,
+      request.then(() => replicas.events.answered(address), failed),
+    )
+  }
+
+  /** @throws the error if it ends the read. */
+  #failed(address: string, error: unknown): void {
+    if (!(error instanceof CipherlogError) || error.code === logEnded) throw error
+    const { view, replicas } = this.#context
+    const { query } = this.#question
+    // The caller asks for each key alone, and the replicas then wait for its lock.
+    if (error.code === 'ERR_LOCKED' && 'keys' in query && query.keys.length > 1) throw error
+    // A fork is evidence, whatever the other replicas say.
+    if (replicas.closed.aborted || error.code === 'ERR_VERIFY_SPLIT_VIEW') throw error
+    this.#lastFault = error
+    const isOld = error.code === 'ERR_UNIMPLEMENTED'
+    if (!isOld && faultOf(error) === 'transient') return
+    const refusal = isOld ? cannotConfirm(error) : error
+    this.#refusals.set(address, refusal)
+    const replicaCount = Math.max(replicas.addresses.length, view.signers.members.length)
+    if (replicaCount - this.#refusals.size < this.#needed) throw refusal
+  }
+
+  #unconfirmed(disputed: readonly Uint8Array[]): CipherlogError {
+    const [answered, needed, members] = [this.#counted.length, this.#needed, this.#context.view.signers.members.length]
+    const refusals = [...this.#refusals.values()]
+    if (refusals.length > members - needed) return refusals.at(-1)!
+    const message =
+      disputed.length > 0
+        ? `${answered} of ${members} replicas have answered, but ${needed} of them do not agree on the newest value. Start the others, and check the replicas and their clocks.`
+        : `${answered} of ${members} replicas have confirmed the read, and it needs ${needed}. Start the others, or read without \`confirmed\`.`
+    const details = { answered, needed, disputed: disputed.length }
+    return new CipherlogError('ERR_UNAVAILABLE', message, { cause: this.#lastFault, details })
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * Compares the confirmations of a log's members with proven commands (docs/reference/protocol.md "Confirmed reads").
+ *
+ * Invariant: if an honest member supports an outcome, the key had that outcome at some moment after the read began.
+ */
+import { compareBytes, toHex } from '@cipherlog/core'
+import { type Confirmation, type ConfirmedKey } from '@cipherlog/format'
+import { type LogView } from '../../verify/log-view.ts'
+import { type ProvenPut } from '../reader.ts'
+
+/** A verified confirmation, with its keys indexed. */
+export class Vote {
+  readonly confirmation: Confirmation
+  /** The last key that it covers. Undefined if it covers the whole request. */
+  readonly reach: Uint8Array | undefined
+  readonly #found: ReadonlyMap<string, ConfirmedKey>
+
+  constructor(confirmation: Confirmation) {
+    const { found, more } = confirmation
+    this.confirmation = confirmation
+    this.reach = more ? found.at(-1)!.key : undefined
+    this.#found = new Map(found.map((entry) => [toHex(entry.key), entry]))
+  }
+
+  /** Whether the member has a command for the key. */
+  names(key: Uint8Array): boolean {
+    return this.#found.has(toHex(key))
+  }
+
+  supportsAbsence(key: Uint8Array): boolean {
+    return isWithin(key, this.reach) && !this.names(key)
+  }
+
+  /**
+   * The member supports the command that it names, and any command that this log applied after the member's read barrier.
+   * So a key that is written all the time causes no retries.
+   */
+  supports(put: ProvenPut, view: Pick<LogView, 'trusted' | 'logAt'>): boolean {
+    const { head, origin, leaf, command, ciphertext } = put
+    const gone = ciphertext.length === 0
+    const named = this.#found.get(toHex(head.key!))
+    if (named?.leaf === leaf && named.command === command && named.generation === view.logAt(origin)!.generation) {
+      return named.gone === gone
+    }
+    // Nothing proves that a put without its ciphertext has expired or is erased.
+    if (gone && head.op === 'put') return false
+    // Each log numbers its leaves from 0, so a high leaf number of another log says nothing.
+    return origin === view.trusted.origin && leaf >= this.confirmation.treeSize
+  }
+}
+
+/** @param reach - the last key of a range; undefined if it has no end. */
+export function isWithin(key: Uint8Array, reach: Uint8Array | undefined): boolean {
+  return reach === undefined || compareBytes(key, reach) <= 0
+}
+
+/** The last key that `needed` of these votes cover. Undefined if they cover the whole request. */
+export function reachOf(votes: readonly Vote[], needed: number): Uint8Array | undefined {
+  const ends = votes.flatMap(({ reach }) => (reach === undefined ? [] : [reach]))
+  const unbounded = votes.length - ends.length
+  return unbounded >= needed ? undefined : ends.sort((a, b) => compareBytes(b, a))[needed - unbounded - 1]
+}
+
+/** The keys up to `reach` that any vote names, in order. Every other key is absent for all votes that cover it. */
+export function namedKeys(votes: readonly Vote[], reach: Uint8Array | undefined): Uint8Array[] {
+  const named = votes.flatMap(({ confirmation }) => confirmation.found.map(({ key }) => [toHex(key), key] as const))
+  return [...new Map(named).values()].filter((key) => isWithin(key, reach)).sort(compareBytes)
+}
