@@ -42,6 +42,7 @@ import { type Dial, type ReplicaStatus } from './transport/connection.ts'
 import { requireMajorities } from './transport/groups-ready.ts'
 import { retryTransient, lacksQuorum, readWithDeadline } from './transport/read-retries.ts'
 import { Replicas } from './transport/replicas.ts'
+import type { TransactionCallback, TransactionDone, Transactions } from './transactions/transactions.ts'
 import { AppendLog } from './values/append-log.ts'
 import { writeAtomically, type AtomicWrite } from './values/atomic.ts'
 import {
@@ -66,7 +67,7 @@ import { type LogContext, type WatchEntry } from './watch/log-entry.ts'
 import { readLog, type LogPage, type ReadOptions } from './watch/read-log.ts'
 import { watch, type CaughtUp, type WatchOptions } from './watch/watch.ts'
 import { type CommandOutcome } from './write/bundler.ts'
-import { type Done } from './write/done.ts'
+import { provenReceipt, type Done } from './write/done.ts'
 import { type WriteOptions } from './write/idempotency-key.ts'
 import { Router } from './write/router.ts'
 import { SentCommands } from './write/sent-commands.ts'
@@ -196,6 +197,7 @@ export class Cipherlog {
   readonly #consumers: Consumers
   readonly #sent: SentCommands
   readonly #options: ConnectOptions
+  #transactions: Transactions | undefined
   #closed = false
 
   private constructor(options: ConnectOptions, parts: { replicas: Replicas; view: RegistryView; clock: TimedClock }) {
@@ -219,7 +221,6 @@ export class Cipherlog {
     if (identity !== undefined) replicas.signWith(new ReadSigner({ identity, view, clock }))
     const session =
       identity === undefined ? undefined : { replicas, view, clock, random, deadlineMs: proposeMsMax, identity }
-    this.#router = session === undefined ? undefined : new Router(session)
     const envelopes = new Envelopes({ cluster, keyring, replicas, view, random })
     this.#reader = new Reader({ cluster, keyring, view, replicas, envelopes })
     const done = {
@@ -231,6 +232,8 @@ export class Cipherlog {
           fetchReceipt({ replicas: log.replicas, view: log.view, trustPolicy }, outcome, generation),
         ),
     }
+    const prove = (outcome: CommandOutcome) => provenReceipt(this.#writer.done, outcome, replicas.closed)
+    this.#router = session === undefined ? undefined : new Router({ ...session, prove })
     this.#sent = new SentCommands({
       ...done,
       session,
@@ -347,6 +350,27 @@ export class Cipherlog {
     checkArgument('the writes of atomic()', writes, 'Array')
     checkOptions('atomic', options, optionKinds.write)
     return writeAtomically(this.#writer, writes, options)
+  }
+
+  /**
+   * Reads and writes names of any `kv` namespaces and partitions as if nothing else ran at the same time. All writes are
+   * applied, or none. After a conflict the callback runs again, so it must have no other effects. Requires rules 4, and across
+   * groups the grant `transact`.
+   * @param options.timeoutMs - the timeout of all attempts together. Default: `proposeMsMax` for the attempts, and as long
+   *   for each run of the callback.
+   * @throws the callback's exception, if its reads show one moment. Nothing is written then.
+   * @throws RangeError on more than 256 names, 4 MiB or 32 groups; CipherlogError `ERR_TRANSACTION_CONFLICT`, `ERR_TIMEOUT`,
+   *   `ERR_UNAVAILABLE`; RejectedError; PolicyError. Nothing is written then either.
+   * @throws ProposalOutcomeUnknownError if the transaction may have committed, as a whole.
+   */
+  async transaction<T = void>(callback: TransactionCallback<T>, options: CallOptions = {}): Promise<TransactionDone<T>> {
+    checkArgument('the callback of transaction()', callback, 'function')
+    checkOptions('transaction', options, optionKinds.call)
+    if (this.#transactions === undefined) {
+      const { Transactions } = await import('./transactions/transactions.ts')
+      this.#transactions ??= new Transactions(this.#writer)
+    }
+    return this.#transactions.run(callback, options)
   }
 
   /**

@@ -3,6 +3,8 @@ export { Cipherlog, type ConnectOptions, type LogStatus, type OpenOptions } from
 export { type GetOptions, type Kv, type KvOptions, type PutOptions } from './values/kv.ts'
 export { type UpdateOptions } from './write/update-options.ts'
 export { type AtomicWrite } from './values/atomic.ts'
+export { type Transaction, type TransactionPutOptions, type TransactionRead } from './transactions/attempt.ts'
+export { type TransactionDone } from './transactions/transactions.ts'
 export { type AppendLog } from './values/append-log.ts'
 export { type Counter, type CounterReading } from './sums/counter.ts'
 export { type Contribution, type ContributionOptions } from './sums/contributions.ts'

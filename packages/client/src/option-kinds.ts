@@ -10,6 +10,7 @@ import type { ContributionOptions } from './sums/contributions.ts'
 import type { Counter } from './sums/counter.ts'
 import type { RekeyOptions } from './sums/rekey.ts'
 import type { Vector } from './sums/vector.ts'
+import type { TransactionPutOptions } from './transactions/attempt.ts'
 import type { NameWriteOptions, ValueOptions } from './values/condition.ts'
 import type { ErasureOptions } from './values/erasures.ts'
 import type { ExpiryOptions } from './values/expiry.ts'
@@ -37,6 +38,12 @@ const write = kindsOf<WriteOptions>({ ...call, idempotencyKey: string })
 const subject = kindsOf<SubjectOptions>({ subject: string, subjectId: string })
 const expiry = kindsOf<ExpiryOptions>({ expiresIn: ['number', 'string'], expiresAt: ['Date', 'number'] })
 const condition = kindsOf<ValueOptions>({ ...subject, ifPosition: string, ifAbsent: boolean })
+const replacing = kindsOf<TransactionPutOptions>({
+  ...subject,
+  ...expiry,
+  subject: stringOrNull,
+  expiresAt: [...expiry.expiresAt, 'null'],
+})
 const paging = { ...call, prefix: stringOrNull, after: string, limit: number, onProblem: callback }
 const range = kindsOf<LogRange>({
   from: number,
@@ -73,13 +80,9 @@ export const optionKinds = {
   toPut: kindsOf<ValueOptions & ExpiryOptions>({ ...condition, ...expiry }),
   delete: kindsOf<NameWriteOptions>({ ...write, ...condition }),
   toDelete: condition,
-  update: kindsOf<UpdateOptions>({
-    ...call,
-    ...subject,
-    ...expiry,
-    subject: stringOrNull,
-    expiresAt: [...expiry.expiresAt, 'null'],
-  }),
+  update: kindsOf<UpdateOptions>({ ...call, ...replacing }),
+  transactionPut: replacing,
+  transactionDelete: subject,
   get: kindsOf<GetOptions>({ ...call, linearizable: boolean, confirmed: boolean, replicas: string, at: string }),
   list: kindsOf<ListOptions>({
     ...paging,

@@ -21,12 +21,12 @@ import { LeafVerifier, type VerifiedLeaf } from '../verify/leaf-verifier.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { findNamespace } from '../verify/namespaces.ts'
-import { isBefore, type Position } from '../verify/recent-keys.ts'
+import { endOfLeaf, isBefore, type Position } from '../verify/recent-keys.ts'
 import { bodyOf } from '../verify/stored-command.ts'
 import { openCommitted } from './committed-value.ts'
 import { ConfirmedKeys } from './confirmed/confirmed-keys.ts'
 import { newestValue } from './quorum-value.ts'
-import { ValueBatches, type ValueQuery } from './value-batches.ts'
+import { ValueBatches, type NewestValue, type ValueQuery } from './value-batches.ts'
 
 export interface ReaderOptions {
   readonly cluster: Uint8Array
@@ -121,7 +121,7 @@ export class Reader {
     const { view } = options
     this.names = new Names(options)
     this.verifier = new LeafVerifier(view)
-    this.#batches = new ValueBatches(this.verifier, options.replicas.clock)
+    this.#batches = new ValueBatches(this.verifier, options.replicas.clock, view !== view.logs.root.view)
     this.#confirmed = new ConfirmedKeys(this.context)
   }
 
@@ -249,11 +249,7 @@ export class Reader {
     const { view } = this.#options
     const known = view.trusted.position(namespace, key)
     const seenSize = view.trusted.head!.treeSize
-    const { value, appliedLeafCount } = await this.#batches.value(
-      connection,
-      { namespace, key, linearizable },
-      known?.leaf,
-    )
+    const { value, appliedLeafCount } = await this.#valueAfter(connection, { namespace, key, linearizable }, known)
     const behind = value === undefined ? known !== undefined && appliedLeafCount <= known.leaf : false
     if (
       behind ||
@@ -276,6 +272,20 @@ export class Reader {
       throw new BehindError(`The replica has an older value of ${namespace} than this client has seen.`)
     }
     return proven
+  }
+
+  /**
+   * Asks for the value of a key. If this client has committed a write to it that its group may not have applied yet, only a
+   * linearizable read waits for that write.
+   */
+  #valueAfter(connection: Connection, query: ValueQuery, known: Position | undefined): Promise<NewestValue> {
+    const answer = this.#batches.value(connection, query, known?.leaf)
+    if (query.linearizable || known === undefined || isBefore(known, endOfLeaf(known.leaf))) return answer
+    return answer.then((first) =>
+      first.value === undefined || isBefore(positionOf(first.value), known)
+        ? this.#batches.value(connection, { ...query, linearizable: true }, undefined)
+        : first,
+    )
   }
 
   /** The newest value of a name, opened. The client remembers its position. */

@@ -23,6 +23,9 @@ const singleReadsMax = 16
  */
 const callersPerTurnMax = 128
 
+/** The requests in flight may wait for the locks of transactions. Other reads wait behind them for this long. */
+const behindLocksMsMax = 100
+
 export interface ValueQuery {
   readonly namespace: string
   readonly key: Uint8Array
@@ -45,18 +48,23 @@ interface Batch {
   /** By key. */
   readonly waiting: Map<string, Waiting>
   requests: number
+  /** Cancels the timer that starts a further request. */
+  cancelExtra?: (() => void) | undefined
 }
 
 export class ValueBatches {
   readonly #verifier: Pick<LeafVerifier, 'ask'>
   readonly #clock: TimedClock
+  readonly #hasLocks: boolean
   /** Hands out large answers, one after the other. */
   readonly #turns = new Semaphore(1)
   readonly #batches = new WeakMap<Connection, Map<string, Batch>>()
   /** Replicas whose software answers one key at a time. */
   readonly #single = new WeakMap<Connection, Semaphore>()
 
-  constructor(verifier: Pick<LeafVerifier, 'ask'>, clock: TimedClock) {
+  /** @param hasLocks - the log is a group, where transactions lock keys. */
+  constructor(verifier: Pick<LeafVerifier, 'ask'>, clock: TimedClock, hasLocks = false) {
+    this.#hasLocks = hasLocks
     this.#verifier = verifier
     this.#clock = clock
   }
@@ -74,7 +82,9 @@ export class ValueBatches {
     if (waiting === undefined) {
       waiting = { key, leaf, answer: Promise.withResolvers() }
       batch.waiting.set(name, waiting)
-      if (batch.requests < requestsAtOnceMax) void this.#run(connection, batch, { namespace, linearizable })
+      const run = () => void this.#run(connection, batch, { namespace, linearizable })
+      if (batch.requests < requestsAtOnceMax) run()
+      else if (linearizable && this.#hasLocks) batch.cancelExtra ??= this.#clock.after(behindLocksMsMax, run)
     }
     return waiting.answer.promise
   }
@@ -92,6 +102,8 @@ export class ValueBatches {
     // Lets the reads of the same tick join the batch.
     await Promise.resolve()
     while (batch.waiting.size > 0) {
+      batch.cancelExtra?.()
+      batch.cancelExtra = undefined
       const taken: Waiting[] = []
       for (const [name, waiting] of batch.waiting) {
         batch.waiting.delete(name)
@@ -140,13 +152,31 @@ export class ValueBatches {
         done += found.values.length
       }
     } catch (error) {
+      const rest = waiting.slice(done)
+      if (error instanceof CipherlogError && error.code === 'ERR_KEYS_LOCKED' && rest.length > 1) {
+        // A request for one key waits for its lock, and so must not hold up other keys.
+        const locked = lockedAmong(rest, error)
+        for (const each of locked) void this.#ask(connection, [each], query)
+        return this.#ask(
+          connection,
+          rest.filter((each) => !locked.includes(each)),
+          query,
+        )
+      }
       const isOld = error instanceof CipherlogError && error.code === 'ERR_UNIMPLEMENTED'
-      for (const { key, answer } of waiting.slice(done)) {
+      for (const { key, answer } of rest) {
         if (isOld) answer.resolve(this.#readOne(connection, { ...query, key }))
         else answer.reject(error)
       }
     }
   }
+}
+
+/** The keys that a replica names as locked. All of them if it names none, so that it cannot make the client ask forever. */
+function lockedAmong(waiting: readonly Waiting[], { details }: CipherlogError): readonly Waiting[] {
+  const indexes = new Set(String(details['keys']).match(/\d+/g)?.map(Number))
+  const locked = waiting.filter((_, index) => indexes.has(index))
+  return locked.length > 0 ? locked : waiting
 }
 
 async function readOne(connection: Connection, query: ValueQuery): Promise<NewestValue> {

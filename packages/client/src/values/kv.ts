@@ -72,6 +72,8 @@ export interface KvOptions {
 /** Options of `put`. */
 export interface PutOptions extends NameWriteOptions, ExpiryOptions {}
 
+type KvOperation = 'put' | 'delete' | 'check'
+
 interface KvWrite extends AtomicWrite {
   /** The position that its condition names, if it has one. */
   readonly ifPosition: string | undefined
@@ -236,10 +238,7 @@ export class Kv<T = Value> {
   async #delete(name: string, options: NameWriteOptions, limits: Deadline | undefined): Promise<Done> {
     if (!this.#isKnown) await this.#find(limits)
     const deletion = this.#write(() => this.#deleteOf(name, options), limits, options.idempotencyKey)
-    // Only earlier releases wrote other Unicode forms of the name, and they had no partitions.
-    const others = this.#reader.hasOlderForms(this)
-      ? storedForms(name).filter((form) => form !== checkedName(name))
-      : []
+    const others = this.#otherForms(name)
     const deleteOthers = () =>
       others.map((form) =>
         underNameKey(this.#writer, () =>
@@ -316,6 +315,33 @@ export class Kv<T = Value> {
     return this.#writeOf('delete', name, stored, this.#deletionOf(stored), options)
   }
 
+  /** Whether a value is a handle of the log that has this writer. */
+  static isOf(handle: unknown, writer: Writer): boolean {
+    return typeof handle === 'object' && handle !== null && #writer in handle && handle.#writer === writer
+  }
+
+  /** A command of a transaction, under the current name key and with a condition that the log can check. */
+  static async commandOf(
+    kv: Kv<unknown>,
+    op: KvOperation,
+    name: string,
+    content: Uint8Array,
+    options: ValueOptions & ExpiryOptions,
+  ): Promise<AtomicWrite> {
+    if (!kv.#isKnown) await kv.#find(undefined)
+    return kv.#asChecked(kv.#writeOf(op, name, checkedName(name), content, options, expiryOf(options)))
+  }
+
+  /** The further commands of a transaction that deletes a name, as in {@link Kv.delete}. */
+  static deletionsOfOtherForms(kv: Kv<unknown>, name: string, options: SubjectOptions): AtomicWrite[] {
+    return kv.#otherForms(name).map((form) => kv.#writeOf('delete', name, form, kv.#deletionOf(form), options))
+  }
+
+  /** Only earlier releases wrote other Unicode forms of a name, and they had no partitions. */
+  #otherForms(name: string): string[] {
+    return this.#reader.hasOlderForms(this) ? storedForms(name).filter((form) => form !== checkedName(name)) : []
+  }
+
   /**
    * The namespace's definition says how names are stored. This check is synchronous, so that writes keep the order of
    * their calls.
@@ -367,7 +393,7 @@ export class Kv<T = Value> {
   }
 
   #writeOf(
-    op: 'put' | 'delete',
+    op: KvOperation,
     name: string,
     stored: string,
     content: Uint8Array,
@@ -403,7 +429,7 @@ export class Kv<T = Value> {
     return conditionOf(options, this.#writer.view.logs, otherKey)
   }
 
-  #targetOf(op: 'put' | 'delete', stored: string, options: SubjectOptions): WriteTarget {
+  #targetOf(op: KvOperation, stored: string, options: SubjectOptions): WriteTarget {
     const { namespace, partition } = this
     const { names } = this.#writer
     const subject = subjectOfWrite(this.#writer, options)

@@ -4,7 +4,7 @@
  */
 import { equalBytes, nearest, PolicyError, toHex } from '@cipherlog/core'
 import { type KeyVersion, type NamespaceDefinition } from '@cipherlog/format'
-import { acceptsRangeCircuit, rangeCircuits } from '@cipherlog/registry'
+import { acceptsRangeCircuit, checkOperation, grantsOfCheck, rangeCircuits } from '@cipherlog/registry'
 import { type LogView } from './log-view.ts'
 import { type ProvenView } from './registry-view.ts'
 
@@ -74,13 +74,14 @@ export function activeVersion({ registry, laterEvents }: ProvenView, keyset: Uin
  * @throws PolicyError `ERR_POLICY_GRANT`.
  */
 export async function checkGrant(view: LogView, client: Uint8Array, namespace: string, op: string): Promise<void> {
+  const operations = op === checkOperation ? grantsOfCheck : [op]
   const grant = await view.find(({ registry, batchRecord }) =>
-    registry.grantFor(client, namespace, op, batchRecord.logTime),
+    operations.find((each) => registry.grantFor(client, namespace, each, batchRecord.logTime) !== undefined),
   )
   if (grant !== undefined) return
   throw new PolicyError(
     'ERR_POLICY_GRANT',
-    `No grant allows this client to ${op} in ${namespace}; ask an operator for one.`,
+    `No grant allows this client to ${operations.join(' or ')} in ${namespace}; ask an operator for one.`,
     { details: { namespace, operation: op } },
   )
 }

@@ -7,6 +7,7 @@
  * Invariant: a position only grows.
  */
 import { readU32, writeU32 } from '@cipherlog/core'
+import { commandsPerBundleMax } from '@cipherlog/format'
 
 export interface Position {
   readonly leaf: number
@@ -21,6 +22,14 @@ export interface KeyPosition extends Position {
 /** Whether `a` lies before `b` on the log. */
 export function isBefore(a: Position, b: Position): boolean {
   return a.leaf < b.leaf || (a.leaf === b.leaf && a.command < b.command)
+}
+
+/**
+ * The last position that a leaf can have. It is remembered for a write that a transaction has prepared in that leaf, until
+ * the write's own position is known.
+ */
+export function endOfLeaf(leaf: number): Position {
+  return { leaf, command: commandsPerBundleMax - 1 }
 }
 
 /** No slot. */

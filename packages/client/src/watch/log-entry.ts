@@ -4,7 +4,7 @@
  * and the order, and can omit commands. An entry's `receipt` proves its position and verdict.
  */
 import { type WatchedLeaf } from '@cipherlog/api'
-import { CipherlogError, errorCode, VerificationError, type TimedClock } from '@cipherlog/core'
+import { CipherlogError, errorCode, toHex, VerificationError, type TimedClock } from '@cipherlog/core'
 import {
   readPolicies,
   splitBodies,
@@ -15,6 +15,7 @@ import {
   type TrustPolicy,
   type Verdict,
 } from '@cipherlog/format'
+import { transactionId } from '@cipherlog/format/transaction'
 import { isCheck } from '@cipherlog/registry'
 import { type CallOptions } from '../model/deadline.ts'
 import { type Value } from '../model/content.ts'
@@ -26,7 +27,7 @@ import { isProblemOfValue } from '../model/value-problems.ts'
 const erased = 'ERR_ERASED'
 const notGranted = 'ERR_POLICY_READ'
 
-/** One command. Checks, and commands that put key envelopes on the log, are left out. */
+/** One command. Checks, prepares, and commands that put key envelopes on the log are left out. */
 export interface WatchEntry {
   /** `origin#leaf.command`. */
   readonly position: string
@@ -55,6 +56,8 @@ export interface WatchEntry {
   readonly value: Value | undefined
   /** As `subjectId` of a read. Present only if the value was opened and has a subject. */
   readonly subjectId?: string
+  /** Present only if a transaction across groups has written the command: its id, 32 hex digits. */
+  readonly transaction?: string
   /**
    * The error code that explains why the value was not opened, such as `ERR_KEY_MISSING`. `ERR_ERASED` means that it
    * was erased or is past its namespace's retention. `ERR_POLICY_READ` means that the namespace is not public and the
@@ -106,7 +109,9 @@ export async function entriesOf(
   const { view } = context
   const stored = await openBundle(view, leaf, view.logAt(view.lineage.originOf(leaf.generation))!)
   if (stored === undefined) return []
-  const { heads } = stored.bundle
+  const { heads, transaction } = stored.bundle
+  // A part of a transaction stands on the log twice, and takes effect the second time.
+  if (transaction !== undefined && stored.record.verdicts![0] !== verdicts.applied) return []
   const bodies = bodiesOf(heads, leaf.body)
   const withheld = new Set(leaf.withheld)
   const { registry } = view.current
@@ -166,6 +171,7 @@ async function entryOf(
     ...(content?.partition === undefined ? {} : { partition: content.partition }),
     value: content?.value,
     ...(content?.subjectId === undefined ? {} : { subjectId: content.subjectId }),
+    ...(bundle.transaction && { transaction: toHex(transactionId(bundle.cluster, bundle.client, bundle.transaction)) }),
     problem,
     receipt: (options = {}) =>
       receiptWithin(context.replicas, options, () =>

@@ -7,11 +7,13 @@
  * result of the previous one, unless it waits for the next round ({@link file://./rounds.ts}).
  */
 import { CipherlogError, errorCode, ProposalOutcomeUnknownError, sleep } from '@cipherlog/core'
-import { commandsPerBundleMax, entryKinds, splitBodies, type Verdict } from '@cipherlog/format'
+import { commandsPerBundleMax, entryKinds, splitBodies, verdicts, type Verdict } from '@cipherlog/format'
+import { type TransactionDescriptor } from '@cipherlog/format/transaction'
 import { type Deadline } from '../model/deadline.ts'
 import { logEnded } from '../model/errors.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { deliver, endsSession, outcomeUnknown, type Delivered } from './delivery.ts'
+import { conflictPauseMs, notBehindHeld } from './locked-writes.ts'
 import { type Rounds } from './rounds.ts'
 import { sizeOf, type Command } from './seal-bundle.ts'
 import { openSent, resolveRefusal } from './session-recovery.ts'
@@ -60,8 +62,11 @@ interface Attempt {
 }
 
 /** Commands that stay together. */
-interface Unit extends Pick<QueuedCommands, 'resolve' | 'reject'> {
+interface Unit extends Pick<QueuedCommands, 'reject'>, Pick<EnqueueOptions, 'isOfTransaction' | 'transaction'> {
   commands: readonly Command[]
+  resolve: QueuedCommands['resolve']
+  /** How often the commands have met a lock, and the monotonic time when they first did. */
+  locked?: { readonly count: number; readonly since: number }
   readonly headBytes: number
   readonly bodyBytes: number
   /**
@@ -83,6 +88,13 @@ export interface EnqueueOptions {
   readonly isAtomic?: boolean | undefined
   /** The caller's deadline. */
   readonly limits?: Deadline | undefined
+  /**
+   * Whether a transaction repeats the commands itself. They then neither wait for a lock nor move on to a successor, which
+   * may serve only some of their keys.
+   */
+  readonly isOfTransaction?: boolean | undefined
+  /** Makes an atomic bundle the prepare of this transaction. */
+  readonly transaction?: TransactionDescriptor | undefined
 }
 
 /** Commands that stay together, and the callbacks of their caller. */
@@ -98,11 +110,15 @@ export interface BundlerOptions extends SessionOptions {
   readonly rounds?: Rounds | undefined
   /** Takes the commands that an ended log has not applied. */
   readonly moveOn?: ((queued: readonly QueuedCommands[]) => void) | undefined
+  /** Resolves once a receipt proves an outcome. Without it, a command that meets a lock is not sent again. */
+  readonly prove?: ((outcome: CommandOutcome) => Promise<unknown>) | undefined
 }
 
 export class Bundler {
   readonly #options: BundlerOptions
   #queue: Unit[] = []
+  /** Units of the queue that have met a lock. Each promise resolves when its unit may be sent again. */
+  readonly #held = new Map<Unit, Promise<void>>()
   #session: ClientSession | undefined
   /** Bundles that were sent under the session's next sequence. A refusal does not prove that one was not appended. */
   #attempts: Attempt[] = []
@@ -131,7 +147,7 @@ export class Bundler {
     commands: readonly Command[],
     resolve: Unit['resolve'],
     reject: Unit['reject'],
-    { isAtomic = false, limits }: EnqueueOptions = {},
+    { isAtomic = false, limits, isOfTransaction, transaction }: EnqueueOptions = {},
   ): void {
     if (this.#closed) {
       reject(closed())
@@ -154,7 +170,7 @@ export class Bundler {
       )
       return
     }
-    const unit: Unit = traced({ commands, headBytes, bodyBytes, isAtomic, limits, resolve, reject, isLeft: false })
+    const unit: Unit = traced({ commands, headBytes, bodyBytes, isAtomic, limits, isOfTransaction, transaction, resolve, reject, isLeft: false })
     this.#queue.push(limits === undefined ? unit : this.#limited(unit, limits))
     if (!this.#running) void this.#run()
   }
@@ -245,7 +261,7 @@ export class Bundler {
           // Only a newer directory names the next log, and the root log records the end a moment later.
           const isReplaced = await view.logs.hasEnded(view)
           if (!isReplaced) await sleep(clock, replicas.backoff(1))
-          if ((isReplaced || clock.monotonic() - this.#endedAt < deadlineMs) && this.#moveOn([])) break
+          if ((isReplaced || clock.monotonic() - this.#endedAt < deadlineMs) && (await this.#moveOn([], error))) continue
           this.#endedAt = undefined
         }
         const reason =
@@ -254,14 +270,14 @@ export class Bundler {
         break
       }
       const units = this.#take()
-      // All callers gave up while the session was being opened.
+      // All callers gave up while the session was being opened, or all commands wait for locks.
       if (units.length === 0) break
       let attempt: Attempt | undefined
       try {
         const commands: Command[] = []
         for (const unit of units) for (const command of unit.commands) commands.push(command)
         const bundle = units[0]!.isAtomic
-          ? session.seal(commands as SealedCommand[], { atomic: true })
+          ? session.seal(commands as SealedCommand[], { atomic: true, transaction: units[0]!.transaction })
           : session.sealTogether(commands)
         attempt = { units, bundle, count: commands.length }
         this.#attempts.push(attempt)
@@ -279,11 +295,12 @@ export class Bundler {
           this.#sendAgain(units.filter((unit) => !answered.units.includes(unit)))
         }
         this.#attempts = []
-        tell = () => resolveAll(this.#options.view, answered, delivered)
+        const held = delivered.verdicts.includes(verdicts.locked) ? this.#holdLocked(answered, delivered) : undefined
+        tell = () => resolveAll(this.#options.view, answered, delivered, held)
       } catch (error) {
         if (attempt !== undefined) keepSealed(attempt)
         const code = errorCode(error)
-        if (code === logEnded && this.#moveOn(units)) break
+        if (code === logEnded && (await this.#moveOn(units, error))) continue
         if (code !== undefined && endsSession.has(code) && reopened < reopenedMax) {
           // The bundle was refused and never applied, so its commands count as unsent.
           reopened++
@@ -323,17 +340,56 @@ export class Bundler {
     }
   }
 
+  /**
+   * Puts the units that have met a lock back at the front of the queue. Each waits there for a pause, and for the proof of
+   * its rejection: a leader could apply a write and report a lock, and the write would then be applied twice.
+   * @returns these units.
+   */
+  #holdLocked(attempt: Attempt, delivered: Delivered): ReadonlySet<Unit> {
+    const { view, clock, random, deadlineMs, prove } = this.#options
+    const held = new Set<Unit>()
+    if (prove === undefined || this.#closed) return held
+    forEachUnit(view, attempt, delivered, (unit, outcomes) => {
+      const rejected = outcomes.find(({ verdict }) => verdict === verdicts.locked)
+      if (rejected === undefined || unit.isOfTransaction === true || unit.isLeft) return
+      const { count, since } = unit.locked ?? { count: 0, since: clock.monotonic() }
+      if (clock.monotonic() - since > deadlineMs) return
+      unit.locked = { count: count + 1, since }
+      const { resolve } = unit
+      // An envelope before the write has been applied, and will be rejected when it comes again.
+      unit.resolve = (later) => resolve(outcomes.map((each, i) => (each.verdict === verdicts.applied ? each : later[i]!)))
+      const fail = (error: unknown): void => {
+        this.#queue = this.#queue.filter((queued) => queued !== unit)
+        const isUnknown = error instanceof CipherlogError && error.code !== 'ERR_VERIFY_ANSWER'
+        unit.reject(isUnknown ? new BundleOutcomeUnknownError(error, attempt.bundle, outcomes[0]!.command) : error)
+      }
+      const release = (): void => {
+        this.#held.delete(unit)
+        if (!this.#running) void this.#run()
+      }
+      const pause = sleep(clock, conflictPauseMs(count + 1, random))
+      this.#held.set(unit, Promise.all([prove(rejected).catch(fail), pause]).then(release))
+      held.add(unit)
+    })
+    this.#queue.unshift(...held)
+    return held
+  }
+
   /** Passes these commands and all queued ones to the successors of this log. */
-  #moveOn(units: readonly Unit[]): boolean {
+  async #moveOn(units: readonly Unit[], ended: unknown): Promise<boolean> {
     const { moveOn } = this.#options
     if (moveOn === undefined) return false
     this.#end()
     this.#sendAgain(units)
+    if (this.#held.size > 0) await Promise.all(this.#held.values())
     const left = this.#queue.splice(0)
+    for (const { isOfTransaction, reject } of left) if (isOfTransaction === true) reject(ended)
     moveOn(
-      left.map(({ commands, resolve, reject, isAtomic, limits }) => {
-        return { commands, resolve, reject, options: { isAtomic, limits } }
-      }),
+      left
+        .filter(({ isOfTransaction }) => isOfTransaction !== true)
+        .map(({ commands, resolve, reject, isAtomic, limits }) => {
+          return { commands, resolve, reject, options: { isAtomic, limits } }
+        }),
     )
     return true
   }
@@ -346,7 +402,8 @@ export class Bundler {
   #take(): Unit[] {
     const { bundleBytes, bodiesBytes } = this.#limits()
     let [commands, heads, bodies, count] = [0, 0, 0, 0]
-    for (const unit of this.#queue) {
+    const free = this.#held.size === 0 ? this.#queue : notBehindHeld(this.#queue, this.#held)
+    for (const unit of free) {
       if (unit.isAtomic && count > 0) break
       commands += unit.commands.length
       heads += unit.headBytes
@@ -355,7 +412,9 @@ export class Bundler {
       count++
       if (unit.isAtomic) break
     }
-    return this.#queue.splice(0, Math.max(1, count))
+    const taken = free.splice(0, Math.max(1, count))
+    if (free !== this.#queue) this.#queue = this.#queue.filter((unit) => !taken.includes(unit))
+    return taken
   }
 
   /**
@@ -407,13 +466,24 @@ function keepSealed({ units, bundle: { signed, body } }: Attempt): void {
   }
 }
 
-function resolveAll(log: LogView, { units, bundle: { signed } }: Attempt, delivered: Delivered): void {
-  const { leaf, verdicts, duplicate, signedAnswer } = delivered
+function resolveAll(log: LogView, attempt: Attempt, delivered: Delivered, except: ReadonlySet<Unit> | undefined): void {
+  forEachUnit(log, attempt, delivered, (unit, outcomes) => {
+    if (except?.has(unit) !== true) unit.resolve(outcomes)
+  })
+}
+
+function forEachUnit(
+  log: LogView,
+  { units, bundle: { signed } }: Attempt,
+  { leaf, verdicts: decided, duplicate, signedAnswer }: Delivered,
+  visit: (unit: Unit, outcomes: CommandOutcome[]) => void,
+): void {
   let command = 0
-  for (const { commands, resolve } of units) {
-    resolve(
-      commands.map(() => {
-        const outcome = { log, leaf, command, verdict: verdicts[command]!, duplicate, signed, signedAnswer }
+  for (const unit of units) {
+    visit(
+      unit,
+      unit.commands.map(() => {
+        const outcome = { log, leaf, command, verdict: decided[command]!, duplicate, signed, signedAnswer }
         command++
         return outcome
       }),

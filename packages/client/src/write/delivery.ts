@@ -80,6 +80,8 @@ const retried: ReadonlySet<string> = new Set([
   // A stale group waits for the root log. Ranges never change, so a replica that refuses a key of its own group is
   // faulty.
   ...['ERR_GROUP_STALE', 'ERR_GROUP_RANGE'],
+  // The root log's time is behind the deadline of a transaction.
+  'ERR_DECISION_EARLY',
 ])
 
 /**

@@ -5,7 +5,7 @@
 import { type CommandPosition } from '@cipherlog/api'
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { commandArguments, signedCommandBundle, verdicts, type CommandHead } from '@cipherlog/format'
-import { type CallOptions } from '../model/deadline.ts'
+import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { type Connection } from '../transport/connection.ts'
 import { retryTransient } from '../transport/read-retries.ts'
@@ -79,6 +79,20 @@ export function doneOf(
     duplicate,
     receipt: (options = {}) => receiptWithin(replicas, options, () => receiptOf(outcome)),
   }
+}
+
+/**
+ * Waits for the receipt of an outcome for as long as a write is retried. An answer alone is the claim of one replica, which
+ * is not enough to repeat a command.
+ */
+export function provenReceipt(
+  { replicas, proposeMsMax, receiptOf }: DoneContext,
+  outcome: CommandOutcome,
+  signal: AbortSignal | undefined,
+): Promise<Receipt> {
+  return withDeadline(replicas.clock, { signal }, () =>
+    retryTransient(replicas, { timeoutMs: proposeMsMax, signal }, () => receiptOf(outcome)),
+  )
 }
 
 /**

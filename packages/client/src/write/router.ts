@@ -10,7 +10,7 @@ import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { keyEnvelope, type CommandHead } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { Backlog } from './backlog.ts'
-import { Bundler, type CommandOutcome, type QueuedCommands, type EnqueueOptions } from './bundler.ts'
+import { Bundler, type BundlerOptions, type CommandOutcome, type QueuedCommands, type EnqueueOptions } from './bundler.ts'
 import { type Deadline } from '../model/deadline.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { retryTransient } from '../transport/read-retries.ts'
@@ -21,9 +21,20 @@ import { type SealedCommand, type SessionOptions } from './session.ts'
 /** The maximum number of envelopes that are kept for further logs. A client has one for each keyset and version. */
 const envelopesMax = 64
 
+export interface RouterOptions extends SessionOptions, Pick<BundlerOptions, 'prove'> {}
+
+export interface RouteOptions extends EnqueueOptions {
+  /** Default: the log that serves the last command. */
+  readonly log?: OpenLog | undefined
+  /** With `log`: the commands use the session for prepares. */
+  readonly isForPrepare?: boolean | undefined
+}
+
 export class Router {
-  readonly #options: SessionOptions
+  readonly #options: RouterOptions
   readonly #ofLog = new Map<OpenLog, Bundler>()
+  /** Each prepare takes a bundle of its own, and a leader may hold it. So prepares have a session apart from other writes. */
+  readonly #forPrepares = new Map<OpenLog, Bundler>()
   readonly #rounds: Rounds
   /** Commands whose log is not known yet. Later commands wait behind them. */
   readonly #unrouted = new Backlog()
@@ -34,7 +45,7 @@ export class Router {
   /** Envelopes of {@link #envelopes} that a log was given. */
   readonly #given = new WeakMap<Bundler, Set<string>>()
 
-  constructor(options: SessionOptions) {
+  constructor(options: RouterOptions) {
     this.#options = options
     this.#rounds = new Rounds(options.clock)
     this.#bundlerOf(options.view.logs.root)
@@ -45,16 +56,16 @@ export class Router {
     return new Promise((resolve, reject) => this.#bundlerOf(log).enqueue([command], resolve, reject, { limits }))
   }
 
-  /** As {@link Bundler.enqueue}. @param options.log - default: the one that serves the last command. */
+  /** As {@link Bundler.enqueue}. */
   enqueue(
     commands: readonly Command[],
     resolve: QueuedCommands['resolve'],
     reject: QueuedCommands['reject'],
-    options?: EnqueueOptions & { readonly log?: OpenLog | undefined },
+    options?: RouteOptions,
   ): void {
     const { logs } = this.#options.view
     const queued = { commands, resolve, reject, options }
-    if (options?.log !== undefined) return this.#give(options.log, queued)
+    if (options?.log !== undefined) return this.#give(options.log, queued, options.isForPrepare)
     const log = this.#unrouted.isEmpty && this.#moving.isEmpty ? logs.at(() => routingKeyFor(commands)) : undefined
     if (log !== undefined) this.#giveInOrder(log, queued)
     else this.#findLog(queued, this.#unrouted)
@@ -62,7 +73,7 @@ export class Router {
 
   /** Commands that were not sent reject with `ERR_CLOSED`. */
   close(): void {
-    for (const bundler of this.#ofLog.values()) bundler.close()
+    for (const bundler of [...this.#ofLog.values(), ...this.#forPrepares.values()]) bundler.close()
   }
 
   #findLog(queued: QueuedCommands, backlog: Backlog): void {
@@ -99,21 +110,23 @@ export class Router {
     this.#give(log, queued)
   }
 
-  #give(log: OpenLog, { commands, resolve, reject, options }: QueuedCommands): void {
-    const bundler = this.#bundlerOf(log)
+  #give(log: OpenLog, { commands, resolve, reject, options }: QueuedCommands, isForPrepare = false): void {
+    const bundler = this.#bundlerOf(log, isForPrepare)
     if (this.#options.view.logs.areMany) this.#giveEnvelopes(bundler, commands)
     bundler.enqueue(commands, resolve, reject, options)
   }
 
-  #bundlerOf(log: OpenLog): Bundler {
-    let bundler = this.#ofLog.get(log)
+  #bundlerOf(log: OpenLog, isForPrepare = false): Bundler {
+    const bundlers = isForPrepare ? this.#forPrepares : this.#ofLog
+    let bundler = bundlers.get(log)
     if (bundler === undefined) {
       const { view, replicas } = log
-      const { identity, clock, random, deadlineMs } = this.#options
+      const { identity, clock, random, deadlineMs, prove } = this.#options
+      const rounds = isForPrepare ? undefined : this.#rounds
       const moveOn = (queued: readonly QueuedCommands[]): void =>
         queued.forEach((each) => this.#findLog(each, this.#moving))
-      bundler = new Bundler({ view, replicas, identity, clock, random, deadlineMs, moveOn, rounds: this.#rounds })
-      this.#ofLog.set(log, bundler)
+      bundler = new Bundler({ view, replicas, identity, clock, random, deadlineMs, moveOn, rounds, prove })
+      bundlers.set(log, bundler)
     }
     return bundler
   }

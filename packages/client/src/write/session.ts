@@ -130,10 +130,10 @@ export class ClientSession {
   }
 
   /** Signs commands as the session's next bundle. Sends nothing and uses no sequence up. */
-  seal(commands: readonly SealedCommand[], options: { readonly atomic?: boolean } = {}): SealedBundle {
+  seal(commands: readonly SealedCommand[], options: Pick<CommandBundle, 'atomic' | 'transaction'> = {}): SealedBundle {
     const heads = commands.map(({ head }) => head)
-    const { atomic } = options
-    const bundle = encode(commandBundle, { ...this.#bundleOf(heads), ...(atomic === undefined ? {} : { atomic }) })
+    const { atomic, transaction } = options
+    const bundle = encode(commandBundle, { ...this.#bundleOf(heads), atomic, transaction })
     return { signed: this.#sign(bundle), body: joinBodies(commands.map(({ bodies }) => bodies)), heads }
   }
 

@@ -10,12 +10,14 @@
  */
 import { emptyBytes, encode, type Random, type TimedClock } from '@cipherlog/core'
 import { commandArguments, verdicts, type CommandArguments, type TrustPolicy } from '@cipherlog/format'
-import { hasRule, routingKeyOf } from '@cipherlog/registry'
+import { nameKeyVersionOf } from '@cipherlog/format/name-key'
+import { checkOperation, hasRule, routingKeyOf } from '@cipherlog/registry'
 import { ContentSecrets } from '../keys/content-secrets.ts'
 import { type ContentKey, type Envelopes } from '../keys/envelopes.ts'
 import { requireIdentity, type Identity } from '../keys/identity.ts'
 import { type Keyring } from '../keys/keyring.ts'
 import { Names } from '../keys/names.ts'
+import { startHead, withBodies } from '../keys/seal-command.ts'
 import { encodeContent, type Value } from '../model/content.ts'
 import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { NamedQueue } from '../model/named-queue.ts'
@@ -25,11 +27,11 @@ import { type ActiveVersion } from '../verify/namespaces.ts'
 import { fetchReceipt } from '../verify/receipt.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
 import { Backlog } from './backlog.ts'
-import { BundleOutcomeUnknownError, type CommandOutcome } from './bundler.ts'
+import { BundleOutcomeUnknownError, type CommandOutcome, type EnqueueOptions } from './bundler.ts'
 import { doneOf, settled, type Done, type DoneContext } from './done.ts'
 import { IdempotentWrites } from './idempotent-writes.ts'
 import { NameKeyBarrier } from './name-key-barrier.ts'
-import { type Router } from './router.ts'
+import { type RouteOptions, type Router } from './router.ts'
 import { type Command } from './seal-bundle.ts'
 import {
   openCommand,
@@ -65,6 +67,19 @@ interface AtomicAnswer {
   readonly active: ActiveVersion
   readonly contentKeys: readonly ContentKey[]
   readonly outcomes: CommandOutcome[]
+}
+
+/** The commands of a transaction for one log. */
+export interface SealedPart {
+  readonly log: OpenLog
+  readonly commands: readonly Command[]
+  /**
+   * Sends the commands to this log only, after their envelopes. Resolves to one outcome each, whatever the verdict.
+   * @throws CipherlogError `ERR_GROUP_ENDED` if the log has ended without them; otherwise as {@link Bundler.enqueue}.
+   */
+  send(options: Pick<EnqueueOptions, 'limits' | 'transaction'>): Promise<CommandOutcome[]>
+  /** Whether a command was rejected for its envelope or for a key event, so that sealing it again can succeed. */
+  wasOvertaken(command: number, outcome: CommandOutcome): Promise<boolean>
 }
 
 export interface WriterOptions {
@@ -424,9 +439,60 @@ export class Writer {
   }
 
   /**
+   * Seals the commands of a transaction for the log that serves their keys.
+   * @param isPrepare - they will lock their keys, in a bundle of their own.
+   */
+  async sealFor(log: OpenLog, writes: readonly Write[], { isPrepare }: { isPrepare: boolean }): Promise<SealedPart> {
+    const sealed = await Promise.all(writes.map((write) => this.#sealFor(log, write, isPrepare)))
+    const commands = sealed.map(({ command }) => command)
+    const route = { log, isOfTransaction: true, isForPrepare: isPrepare }
+    return {
+      log,
+      commands,
+      send: ({ limits, transaction }) =>
+        new Promise((resolve, reject) => {
+          for (const { context, contentKey } of sealed) {
+            if (contentKey !== undefined) this.#enqueueEnvelope(context.active, contentKey, route)
+          }
+          const options = { ...route, isAtomic: isPrepare, limits, transaction }
+          this.#options.router!.enqueue(commands, resolve, reject, options)
+        }),
+      wasOvertaken: async (command, outcome) => {
+        const { context, contentKey } = sealed[command]!
+        const { verdict, leaf } = outcome
+        if (verdict !== verdicts.nameKey && verdict !== verdicts.overtaken) {
+          return this.#wasOvertaken(outcome, context.active, contentKey)
+        }
+        const { registry } = await this.contexts.beforeSending(undefined, () => outcome.log.past(leaf))
+        // The key was blinded before its context was looked up, so it is compared with the current name key.
+        const { namespace, key } = writes[command]!.target
+        return verdict === verdicts.overtaken || nameKeyVersionOf(key!) !== registry.nameKeysOf(namespace)?.current
+      },
+    }
+  }
+
+  async #sealFor(log: OpenLog, write: Write, isPrepare: boolean): Promise<Prepared & { context: SealContext }> {
+    const { target, content, args } = write
+    const { op, key, subject } = target
+    const context = this.contexts.cached(target) ?? (await this.contexts.of(target))
+    const { identity, namespace, active } = context
+    const { envelopes, provePut, random } = this.#options
+    if (op === checkOperation) {
+      return { context, command: withBodies(startHead({ namespace, op, keyEpoch: active.keyEpoch, random, key, args }), {}) }
+    }
+    const contentKey = await envelopes.forSealing(identity.client, namespace, active, subject && { subject, log })
+    const command = this.#needsProof(target)
+      ? await provePut(write, context, contentKey)
+      : isPrepare
+        ? sealedCommand(write, context, contentKey, random)
+        : openCommand(target, content, context, contentKey, args)
+    return { context, contentKey, command }
+  }
+
+  /**
    * Sends the envelope of a new content key separately, so that it is applied whatever happens to the other commands.
    */
-  #enqueueEnvelope({ keyset, keyEpoch }: ActiveVersion, contentKey: ContentKey): void {
+  #enqueueEnvelope({ keyset, keyEpoch }: ActiveVersion, contentKey: ContentKey, route: RouteOptions = { log: contentKey.log }): void {
     const { envelopes, router } = this.#options
     const command = contentKey.takeCommand()
     if (command === undefined) return
@@ -438,7 +504,7 @@ export class Writer {
         else forget()
       },
       forget,
-      { log: contentKey.log },
+      route,
     )
   }
 

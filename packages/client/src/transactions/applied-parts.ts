@@ -1,0 +1,61 @@
+/** Finds the positions of a transaction's writes. Each group applies its part by putting the same bundle on its log again. */
+import { emptyBytes, equalBytes } from '@cipherlog/core'
+import { verdicts } from '@cipherlog/format'
+import { type CallOptions } from '../model/deadline.ts'
+import { type Connection } from '../transport/connection.ts'
+import { readWithDeadline } from '../transport/read-retries.ts'
+import { BehindError, publishingMs } from '../transport/replicas.ts'
+import { presentLeaves } from '../watch/follow-log.ts'
+import { type CommandOutcome } from '../write/bundler.ts'
+import { doneOf, type Done, type DoneContext } from '../write/done.ts'
+import { type Part } from './outcomes.ts'
+
+interface CommittedParts {
+  readonly parts: readonly Part[]
+  /** For each part, the outcomes of its prepare. */
+  readonly prepared: readonly (readonly CommandOutcome[])[]
+  readonly writeCount: number
+}
+
+/** The results of the writes, once receipts prove them. */
+export function appliedWrites(
+  context: DoneContext,
+  { parts, prepared, writeCount }: CommittedParts,
+  options: CallOptions,
+): Promise<Done[]> {
+  return readWithDeadline(context.replicas, options, async () => {
+    const results = new Array<Done>(writeCount)
+    const find = async ({ commands, indexes }: Part, part: number): Promise<void> => {
+      // Writes come before the other commands.
+      if (indexes[0]! >= writeCount) return
+      const applied = await secondLeaf(context, prepared[part]![0]!, commands[0]!.namespace)
+      for (const [command, index] of indexes.entries()) {
+        if (index < writeCount) results[index] = doneOf(context, commands[command]!.place, { ...applied, command })
+      }
+    }
+    await Promise.all(parts.map(find))
+    return results
+  })
+}
+
+/** The proven outcome of the part's first command in the leaf that applies it. */
+async function secondLeaf(context: DoneContext, prepare: CommandOutcome, namespace: string): Promise<CommandOutcome> {
+  const { log, signed } = prepare
+  const query = { fromLeaf: prepare.leaf + 1, lastLeaf: Number.MAX_SAFE_INTEGER, namespace, generation: log.generation }
+  const over = new AbortController()
+  const search = async (connection: Connection): Promise<CommandOutcome> => {
+    // A replica ends a range of its log only after the locks in it have ended.
+    for await (const found of presentLeaves(connection, query, over.signal)) {
+      if (!equalBytes(found.signed, signed)) continue
+      const outcome = { ...prepare, leaf: found.leaf, verdict: verdicts.applied, signedAnswer: emptyBytes }
+      await context.receiptOf(outcome)
+      return outcome
+    }
+    throw new BehindError('The replica has not applied its part of the transaction yet.')
+  }
+  try {
+    return await log.logs.readingSuccessorOf(log, ({ replicas }) => replicas.read(search, { worksMs: publishingMs }))
+  } finally {
+    over.abort()
+  }
+}

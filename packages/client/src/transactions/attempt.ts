@@ -1,0 +1,207 @@
+/**
+ * One run of a transaction's callback. Reads go to the log, and writes are collected until the commit, where each read
+ * becomes a condition.
+ *
+ * Invariant: a name is read at most once in an attempt, so the callback sees one value of it, and then its own writes.
+ */
+import { commandsPerBundleMax } from '@cipherlog/format'
+import { checkOptions } from '../model/arguments.ts'
+import { checkedName, decodeContent, type Sealable, type Value } from '../model/content.ts'
+import { type CallOptions } from '../model/deadline.ts'
+import { optionKinds } from '../option-kinds.ts'
+import { type Read } from '../read/reader.ts'
+import { type AtomicWrite } from '../values/atomic.ts'
+import { expiryOf } from '../values/expiry.ts'
+import { Kv } from '../values/kv.ts'
+import { subjectOfWrite, type SubjectOptions } from '../values/subject.ts'
+import { subjectAndExpiryAfter, type UpdateOptions } from '../write/update-options.ts'
+import { type Writer } from '../write/writer.ts'
+
+/** All names fit into one bundle, so the limit is the same however the cluster is split. */
+export const namesMax = commandsPerBundleMax
+
+/** The subject and the expiry of a new value. It keeps those of the old value, unless they are given here. */
+export type TransactionPutOptions = Omit<UpdateOptions, keyof CallOptions>
+
+/** A value as a transaction sees it. */
+export interface TransactionRead<T = Value> {
+  readonly value: T
+  /** The position of the command that wrote the value. Undefined if this transaction has written it. */
+  readonly position: string | undefined
+}
+
+/**
+ * The reads and writes of `log.transaction`. Each method takes a `kv` handle of the same log, of any namespace and
+ * partition, and throws a RangeError if the transaction would have more than 256 names.
+ */
+export interface Transaction {
+  /** Reads the value of a name, or the one that this transaction has written. Returns undefined if there is none. */
+  get<T>(kv: Kv<T>, name: string): Promise<TransactionRead<T> | undefined>
+  /**
+   * Writes a value when the transaction commits. The name is read for its subject and expiry, unless `options` gives both.
+   * @throws TypeError, RangeError on a name or value that cannot be sealed.
+   */
+  put<T>(kv: Kv<T>, name: string, value: Sealable<T>, options?: TransactionPutOptions): void
+  /** Deletes a name when the transaction commits. */
+  delete<T>(kv: Kv<T>, name: string, options?: SubjectOptions): void
+}
+
+/** A name that the attempt has used. */
+interface Entry {
+  readonly kv: Kv<unknown>
+  readonly name: string
+  read?: Promise<Read<unknown> | undefined>
+  /** The result of `read`, once it is there. */
+  found?: Read<unknown> | undefined
+  write?: { readonly op: 'put' | 'delete'; readonly content: Uint8Array; readonly options: TransactionPutOptions }
+}
+
+/** The commands that commit an attempt. */
+export interface Commands {
+  /** The writes, one for each name in the order of their first writes, and then the other commands. */
+  readonly all: readonly AtomicWrite[]
+  readonly writeCount: number
+}
+
+export class Attempt {
+  readonly #writer: Writer
+  readonly #limits: CallOptions
+  readonly #entries = new Map<string, Entry>()
+  readonly #written = new Set<Entry>()
+  #isOver = false
+
+  /** The argument of the callback. Its methods need no `this`. */
+  readonly transaction: Transaction = {
+    get: async <T>(kv: Kv<T>, name: string) => {
+      const entry = this.#entryOf(kv, name)
+      if (entry.write?.op === 'delete') return undefined
+      if (entry.write !== undefined) return { value: decodeContent(entry.write.content).value as T, position: undefined }
+      const read = await this.#read(entry)
+      return read && { value: read.value as T, position: read.position }
+    },
+    put: (kv, name, value, options = {}) => {
+      checkOptions('put', options, optionKinds.transactionPut)
+      this.#write(kv, name, 'put', value as Value, options)
+    },
+    delete: (kv, name, options = {}) => {
+      checkOptions('delete', options, optionKinds.transactionDelete)
+      this.#write(kv, name, 'delete', null, options)
+    },
+  }
+
+  /** @param limits - of each read. */
+  constructor(writer: Writer, limits: CallOptions) {
+    this.#writer = writer
+    this.#limits = limits
+  }
+
+  get hasWrites(): boolean {
+    return this.#written.size > 0
+  }
+
+  /** Refuses further calls of the callback. */
+  end(): void {
+    this.#isOver = true
+  }
+
+  /** Waits for all reads. @throws the error of a read, even if the callback has caught it: that read cannot be checked. */
+  async readsEnded(): Promise<void> {
+    await Promise.all([...this.#entries.values()].flatMap(({ read }) => read ?? []))
+  }
+
+  /**
+   * Whether the names had the values that were read at one moment. A position never returns, so a name that has the same
+   * one twice has had it in between. An absent name may have come and gone, so it can only mark that moment itself.
+   * @returns undefined if reads cannot tell, because several names are absent.
+   */
+  async readsHold(): Promise<boolean | undefined> {
+    const read = [...this.#entries.values()].filter((entry) => entry.read !== undefined)
+    if (read.length < 2) return true
+    const absent = read.filter(({ found }) => found === undefined)
+    if (absent.length > 1) return undefined
+    const isSame = async ({ kv, name, found }: Entry) =>
+      (await kv.get(name, this.#limits))?.position === found?.position
+    if (absent[0] !== undefined && !(await isSame(absent[0]))) return false
+    return (await Promise.all(read.filter(({ found }) => found !== undefined).map(isSame))).every(Boolean)
+  }
+
+  /** A check for each name that was read. */
+  async checks(): Promise<Commands> {
+    return { all: await Promise.all(this.#checksOf([...this.#entries.values()])), writeCount: 0 }
+  }
+
+  /** The writes under the conditions of their reads, and a check for each name that was only read. */
+  async commands(): Promise<Commands> {
+    const written = [...this.#written]
+    const lacking = written.filter((entry) => entry.read === undefined && keepsAnything(entry.write!))
+    if (lacking.length > 0) await Promise.all(lacking.map((entry) => this.#read(entry)))
+    const writes = written.map(({ kv, name, read, found, write }) => {
+      const { op, content, options } = write!
+      const kept = subjectAndExpiryAfter(op === 'put' ? found : undefined, options)
+      return Kv.commandOf(kv, op, name, content, read === undefined ? kept : { ...kept, ifPosition: found?.position })
+    })
+    const checks = this.#checksOf([...this.#entries.values()].filter(({ write }) => write === undefined))
+    const own = await Promise.all([...writes, ...checks])
+    const deletions = written.flatMap(({ kv, name, write }) =>
+      write!.op === 'delete' ? Kv.deletionsOfOtherForms(kv, name, subjectAndExpiryAfter(undefined, write!.options)) : [],
+    )
+    return { all: [...own, ...deletions], writeCount: writes.length }
+  }
+
+  #checksOf(entries: readonly Entry[]): Promise<AtomicWrite>[] {
+    return entries
+      .filter(({ read }) => read !== undefined)
+      .map(({ kv, name, found }) => Kv.commandOf(kv, 'check', name, noContent, { ifPosition: found?.position }))
+  }
+
+  #read(entry: Entry): Promise<Read<unknown> | undefined> {
+    return (entry.read ??= entry.kv.get(entry.name, this.#limits).then((found) => (entry.found = found)))
+  }
+
+  #write<T>(kv: Kv<T>, name: string, op: 'put' | 'delete', value: Value, given: TransactionPutOptions): void {
+    const entry = this.#entryOf(kv, name)
+    // Wrong arguments fail here, where the stack shows the call.
+    const content = this.#writer.encode(checkedName(name), value, kv.partition)
+    const explicit = subjectAndExpiryAfter(undefined, given)
+    subjectOfWrite(this.#writer, explicit)
+    expiryOf(explicit)
+    const before = entry.write?.op === 'delete' ? { subject: null, expiresAt: null } : entry.write?.options
+    entry.write = { op, content, options: op === 'put' ? over(before ?? {}, given) : { ...given } }
+    this.#written.add(entry)
+  }
+
+  #entryOf<T>(kv: Kv<T>, name: string): Entry {
+    if (this.#isOver) throw new TypeError('the transaction has ended; await everything that uses it inside its callback')
+    if (!Kv.isOf(kv, this.#writer)) {
+      throw new TypeError('a transaction takes a handle from kv() of the same log as its first argument')
+    }
+    const id = JSON.stringify([kv.namespace, kv.partition, checkedName(name)])
+    let entry = this.#entries.get(id)
+    if (entry === undefined) {
+      if (this.#entries.size === namesMax) throw tooManyNames()
+      this.#entries.set(id, (entry = { kv: kv as Kv<unknown>, name }))
+    }
+    return entry
+  }
+}
+
+const noContent = new Uint8Array(0)
+
+export function tooManyNames(): RangeError {
+  return new RangeError(`a transaction reads and writes at most ${namesMax} names; nothing was written. Divide the work`)
+}
+
+const givesSubject = ({ subject, subjectId }: TransactionPutOptions) => subject !== undefined || subjectId !== undefined
+const givesExpiry = ({ expiresIn, expiresAt }: TransactionPutOptions) =>
+  expiresIn !== undefined || expiresAt !== undefined
+
+function keepsAnything({ op, options }: NonNullable<Entry['write']>): boolean {
+  return op === 'put' && !(givesSubject(options) && givesExpiry(options))
+}
+
+/** The options of a put that follows another write of the same transaction. */
+function over(before: TransactionPutOptions, given: TransactionPutOptions): TransactionPutOptions {
+  const { subject, subjectId } = givesSubject(given) ? given : before
+  const { expiresIn, expiresAt } = givesExpiry(given) ? given : before
+  return { subject, subjectId, expiresIn, expiresAt }
+}

@@ -1,0 +1,106 @@
+/**
+ * Commits the commands of a transaction. If one log serves all names, they are one atomic run of a bundle and take no
+ * locks. Otherwise {@link file://./two-phase.ts} takes over.
+ *
+ * Invariant: commands go to the logs that they were divided for. If one has ended, the attempt ends as a conflict.
+ */
+import { encode, errorCode, ProposalOutcomeUnknownError } from '@cipherlog/core'
+import { commandArguments, verdicts } from '@cipherlog/format'
+import { preparedBytesMax } from '@cipherlog/format/transaction'
+import { routingKeyOf } from '@cipherlog/registry'
+import { cancellable, type Deadline } from '../model/deadline.ts'
+import { logEnded } from '../model/errors.ts'
+import { type AtomicWrite } from '../values/atomic.ts'
+import { type OpenLog } from '../verify/logs.ts'
+import { type CommandOutcome } from '../write/bundler.ts'
+import { doneOf, provenReceipt } from '../write/done.ts'
+import { sizeOf } from '../write/seal-bundle.ts'
+import { type Writer } from '../write/writer.ts'
+import { namesMax, tooManyNames, type Commands } from './attempt.ts'
+import { Conflict, conflictOf, outcomeUnknown, withoutEffect, type Committed, type Part } from './outcomes.ts'
+import { TwoPhase } from './two-phase.ts'
+
+/** Room for the fields of a bundle beside its commands, and for the descriptor of a transaction. */
+const bundleOverheadBytes = 2048
+
+export class Committer {
+  readonly #writer: Writer
+  readonly #twoPhase: TwoPhase
+
+  constructor(writer: Writer) {
+    this.#writer = writer
+    this.#twoPhase = new TwoPhase(writer)
+  }
+
+  /** @throws RangeError if the commands are too many or too large, before anything is sent. */
+  async commit({ all, writeCount }: Commands, limits: Deadline | undefined): Promise<Committed | Conflict> {
+    if (all.length > namesMax) throw tooManyNames()
+    const indexesByLog = await this.#divide(all, limits)
+    const isOneLog = indexesByLog.size === 1
+    const parts = await Promise.all(
+      [...indexesByLog].map(async ([log, indexes]): Promise<Part> => {
+        const commands = indexes.map((index) => all[index]!)
+        const writes = commands.map(({ place, content, args: own }, i) => {
+          const args = isOneLog && i === 0 && all.length > 1 ? { ...own, atomic: all.length } : own
+          return { target: limits ? { ...place, limits } : place, content, args: args && encode(commandArguments, args) }
+        })
+        return { sealed: await this.#writer.sealFor(log, writes, { isPrepare: !isOneLog }), commands, indexes }
+      }),
+    )
+    this.#checkSize(parts)
+    return isOneLog ? this.#inOneLog(parts[0]!, writeCount, limits) : this.#twoPhase.commit(parts, writeCount, limits)
+  }
+
+  /** The indexes of the commands for each log. */
+  async #divide(all: readonly AtomicWrite[], limits: Deadline | undefined): Promise<Map<OpenLog, number[]>> {
+    const { view, contexts } = this.#writer
+    const indexesByLog = new Map<OpenLog, number[]>()
+    for (const [index, { namespace, place }] of all.entries()) {
+      const routingKey = () => routingKeyOf(namespace, place.key)
+      const log = view.logs.at(routingKey) ?? (await contexts.beforeSending(limits, () => view.logs.find(routingKey)))
+      if (indexesByLog.get(log)?.push(index) === undefined) indexesByLog.set(log, [index])
+    }
+    return indexesByLog
+  }
+
+  /** The limit is that of one part, so that a split or a merge does not decide whether a transaction fits. */
+  #checkSize(parts: readonly Part[]): void {
+    const { bodiesBytesMax } = this.#writer.view.current.registry.genesis.limits
+    const bytesMax = Math.min(preparedBytesMax, bodiesBytesMax) - bundleOverheadBytes
+    let bytes = 0
+    for (const { sealed } of parts) {
+      for (const { headBytes, bodyBytes } of sealed.commands.map(sizeOf)) bytes += headBytes + bodyBytes
+    }
+    if (bytes <= bytesMax) return
+    throw new RangeError(
+      `a transaction takes at most ${bytesMax} bytes once it is sealed, and this one has ${bytes}; nothing was written. Divide the work`,
+    )
+  }
+
+  async #inOneLog(part: Part, writeCount: number, limits: Deadline | undefined): Promise<Committed | Conflict> {
+    const { done } = this.#writer
+    let outcomes: CommandOutcome[]
+    try {
+      outcomes = await part.sealed.send({ limits })
+    } catch (error) {
+      if (errorCode(error) === logEnded) return new Conflict('ended')
+      if (writeCount === 0) throw withoutEffect(error)
+      throw error instanceof ProposalOutcomeUnknownError ? outcomeUnknown(error.cause ?? error) : error
+    }
+    if (outcomes.every(({ verdict }) => verdict === verdicts.applied)) {
+      const results = outcomes.flatMap((outcome, i) => {
+        const { place } = part.commands[i]!
+        return place.op === 'check' ? [] : [doneOf(done, place, outcome)]
+      })
+      return { id: undefined, writes: () => Promise.resolve(results.slice(0, writeCount)) }
+    }
+    if (writeCount > 0) {
+      // A leader could apply the commands and report a rejection. The next attempt would then do the work a second time.
+      const rejected = outcomes.find(({ verdict }) => verdict !== verdicts.applied)!
+      await cancellable(limits, (signal) => provenReceipt(done, rejected, signal)).catch((error: unknown) => {
+        throw outcomeUnknown(error)
+      })
+    }
+    return conflictOf(part, outcomes)
+  }
+}

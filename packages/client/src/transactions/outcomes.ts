@@ -1,0 +1,77 @@
+/** The ends of an attempt to commit, in one log and across groups. */
+import { CipherlogError, ProposalOutcomeUnknownError } from '@cipherlog/core'
+import { verdictName, verdicts } from '@cipherlog/format'
+import { type CallOptions } from '../model/deadline.ts'
+import { RejectedError } from '../model/errors.ts'
+import { type AtomicWrite } from '../values/atomic.ts'
+import { type CommandOutcome } from '../write/bundler.ts'
+import { type Done } from '../write/done.ts'
+import { type SealedPart } from '../write/writer.ts'
+
+/** The commands of a transaction for one log. */
+export interface Part {
+  readonly sealed: SealedPart
+  readonly commands: readonly AtomicWrite[]
+  /** For each command, its index among those of the transaction. */
+  readonly indexes: readonly number[]
+}
+
+export interface Committed {
+  readonly id: string | undefined
+  readonly writes: (options: CallOptions) => Promise<Done[]>
+}
+
+/** The attempt has had no effect, and another one may succeed. */
+export class Conflict {
+  /** The name of a verdict, or `ended` if a log has ended. */
+  readonly reason: string
+  readonly write: Pick<AtomicWrite, 'namespace' | 'name'> | undefined
+
+  constructor(reason: string, write?: AtomicWrite) {
+    this.reason = reason
+    this.write = write
+  }
+}
+
+/** These depend on other transactions or on time. */
+const passing: readonly number[] = [verdicts.changed, verdicts.locked, verdicts.notAfter, verdicts.aborted]
+
+/**
+ * Prepares the next attempt after a log has rejected a part.
+ * @throws RejectedError if another attempt would get the same verdict.
+ */
+export async function conflictOf(
+  { sealed, commands, indexes }: Part,
+  outcomes: readonly CommandOutcome[],
+): Promise<Conflict> {
+  let conflict: Conflict | undefined
+  for (const [i, outcome] of outcomes.entries()) {
+    const { log, verdict, leaf, command } = outcome
+    if (verdict === verdicts.atomic) continue
+    const write = commands[i]!
+    if (!passing.includes(verdict) && !(await sealed.wasOvertaken(i, outcome))) {
+      const failed = { index: indexes[i]!, op: write.place.op, name: write.name }
+      throw new RejectedError(verdict, `${log.trusted.origin}#${leaf}.${command}`, undefined, failed)
+    }
+    conflict ??= new Conflict(verdictName(verdict), write)
+  }
+  return conflict ?? new Conflict(verdictName(verdicts.atomic))
+}
+
+/** A commit was sent, and nothing proves that it has failed. */
+export function outcomeUnknown(cause: unknown): unknown {
+  if (!(cause instanceof CipherlogError) || cause.code === 'ERR_VERIFY_ANSWER') return cause
+  const error = new ProposalOutcomeUnknownError(
+    `The transaction may have committed, as a whole, but no replica has confirmed its outcome (${cause.code}). Run it again only if it can tell that it has run, for example by a name that it writes.`,
+  )
+  return Object.assign(error, { cause })
+}
+
+/** The error for a part without an answer, if that part alone cannot change a value. */
+export function withoutEffect(error: unknown): unknown {
+  if (!(error instanceof ProposalOutcomeUnknownError)) return error
+  const { cause } = error
+  if (cause instanceof CipherlogError && ['ERR_TIMEOUT', 'ERR_ABORTED'].includes(cause.code)) return cause
+  const message = 'A log has not answered in time, so the transaction has not committed and nothing was written. Try again.'
+  return new CipherlogError('ERR_UNAVAILABLE', message, { cause })
+}

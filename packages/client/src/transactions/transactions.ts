@@ -1,0 +1,153 @@
+/**
+ * Runs the callback of a transaction until its commit succeeds (docs/coding/transactions.md).
+ *
+ * Invariant: the callback runs again only if the attempt before it has had no effect, and can have none.
+ */
+import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
+import { transactionsSince } from '@cipherlog/registry'
+import { checkOptions } from '../model/arguments.ts'
+import { withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
+import { optionKinds } from '../option-kinds.ts'
+import { requireRules } from '../verify/namespaces.ts'
+import { type Done } from '../write/done.ts'
+import { conflictPauseMs } from '../write/locked-writes.ts'
+import { type Writer } from '../write/writer.ts'
+import { Attempt, type Transaction } from './attempt.ts'
+import { Committer } from './commit.ts'
+import { Conflict, type Committed } from './outcomes.ts'
+
+/** The maximum number of runs of a callback. */
+const attemptsMax = 100
+
+/** The result of a transaction that has committed. */
+export interface TransactionDone<T = void> {
+  /** The result of the callback's last run. */
+  readonly value: T
+  /** How often the callback has run. */
+  readonly attempts: number
+  /** 32 hex digits, as in the `transaction` of its entries. Undefined unless the transaction has written across groups. */
+  readonly id: string | undefined
+  /**
+   * Returns one result for each written name, in the order of their first writes. Across groups, the call waits until each
+   * group has applied its part and proven that.
+   */
+  writes(options?: CallOptions): Promise<Done[]>
+}
+
+export type TransactionCallback<T> = (transaction: Transaction) => T | Promise<T>
+
+const nothingWritten: Committed = { id: undefined, writes: () => Promise.resolve([]) }
+
+export class Transactions {
+  readonly #writer: Writer
+  readonly #committer: Committer
+
+  constructor(writer: Writer) {
+    this.#writer = writer
+    this.#committer = new Committer(writer)
+  }
+
+  /** Throws as `Cipherlog.transaction`. */
+  run<T>(callback: TransactionCallback<T>, options: CallOptions): Promise<TransactionDone<T>> {
+    const { clock, random, view, contexts, done } = this.#writer
+    const { timeoutMs = done.proposeMsMax } = options
+    const end = clock.monotonic() + timeoutMs
+    return withDeadline(clock, options, async (limits) => {
+      if (view.current.registry.rulesVersion < transactionsSince) {
+        await contexts.beforeSending(limits, () => requireRules(view, transactionsSince, 'transactions'))
+      }
+      for (let attempts = 1; ; attempts++) {
+        const attempt = new Attempt(this.#writer, { timeoutMs: options.timeoutMs, signal: limits?.signal })
+        const outcome = await this.#attempt(attempt, () => this.#call(callback, attempt, options), limits)
+        if (!(outcome instanceof Conflict)) return this.#doneOf(outcome.value, attempts, outcome.committed)
+        const pauseMs = conflictPauseMs(attempts, random)
+        if (attempts === attemptsMax || clock.monotonic() + pauseMs >= end) throw gaveUp(attempts, outcome)
+        await sleep(clock, pauseMs)
+        limits?.signal.throwIfAborted()
+      }
+    })
+  }
+
+  /** Runs the callback. Without a timeout of the call, it may take as long as a write. */
+  #call<T>(callback: TransactionCallback<T>, attempt: Attempt, { timeoutMs }: CallOptions): Promise<T> {
+    const { clock, done } = this.#writer
+    return new Promise<T>((resolve, reject) => {
+      const result = callback(attempt.transaction)
+      const cancel =
+        timeoutMs === undefined ? clock.after(done.proposeMsMax, () => reject(endless(done.proposeMsMax))) : undefined
+      Promise.resolve(result).finally(cancel).then(resolve, reject)
+    })
+  }
+
+  async #attempt<T>(
+    attempt: Attempt,
+    call: () => Promise<T>,
+    limits: Deadline | undefined,
+  ): Promise<{ readonly value: T; readonly committed: Committed } | Conflict> {
+    let value: T
+    try {
+      value = await call()
+    } catch (error) {
+      attempt.end()
+      if (error instanceof EndlessCallback) throw error
+      await attempt.readsEnded()
+      // The callback may have seen values of different moments, which no serial order shows.
+      return (await this.#conflictOfReads(attempt, limits)) ?? Promise.reject(error as Error)
+    }
+    attempt.end()
+    await attempt.readsEnded()
+    if (!attempt.hasWrites) {
+      return (await this.#conflictOfReads(attempt, limits)) ?? { value, committed: nothingWritten }
+    }
+    try {
+      const committed = await this.#committer.commit(await attempt.commands(), limits)
+      return committed instanceof Conflict ? committed : { value, committed }
+    } catch (error) {
+      // Under a circuit, a put is proven from the name's newest value, and may fail before anything is sent.
+      if (errorCode(error) === 'ERR_REJECTED_CHANGED') return changedValue
+      if (errorCode(error)?.startsWith('ERR_RULE_') !== true) throw error
+      return (await this.#conflictOfReads(attempt, limits)) ?? Promise.reject(error as Error)
+    }
+  }
+
+  /** Undefined if the reads of an attempt show one moment. */
+  async #conflictOfReads(attempt: Attempt, limits: Deadline | undefined): Promise<Conflict | undefined> {
+    limits?.signal.throwIfAborted()
+    const holds = await attempt.readsHold()
+    if (holds !== undefined) return holds ? undefined : changedValue
+    const checked = await this.#committer.commit(await attempt.checks(), limits)
+    return checked instanceof Conflict ? checked : undefined
+  }
+
+  #doneOf<T>(value: T, attempts: number, { id, writes }: Committed): TransactionDone<T> {
+    return {
+      value,
+      attempts,
+      id,
+      writes: async (options = {}) => {
+        checkOptions('writes', options, optionKinds.call)
+        return writes(options)
+      },
+    }
+  }
+}
+
+const changedValue = new Conflict('changed')
+
+class EndlessCallback extends CipherlogError {}
+
+function endless(ms: number): CipherlogError {
+  return new EndlessCallback(
+    'ERR_TIMEOUT',
+    `The callback of the transaction has not ended after ${ms} ms; nothing was written. Move slow work out of it, or pass a longer timeoutMs.`,
+  )
+}
+
+function gaveUp(attempts: number, { reason, write }: Conflict): CipherlogError {
+  const where = write === undefined ? '' : ` at ${JSON.stringify(write.name)}`
+  return new CipherlogError(
+    'ERR_TRANSACTION_CONFLICT',
+    `The transaction met a conflict in each of its ${attempts} attempts, the last one${where} (${reason}); nothing was written. Try again, or let fewer callers write the same names.`,
+    { details: { attempts, reason, ...(write && { namespace: write.namespace, name: write.name }) } },
+  )
+}

@@ -1,0 +1,133 @@
+/**
+ * The client's side of two-phase commit (docs/reference/protocol.md "Transactions"). Each group prepares its part and locks
+ * its keys, and the root log decides. The groups then learn the decision and apply their parts without the client.
+ *
+ * Invariants: a commit is sent only with a receipt of every prepare. Once it is sent, only a receipt can show that the
+ * transaction has failed.
+ */
+import { errorCode, toHex } from '@cipherlog/core'
+import { verdictName, verdicts } from '@cipherlog/format'
+import {
+  transactionGroupsMax,
+  transactionId,
+  transactionMsMax,
+  type TransactionDescriptor,
+} from '@cipherlog/format/transaction'
+import { cancellable, type Deadline } from '../model/deadline.ts'
+import { logEnded, RejectedError } from '../model/errors.ts'
+import { checkGrant } from '../verify/namespaces.ts'
+import { endOfLeaf } from '../verify/recent-keys.ts'
+import { type CommandOutcome } from '../write/bundler.ts'
+import { provenReceipt } from '../write/done.ts'
+import { type Writer } from '../write/writer.ts'
+import { appliedWrites } from './applied-parts.ts'
+import { Decisions } from './decisions.ts'
+import { Conflict, conflictOf, withoutEffect, type Committed, type Part } from './outcomes.ts'
+
+/** Half of what the logs allow, so that their clocks may be ahead or behind by as much. */
+const lifeMs = transactionMsMax / 2
+
+export class TwoPhase {
+  readonly #writer: Writer
+  readonly #decisions: Decisions
+  /** How far log time was ahead of this client's clock when a log last rejected a deadline, in milliseconds. */
+  #aheadMs = 0
+
+  constructor(writer: Writer) {
+    this.#writer = writer
+    this.#decisions = new Decisions(writer)
+  }
+
+  async commit(parts: readonly Part[], writeCount: number, limits: Deadline | undefined): Promise<Committed | Conflict> {
+    const { view, clock, random, cluster, client } = this.#writer
+    await this.#checkMayLock(parts, limits)
+    const descriptor: TransactionDescriptor = {
+      nonce: random.bytes(16),
+      deadline: Math.round(clock.now() + this.#aheadMs + lifeMs),
+      registry: view.current.registry.head.number,
+      groups: parts.map(({ sealed }) => sealed.log.view.group),
+    }
+    const request = { descriptor, endsAt: clock.monotonic() + lifeMs }
+    // An abort that overtook a prepare would leave its locks until the deadline, so all answers come first.
+    const answers = await Promise.allSettled(parts.map((part) => this.#prepare(part, descriptor, limits)))
+    const prepared = answers.flatMap((answer) =>
+      answer.status === 'fulfilled' && !(answer.value instanceof Conflict) ? [answer.value] : [],
+    )
+    const conflicts = answers.flatMap((answer) =>
+      answer.status === 'fulfilled' && answer.value instanceof Conflict ? [answer.value] : [],
+    )
+    if (prepared.length < parts.length) {
+      if (conflicts.length < parts.length) this.#decisions.abort(request)
+      for (const answer of answers) if (answer.status === 'rejected') throw withoutEffect(answer.reason)
+      return conflicts[0]!
+    }
+
+    const decision = await this.#decisions.commit(request, limits)
+    if (decision === undefined) return new Conflict(verdictName(verdicts.notAfter))
+    if (decision.outcome.verdict !== verdicts.applied) return this.#afterAbort(decision.outcome, decision.aheadMs!)
+    for (const [i, { sealed, commands }] of parts.entries()) {
+      const { leaf } = prepared[i]![0]!
+      for (const { namespace, place } of commands) {
+        // The write will stand after its prepare, so every value up to there is older.
+        if (place.op !== 'check') sealed.log.view.trusted.record(namespace, place.key!, endOfLeaf(leaf))
+      }
+    }
+    return {
+      id: toHex(transactionId(cluster, client, descriptor)),
+      writes: (options) => appliedWrites(this.#writer.done, { parts, prepared, writeCount }, options),
+    }
+  }
+
+  async #checkMayLock(parts: readonly Part[], limits: Deadline | undefined): Promise<void> {
+    if (parts.length > transactionGroupsMax) {
+      throw new RangeError(
+        `a transaction spans at most ${transactionGroupsMax} groups, and the names of this one are in ${parts.length}; nothing was written. Give names that belong together one partition`,
+      )
+    }
+    const { view, client, contexts } = this.#writer
+    const namespaces = new Set(parts.flatMap(({ commands }) => commands.map(({ namespace }) => namespace)))
+    await contexts.beforeSending(limits, async () => {
+      await view.catchUp()
+      for (const namespace of namespaces) await checkGrant(view, client, namespace, 'transact')
+    })
+  }
+
+  /** @returns the outcomes of the part's commands, once a receipt proves that the group has prepared them. */
+  async #prepare(
+    part: Part,
+    transaction: TransactionDescriptor,
+    limits: Deadline | undefined,
+  ): Promise<CommandOutcome[] | Conflict> {
+    const { clock, done } = this.#writer
+    let outcomes: CommandOutcome[]
+    try {
+      outcomes = await part.sealed.send({ limits, transaction })
+    } catch (error) {
+      if (errorCode(error) === logEnded) return new Conflict('ended')
+      throw error
+    }
+    const answeredAt = clock.now()
+    const [first] = outcomes as [CommandOutcome]
+    const receipt = () => cancellable(limits, (signal) => provenReceipt(done, first, signal))
+    if (outcomes.every(({ verdict }) => verdict === verdicts.prepared)) {
+      // A leader that only claimed to have prepared would leave a commit without this part.
+      await receipt()
+      return outcomes
+    }
+    if (first.verdict === verdicts.notAfter || first.verdict === verdicts.limit) {
+      const { logTime } = (await receipt()).leafRecord
+      if (logTime > transaction.deadline || logTime < transaction.deadline - transactionMsMax) {
+        this.#aheadMs = logTime - answeredAt
+        return new Conflict(verdictName(verdicts.notAfter))
+      }
+    }
+    return conflictOf(part, outcomes)
+  }
+
+  async #afterAbort({ log, verdict, leaf, command }: CommandOutcome, aheadMs: number): Promise<Conflict> {
+    if (verdict === verdicts.notAfter) this.#aheadMs = aheadMs
+    else if (verdict === verdicts.overtaken) await this.#writer.contexts.beforeSending(undefined, () => log.past(leaf))
+    else if (verdict !== verdicts.aborted) throw new RejectedError(verdict, `${log.trusted.origin}#${leaf}.${command}`)
+    return new Conflict(verdictName(verdict))
+  }
+}
