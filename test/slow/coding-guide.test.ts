@@ -17,6 +17,7 @@ import { passphrase, startProcesses, type ProcessCluster } from '../integration/
 const pages = [
   'connect',
   'values',
+  'transactions',
   'lists',
   'confirmed-reads',
   'sums',

@@ -158,6 +158,7 @@ const revocation = () => ({ type: 'revokeClient', client: world.identity.client,
 /** By class and method. */
 const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Cipherlog.atomic': (options) => log.atomic([account().toPut('a', 1)], options),
+  'Cipherlog.transaction': (options) => log.transaction((tx) => tx.delete(kv(), 'a'), options),
   'Cipherlog.read': (options) => log.read(options),
   'Cipherlog.read, backwards': (options) => log.read({ backwards: true, ...options }),
   'Cipherlog.connect': (options) => world.connect({ dial, ...options }),

@@ -17,6 +17,7 @@ import {
   type LeafRecord,
   type Suite,
 } from '@cipherlog/format'
+import { transactionId } from '@cipherlog/format/transaction'
 import { decodeKeyEvent } from '@cipherlog/registry'
 import { keyEventInWords, nameIn, type Labels } from './key-event-words.ts'
 import { isShown, type IndexedLeaf, type RowFilter, type RowKind } from './record-index.ts'
@@ -40,7 +41,9 @@ export interface RecordRow {
   /** The client that wrote it: a label or the first digits of an id. */
   readonly client: string
   readonly applied: boolean
-  /** Why it was rejected. */
+  /** It has locked its name for a transaction, and is neither applied nor rejected. */
+  readonly prepared?: true
+  /** Why it was not applied. */
   readonly reason: string
 }
 
@@ -137,6 +140,7 @@ export function rowOf(leaf: OpenedLeaf, command: number, labels: Labels): Record
           : (kindsInWords[kind] ?? `Leaf of kind ${kind}`),
     client: record?.client === undefined ? '' : nameIn(labels, toHex(record.client)),
     applied: verdict === verdicts.applied,
+    ...(verdict === verdicts.prepared && { prepared: true }),
     reason: verdict === verdicts.applied ? '' : verdictTexts(verdict)[0],
   }
 }
@@ -152,6 +156,7 @@ export function detailsOf(leaf: OpenedLeaf, command: number, labels: Labels): Ro
       'Session and sequence',
       record?.session === undefined ? undefined : `${record.session}, ${sequenceOf(record, command)}`,
     ],
+    ['Transaction', bundle?.transaction && toHex(transactionId(bundle.cluster, bundle.client, bundle.transaction))],
     ['Commands in its bundle', bundle && String(bundle.heads.length)],
     ['Log index', String((record ?? batch!).logIndex)],
     ['SHA-256 of the signed bytes', record && toHex(record.digest)],

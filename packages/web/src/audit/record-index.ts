@@ -223,7 +223,9 @@ export class RecordIndex {
 export function isShown({ leafKind, namespace, verdict }: RowKind, { show, namespace: wanted }: RowFilter): boolean {
   if (show === 'keys' && !keyKinds.has(leafKind)) return false
   if (show === 'records' && leafKind !== leafKinds.commandBundle) return false
-  if (show === 'rejected' && (verdict === undefined || verdict === verdicts.applied)) return false
+  // A prepared command is applied by a later leaf if its transaction commits.
+  const isRejected = verdict !== undefined && verdict !== verdicts.applied && verdict !== verdicts.prepared
+  if (show === 'rejected' && !isRejected) return false
   if (wanted === undefined) return true
   return wanted.endsWith('/*') ? namespace?.startsWith(wanted.slice(0, -1)) === true : namespace === wanted
 }

@@ -186,18 +186,25 @@ export class RecordsView {
 
 const valueOf = (event: Event): string => (event.target as HTMLInputElement | HTMLSelectElement).value
 
-const drawRow = ({ position, logTime, what, client, applied, reason }: RecordRow): TemplateResult =>
+type RowVerdict = Pick<RecordRow, 'applied' | 'prepared' | 'reason'>
+const classOf = ({ applied, prepared }: RowVerdict): string => (applied || prepared ? 'verdict' : 'verdict bad')
+const wordsOf = ({ applied, prepared, reason }: RowVerdict): string =>
+  applied ? 'applied' : prepared ? 'prepared' : `rejected: ${reason}`
+const sentenceOf = ({ applied, prepared, reason }: RowVerdict): string =>
+  applied ? 'Applied' : `${prepared ? 'Prepared' : 'Rejected'}. ${reason}.`
+
+const drawRow = ({ position, logTime, what, client, ...row }: RecordRow): TemplateResult =>
   html`<span class="position">${position}</span>
     <span class="time">${logTime === undefined ? '' : momentText(logTime).replace(' UTC', '')}</span>
     <span class="what">${what}</span> <span class="client">${client}</span>
-    <span class=${applied ? 'verdict' : 'verdict bad'}>${applied ? 'applied' : `rejected: ${reason}`}</span>`
+    <span class=${classOf(row)}>${wordsOf(row)}</span>`
 
 const hint = (count: number): TemplateResult =>
   html`<p class="about">${count === 0 ? 'No records match these filters.' : 'Select a record to see its details.'}</p>`
 
-const detailsView = ({ position, logTime, what, applied, reason, fields }: RowDetails): TemplateResult =>
+const detailsView = ({ position, logTime, what, fields, ...row }: RowDetails): TemplateResult =>
   html`<h3>${what}</h3>
-    <p class=${applied ? 'verdict' : 'verdict bad'}>${applied ? 'Applied' : `Rejected. ${reason}.`}</p>
+    <p class=${classOf(row)}>${sentenceOf(row)}</p>
     <dl>
       <dt>Position</dt>
       <dd><code>${position}</code></dd>

@@ -114,6 +114,7 @@ function formatEntry(entry: Omit<WatchEntry, 'receipt' | 'resume'>): string {
     verdictName,
     `${namespace} ${op}`,
     ...contentOf(entry),
+    ...(entry.transaction === undefined ? [] : [`(transaction ${entry.transaction.slice(0, 8)})`]),
   ].join('  ')
 }
 
