@@ -39,14 +39,14 @@ export const wantedKeysMax = 64
  * In a group: routing keys whose write has met the locks of checks, oldest first. Until the write succeeds or the log time has
  * passed, no further check locks them. The empty key stands for the erasure of a subject, which waits for all locks.
  */
-export const storedWantedKeys = array(record('wanted-key', { key: [1, place], until: [2, timeMs] }), wantedKeysMax, 1)
+export const storedWantedKeys = array(record('wanted-key', { key: [1, place], until: [2, uint()] }), wantedKeysMax, 1)
 
 /** In the root log: a decided transaction, under its id. It counts as absent after this log time. */
-export const storedDecision = record('stored-decision', { until: [1, timeMs] })
+export const storedDecision = record('stored-decision', { until: [1, uint()] })
 
 /** In the root log: the answer to a `decide-request`, under its digest. It counts as absent after `until`. */
 export const storedDecideAnswer = record('stored-decide-answer', {
-  until: [1, timeMs],
+  until: [1, uint()],
   leaf: [2, uint()],
   verdicts: [3, array(uint(0xff), decisionsPerRequestMax, 1)],
 })

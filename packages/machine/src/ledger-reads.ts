@@ -1,5 +1,8 @@
 /** Reads of the replicated state. A log answers only while it serves data, and only for the keys in its range. */
+import { compareBytes, emptyBytes, equalBytes, utf8ToString } from '@cipherlog/core'
 import { storedValue, type CellProof, type StoredEnvelope, type StoredKeyUse } from '@cipherlog/format'
+import { lockModes } from '@cipherlog/format/transaction-state'
+import { routingKeyOf } from '@cipherlog/registry'
 import { givenNames } from './cells/cell-names.ts'
 import { isGone, newestValue } from './state/newest-value.ts'
 import { checkServes, type PlanContext } from './plan/context.ts'
@@ -7,7 +10,7 @@ import { listEnvelopes, readableEnvelope, type ListedEnvelope } from './plan/rew
 import { openSessions, session, type StoredAnswer } from './state/sessions.ts'
 import { pairsInRange } from './logs/served-pairs.ts'
 import { stateKeys } from './state/state-keys.ts'
-import { decodeStored } from './state/state.ts'
+import { decodeStored, readStored } from './state/state.ts'
 
 export class LedgerReads {
   readonly #context: PlanContext
@@ -48,6 +51,40 @@ export class LedgerReads {
       const isHere = !isGone(decodeStored(storedValue, value), Math.max(now, this.#logTime()), this.#context.envelopes)
       if (isHere) yield [key.subarray(keyAt), value]
     }
+  }
+
+  /**
+   * The digests of the prepared bundles that a linearizable read of a key must wait for. The transaction of a write may have
+   * been acknowledged already. A transaction that has found a value may still commit, so no reader may learn before then
+   * that the value has expired.
+   * @param now - as for {@link LedgerReads.value}.
+   */
+  locksOn(namespace: string, key: Uint8Array, now: number): Uint8Array[] {
+    const { locks, state, envelopes } = this.#context
+    const held = locks.size === 0 ? undefined : locks.held(routingKeyOf(namespace, key))
+    if (held === undefined || held.mode === lockModes.absent) return []
+    const value = readStored(state, stateKeys.value(namespace, key), storedValue)
+    const hasValue = value !== undefined && !isGone(value, Math.max(now, this.#logTime()), envelopes)
+    return held.mode === lockModes.present && hasValue ? [] : [...held.holders.values()]
+  }
+
+  /**
+   * As {@link LedgerReads.locksOn}, for all keys of a range, including those that have no value yet.
+   * @param range - as for {@link LedgerReads.values}. Without a namespace, it holds all keys of the log.
+   */
+  locksIn(
+    { namespace, prefix, after }: { namespace?: string | undefined; prefix?: Uint8Array; after?: Uint8Array },
+    now: number,
+  ): Uint8Array[] {
+    const { locks } = this.#context
+    if (locks.size === 0) return []
+    const start = namespace === undefined ? emptyBytes : routingKeyOf(namespace, prefix)
+    const passed = namespace === undefined ? emptyBytes : routingKeyOf(namespace, after)
+    return [...locks.heldKeys].flatMap(({ key }) => {
+      if (!equalBytes(key.subarray(0, start.length), start) || compareBytes(key, passed) <= 0) return []
+      const separator = key.indexOf(0)
+      return this.locksOn(utf8ToString(key.subarray(0, separator)), key.subarray(separator + 1), now)
+    })
   }
 
   envelope(id: Uint8Array): StoredEnvelope | undefined {

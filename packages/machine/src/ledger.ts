@@ -65,6 +65,8 @@ import { stateKeys } from './state/state-keys.ts'
 import { decodeStored, type State } from './state/state.ts'
 import { type StateMachine } from './machines/state-machine.ts'
 import { VersionUses, type UsedVersion } from './state/version-uses.ts'
+import { DecisionChain } from './transactions/decision-chain.ts'
+import { Locks } from './transactions/locks.ts'
 
 export interface LedgerOptions {
   readonly evaluator: CellEvaluator
@@ -83,7 +85,10 @@ export interface LedgerSnapshot extends Pick<
   readonly pairs: ReturnType<typeof snapshotPairs>
 }
 
-type LedgerParts = Pick<PlanContext, 'registry' | 'state' | 'cells' | 'seen' | 'log'>
+type LedgerParts = Pick<PlanContext, 'registry' | 'state' | 'cells' | 'seen' | 'log'> & {
+  /** Default: none, as in every log that begins. */
+  readonly locks?: Locks
+}
 
 /** A ledger with its first two leaves. */
 export interface BegunLedger {
@@ -101,6 +106,7 @@ const stopsBefore: ReadonlySet<string> = new Set(['ERR_RULES_UNKNOWN', 'ERR_MACH
 /** Entries that cannot be quarantined, because later entries build on them. */
 const groupEntryKinds: ReadonlySet<number> = new Set([
   ...[entryKinds.handOver, entryKinds.checkpoints, entryKinds.order, entryKinds.members, entryKinds.registry],
+  entryKinds.decisions,
 ])
 
 export class Ledger {
@@ -127,7 +133,7 @@ export class Ledger {
   #closing = false
 
   private constructor(
-    { registry, state, cells, seen, log }: LedgerParts,
+    { registry, state, cells, seen, log, locks = new Locks(state) }: LedgerParts,
     { machines, rootOfBatch }: LedgerOptions,
     { tree, appliedIndex, logTime }: { tree: LeafTree; appliedIndex: number; logTime: number },
   ) {
@@ -148,6 +154,8 @@ export class Ledger {
       idempotencyKeys: new IdempotencyKeys(state, this.generation),
       versionUses: new VersionUses(state, registry),
       endedSessions: new EndedSessions(),
+      locks,
+      decisionChain: new DecisionChain(state),
       log,
       group: this.group,
       generation: this.generation,
@@ -219,7 +227,7 @@ export class Ledger {
     const cells = await Cells.open(state, options.evaluator, { kept: log.kept, cellCount: stored.cellCount })
     invariant(cells.cellCount === stored.cellCount, 'The state store lacks cells.', { stored: stored.cellCount })
     const { appliedIndex, logTime } = stored
-    const ledger = new Ledger({ registry, state, cells, seen, log }, options, {
+    const ledger = new Ledger({ registry, state, cells, seen, log, locks: await Locks.open(state) }, options, {
       tree: new LeafTree(stored),
       appliedIndex,
       logTime,
@@ -441,7 +449,7 @@ export class Ledger {
     if (batch.length === 0) return undefined
     // Stays set if a sum fails, because the node must then stop.
     this.#closing = true
-    const { cells, seen, state, log, erasures, versionUses } = this.#context
+    const { cells, seen, state, log, erasures, versionUses, decisionChain } = this.#context
     await erasures.settle(positionOf(this, this.#tree.size))
     await cells.settle()
     this.#closing = false
@@ -461,6 +469,7 @@ export class Ledger {
       stateRoot: onTrust === undefined ? computed : onTrust.stateRoot,
       registryHead: this.registry.head,
       rulesVersion: this.registry.rulesVersion,
+      decisions: decisionChain.close(firstLeaf, stamp.logTime),
     })
     const path = this.#tree.nextPath()
     const leaf = this.#append(leafKinds.batchRecord, {
@@ -617,6 +626,11 @@ export class Ledger {
   /** The erasures of this log and its predecessors. */
   get erasures(): Erasures {
     return this.#context.erasures
+  }
+
+  /** The bundles that are prepared for transactions. Only a group has any. */
+  get locks(): Pick<Locks, 'size' | 'all' | 'of' | 'proposalOf'> {
+    return this.#context.locks
   }
 
   /** The usage of each active key version. Empty in a log that serves no data. */

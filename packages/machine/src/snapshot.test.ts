@@ -360,6 +360,6 @@ describe('a snapshot that somebody made wrong', () => {
     for (const found of letters.filter((letter) => letter !== 'D')) {
       expect([found, recordProblem(utf8(found), new Uint8Array(0))]).not.toEqual([found, 'is of an unknown kind'])
     }
-    expect(recordProblem(utf8('w'), new Uint8Array(0))).toBe('is of an unknown kind')
+    expect(recordProblem(utf8('?'), new Uint8Array(0))).toBe('is of an unknown kind')
   })
 })

@@ -31,7 +31,7 @@ export {
   type KeyRange,
   type RootAttestation,
 } from './verify/group-directory.ts'
-export { syncRegistry, type SyncedEvent, type SyncedRegistry } from './verify/root-attestation.ts'
+export { openRootRecord, syncRegistry, type SyncedEvent, type SyncedRegistry } from './verify/root-attestation.ts'
 export {
   afterAnswer,
   answerKind,
@@ -192,4 +192,4 @@ export {
   type RootWord,
 } from './deprecated.ts'
 export { checkRuleOfNamespace, hasRule, ownCircuitsSince, problemOfOwnCircuitId } from './model/own-circuits.ts'
-export { checkOperation, grantsOfCheck, isCheck } from './model/checks.ts'
+export { checkOperation, grantsOfCheck, isCheck, transactOperation } from './model/checks.ts'

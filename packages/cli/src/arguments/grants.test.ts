@@ -13,6 +13,7 @@ describe('parseGrant()', () => {
       'adjust',
       'rekey',
       'read',
+      'transact',
     ])
   })
 

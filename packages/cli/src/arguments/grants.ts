@@ -9,13 +9,23 @@ import { UsageError } from '../exit-codes.ts'
 import { withGuest } from '../session.ts'
 
 /**
- * The operations of the built-in state machines, plus `envelope`, which every writer of sealed values needs, and
- * `read`, which even writers need to read a namespace that is not public.
+ * The operations of the built-in state machines, plus `envelope`, which every writer of sealed values needs, `read`,
+ * which even writers need to read a namespace that is not public, and `transact`, which locks keys across groups.
  */
-const allOperations: readonly string[] = ['envelope', 'put', 'delete', 'append', 'add', 'adjust', 'rekey', 'read']
+const allOperations: readonly string[] = [
+  'envelope',
+  'put',
+  'delete',
+  'append',
+  'add',
+  'adjust',
+  'rekey',
+  'read',
+  'transact',
+]
 /** Granted only by name, so that operators choose each voter and trustee. */
 const pollOperations: readonly string[] = ['vote', 'open']
-const writesNoEnvelope: readonly string[] = ['add', 'adjust', 'rekey', 'read', 'erase', ...pollOperations]
+const writesNoEnvelope: readonly string[] = ['add', 'adjust', 'rekey', 'read', 'transact', 'erase', ...pollOperations]
 
 /** Erasure is irreversible, so it is granted only by name, and to the client of the cluster's owner. */
 const eraseOperation = 'erase'

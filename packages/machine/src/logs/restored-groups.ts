@@ -19,7 +19,7 @@ import { storedGroup, storedLastOrder } from '@cipherlog/format/group-state'
 import { openGroupStart, originOfGroup, successorId, type Registry } from '@cipherlog/registry'
 import { type Directory } from './directory.ts'
 import { type Successor } from './log-role.ts'
-import { groupKeys, groupPrefixes, stateKeys, statePrefixes } from '../state/state-keys.ts'
+import { groupKeys, groupPrefixes, stateKeys, statePrefixes, transactionKeys } from '../state/state-keys.ts'
 import { clear, decodeStored, type State } from '../state/state.ts'
 import { readSuccessors, writeSuccessors } from './successors.ts'
 
@@ -83,6 +83,8 @@ export function restoreGroups(
   })
   state.put(groupKeys.lastOrder, encode(storedLastOrder, [firstOrder + groups.length]))
   state.delete(groupKeys.handedOver)
+  // The links of the chain name leaves, which count from 0 again.
+  state.delete(transactionKeys.decisionChain)
   writeSuccessors(state, starts, { members, cellCount: 0 })
 }
 

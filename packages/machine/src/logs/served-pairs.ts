@@ -25,7 +25,7 @@ import { decodeStored, type ReadableState } from '../state/state.ts'
 type Pairs = Sequence<SnapshotPair>
 
 /** Kinds of records that the root log keeps once it has handed its data over. */
-const rootLetters = 'BEGLOadgrtu'
+const rootLetters = 'BEGLOXadgrtuwx'
 
 /**
  * The kinds of records whose keys begin with their routing key, each with the keys that belong to a range: values, names

@@ -3,10 +3,11 @@
  * is one row for each kind of key in state-keys.ts.
  */
 import { decode, DecodeError, encode, equalBytes, readU64, type Codec } from '@cipherlog/core'
-import { labelledHash, labels } from '@cipherlog/crypto/hash'
+import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import {
   groupEntry,
   keyEnvelope,
+  logEntry,
   memberAddress,
   storedCell,
   storedCellNames,
@@ -27,6 +28,13 @@ import {
 } from '@cipherlog/format'
 import { pollTally, storedVoter } from '@cipherlog/format/poll'
 import { storedVersionUse } from '@cipherlog/format/state'
+import {
+  storedDecideAnswer,
+  storedDecision,
+  storedDecisionChain,
+  storedLock,
+  storedWantedKeys,
+} from '@cipherlog/format/transaction-state'
 import { isSubjectRecord } from '../state/envelopes.ts'
 import {
   storedCut,
@@ -103,6 +111,12 @@ const kinds: Readonly<Record<string, RecordKind>> = {
   R: kind(9, storedFollowedEvent),
   H: kind(33, storedClientSessions, ({ highWaterMark, open }) => open.every((number) => number <= highWaterMark)),
   S: kind(41, storedSession, ({ number }, key) => number === readU64(key, 33)),
+  b: kind(33, logEntry, ([signed], key) => equalBytes(sha256(signed), key.subarray(1))),
+  l: kind(33, storedLock),
+  W: kind(1, storedWantedKeys),
+  w: kind(33, storedDecideAnswer),
+  x: kind(17, storedDecision),
+  X: kind(1, storedDecisionChain),
 }
 
 /** The letters of all kinds, in order of key. */

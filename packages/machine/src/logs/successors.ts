@@ -21,7 +21,14 @@ import { type KeyRange } from '@cipherlog/registry'
 import { inheritKeyUses, keyUseLogs, keyUsesMissing } from '../state/idempotency-keys.ts'
 import { putMemberAddresses } from '../state/member-addresses.ts'
 import { type Successor } from './log-role.ts'
-import { groupKeys, groupPrefixes, stateKeys, statePrefixes } from '../state/state-keys.ts'
+import {
+  groupKeys,
+  groupPrefixes,
+  stateKeys,
+  statePrefixes,
+  transactionKeys,
+  transactionPrefixes,
+} from '../state/state-keys.ts'
 import { clear, decodeStored, pairs, readStored, type State } from '../state/state.ts'
 import { routedRanges } from './served-pairs.ts'
 import { mergeStates, type RightGroup } from './merge-states.ts'
@@ -99,6 +106,9 @@ export async function becomeSuccessor(
   const { seen, quarantines, memberAddresses, quotas } = statePrefixes
   for (const prefix of [seen, quarantines, memberAddresses, quotas, groupPrefixes.entries]) await clear(state, prefix)
   for (const key of [groupKeys.successors, groupKeys.lastOrder, groupKeys.handedOver]) state.delete(key)
+  // The root log may have decided transactions by now. A group has locks here only if operators restore it after its loss.
+  for (const prefix of Object.values(transactionPrefixes)) await clear(state, prefix)
+  for (const key of [transactionKeys.wanted, transactionKeys.decisionChain]) state.delete(key)
   // The root log may be further ahead. The successor syncs the later key events like any group.
   for (const [key] of await pairs(state, statePrefixes.keyEvents)) {
     if (readU64(key, 1) > start.registryHead.number) state.delete(key)

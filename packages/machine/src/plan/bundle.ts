@@ -4,13 +4,12 @@
  * applied.
  *
  * Order of a command's checks: notAfter, revoked, grant, command (form), epoch, nameKey, limit (quota), gate, proof,
- * repeated (idempotency key), envelope, machine. The checks up to the gate do not depend on earlier commands of the
+ * repeated (idempotency key), locked, envelope, machine. The checks up to the gate do not depend on earlier commands of the
  * bundle, so all needed proofs are known before any is checked.
  */
 import {
   decode,
   DecodeError,
-  encode,
   equalBytes,
   invariant,
   RefusedError,
@@ -23,8 +22,6 @@ import { inspectBfvCiphertext, type BfvSuiteNumber } from '@cipherlog/crypto/eva
 import {
   joinTrailBodies,
   keyEnvelope,
-  leafKinds,
-  leafRecord,
   suites,
   verdicts,
   type CommandBodies,
@@ -69,6 +66,16 @@ import { acceptsTransition } from './transition.ts'
 import { checkSequence, recordBundle } from '../state/sessions.ts'
 import { knowsOperation, type CommandContext } from '../machines/state-machine.ts'
 import { Transaction } from '../state/state.ts'
+import {
+  canLock,
+  checkKnowsTransactions,
+  lockPart,
+  lockQuotaBytes,
+  passesLocks,
+  verdictOfPart,
+} from '../transactions/prepare.ts'
+import { planSecondLeaf } from '../transactions/second-leaf.ts'
+import { leafOfBundle, type BundleEntry } from './bundle-leaf.ts'
 
 /** Cost of a command that no machine handles: an envelope, or a rejected one. */
 const commandCostMs = 0.02
@@ -89,6 +96,12 @@ export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanM
   const { logTime, quarantined, admission } = mode
   const opened = mode.opened ?? openBundle(proposal)
   const { bundle, digest } = opened
+  const { transaction } = bundle
+  if (transaction !== undefined) {
+    checkKnowsTransactions(context)
+    const lock = context.locks.of(digest)
+    if (lock?.committed === true) return planSecondLeaf(context, proposal, { opened, lock }, mode)
+  }
   checkServes(context.log)
   checkDestination(context, opened)
   const { verdictsOnTrust } = proposal
@@ -114,7 +127,7 @@ export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanM
       admission: { owner: toHex(bundle.client), costMs: 0, proofsOfRejected: [], inadmissible: undefined },
       opened,
       run: (_proofs, stamp, leaf) =>
-        recordDecided(context, { proposal, bundle, digest, quarantined }, verdictsOnTrust, stamp, leaf),
+        recordDecided(context, { proposal, opened, quarantined }, verdictsOnTrust, stamp, leaf),
     }
   }
 
@@ -124,10 +137,20 @@ export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanM
       ? verdicts.notAfter
       : client.revoked !== undefined
         ? verdicts.revoked
-        : verdicts.applied
+        : // The verdict of a part may change until it is applied, so a leader checks its gates and proofs in any case.
+          transaction === undefined || admission
+          ? verdicts.applied
+          : verdictOfPart(context, opened, transaction, logTime)
   const quota = new QuotaUse(state, bundle.client, logTime)
   const proofs: NeededProof[] = []
-  const routes = new Routes({ registry, machines, versionUses, client: bundle.client, logTime })
+  const routes = new Routes({
+    registry,
+    machines,
+    versionUses,
+    client: bundle.client,
+    logTime,
+    isPart: transaction !== undefined,
+  })
   const commands = bundle.heads.map((head, i) =>
     planCommand(context, bundle, head, bodies[i]!, i, bundleVerdict, routes.of(head), quota, proofs),
   )
@@ -144,7 +167,7 @@ export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanM
     },
     opened,
     run: (proofsGood, stamp, leaf) =>
-      applyBundle(context, { proposal, bundle, digest, commands, quota, quarantined }, proofs, proofsGood, stamp, leaf),
+      applyBundle(context, { proposal, opened, commands, quota, quarantined }, proofs, proofsGood, stamp, leaf),
   }
 }
 
@@ -262,11 +285,14 @@ function planCommand(
   if (bundleVerdict !== verdicts.applied) return decided(bundleVerdict)
   if (route.namespace === undefined || route.grant === undefined) return decided(verdicts.grant)
   if (!acceptsForm(context.registry, bundle, head, route)) return decided(verdicts.command)
+  const isPart = bundle.transaction !== undefined
+  if (isPart && !canLock(head, route.namespace, context.registry.rulesVersion)) return decided(verdicts.command)
+  if (isPart && !route.mayLock) return decided(verdicts.grant)
   const erasesSubject = head.key === undefined && isErasure(head, route.namespace, context.registry.rulesVersion)
   if (erasesSubject && !route.coversKeyset) return decided(verdicts.grant)
   if (!route.acceptsEpoch) return decided(verdicts.epoch)
   if (hasOtherNameKey(context.registry, head, route)) return decided(verdicts.nameKey)
-  if (!quota.take(route.grant, head)) return decided(verdicts.limit)
+  if (!quota.take(route.grant, head, isPart ? lockQuotaBytes : 0)) return decided(verdicts.limit)
 
   const gateError = gate(context.registry, head, bodies)
   if (gateError !== undefined) return decided(verdicts.gate, gateError)
@@ -327,13 +353,6 @@ function gate(registry: Registry, head: CommandHead, bodies: CommandBodies): Cip
   }
 }
 
-interface BundleEntry {
-  readonly proposal: Proposal
-  readonly bundle: CommandBundle
-  readonly digest: Uint8Array
-  readonly quarantined: boolean
-}
-
 interface PlannedBundle extends BundleEntry {
   readonly commands: readonly PlannedCommand[]
   readonly quota: QuotaUse
@@ -347,7 +366,8 @@ function applyBundle(
   stamp: EntryStamp,
   leaf: number,
 ): LeafContent {
-  const { bundle, commands, quota } = planned
+  const { commands, quota } = planned
+  const { bundle } = planned.opened
   const { logTime } = stamp
   invariant(proofsGood.length === proofs.length, 'A bundle was applied without the results of its proofs.')
   const firstBadProof = proofsGood.indexOf(false)
@@ -366,6 +386,7 @@ function applyBundle(
     if (key !== undefined && keys.has(head.namespace, key)) return verdicts.repeated
     const changes = transaction.writes + context.cells.uncommitted
     const of = { leaf, command, logTime, args }
+    if (!passesLocks(context, bundle, head, of)) return verdicts.locked
     const result = applyCommand(context, bundle, head, bodies, route, transaction, of, subjects)
     if (key !== undefined && result === verdicts.applied) keys.add({ namespace: head.namespace, key, command })
     invariant(
@@ -388,6 +409,9 @@ function applyBundle(
       }
       context.cells.rollback()
       subjects.length = subjectsBefore
+    } else if (bundle.transaction !== undefined && isAtomic) {
+      // The changes were only a trial. The second leaf makes them.
+      decided.fill(verdicts.prepared, first)
     } else {
       transaction.commit()
       context.cells.commit()
@@ -404,38 +428,22 @@ function applyBundle(
     : content
 }
 
-/** Records the bundle as the last of its session, and makes its leaf. */
+/** Records the bundle as the last of its session, locks its keys if it is prepared, and makes its leaf. */
 function recordDecided(
   context: PlanContext,
-  { proposal, bundle, digest, quarantined }: BundleEntry,
+  entry: BundleEntry,
   decided: readonly number[],
   stamp: EntryStamp,
   leaf: number,
 ): LeafContent {
-  if (quarantined) context.quarantines.recordQuarantined({ index: stamp.logIndex, digest }, leaf)
-  context.versionUses.add(bundle.heads, decided)
-  context.erasures.decided(bundle.heads, decided)
+  const { proposal, opened } = entry
+  const { bundle, digest } = opened
   const answer = { leaf, digest, verdicts: decided }
   recordBundle(context.state, bundle, bundle.session, bundle.firstSequence, bundle.heads.length, answer)
-  return {
-    record: encode(leafRecord, {
-      kind: leafKinds.commandBundle,
-      group: context.group,
-      logIndex: stamp.logIndex,
-      logTime: stamp.logTime,
-      digest,
-      client: bundle.client,
-      session: bundle.session,
-      firstSequence: bundle.firstSequence,
-      sequenceCount: bundle.heads.length,
-      epochs: bundle.heads.map((head) => head.keyEpoch),
-      verdicts: [...decided],
-    }),
-    signed: proposal.signed,
-    trailBody: proposal.body,
-    digest,
-    verdicts: decided,
+  if (bundle.transaction !== undefined && decided[0] === verdicts.prepared) {
+    lockPart(context, opened, bundle.transaction, proposal)
   }
+  return leafOfBundle(context, entry, decided, stamp, leaf)
 }
 
 /**

@@ -21,6 +21,8 @@ import { type SeenTable } from '../state/seen-table.ts'
 import { type EndedSessions, type StoredAnswer } from '../state/sessions.ts'
 import { type State } from '../state/state.ts'
 import { type VersionUses } from '../state/version-uses.ts'
+import { type DecisionChain } from '../transactions/decision-chain.ts'
+import { type Locks } from '../transactions/locks.ts'
 
 /** The replicated state. Some parts of it have rules of their own, in a file each. */
 export interface PlanContext {
@@ -35,6 +37,8 @@ export interface PlanContext {
   readonly idempotencyKeys: IdempotencyKeys
   readonly versionUses: VersionUses
   readonly endedSessions: EndedSessions
+  readonly locks: Locks
+  readonly decisionChain: DecisionChain
   readonly log: RootLog | GroupLog
   readonly group: Uint8Array
   readonly generation: number

@@ -10,6 +10,7 @@ import { leafKinds, orderAnswer, unsignedLeaf, type OrderAnswer } from '@cipherl
 import { answerKind, isRightOf } from '@cipherlog/registry'
 import { type Proposal } from '../state/entry.ts'
 import { acceptUnsigned, checkNoBody, type PlanContext, type Planned } from './context.ts'
+import { checkNoLocks } from '../transactions/prepare.ts'
 
 /** The proposal of a `handOver` entry. */
 export function handOverProposal(answer: OrderAnswer): Proposal {
@@ -53,5 +54,6 @@ export function planAnswer(context: PlanContext, proposal: Proposal): Planned {
       { details: { order: answer.order } },
     )
   }
+  if (kind === leafKinds.handOver && answer.accepted) checkNoLocks(context, 'The hand-over')
   return acceptUnsigned(context, proposal, (leafIndex) => log.answer(answer, leafIndex))
 }

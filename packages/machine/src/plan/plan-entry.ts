@@ -12,6 +12,8 @@ import { planOpening } from './session-opening.ts'
 import { planCheckpoints, planOrder } from './order.ts'
 import { planQuarantine } from './quarantine.ts'
 import { planRegistry } from './root-sync.ts'
+import { planDecide } from '../transactions/decide.ts'
+import { planDecisions } from '../transactions/decisions.ts'
 
 /**
  * @param stamp - undefined at admission, when the entry is not in the log yet.
@@ -50,6 +52,10 @@ export function planEntry(
       return planOrder(context, proposal)
     case entryKinds.checkpoints:
       return planCheckpoints(context, proposal)
+    case entryKinds.decide:
+      return planDecide(context, proposal, mode)
+    case entryKinds.decisions:
+      return planDecisions(context, proposal)
     default:
       throw new RefusedError('ERR_KIND', `Entries of kind ${proposal.kind} cannot be proposed.`)
   }

@@ -7,10 +7,11 @@
 import { decode, emptyBytes, encode, equalBytes, PolicyError, RefusedError, VerificationError } from '@cipherlog/core'
 import { leafKinds, registryLeaf, unsignedLeaf, type GroupEntry, type RegistryLeaf } from '@cipherlog/format'
 import { followedEvents } from '@cipherlog/format/group-leaves'
-import { syncRegistry, type SyncedRegistry } from '@cipherlog/registry'
+import { syncRegistry } from '@cipherlog/registry'
 import { type Proposal } from '../state/entry.ts'
 import { acceptUnsigned, type PlanContext, type Planned, type PlanMode } from './context.ts'
 import { checkKnown } from './key-event.ts'
+import { checkNoLocks } from '../transactions/prepare.ts'
 
 /** The proposal of a `registry` entry. @param events - the signed key events since the last one, in order. */
 export function registryProposal(leaf: RegistryLeaf, events: readonly Uint8Array[]): Proposal {
@@ -29,7 +30,7 @@ export function planRegistry(context: PlanContext, proposal: Proposal, { logTime
   }
   const leaf = decode(registryLeaf, decode(unsignedLeaf, signed)[0])
   const events = body.length === 0 ? [] : decode(followedEvents, body)
-  const synced = checked(() => syncRegistry(registry, leaf, events, logTime))
+  const synced = checkedAttestation(() => syncRegistry(registry, leaf, events, logTime))
   log.checkNewer(synced)
   const own = synced.entries.find((entry) => equalBytes(entry.group, group))
   if (!synced.entries.every((entry) => entry === own || isNeighbour(own, entry))) {
@@ -42,6 +43,7 @@ export function planRegistry(context: PlanContext, proposal: Proposal, { logTime
   if (lastBackup !== undefined && lastBackup !== synced.events.at(-1)) {
     throw new RefusedError('ERR_GROUP_WORD', 'Key events follow a backup in the root log attestation; send them later.')
   }
+  if (synced.events.length > 0) checkNoLocks(context, 'Key events')
   for (const { event } of synced.events) checkKnown(event.operation, machines)
   return acceptUnsigned(context, proposal, (leafIndex) => log.sync(synced, logTime, leafIndex))
 }
@@ -53,9 +55,9 @@ function isNeighbour(own: GroupEntry | undefined, { group }: GroupEntry): boolea
 }
 
 /** Reports an invalid attestation as a refusal. Other errors, such as unknown rules, pass through and stop the node. */
-function checked(sync: () => SyncedRegistry): SyncedRegistry {
+export function checkedAttestation<T>(open: () => T): T {
   try {
-    return sync()
+    return open()
   } catch (cause) {
     if (!(cause instanceof VerificationError || cause instanceof PolicyError)) throw cause
     throw new RefusedError('ERR_GROUP_WORD', `The root log attestation is not valid: ${cause.message}`, {

@@ -8,7 +8,7 @@
 import { equalBytes } from '@cipherlog/core'
 import { type CommandHead, type Grant, type NamespaceDefinition } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
-import { grantsOfCheck, isCheck, type Registry } from '@cipherlog/registry'
+import { grantsOfCheck, isCheck, transactOperation, type Registry } from '@cipherlog/registry'
 import { eraseOperation } from '../state/erasures.ts'
 import { type Machines } from '../machines/built-in.ts'
 import { type StateMachine } from '../machines/state-machine.ts'
@@ -25,6 +25,8 @@ export interface Route {
    * them. False for other operations.
    */
   readonly coversKeyset: boolean
+  /** Whether the client may lock keys of the namespace. False outside a transaction. */
+  readonly mayLock: boolean
   /** Whether commands under the head's key version may be applied. */
   readonly acceptsEpoch: boolean
 }
@@ -35,6 +37,8 @@ interface RouteOptions {
   readonly versionUses: VersionUses
   readonly client: Uint8Array
   readonly logTime: number
+  /** Whether the bundle is the part of a transaction. */
+  readonly isPart: boolean
 }
 
 export class Routes {
@@ -47,7 +51,7 @@ export class Routes {
 
   of(head: CommandHead): Route {
     if (this.#last !== undefined && haveSameRoute(this.#last.head, head)) return this.#last.route
-    const { registry, machines, versionUses, client, logTime } = this.#options
+    const { registry, machines, versionUses, client, logTime, isPart } = this.#options
     const namespace = registry.namespace(head.namespace)
     const grantFor = (op: string) => registry.grantFor(client, head.namespace, op, logTime)
     const route = {
@@ -61,6 +65,7 @@ export class Routes {
           .namespaces()
           .filter(({ keyset }) => equalBytes(keyset, head.keyset))
           .every(({ name }) => registry.grantFor(client, name, head.op, logTime) !== undefined),
+      mayLock: isPart && grantFor(transactOperation) !== undefined,
       machine: namespace && machines.find(namespace),
       acceptsEpoch:
         registry.acceptsEpoch(head.keyset, head.keyEpoch, logTime) && !versionUses.hasEnded(head.keyset, head.keyEpoch),

@@ -30,10 +30,14 @@ export class QuotaUse {
     }
   }
 
-  /** Counts a command against its grant. Returns false and counts nothing if it would exceed the quota. */
-  take(grant: Grant, head: CommandHead): boolean {
+  /**
+   * Counts a command against its grant. Returns false and counts nothing if it would exceed the quota.
+   * @param extraBytes - counted beside the command's bodies.
+   */
+  take(grant: Grant, head: CommandHead, extraBytes = 0): boolean {
     const proofs = this.#proofs + (head.proof === undefined ? 0 : 1)
-    const bytes = this.#bytes + (head.ciphertext?.bytes ?? 0) + (head.proof?.bytes ?? 0) + (head.wraps?.bytes ?? 0)
+    const bodyBytes = (head.ciphertext?.bytes ?? 0) + (head.proof?.bytes ?? 0) + (head.wraps?.bytes ?? 0)
+    const bytes = this.#bytes + bodyBytes + extraBytes
     if (grant.proofsPerMinute !== undefined && head.proof !== undefined && proofs > grant.proofsPerMinute) return false
     if (grant.bytesPerMinute !== undefined && bytes > grant.bytesPerMinute) return false
     this.#proofs = proofs

@@ -6,7 +6,7 @@
  *
  * Invariant: the newest value of a name is never outdated.
  *
- * Values and idempotency keys also expire by log time alone (rules 3). Their records then count as absent. Snapshots
+ * Values, idempotency keys and the root log's decisions also expire by log time alone. Their records then count as absent. Snapshots
  * leave them out, and each replica deletes them at its own pace.
  */
 import { Batched, batchesOf, filtered, type Sequence } from '@cipherlog/core'
@@ -19,6 +19,7 @@ import {
   type SnapshotPair,
   type StoredValue,
 } from '@cipherlog/format'
+import { storedDecideAnswer, storedDecision } from '@cipherlog/format/transaction-state'
 import { routingKeyOf, rangeContains, type Registry } from '@cipherlog/registry'
 import { type Erasures } from './erasures.ts'
 import { type LogRole } from '../logs/log-role.ts'
@@ -115,8 +116,8 @@ export class Retention {
   }
 }
 
-/** First bytes of the keys of values and of idempotency keys. */
-const [values, keyUses] = [0x6b, 0x69]
+/** First bytes of the keys of values, of idempotency keys, of answers to requests to decide, and of decisions. */
+const [values, keyUses, decideAnswers, decisions] = [0x6b, 0x69, 0x77, 0x78]
 
 /**
  * Whether a replica may have deleted the record of a value. Where an older value of the name would come back, it stays.
@@ -127,6 +128,8 @@ export function mayBeDeleted(value: StoredValue, logTime: number): boolean {
 
 function isExpiredRecord([key, value]: readonly [Uint8Array, Uint8Array], logTime: number): boolean {
   if (key[0] === values) return mayBeDeleted(decodeStored(storedValue, value), logTime)
+  if (key[0] === decideAnswers) return decodeStored(storedDecideAnswer, value).until < logTime
+  if (key[0] === decisions) return decodeStored(storedDecision, value).until < logTime
   return key[0] === keyUses && isFree(decodeStored(storedKeyUse, value).logTime, logTime)
 }
 
@@ -155,7 +158,7 @@ export function deleteExpired(state: State, logTime: () => number): Batched<Uint
     return value !== undefined && isExpiredRecord([key, value], logTime())
   }
   async function* batches(): AsyncGenerator<Uint8Array[]> {
-    for (const letter of [keyUses, values]) {
+    for (const letter of [keyUses, values, decideAnswers, decisions]) {
       for await (const batch of batchesOf(state.iterate(Uint8Array.of(letter)))) {
         const expired = batch.filter((pair) => isExpiredRecord(pair, logTime()) && isStillExpired(pair[0]))
         for (const [key] of expired) state.delete(key)

@@ -1,7 +1,7 @@
 /**
  * The layout of keys in the state store: one letter for the kind, then the id of the record.
  *
- * `groupPrefixes` and `groupKeys` exist only in clusters with many logs.
+ * The keys of groups and of transactions exist only in clusters with many logs.
  */
 import { concatBytes, utf8, writeU64 } from '@cipherlog/core'
 
@@ -122,4 +122,26 @@ export const groupKeys = {
   clientSessions: (group: Uint8Array, client: Uint8Array) => concatBytes(groupPrefixes.clientSessions, group, client),
   session: (group: Uint8Array, client: Uint8Array, number: number) =>
     concatBytes(groupPrefixes.sessions, group, client, u64(number)),
+} as const
+
+export const transactionPrefixes = {
+  prepared: utf8('b'),
+  locks: utf8('l'),
+  decideAnswers: utf8('w'),
+  decisions: utf8('x'),
+} as const
+
+export const transactionKeys = {
+  /** In a group: a prepared bundle with its bodies. */
+  prepared: (digest: Uint8Array) => concatBytes(transactionPrefixes.prepared, digest),
+  /** In a group: the locks of a prepared bundle. */
+  lock: (digest: Uint8Array) => concatBytes(transactionPrefixes.locks, digest),
+  /** In a group: the keys that writers wait for. */
+  wanted: utf8('W'),
+  /** In the root log: the answer to a request to decide. */
+  decideAnswer: (digest: Uint8Array) => concatBytes(transactionPrefixes.decideAnswers, digest),
+  /** In the root log: a transaction that it has decided. */
+  decision: (id: Uint8Array) => concatBytes(transactionPrefixes.decisions, id),
+  /** In the root log: the head of its chain of decisions. */
+  decisionChain: utf8('X'),
 } as const

@@ -7,8 +7,11 @@ import { transactionsSince } from './rules.ts'
 
 export const checkOperation = 'check'
 
+/** The operation that a grant must name for a client to lock keys and to decide transactions across groups. */
+export const transactOperation = 'transact'
+
 /** A check reveals only a position, which the log shows to everyone. So any of these grants allows it. */
-export const grantsOfCheck: readonly string[] = ['transact', 'put', 'delete', 'read']
+export const grantsOfCheck: readonly string[] = [transactOperation, 'put', 'delete', 'read']
 
 /** Whether a command is a check. An application's own machine may have an operation of the same name. */
 export function isCheck(op: string, namespace: NamespaceDefinition | undefined, rulesVersion: number): boolean {

@@ -5,7 +5,7 @@
  *
  * Expiry and `seen` of an event were checked by the root log, which is the only log that can check them.
  */
-import { decode, equalBytes } from '@cipherlog/core'
+import { decode, equalBytes, VerificationError } from '@cipherlog/core'
 import {
   batchRecord as batchRecordCodec,
   formatVersion,
@@ -76,6 +76,24 @@ export function syncRegistry(
     events,
     entries: entries.map((entry) => openEntry(entry, attestation.batchRecord)),
   }
+}
+
+/**
+ * Checks a batch record of the root log, which may be ahead of the registry's key events.
+ * @throws VerificationError, PolicyError, DecodeError.
+ */
+export function openRootRecord(
+  registry: Registry,
+  { rootBatchRecord, tlogProof, policyChain }: Pick<RegistryLeaf, 'rootBatchRecord' | 'tlogProof' | 'policyChain'>,
+): Pick<Attestation, 'batchRecord' | 'treeSize'> {
+  const policy = policyChain === undefined ? undefined : openedPolicy(policyChain, registry)
+  return openAttestation(rootBatchRecord, tlogProof, {
+    verifyCheckpoint(note) {
+      const checkpoint = policy?.verifyCheckpoint(note) ?? checkpointOf(registry, note)
+      if (checkpoint.origin === registry.origin) return checkpoint
+      throw new VerificationError('ERR_VERIFY_GROUP', 'The checkpoint is of another generation of the root log.')
+    },
+  })
 }
 
 /**

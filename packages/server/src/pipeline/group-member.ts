@@ -42,6 +42,7 @@ import { RootSync } from './root/root-sync.ts'
 import { coreStart, emptyRaftState, openStores } from './snapshots/installation.ts'
 import { OwnSnapshots } from './snapshots/own-snapshots.ts'
 import { type SnapshotInstaller } from './snapshots/snapshot-installer.ts'
+import { Unlocker } from './transactions/unlocker.ts'
 import { inMemoryMarker } from './marker.ts'
 
 /** The parts that have to be read from the disk before a member can be built. */
@@ -69,6 +70,7 @@ export class GroupMember implements GroupEndpoint {
   readonly #lag: LagMonitor
   /** Undefined for the root log itself. */
   readonly #rootSync: RootSync | undefined
+  readonly #unlocker: Unlocker | undefined
   readonly cluster: ClusterControl
   #applied: AppliedState
   /** Answers from the applied state. An installed snapshot gets a new object, once the log continues from it. */
@@ -134,6 +136,7 @@ export class GroupMember implements GroupEndpoint {
     const trailFromOf = (peerId: string) => this.trailFromOf(peerId)
     this.cluster = new ClusterControl({ selfId, replicator, ledger, status, trailFromOf, clock })
     this.#rootSync = role.root && this.#createRootSync(role.root)
+    this.#unlocker = role.root && this.#createUnlocker(role.root)
     this.#recovery = new Recovery({
       selfId,
       stores,
@@ -260,6 +263,26 @@ export class GroupMember implements GroupEndpoint {
     })
   }
 
+  #createUnlocker(root: RootLog): Unlocker {
+    const { clock, logger } = this.#options
+    return new Unlocker({
+      ledger: () => this.ledger,
+      root,
+      isLeader: () => this.#phase === 'running' && this.replicator.leadingSince() !== undefined,
+      propose: (proposal, receipt) => this.#replica.propose({ ...proposal, receipt }),
+      clock,
+      logger,
+      onFatal: (error) => this.fail(error),
+    })
+  }
+
+  /** The voters of this log. For the root log also the members of all groups, because they sync its key events. */
+  get #boundByRules(): readonly string[] {
+    const groups = this.ledger.directory?.entries.filter(({ successors }) => successors === undefined) ?? []
+    const members = groups.flatMap(({ members: set, order }) => [...set.members, order?.member ?? []].flat())
+    return [...this.#members.voters, ...members.map(({ peerId }) => toHex(peerId))]
+  }
+
   #createReplica(resumed: Resumed): Replica {
     const options = this.#options
     const { stores, members, rulesVersionOf } = options
@@ -292,7 +315,7 @@ export class GroupMember implements GroupEndpoint {
         pendingProposalsMax: options.pendingProposalsMax,
         unappliedCostMsMax: options.unappliedCostMsMax,
         version: options.version,
-        votersSupport: () => Math.min(...this.#members.voters.map((voter) => rulesVersionOf(voter) ?? 1)),
+        votersSupport: () => Math.min(...this.#boundByRules.map((peer) => rulesVersionOf(peer) ?? 1)),
         members: () => members().map((member) => ({ ...member, trailFrom: this.trailFromOf(member.peerId) })),
         condition: () => ({
           membership: this.membership,
@@ -303,7 +326,11 @@ export class GroupMember implements GroupEndpoint {
         logger: options.logger,
         observer: options.observer,
         onMembersChanged: options.onMembersChanged,
-        onClosed: (closed) => this.ownSnapshots.batchClosed(closed),
+        onClosed: (closed) => {
+          this.ownSnapshots.batchClosed(closed)
+          // A client decides once it has the receipt of this batch, which is often before the next tick.
+          this.#unlocker?.tick()
+        },
         onPersisted: (logIndex) => this.ownSnapshots.persisted(logIndex),
         onFatal: (error) => this.fail(error),
       },
@@ -438,6 +465,7 @@ export class GroupMember implements GroupEndpoint {
     this.#sharing.exchange.tick()
     if (this.#phase !== 'running' || this.#installer.isReplacing) return
     this.#rootSync?.tick()
+    this.#unlocker?.tick()
     this.#sharing.backfill.tick()
     this.#publishing.tick()
     this.#lag.tick()

@@ -446,6 +446,11 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     return this.#publisher.publishedSize
   }
 
+  /** Whether a checkpoint of at least this size is published, within `waitMs`. */
+  published(size: number, waitMs: number): Promise<boolean> {
+    return this.#publisher.published(size, waitMs)
+  }
+
   /** When a quorum had signed the newest published checkpoint, in seconds since the Unix epoch; 0: there is none. */
   get checkpointTimeSeconds(): number {
     return this.#publisher.publishedTimeSeconds

@@ -99,8 +99,11 @@ export function createApiService(options: ApiServiceOptions): ServiceImpl<typeof
 /** Checks a proposal and counts it against the budget. Every protocol proposes through this function. */
 export function createPropose({ node, budget, logger }: ProposeOptions): Propose {
   return async ({ kind, signed, body, receipt, traceparent }, target = node) => {
-    if (kind < 1 || kind > 4) {
-      throw badRequest('kind', 'must be 1 (key event), 2 (session opening), 3 (command bundle) or 4 (quarantine)')
+    if ((kind < 1 || kind > 4) && kind !== 9) {
+      throw badRequest(
+        'kind',
+        'must be 1 (key event), 2 (session opening), 3 (command bundle), 4 (quarantine) or 9 (request to decide)',
+      )
     }
     checkBytes('signed', signed, 1, signedBytesMax)
     checkBytes('body', body, 0, kind === 3 ? bodiesBytesMax : 0)

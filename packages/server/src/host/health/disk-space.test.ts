@@ -16,7 +16,10 @@ function testDisk(freeBytes: number) {
   const monitor = new DiskSpaceMonitor({ selfId: 'a1', directory: '/', clock, spaceOf })
   const refusal = (kind: number) => {
     // The admission of the pipeline is not reached with a ledger that refuses everything.
-    const ledger = { plan: () => ({ outcome: 'refused', error: new Error('the ledger was asked') }) }
+    const ledger = {
+      locks: { size: 0 },
+      plan: () => ({ outcome: 'refused', error: new Error('the ledger was asked') }),
+    }
     return monitor
       .admit(...([ledger, {}, { kind }] as unknown as Parameters<DiskSpaceMonitor['admit']>))
       .catch((e: Error) => e)

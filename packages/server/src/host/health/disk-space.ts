@@ -12,7 +12,7 @@ import { groupFolders } from '@cipherlog/storage'
 import { type Registry } from 'prom-client'
 import { type DiskStatus } from '../../node-api.ts'
 import { type DiskUse } from '../../pipeline/placement/own-report.ts'
-import { admit, type Admitted } from '../../pipeline/propose/admission.ts'
+import { admit, isSecondLeaf, type Admitted } from '../../pipeline/propose/admission.ts'
 import { type Problem } from '../../problem.ts'
 import { scrapedGauge } from '../telemetry/metrics.ts'
 
@@ -188,7 +188,8 @@ export class DiskSpaceMonitor implements DiskUse {
   readonly admit: typeof admit = async (ledger, verifier, proposal, reserve, context): Promise<Admitted> => {
     const { kind } = proposal
     const isCommand = kind === entryKinds.commandBundle || kind === entryKinds.sessionOpening
-    if (!this.#isShort || !isCommand) return admit(ledger, verifier, proposal, reserve, context)
+    if (!this.#isShort || !isCommand || isSecondLeaf(ledger, proposal))
+      return admit(ledger, verifier, proposal, reserve, context)
     throw new RefusedError(
       'ERR_DISK_FULL',
       `The disk of the leader has ${inMegabytes(this.#space!.freeBytes)} left, so it refuses commands; free up space, or let another replica lead.`,

@@ -33,6 +33,8 @@ const proposalKinds: ReadonlySet<number> = new Set([
   entryKinds.order,
   entryKinds.members,
   entryKinds.registry,
+  entryKinds.decide,
+  entryKinds.decisions,
 ])
 
 /** The kinds of entries that operators can quarantine. */
@@ -40,6 +42,7 @@ const quarantinableKinds: ReadonlySet<number> = new Set([
   entryKinds.keyEvent,
   entryKinds.sessionOpening,
   entryKinds.commandBundle,
+  entryKinds.decide,
 ])
 
 /** Entries are taken from the log in pieces of about this size. */

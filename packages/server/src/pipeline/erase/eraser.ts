@@ -6,7 +6,7 @@
  *    published checkpoint covers the erasure, so that a copy of the trail shows why a body is missing.
  * 2. A snapshot is taken, and the older ones are removed.
  * 3. The write-ahead log before the snapshot is removed.
- * 4. The state store rewrites the files that held wrapped keys.
+ * 4. The state store rewrites the files that held wrapped keys and prepared bundles.
  * 5. Other replicas and nodes that have the predecessors do the same (earlier-logs.ts).
  *
  * A new log carries out the erasures of its predecessors once more, as if its first leaf were an erasure. Their
@@ -179,7 +179,8 @@ export class Eraser {
     this.#step = 'log'
     if (!(await dropLog(manifest.index))) return undefined
     this.#step = 'state'
-    return (await applied().state.purge(envelopePrefix)) ? manifest : undefined
+    for (const prefix of [envelopePrefix, preparedPrefix]) if (!(await applied().state.purge(prefix))) return undefined
+    return manifest
   }
 
   /**
@@ -272,6 +273,9 @@ async function lacksErased(
 
 /** The key prefix of envelopes in the state. They contain the wrapped keys. */
 const envelopePrefix = Uint8Array.of(0x65)
+
+/** The key prefix of the bundles that transactions have prepared. They contain the bodies. */
+const preparedPrefix = Uint8Array.of(0x62)
 
 /** Whether `newest` comes after the last completed erasure. */
 function isBehind(newest: StoredErasure, done: StoredErasure | undefined): boolean {

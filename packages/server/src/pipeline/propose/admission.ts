@@ -4,6 +4,7 @@
  * for their proofs or gates.
  */
 import { equalBytes, RefusedError } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
 import { entryKinds } from '@cipherlog/format'
 import { type Admission, type Ledger, type NeededProof, type Proposal, type StoredAnswer } from '@cipherlog/machine'
 import { type ProofVerifier } from '@cipherlog/proof'
@@ -23,7 +24,7 @@ export type Reserve = (work: Pick<Admission, 'owner' | 'costMs'>) => void
 
 /** The facts about the cluster and this replica that admission needs. */
 export interface AdmissionContext {
-  /** The newest rules that every voter claims to support. */
+  /** The newest rules that every voter, and every member of a group, claims to support. */
   readonly votersSupport: () => number
   /** The entry before which this replica has paused; undefined while it applies. */
   readonly pausedAt: () => number | undefined
@@ -57,6 +58,11 @@ export async function admit(
   return { outcome: 'admitted', payload: encodeEntry(proposal), admitted: { proposal, opened: plan.opened } }
 }
 
+/** Whether a proposal applies a committed transaction. A leader must never keep it out, or its locks would stay. */
+export function isSecondLeaf({ locks }: Pick<Ledger, 'locks'>, { kind, signed }: Proposal): boolean {
+  return kind === entryKinds.commandBundle && locks.size > 0 && locks.of(sha256(signed))?.committed === true
+}
+
 async function checkProofs(verifier: ProofVerifier, proofs: readonly NeededProof[]): Promise<void> {
   const firstBad = (await verifier.verify(proofs, { stopAtFirstFailure: true })).indexOf(false)
   if (firstBad === -1) return
@@ -76,7 +82,7 @@ function inadmissibleError({ command, error }: NonNullable<Admission['inadmissib
   })
 }
 
-/** A voter that does not support the rules would stop at the event. */
+/** A replica that does not support the rules would stop at the event, in the root log and in each of its groups. */
 function checkRules({ rulesVersion }: Admission, { votersSupport }: AdmissionContext): void {
   if (rulesVersion === undefined || rulesVersion <= votersSupport()) return
   throw new RefusedError(

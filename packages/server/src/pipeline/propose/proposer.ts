@@ -94,7 +94,8 @@ export class Proposer {
     observer.pending(this.pending.size)
     if (outcome.outcome === 'refused') throw outcome.error
     if (this.#options.ledger.erasures.arePending) await this.#endBatch()
-    if (proposal.receipt) wantMark()
+    // Groups learn of a decision from a checkpoint, and hold their locks until then.
+    if (proposal.receipt || proposal.kind === entryKinds.decide) wantMark()
     try {
       return this.answer(outcome.answer, outcome.outcome === 'duplicate')
     } catch (error) {

@@ -14,6 +14,7 @@ import { type EndedLogs } from './ended-logs.ts'
 import { type ReadPermission } from './read-permission.ts'
 import { knownLeaf, type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
 import { keyPattern, packLeaves } from '../erase/erased-leaves.ts'
+import { type LockWaits } from '../transactions/lock-waits.ts'
 
 const searchMsMax = 200
 
@@ -22,6 +23,7 @@ export interface HistoryReadsOptions {
   readonly clock: Pick<Clock, 'monotonic'>
   readonly ended: EndedLogs
   readonly permission: ReadPermission
+  readonly locks: LockWaits
   readonly semaphore: Semaphore
   readonly leaves: ValueLeaves
 }
@@ -34,9 +36,10 @@ export class HistoryReads {
   }
 
   async history({ reader, bytesMax, knownLeaves, withErased = false, ...query }: HistoryRequest): Promise<KeyHistory> {
-    const { ledger, clock, permission } = this.#options
+    const { ledger, clock, permission, locks } = this.#options
     const { before, ...asked } = query
     await permission.admit(reader, { call: readCalls.history, ...asked, ...before })
+    if (query.linearizable && locks.mayWait) await locks.forKeys(query.namespace, [query.key])
     const appliedLeafCount = ledger.treeSize
     const deadline = clock.monotonic() + searchMsMax
     const found: ProvenCommand[] = []

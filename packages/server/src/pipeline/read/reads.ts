@@ -66,6 +66,7 @@ import { ValueLeaves } from './value-leaves.ts'
 import { ValueReads } from './value-reads.ts'
 import { steadyNow } from '../steady-clock.ts'
 import { checkpointIn } from '../publish/notes.ts'
+import { LockWaits } from '../transactions/lock-waits.ts'
 
 /** Concurrent reads of the trail, over all clients. Node has as many threads for files. Each read may take 9 MiB. */
 const readsAtOnceMax = 4
@@ -113,6 +114,7 @@ export class Reads {
   readonly #semaphore = new Semaphore(readsAtOnceMax)
   readonly #ended: EndedLogs
   readonly #permission: ReadPermission
+  readonly #locks: LockWaits
   /** Reads many values at once. */
   readonly many: ValueReads
   /** Reads the older values of a key. */
@@ -125,10 +127,11 @@ export class Reads {
     const { publisher, note } = proofs
     this.#ended = new EndedLogs(options.olderTrails)
     this.#permission = new ReadPermission({ ledger, self, clock, caughtUp })
-    const [ended, permission, semaphore] = [this.#ended, this.#permission, this.#semaphore]
+    this.#locks = new LockWaits({ ledger, clock, leaves: options.leaves, stopped: options.stopped })
+    const [ended, permission, semaphore, locks] = [this.#ended, this.#permission, this.#semaphore, this.#locks]
     const leaves = new ValueLeaves({ ledger, trail, publisher, note, ended, semaphore })
-    this.many = new ValueReads({ ledger, clock, permission, leaves })
-    this.older = new HistoryReads({ ledger, clock, ended, permission, semaphore, leaves })
+    this.many = new ValueReads({ ledger, clock, permission, locks, leaves })
+    this.older = new HistoryReads({ ledger, clock, ended, permission, locks, semaphore, leaves })
   }
 
   /** Generations before a restore whose logs can be read here, oldest first. */
@@ -287,6 +290,7 @@ export class Reads {
     const asker = await this.#permission.identify(reader, { call: readCalls.value, namespace, key, linearizable })
     if (linearizable && asker.client === undefined) await caughtUp()
     this.#permission.require(asker, namespace)
+    if (linearizable && this.#locks.mayWait) await this.#locks.forKeys(namespace, [key])
     const appliedLeafCount = ledger.treeSize
     const bytes = ledger.reads.value(namespace, key, steadyNow(clock))
     if (bytes === undefined) return { value: undefined, appliedLeafCount }
@@ -433,7 +437,11 @@ export class Reads {
     const { fromLeaf, lastLeaf, namespace, knownSize = 0, singleBodies } = query
     const isBackwards = lastLeaf < fromLeaf
     await this.#requireSize(trail, isBackwards ? knownSize : Math.max(fromLeaf, knownSize))
-    if (trail === this.#options.trail) await caughtUp()
+    if (trail === this.#options.trail) {
+      await caughtUp()
+      const reachesEnd = Math.max(fromLeaf, lastLeaf) >= trail.size
+      if (reachesEnd && this.#locks.mayWait) await this.#locks.forRange({ namespace })
+    }
     const endsAt = trail === this.#options.trail ? endOf(ledger) : undefined
     // Newer commands are in the logs that succeed this one, so the reader must not believe that it has them all.
     const isCutShort = endsAt !== undefined && Math.max(fromLeaf, lastLeaf) >= endsAt

@@ -18,10 +18,12 @@ import { type CellsRequest, type ListRequest, type ValuesRequest } from '../../n
 import { type ReadPermission } from './read-permission.ts'
 import { knownLeaf, type ProvingTree, type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
 import { steadyNow } from '../steady-clock.ts'
+import { type LockWaits } from '../transactions/lock-waits.ts'
 
 export interface ValueReadsOptions {
   readonly ledger: Ledger
   readonly permission: ReadPermission
+  readonly locks: LockWaits
   readonly leaves: ValueLeaves
   readonly clock: Clock
 }
@@ -42,23 +44,25 @@ export class ValueReads {
   }
 
   async values(request: ValuesRequest): Promise<FoundValues> {
-    const { appliedLeafCount, positions } = await this.positionsOf(request)
+    const { appliedLeafCount, positions } = await this.positionsOf(request, true)
     return { appliedLeafCount, values: await this.#commands(positions, request.bytesMax, request.knownLeaves) }
   }
 
-  /** Admits the reader, and looks up the position of each key's value. */
-  async positionsOf({
-    namespace,
-    keys,
-    linearizable,
-    reader,
-  }: Omit<ValuesRequest, 'bytesMax'>): Promise<{
+  /**
+   * Admits the reader, and looks up the position of each key's value.
+   * @param isShared - as for {@link LockWaits.forKeys}.
+   */
+  async positionsOf(
+    { namespace, keys, linearizable, reader }: Omit<ValuesRequest, 'bytesMax'>,
+    isShared = false,
+  ): Promise<{
     readonly appliedLeafCount: number
     readonly positions: readonly (ValuePosition | undefined)[]
   }> {
-    const { ledger, permission, clock } = this.#options
+    const { ledger, permission, locks, clock } = this.#options
     const asked = { call: readCalls.values, namespace, keys: [...keys], linearizable }
     await permission.admit(reader, asked)
+    if (linearizable && locks.mayWait) await locks.forKeys(namespace, keys, isShared)
     const appliedLeafCount = ledger.treeSize
     const now = steadyNow(clock)
     const positions = keys.map((key) => {
@@ -80,21 +84,15 @@ export class ValueReads {
    * Admits the reader, and looks up the keys of a page. `appliedLeafCount` is from before the scan, so the page reflects
    * every leaf that it counts.
    */
-  async pageOf({
-    namespace,
-    prefix,
-    after,
-    max,
-    linearizable,
-    reader,
-  }: Omit<ListRequest, 'bytesMax'>): Promise<{
+  async pageOf({ namespace, prefix, after, max, linearizable, reader }: Omit<ListRequest, 'bytesMax'>): Promise<{
     readonly appliedLeafCount: number
     readonly found: readonly KeyPosition[]
     readonly more: boolean
   }> {
-    const { ledger, permission, clock } = this.#options
+    const { ledger, permission, locks, clock } = this.#options
     const asked = { call: readCalls.list, namespace, key: prefix, after, max, linearizable }
     await permission.admit(reader, asked)
+    if (linearizable && locks.mayWait) await locks.forRange({ namespace, prefix, after })
     const appliedLeafCount = ledger.treeSize
     const found: KeyPosition[] = []
     for await (const [key, stored] of ledger.reads.values(namespace, { prefix, after }, steadyNow(clock))) {

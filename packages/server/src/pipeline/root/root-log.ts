@@ -23,6 +23,7 @@ import { proveLeaf } from '../read/trail-leaves.ts'
 import { type GroupMember } from '../group-member.ts'
 import { checkpointIn } from '../publish/notes.ts'
 import { packLeaves } from '../erase/erased-leaves.ts'
+import { RootDecisions } from '../transactions/root-decisions.ts'
 
 /** Packs that are searched for a group's checkpoint. Waiting clients cause the search, so it must not grow with the log. */
 const searchedPacksMax = 8
@@ -58,6 +59,8 @@ export interface RootLog {
   hasNeighbourAnswered(group: Uint8Array): boolean
   /** Whether the left neighbour of a group, on this node, still copies the values of an earlier merge. */
   isLeftCopying(group: Uint8Array): boolean
+  /** Its decisions about transactions. */
+  readonly decisions: RootDecisions
   policyChain(): Uint8Array
   /**
    * Waits until the newest directory is published.
@@ -96,7 +99,7 @@ interface LocalGroups {
 }
 
 export function rootLogOf(
-  member: Pick<GroupMember, 'ledger' | 'replica' | 'trail' | 'addresses'>,
+  member: Pick<GroupMember, 'ledger' | 'replica' | 'trail' | 'wholeTrail' | 'addresses'>,
   groups: LocalGroups,
 ): RootLog {
   const entryOf = (group: Uint8Array | undefined): GroupEntry | undefined =>
@@ -130,6 +133,7 @@ export function rootLogOf(
     get registryNumber() {
       return member.ledger.registry.head.number
     },
+    decisions: new RootDecisions(member),
     addressOf: (peerId) => member.addresses.get(peerId),
     orderOf(group) {
       const entry = entryOf(group)

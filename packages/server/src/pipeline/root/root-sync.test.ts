@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest'
 import { RootSync, type RootSyncOptions } from './root-sync.ts'
 
 const minute = 60_000
+const locks = { size: 0 }
 
 /** The leader of a group that synced with the root log `ageMs` ago, on a host whose clock is wrong. */
 function leaderWith({
@@ -26,6 +27,7 @@ function leaderWith({
   const registry = { head: { number: 1 } }
   const signers = { sets: [{ set: { members: [] } }] }
   const ledger = {
+    locks,
     logTime,
     role: { attestedAt: logTime - ageMs },
     registry,
@@ -50,7 +52,7 @@ function leaderWith({
     propose: () => Promise.resolve(),
     admit: () => {
       asked.push('admit')
-      return Promise.resolve() as never
+      return Promise.resolve({ outcome: 'admitted', payload: new Uint8Array(0) })
     },
     clock,
     logger: silentLogger,
@@ -96,6 +98,7 @@ it('a command for a group that has ended long ago waits for no attestation', asy
 it('a command after a pause waits for a second attestation if the first was signed before the pause', async () => {
   const logTime = 1_700_000_000_000
   const ledger = {
+    locks,
     logTime,
     role: { attestedAt: logTime - 10 * minute },
     registry: { head: { number: 1 } },
@@ -133,6 +136,7 @@ it('a command after a pause waits for a second attestation if the first was sign
 it('a group leaves the joint configuration of its last move before it hands over', async () => {
   const asked: string[] = []
   const ledger = {
+    locks,
     ...{ logTime: 1, hasEnded: false, group: new Uint8Array(16), registry: { head: { number: 1 } } },
     signers: { sets: [{ set: { members: [] } }] },
     role: { attestedAt: 1, openOrder: { number: 2, change: { type: 'split', at: new Uint8Array(1) } } },
@@ -162,7 +166,7 @@ it.each([true, false])(
   async (isMoving) => {
     const group = new Uint8Array(16)
     const signers = { sets: [{ set: { members: [] } }] }
-    const ledger = { logTime: 0, role: { isMoving }, registry: { head: { number: 1 } }, signers, group }
+    const ledger = { locks, logTime: 0, role: { isMoving }, registry: { head: { number: 1 } }, signers, group }
     const [recorded, failures]: [Uint8Array[], unknown[]] = [[], []]
     const root = {
       registryNumber: 2,
@@ -188,6 +192,7 @@ describe('a bundle that names a newer key event than its group has synced', () =
   /** A group that has synced event 1. The root log has event 2. */
   function leader(clock = systemClock) {
     const ledger = {
+      locks,
       ...{ logTime: 1, hasEnded: false, group: new Uint8Array(16), registry: { head: { number: 1 } } },
       role: { attestedAt: 1 },
       signers: { sets: [{ set: { members: [] } }] },
@@ -239,6 +244,7 @@ it('the right group of a merge serves until the left one has copied the values o
     let now = steps[0]!
     const proposed: Proposal[] = []
     const ledger = {
+      locks,
       ...{ logTime: 1, registry: { head: { number: 1 } }, group: right },
       signers: { sets: [{ set: { members: [] } }] },
       role: { attestedAt: Infinity, openOrder: { number: 7, change: { type: 'merge', with: right } } },

@@ -25,7 +25,7 @@ import {
 } from '@cipherlog/machine'
 import { isRightOf } from '@cipherlog/registry'
 import { type GroupMove } from '../membership/group-move.ts'
-import { admit } from '../propose/admission.ts'
+import { admit, isSecondLeaf, type Admitted } from '../propose/admission.ts'
 import { type RootLog } from './root-log.ts'
 
 /** While clients write, an attestation of this age is renewed. The root log is signed again at the same interval. */
@@ -35,7 +35,7 @@ const staleMs = 45_000
 /** The longest time that a command waits for an attestation. The ledger then decides about it. */
 const staleWaitMsMax = 5_000
 /** Entries that the group makes without a client. */
-const ownKinds: readonly number[] = [entryKinds.registry, entryKinds.handOver, entryKinds.members]
+const ownKinds: readonly number[] = [entryKinds.registry, entryKinds.handOver, entryKinds.members, entryKinds.decisions]
 /** Time until the next try after a failure, or while a key event is not published yet. */
 const retryMs = 500
 const pollMs = 50
@@ -70,6 +70,8 @@ export class RootSync {
   #syncedEntry: Uint8Array = new Uint8Array(0)
   /** The newest merge that this leader has seen, and when it first saw it. */
   #merge = { order: 0, since: 0 }
+  /** The newest order that this leader would have answered with a hand-over, if the group had had no locks. */
+  #waitingOrder = 0
 
   constructor(options: RootSyncOptions) {
     this.#options = options
@@ -79,7 +81,8 @@ export class RootSync {
   /** As `admit`, but a command first waits for a new attestation if the current one is stale. */
   readonly admit: typeof admit = async (ledger, verifier, proposal, reserve, context) => {
     const { clock } = this.#options
-    if (!ownKinds.includes(proposal.kind)) {
+    const isOwnStep = ownKinds.includes(proposal.kind) || isSecondLeaf(ledger, proposal)
+    if (!isOwnStep) {
       this.#isWritten = true
       const deadline = clock.monotonic() + staleWaitMsMax
       // An ended group gets no more attestations, and refuses at once.
@@ -93,12 +96,47 @@ export class RootSync {
       if (announcedBackup !== undefined) await this.#followBackup(announcedBackup)
     }
     const decide = this.#options.admit ?? admit
+    let admitted: Admitted
     try {
-      return await decide(ledger, verifier, proposal, reserve, context)
+      admitted = await decide(ledger, verifier, proposal, reserve, context)
     } catch (error) {
       if (!(error instanceof RefusedError) || !(await this.#awaitEvent(error))) throw error
-      return decide(ledger, verifier, proposal, reserve, context)
+      admitted = await decide(ledger, verifier, proposal, reserve, context)
     }
+    const isPart = admitted.outcome === 'admitted' && admitted.admitted?.opened?.bundle.transaction !== undefined
+    if (isPart && !isOwnStep) await this.#holdPart(proposal)
+    return admitted
+  }
+
+  /** Whether a key event or the group's hand-over is due. Both need a moment without locks. */
+  get #needsNoLocks(): boolean {
+    const { ledger, root } = this.#options
+    const { registry, role, range } = ledger()
+    if (range === undefined) return false
+    return registry.head.number < root.registryNumber || role.openOrder?.number === this.#waitingOrder
+  }
+
+  /**
+   * Keeps a transaction's part out of the log while the group waits for its locks to end. Transactions that overlap would
+   * otherwise keep it waiting forever.
+   * @throws RefusedError `ERR_BUSY`; `ERR_GROUP_ENDED` after the hand-over.
+   */
+  async #holdPart(proposal: Proposal): Promise<void> {
+    const { ledger, clock, isLeader } = this.#options
+    if (!this.#needsNoLocks) return
+    const deadline = clock.monotonic() + staleWaitMsMax
+    while (this.#needsNoLocks && isLeader()) {
+      if (clock.monotonic() > deadline) {
+        throw new RefusedError(
+          'ERR_BUSY',
+          'The group takes no locks until a key event or its hand-over is done; try again.',
+        )
+      }
+      this.tick()
+      await (this.#syncing ?? sleep(clock, pollMs))
+    }
+    const plan = ledger().plan(proposal)
+    if (plan.outcome === 'refused') throw plan.error
   }
 
   /**
@@ -172,11 +210,13 @@ export class RootSync {
   /** Starts the step that is due now. @param age - the age of the newest attestation. */
   #next(age: number): Promise<void> | undefined {
     const { ledger, root, move } = this.#options
-    const { registry, group, hasEnded, signers, role } = ledger()
+    const { registry, group, hasEnded, signers, role, locks } = ledger()
     const { openOrder, answeredOrder, isMoving, waitsForNeighbour } = role
     // Nothing follows the answer that ends a group.
     if (hasEnded) return undefined
-    const isDue = registry.head.number < root.registryNumber || (this.#isWritten && age >= renewMs)
+    const lacksEvents = registry.head.number < root.registryNumber
+    if (lacksEvents && locks.size > 0) return undefined
+    const isDue = lacksEvents || (this.#isWritten && age >= renewMs)
     const members = signers.sets.at(-1)!.set.members.map(({ peerId }) => toHex(peerId))
     if (openOrder !== undefined) {
       if (isDue || age > staleMs) return this.#sync()
@@ -184,7 +224,10 @@ export class RootSync {
       if (this.#isTooEarly(openOrder)) return undefined
       // An ended group cannot leave a joint configuration, and the removed node would wait for that forever.
       const mustFinish = openOrder.change.type !== 'move' && !move.isFinished(members)
-      return mustFinish ? move.finish(members) : this.#answer(openOrder)
+      if (mustFinish) return move.finish(members)
+      if (openOrder.change.type === 'move' || locks.size === 0) return this.#answer(openOrder)
+      this.#waitingOrder = openOrder.number
+      return undefined
     }
     const ordered = root.orderOf(group) ?? 0
     // The directory has the new members once the order is not open there any more.
