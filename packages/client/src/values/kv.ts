@@ -52,8 +52,9 @@ export interface GetOptions extends CallOptions {
   readonly confirmed?: boolean | undefined
   /**
    * How many replicas are asked. Default: `one`. With `quorum`, a single follower cannot hide the newest value, but a
-   * lying leader can, by keeping a follower behind. `all` also withstands that leader, and fails if one replica does not
-   * answer. Without `confirmed`, `all` returns only once every replica has this value or a newer one.
+   * lying leader can, by keeping a follower behind. With `all`, that leader can hide only a write that has no receipt yet,
+   * and the call fails if one replica does not answer. Without `confirmed`, `all` returns only once every replica has this
+   * value or a newer one.
    */
   readonly replicas?: ReplicasAsked | undefined
   /** Reads the value that the name had at this position, which can be the `position` of any read or write. */

@@ -102,23 +102,46 @@ describe('three replicas on Raft', () => {
     for (const { faults } of benches.values()) expect(faults).toEqual([])
   }
 
-  it('confirm an old state only if the leader keeps them behind and lies about the read index', async () => {
-    const writer = await setUp()
-    const [kept, current] = [...benches.values()].filter((bench) => bench !== leader())
+  describe('under a leader that lies about the read index', () => {
     const query = { namespace: 'orders', keys: [opaque('key a', 33)], nonce: new Uint8Array(16) }
     const foundBy = async ({ replica }: Bench) =>
       decode(confirmation, decode(signedConfirmation, await replica.confirm(query))[0]).found
-    expect(await foundBy(kept!)).toEqual([])
-    const index = kept!.ledger.appliedIndex
-    const receive = kept!.replicator.receive.bind(kept!.replicator)
-    const lying = vi.spyOn(kept!.replicator, 'receive').mockImplementation((message, payloads) => {
-      if (payloads.length === 0) receive(message.type === 'readIndexResp' ? { ...message, index } : message, payloads)
+    const followers = (): Bench[] => [...benches.values()].filter((bench) => bench !== leader())
+
+    /** The follower stores further entries, but does not learn that they are committed. */
+    async function keepBehind(follower: Bench) {
+      expect(await foundBy(follower)).toEqual([])
+      const { replicator } = follower
+      const index = replicator.status().commitIndex
+      const receive = replicator.receive.bind(replicator)
+      return vi.spyOn(replicator, 'receive').mockImplementation((message, payloads) => {
+        if (message.type === 'readIndexResp') receive({ ...message, index }, payloads)
+        else
+          receive(
+            'leaderCommit' in message ? { ...message, leaderCommit: Math.min(message.leaderCommit, index) } : message,
+            payloads,
+          )
+      })
+    }
+
+    it('a follower confirms an old state, but not the one that has cosigned the write', async () => {
+      const writer = await setUp()
+      const [kept, current] = followers()
+      const lying = await keepBehind(kept!)
+      const { leaf } = appliedOf(await propose(writer.bundle(writer.put('a'))))
+      await allPublished(leaf + 1, [leader(), current!])
+      expect([await foundBy(kept!), await foundBy(current!)]).toMatchObject([[], [{ leaf }]])
+      lying.mockRestore()
+      expect(await foundBy(kept!)).toMatchObject([{ leaf }])
     })
-    const { leaf } = appliedOf(await propose(writer.bundle(writer.put('a'))))
-    await allPublished(leaf + 1, [leader(), current!])
-    expect([await foundBy(kept!), await foundBy(current!)]).toMatchObject([[], [{ leaf }]])
-    lying.mockRestore()
-    expect(await foundBy(kept!)).toMatchObject([{ leaf }])
+
+    it('all followers confirm an old state while an acknowledged write has no checkpoint', async () => {
+      const writer = await setUp()
+      for (const follower of followers()) await keepBehind(follower)
+      const { leaf } = appliedOf(await propose(writer.bundle(writer.put('a'))))
+      expect(await Promise.all(followers().map(foundBy))).toEqual([[], []])
+      expect(publishedBy(leader())).toBeLessThanOrEqual(leaf)
+    })
   })
 
   it('publish the same history, each for itself, and any of them hands out receipts', async () => {

@@ -144,7 +144,7 @@ describe('a confirmation does not count if it', () => {
   })
 })
 
-test('a key that is written during every confirmation is read although no two replicas agree', async () => {
+test('a key that is written during every confirmation is read in one round', async () => {
   const kv = await reader()
   let writes = 0
   let last: Promise<unknown> = Promise.resolve()
@@ -153,10 +153,15 @@ test('a key that is written during every confirmation is read although no two re
     const done = Promise.withResolvers<void>()
     const before = last
     last = done.promise
-    return { before: () => before, edit: () => written.put('busy', ++writes).then(() => (done.resolve(), {})) }
+    // A second round would never end.
+    const turns = [before]
+    return {
+      before: () => turns.pop() ?? never(),
+      edit: () => written.put('busy', ++writes).then(() => (done.resolve(), {})),
+    }
   }
   replicas.conduct.push(inTurn(), inTurn(), { before: never })
-  expect((await kv.get('busy', confirmed))?.value).toBeGreaterThanOrEqual(2)
+  expect((await kv.get('busy', confirmed))?.value).toBe(2)
 })
 
 test('a key that is deleted after its confirmation is confirmed again', async () => {
@@ -166,6 +171,17 @@ test('a key that is deleted after its confirmation is confirmed again', async ()
   const deleting: Conduct = { edit: () => (deletion ??= written.delete('a')).then(() => ({})) }
   replicas.conduct.push(deleting, deleting, { before: never })
   expect(await kv.get('a', confirmed)).toBeUndefined()
+})
+
+test('a full page does not support the absence of a key after its end', async () => {
+  await Promise.all(['a', 'b', 'c'].map((name) => written.put(name, 1)))
+  const [first, ...others] = (await written.page(confirmed)).entries.map(({ name }) => name)
+  const [kv, state] = [await reader(), await now()]
+  await written.delete(first!)
+  // The second replica confirms its first page before the deletion, and is up to date afterwards.
+  const early: Conduct = { state, edit: () => ((replicas.conduct[1] = {}), {}) }
+  replicas.conduct.push({ edit: ({ found }) => ({ found: found.slice(0, 1) }) }, early, slow)
+  expect((await kv.page({ ...confirmed, limit: 2 })).entries.map(({ name }) => name)).toEqual(others)
 })
 
 test('after a split and a merge, the high leaf number of a deleted value does not bring it back', async () => {
@@ -264,6 +280,18 @@ test('a lying leader defeats a quorum by keeping a follower behind, but not all 
   expect((await confirmedByAll.get('a', { confirmed: true, replicas: 'all' }))?.value).toBe('new')
   await expect(ofAll.get('a', { replicas: 'all' })).rejects.toMatchObject({
     code: expect.stringMatching(/BEHIND|UNAVAILABLE|TIMEOUT/) as string,
+  })
+})
+
+test('a quorum that is kept behind cannot tell a client that its own write is absent', async () => {
+  const own = await reader(60)
+  await own.put('other', 2)
+  await opened.at(-1)!.view.refresh()
+  const state = await now()
+  await own.put('a', 1)
+  replicas.conduct.push({ state }, { state }, down)
+  await expect(own.get('a', confirmed)).rejects.toMatchObject({
+    code: expect.stringMatching(/UNAVAILABLE|TIMEOUT/) as string,
   })
 })
 
