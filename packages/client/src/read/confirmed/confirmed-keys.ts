@@ -42,7 +42,7 @@ export class ConfirmedKeys {
       return (await batch.puts).get(name)
     } catch (error) {
       // One locked key must not delay the reads that share its request.
-      if (errorCode(error) !== 'ERR_LOCKED' || batch.keys.size === 1) throw error
+      if (errorCode(error) !== 'ERR_KEYS_LOCKED' || batch.keys.size === 1) throw error
       return (await read([key])).get(name)
     }
   }

@@ -312,7 +312,7 @@ test('reads at the same time share a request, unless one of their keys is locked
   expect(sizes()).toEqual([256, 44])
   const before = async () => {
     const query = replicas.queries.at(-1)!
-    if ('keys' in query && query.keys.length > 1) await failing('ERR_LOCKED')()
+    if ('keys' in query && query.keys.length > 1) await failing('ERR_KEYS_LOCKED')()
   }
   replicas.conduct.push({ before }, { before }, { before })
   const again = await Promise.all(names.slice(6, 8).map((name) => written.get(name, confirmed)))

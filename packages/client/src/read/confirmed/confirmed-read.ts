@@ -193,7 +193,7 @@ export class ConfirmedRead {
     const { view, replicas } = this.#context
     const { query } = this.#question
     // The caller asks for each key alone, and the replicas then wait for its lock.
-    if (error.code === 'ERR_LOCKED' && 'keys' in query && query.keys.length > 1) throw error
+    if (error.code === 'ERR_KEYS_LOCKED' && 'keys' in query && query.keys.length > 1) throw error
     // A fork is evidence, whatever the other replicas say.
     if (replicas.closed.aborted || error.code === 'ERR_VERIFY_SPLIT_VIEW') throw error
     this.#lastFault = error
