@@ -14,7 +14,14 @@ import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { openTrustedTree, type TrustedTree } from './checkpoints.ts'
 import { ErasedBodies } from './erased-bodies.ts'
 import { checkFiles } from './files-check.ts'
-import { auditGroups, openGroupTrails, type AuditedGroups, type GroupTrails } from './group-trails.ts'
+import {
+  auditGroups,
+  endsOfGroups,
+  openGroupTrails,
+  type AuditedGroups,
+  type GroupTrails,
+} from './groups/group-trails.ts'
+import { TransactionCheck } from './groups/transaction-check.ts'
 import { type Tally } from './leaf-check.ts'
 import { PolicyChainCheck } from './policy-chain-check.ts'
 import { replay, type ReplayResult } from './replay.ts'
@@ -147,6 +154,7 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
   const wrapDigests = new Map<string, Uint8Array>()
   let replayed: ReplayResult | undefined
   let groups: AuditedGroups | undefined
+  const transactions = new TransactionCheck()
   if (trusted !== undefined) {
     for (const { start } of trusted.policy.groupStarts) {
       if (start.erasures !== undefined) erased.seeListed(start.generation, start.erasures)
@@ -156,6 +164,7 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
     const { sound, quarantines } = await checkFiles(reader, trusted, {
       tally,
       chain: new PolicyChainCheck(trusted, remarks),
+      transactions: transactions.ofRoot(),
       onLeaf: watch.files,
     })
     erased.isBeforeOlderTrails = false
@@ -183,6 +192,7 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
           erased,
           earlier: older?.groups,
           watchers: options,
+          transactions,
         })
         noteWraps(wrapDigests, replayed, groups)
       }
@@ -197,7 +207,12 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
   const hasGroups = tally.leaves['checkpoints of groups'] !== undefined
   const isWhole = !hasGroups || [...(groups?.values() ?? [])].every(({ report }) => report.treeSize > 0)
   const erasedCount = erased.finish(remarks, !isWhole || (hasGroups && groups === undefined))
-  const found = { ...report(trustPolicy, trusted, tally, replayed, remarks), erased: erasedCount }
+  const counts = groups && transactions.finish(endsOfGroups(replayed!, groups), remarks)
+  const found = {
+    ...report(trustPolicy, trusted, tally, replayed, remarks),
+    erased: erasedCount,
+    ...(counts && { transactions: counts }),
+  }
   return { report: withGroups(found, groups), trusted, replayed, groups, wrapDigests }
 }
 
@@ -239,7 +254,8 @@ async function replayOlder(
       return 'not at hand'
     }
     const own = new Remarks()
-    const replayed = await replayOne(source, own, generation, start.end, older, options)
+    const transactions = new TransactionCheck()
+    const replayed = await replayOne(source, own, generation, start.end, older, { ...options, transactions })
     const { tools, trails, wrapDigests, erased, watchers } = options
     const groups =
       replayed &&
@@ -250,7 +266,9 @@ async function replayOlder(
         watchers,
         earlier: older?.groups,
         ends: start.groups,
+        transactions,
       }))
+    if (groups !== undefined) transactions.finish(endsOfGroups(replayed!, groups), own)
     remarks.include(own, `generation ${generation}, `)
     if (replayed?.state === undefined) return 'not at hand'
     noteWraps(wrapDigests, replayed, groups)
@@ -269,9 +287,9 @@ async function replayOne(
   generation: number,
   end: Seen,
   older: OlderGeneration | undefined,
-  options: OlderOptions,
+  options: OlderOptions & { readonly transactions: TransactionCheck },
 ): Promise<ReplayResult | undefined> {
-  const { trustPolicy, tools, erased, watchers } = options
+  const { trustPolicy, tools, erased, watchers, transactions } = options
   const reader = await TrailReader.open(source, remarks)
   const { start: _, ...anyStart } = trustPolicy
   const policy = generation === trustPolicy.generation ? trustPolicy : { ...anyStart, generation }
@@ -281,6 +299,7 @@ async function replayOne(
   const { sound, quarantines } = await checkFiles(reader, trusted, {
     tally: { leaves: {}, verdicts: {}, erased },
     chain: new PolicyChainCheck(trusted, remarks),
+    transactions: transactions.ofRoot(end.treeSize),
     onLeaf: watch(trusted.checkpoint.size).files,
   })
   if (!sound || remarks.problemCount > 0) return undefined

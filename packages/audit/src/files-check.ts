@@ -3,6 +3,7 @@ import { decode } from '@cipherlog/core'
 import { leafKinds, leafRecord, verdicts, type LeafRecord } from '@cipherlog/format'
 import { parseTilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { type TrustedTree } from './checkpoints.ts'
+import { type SeeLeaf } from './groups/transaction-check.ts'
 import { checkLeaf, kindOf, type Tally } from './leaf-check.ts'
 import { type PolicyChainCheck } from './policy-chain-check.ts'
 import { type FoundQuarantine } from './replay-leaf.ts'
@@ -15,6 +16,7 @@ export interface FilesOptions {
   readonly tally: Tally
   /** For the trail of a root log. */
   readonly chain?: PolicyChainCheck
+  readonly transactions: SeeLeaf
   readonly onLeaf?: LogWatch['files']
 }
 
@@ -22,7 +24,7 @@ export interface FilesOptions {
 export async function checkFiles(
   reader: TrailReader,
   trusted: Pick<TrustedTree, 'checkpoint' | 'known'>,
-  { tally, chain, onLeaf = () => {} }: FilesOptions,
+  { tally, chain, transactions, onLeaf = () => {} }: FilesOptions,
 ): Promise<{ sound: boolean; quarantines: readonly FoundQuarantine[] }> {
   const { remarks } = reader
   const { size, rootHash } = trusted.checkpoint
@@ -44,6 +46,7 @@ export async function checkFiles(
         sound &&= checked.sound
         const recorded = checked.sound ? recordOf(leaf) : undefined
         if (whole) chain?.see(leaf.index, checked.kind, leaf.signed, isQuarantined(recorded))
+        if (recorded !== undefined) remarks.attempt(`leaf ${leaf.index}`, () => transactions(leaf, recorded))
         if (recorded?.kind === leafKinds.quarantine) {
           quarantines.push({ signed: leaf.signed, logIndex: recorded.logIndex })
         }

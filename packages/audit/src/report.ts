@@ -34,6 +34,10 @@ export type FindingCode =
   | 'older generation not at hand'
   /** The trail of a group was not given, so nothing is known of its data. */
   | 'group not at hand'
+  /** A part of a committed transaction was not applied: operators quarantined or lost it, or its client left it out. */
+  | 'transaction not whole'
+  /** A trail that holds a part or the commit of a transaction was not given, or does not reach it yet. */
+  | 'transactions not checked'
   /** Too many remarks to list. */
   | 'more remarks'
 
@@ -71,6 +75,17 @@ export interface AuditReport {
   readonly findings: readonly AuditRemark[]
   /** The groups of a cluster with many logs, in the order in which they began. */
   readonly groups?: readonly AuditedGroup[]
+  /** The transactions across groups since the last restore, if there were any. */
+  readonly transactions?: AuditedTransactions
+}
+
+/** Numbers of committed transactions across groups. Each one that is neither whole nor unchecked has a remark. */
+export interface AuditedTransactions {
+  readonly committed: number
+  /** Applied in all of their groups. */
+  readonly whole: number
+  /** A part is in a trail that was not given, or that does not reach it yet. */
+  readonly unchecked: number
 }
 
 /** The audit result of a group's trail. Its problems and findings are in the report, under the id of the group. */

@@ -62,6 +62,7 @@ const problemsInWords: readonly (readonly [code: string, says: string])[] = [
   ['VERIFY_', 'A signature is invalid.'],
   ['DECODE_', 'A file is damaged.'],
   ['SIGNATURE', 'A record is not signed by the writer that it names.'],
+  ['AUDIT_TRANSACTION', 'A group and the root log disagree on whether a transaction was committed.'],
   ['AUDIT_REPLAY', 'Replaying the log gives a different result from the recorded one.'],
   ['more remarks', 'There are more problems than fit here.'],
 ]
@@ -77,6 +78,9 @@ const notCheckedInWords: Readonly<Partial<Record<FindingCode, (count: number) =>
     `${countOfText(count, 'entry', 'entries')} in quarantine: the checkpoint does not cover the operators' order yet.`,
   'older generation not at hand': () => 'The log from before a restore: its trail was not provided.',
   'group not at hand': (count) => `${countOfText(count, 'group')} of the cluster, whose trails were not provided.`,
+  'transaction not whole': (count) =>
+    `${countOfText(count, 'part')} of committed transactions that no group has applied. The report names each.`,
+  'transactions not checked': () => 'The newest transactions, which not all trails reach yet.',
   'unknown file': (count) => `${countOfText(count, 'file')} outside the trail.`,
 }
 

@@ -156,6 +156,7 @@ export function formatReport(report: AuditReport): string {
     Object.entries(of)
       .map(([name, count]) => `${name} ${count}`)
       .join(', ') || 'none'
+  const { transactions } = report
   const cosigned = report.cosignedAt === undefined ? 'never' : new Date(report.cosignedAt * 1000).toISOString()
   return [
     `trail     ${report.origin ?? `of cluster ${report.cluster ?? 'unknown'}, without a valid checkpoint`}`,
@@ -169,6 +170,9 @@ export function formatReport(report: AuditReport): string {
         ? `group     ${group}: no trail`
         : `group     ${group}: ${treeSize} leaves, ${leavesReplayed} replayed; verdicts ${counts(verdicts)}`,
     ),
+    ...(transactions === undefined
+      ? []
+      : [`commits   ${transactions.committed} across groups, ${transactions.whole} applied whole`]),
     ...report.findings.map(({ code, where, message }) => `finding   ${code}, ${where}: ${message}`),
     ...report.problems.map(({ code, where, message }) => `PROBLEM   ${code}, ${where}: ${message}`),
     !report.valid ? 'NOT VALID' : report.complete ? 'valid' : 'valid, as far as it could be checked: see the findings',

@@ -17,21 +17,23 @@ import {
 } from '@cipherlog/machine'
 import { noteBytesMax, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { originOfGroup, verifyGroupCheckpoint } from '@cipherlog/registry'
-import { type ErasedBodies } from './erased-bodies.ts'
-import { checkFiles } from './files-check.ts'
-import { type Tally } from './leaf-check.ts'
-import { replay, type ReplayResult } from './replay.ts'
-import type { BeginningGroup, ReplayTools } from './replay-leaf.ts'
-import { Remarks, type AuditedGroup } from './report.ts'
-import { TrailReader } from './trail-reader.ts'
-import { type TrailSource } from './trail-source.ts'
-import { watchLog, type AuditWatchers } from './watch.ts'
+import { type ErasedBodies } from '../erased-bodies.ts'
+import { checkFiles } from '../files-check.ts'
+import { type Tally } from '../leaf-check.ts'
+import { replay, type ReplayResult } from '../replay.ts'
+import type { BeginningGroup, ReplayTools } from '../replay-leaf.ts'
+import { Remarks, type AuditedGroup } from '../report.ts'
+import { TrailReader } from '../trail-reader.ts'
+import { type TrailSource } from '../trail-source.ts'
+import { watchLog, type AuditWatchers } from '../watch.ts'
+import { type GroupEnd, type TransactionCheck } from './transaction-check.ts'
 
 interface GroupOptions {
   readonly remarks: Remarks
   readonly tools: ReplayTools
   readonly erased: ErasedBodies
   readonly watchers: AuditWatchers
+  readonly transactions: TransactionCheck
   /** The groups of the generations before a restore. */
   readonly earlier?: AuditedGroups | undefined
   /** Where a restore ended groups of this generation. */
@@ -86,6 +88,16 @@ export async function auditGroups(
     options.remarks.include(trail.reader.remarks, `group ${group}, `)
   }
   return audited
+}
+
+/** How far each group of the directory has come, by its id in hex. */
+export function endsOfGroups(root: ReplayResult, groups: AuditedGroups): ReadonlyMap<string, GroupEnd> {
+  return new Map(
+    root.ledger!.directory!.entries.slice(1).map(({ group, successors }) => {
+      const id = toHex(group)
+      return [id, { hasEnded: successors !== undefined, ledger: groups.get(id)?.result?.ledger }]
+    }),
+  )
 }
 
 /** Opens trails of groups. Each has remarks of its own. */
@@ -148,7 +160,7 @@ async function auditGroup(
   { reader, note }: GivenTrail,
   { start, end }: { readonly start: BeginningGroup | undefined; readonly end: Seen | undefined },
   { registry }: Ledger,
-  { tools, erased, watchers }: GroupOptions,
+  { tools, erased, watchers, transactions }: GroupOptions,
 ): Promise<{ readonly report: AuditedGroup; readonly result?: ReplayResult }> {
   const { remarks } = reader
   const recorded = end ?? entry.recorded
@@ -166,7 +178,19 @@ async function auditGroup(
       : [{ size: recorded.treeSize, rootHash: recorded.rootHash, source: 'The root log', where: 'the directory' }]
   const tally: Tally = { leaves: {}, verdicts: {}, erased }
   const watch = watchLog(watchers, checkpoint.size, `group ${toHex(entry.group)}`)
-  const { sound, quarantines } = await checkFiles(reader, { checkpoint, known }, { tally, onLeaf: watch.files })
+  const { sound, quarantines } = await checkFiles(
+    reader,
+    { checkpoint, known },
+    {
+      tally,
+      // The trail of a restored group may go on after the point from which its successor began.
+      transactions: transactions.ofGroup(
+        toHex(entry.group),
+        (entry.successors === undefined ? end : recorded)?.treeSize,
+      ),
+      onLeaf: watch.files,
+    },
+  )
   if (!sound || start === undefined) {
     const why = sound ? 'the predecessor of this group was not replayed to its end' : 'files are damaged'
     remarks.finding('not replayed', 'leaf 0', `Verdicts and sums were not recomputed, because ${why}.`)

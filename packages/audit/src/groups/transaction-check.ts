@@ -1,0 +1,168 @@
+/**
+ * Checks over all trails of one generation that each committed transaction is applied in every group that it names, and
+ * that no group has applied a transaction without its commit.
+ *
+ * It reads the recorded verdicts in the first pass, so it also works for trails without bodies. The replay checks those
+ * verdicts within each log.
+ */
+import { decode, toHex } from '@cipherlog/core'
+import { commandBundle, leafKinds, signedCommandBundle, verdicts, type LeafRecord } from '@cipherlog/format'
+import { decideRequest, signedDecideRequest, transactionId } from '@cipherlog/format/transaction'
+import { type Ledger } from '@cipherlog/machine'
+import { type AuditedTransactions, type Remarks } from '../report.ts'
+import { type TrailLeaf } from '../trail-leaves.ts'
+
+/** Is given each sound leaf of a log, except batch records. */
+export type SeeLeaf = (leaf: TrailLeaf, record: LeafRecord) => void
+
+interface Commit {
+  readonly leaf: number
+  readonly deadline: number
+  /** In hex. */
+  readonly groups: readonly string[]
+}
+
+/** The parts of transactions in one group's trail. Ids and digests are in hex. */
+interface GroupParts {
+  /** The prepared bundles that have no second leaf so far, by digest. */
+  readonly prepared: Map<string, { readonly id: string; readonly deadline: number }>
+  /** The second leaves, by id. */
+  readonly ended: Map<string, { readonly leaf: number; readonly deadline: number; readonly isApplied: boolean }>
+  logTime: number
+}
+
+/** The end of a group's trail. */
+export interface GroupEnd {
+  /** Whether the group has successors, so that nothing more will be applied in it. */
+  readonly hasEnded: boolean
+  /** Its state there; undefined if it was not replayed. */
+  readonly ledger: Ledger | undefined
+}
+
+type PartOutcome =
+  | { readonly is: 'applied' | 'unchecked' | 'dropped' }
+  | { readonly is: 'missing'; readonly because: string }
+
+export class TransactionCheck {
+  readonly #commits = new Map<string, Commit>()
+  readonly #groups = new Map<string, GroupParts>()
+  #rootTime = 0
+
+  /** @param size - the number of leaves that count. A restore has dropped the others. */
+  ofRoot(size = Infinity): SeeLeaf {
+    return ({ index, signed }, record) => {
+      if (index >= size) return
+      this.#rootTime = record.logTime
+      if (record.kind !== leafKinds.decide) return
+      const { cluster, client, transactions } = decode(decideRequest, decode(signedDecideRequest, signed)[0])
+      for (const [i, { descriptor }] of transactions.entries()) {
+        if (record.verdicts?.[i] !== verdicts.applied) continue
+        const commit = { leaf: index, deadline: descriptor.deadline, groups: descriptor.groups.map(toHex) }
+        this.#commits.set(toHex(transactionId(cluster, client, descriptor)), commit)
+      }
+    }
+  }
+
+  /** @param size - as in {@link ofRoot}. */
+  ofGroup(group: string, size = Infinity): SeeLeaf {
+    const parts: GroupParts = { prepared: new Map(), ended: new Map(), logTime: 0 }
+    this.#groups.set(group, parts)
+    return ({ index, signed }, { kind, digest, logTime, verdicts: [verdict] = [] }) => {
+      if (index >= size) return
+      parts.logTime = logTime
+      if (kind !== leafKinds.commandBundle) return
+      if (verdict === verdicts.prepared) {
+        const { cluster, client, transaction } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+        if (transaction === undefined) return
+        const id = toHex(transactionId(cluster, client, transaction))
+        parts.prepared.set(toHex(digest), { id, deadline: transaction.deadline })
+        return
+      }
+      const first = parts.prepared.size === 0 ? undefined : parts.prepared.get(toHex(digest))
+      if (first === undefined) return
+      parts.prepared.delete(toHex(digest))
+      parts.ended.set(first.id, { leaf: index, deadline: first.deadline, isApplied: verdict === verdicts.applied })
+    }
+  }
+
+  /**
+   * @param ends - by group. A group that the root log does not list has none.
+   * @returns undefined if no transaction across groups was committed.
+   */
+  finish(ends: ReadonlyMap<string, GroupEnd>, remarks: Remarks): AuditedTransactions | undefined {
+    this.#findUncommitted(remarks)
+    if (this.#commits.size === 0) return undefined
+    const judges = new Map([...ends].map(([group, end]) => [group, judgeOf(this.#groups.get(group), end)]))
+    const counts = { committed: this.#commits.size, whole: 0, unchecked: 0 }
+    for (const [id, commit] of this.#commits) {
+      const outcomes = commit.groups.map((group) => {
+        const outcome = judges.get(group)?.(id, commit) ?? { is: 'missing', because: 'the cluster has no such group' }
+        report(
+          outcome,
+          `leaf ${commit.leaf}`,
+          `Transaction ${id} was committed, but its part in group ${group}`,
+          remarks,
+        )
+        return outcome.is
+      })
+      if (outcomes.every((is) => is === 'applied')) counts.whole++
+      else if (outcomes.every((is) => is === 'applied' || is === 'unchecked')) counts.unchecked++
+    }
+    if (counts.unchecked > 0) {
+      const message = `${counts.unchecked} of ${counts.committed} committed transactions have a part in a group whose trail was not provided, or does not reach that part yet.`
+      remarks.finding('transactions not checked', 'the root log', message)
+    }
+    return counts
+  }
+
+  #findUncommitted(remarks: Remarks): void {
+    for (const [group, { ended }] of this.#groups) {
+      for (const [id, { leaf, deadline }] of ended) {
+        if (this.#commits.has(id)) continue
+        if (this.#rootTime <= deadline) {
+          const message = "The group has applied transactions whose commits the root log's trail does not reach yet."
+          remarks.finding('transactions not checked', `group ${group}`, message)
+          continue
+        }
+        const message = `The group has applied transaction ${id}, which the root log did not commit before its deadline. Keep both trails: they prove a fork.`
+        remarks.problem('ERR_AUDIT_TRANSACTION', `group ${group}, leaf ${leaf}`, message)
+      }
+    }
+  }
+}
+
+/** @param parts - undefined if the trail of the group was not read. */
+function judgeOf(
+  parts: GroupParts | undefined,
+  { hasEnded, ledger }: GroupEnd,
+): (id: string, commit: Commit) => PartOutcome {
+  if (parts === undefined) return () => ({ is: 'unchecked' })
+  const prepared = new Set([...parts.prepared.values()].map(({ id }) => id))
+  const locked = new Set(ledger?.locks.all.map(({ id }) => toHex(id)))
+  // A group hands over only without locks, so one that ended in another way was restored.
+  const mayBeRestored = hasEnded && ledger?.hasEnded !== true
+  return (id, { deadline }) => {
+    const second = parts.ended.get(id)
+    if (second?.isApplied === true) return { is: 'applied' }
+    if (second !== undefined) return { is: 'missing', because: `operators quarantined leaf ${second.leaf}` }
+    if (prepared.has(id)) {
+      if (mayBeRestored) return { is: 'missing', because: 'the group was restored before it applied the part' }
+      return { is: ledger === undefined || locked.has(id) ? 'unchecked' : 'dropped' }
+    }
+    if (parts.logTime <= deadline && !hasEnded) return { is: 'unchecked' }
+    const because = 'its client never prepared it there'
+    return {
+      is: 'missing',
+      because: mayBeRestored ? `the group was restored from an older copy, or ${because}` : because,
+    }
+  }
+}
+
+function report(outcome: PartOutcome, where: string, part: string, remarks: Remarks): void {
+  if (outcome.is === 'missing') {
+    remarks.finding('transaction not whole', where, `${part} was not applied, because ${outcome.because}.`)
+  } else if (outcome.is === 'dropped') {
+    const message = `${part} was dropped. The root log showed that group another outcome; keep both trails.`
+    remarks.problem('ERR_AUDIT_TRANSACTION', where, message)
+  }
+}
