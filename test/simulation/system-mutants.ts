@@ -182,8 +182,8 @@ export const systemMutants: readonly Mutant[] = [
     patches: [
       {
         file: pipeline('replica'),
-        find: 'caughtUp: async () => this.#apply.reached(await replicator.readBarrier()),',
-        replace: 'caughtUp: async () => void (await replicator.readBarrier()),',
+        find: 'await this.#apply.reached(await this.#options.replicator.readBarrier())',
+        replace: 'await this.#options.replicator.readBarrier()',
       },
     ],
     caughtBy: 'system',

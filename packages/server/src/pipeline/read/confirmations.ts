@@ -42,7 +42,7 @@ export async function confirm({ ledger, keys, reads }: ConfirmOptions, request: 
 
 async function lookUp(reads: ConfirmOptions['reads'], request: ConfirmRequest): ReturnType<ValueReads['pageOf']> {
   if (!('keys' in request)) return reads.pageOf({ ...request, linearizable: true })
-  const { appliedLeafCount, positions } = await reads.positionsOf({ ...request, linearizable: true })
+  const { appliedLeafCount, positions } = await reads.positionsOf({ ...request, linearizable: true }, true)
   const found = positions.flatMap((position, i) => (position === undefined ? [] : { key: request.keys[i]!, position }))
   return { appliedLeafCount, found, more: false }
 }
