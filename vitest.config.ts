@@ -17,6 +17,7 @@ const promises = Object.values({
   proofs: 'integration/proofs',
   'fast amounts': 'slow/amounts',
   "an application's own circuit": 'slow/stock',
+  "an application's own state machine": 'slow/machines',
   groups: 'slow/groups',
   erasure: 'faults/erasures',
   backups: 'slow/checked-backups',

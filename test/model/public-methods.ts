@@ -5,10 +5,11 @@ import { AppendLog } from '../../packages/client/src/values/append-log.ts'
 import { Counter } from '../../packages/client/src/sums/counter.ts'
 import { Kv } from '../../packages/client/src/values/kv.ts'
 import { LowLevel } from '../../packages/client/src/low-level.ts'
+import { Machine } from '../../packages/client/src/values/machine.ts'
 import { Poll } from '../../packages/client/src/polls/poll.ts'
 import { Vector } from '../../packages/client/src/sums/vector.ts'
 
-const classes = { Cipherlog, Kv, AppendLog, Counter, Vector, Poll, LowLevel, Operator }
+const classes = { Cipherlog, Kv, AppendLog, Counter, Vector, Poll, Machine, LowLevel, Operator }
 
 const reasons: Readonly<Record<string, readonly string[]>> = {
   'It builds bundles by hand, in order to test what honest clients never send (verdicts.test.ts).': [
@@ -41,6 +42,9 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
   ],
   'It uploads a real circuit; the model registers one with a trapdoor by the same event (slow/stock.test.ts).': [
     'Operator.registerCircuit',
+  ],
+  "The model has no namespace of an application's own state machine yet (slow/machines.test.ts).": [
+    ...['Cipherlog.machine', 'Machine.call', 'Machine.get', 'Machine.list'],
   ],
   'The model has one guest with fixed rights, who joins by an invitation (granted-reads.test.ts).': [
     ...['Operator.addClient'],

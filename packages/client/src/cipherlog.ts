@@ -16,6 +16,7 @@ import {
   type TimedClock,
 } from '@cipherlog/core'
 import { type TrustPolicy } from '@cipherlog/format'
+import { type DefinedMachine, type MachineDefinition } from '@cipherlog/registry'
 import { Envelopes } from './keys/envelopes.ts'
 import { checkedIdentity, checkMayWrite, LiveIdentity, type Identity } from './keys/identity.ts'
 import { Keyring } from './keys/keyring.ts'
@@ -54,6 +55,7 @@ import {
   type ErasureStatus,
 } from './values/erasures.ts'
 import { Kv, type KvOptions } from './values/kv.ts'
+import { Machine } from './values/machine.ts'
 import { ProvenPuts } from './values/proven-puts.ts'
 import { envelopesUnder, rewrapKeyset, type RewrapOptions, type Rewrapped } from './values/rewrap.ts'
 import { eraseSubject } from './values/subject.ts'
@@ -338,6 +340,20 @@ export class Cipherlog {
   }
 
   /**
+   * Returns a handle for the namespace of an application's own state machine. `T` is the type of its sealed values.
+   * @param machine - the result of `loadMachine` from `cipherlog/server`.
+   */
+  machine<D extends MachineDefinition, T = Value>(
+    namespace: string,
+    machine: DefinedMachine<D>,
+    options: Record<string, never> = {},
+  ): Machine<D, T> {
+    checkArgument('the namespace', namespace, 'string')
+    checkOptions('machine', options, optionKinds.none)
+    return new Machine<D, T>(namespace, machine, this.#reader, this.#writer)
+  }
+
+  /**
    * Writes several names at once: all writes are applied, or none.
    * @param writes - 1 to 256 results of `toPut` and `toDelete`, with different names, from handles with the same
    *   namespace and partition.
@@ -363,7 +379,10 @@ export class Cipherlog {
    *   `ERR_UNAVAILABLE`; RejectedError; PolicyError. Nothing is written then either.
    * @throws ProposalOutcomeUnknownError if the transaction may have committed, as a whole.
    */
-  async transaction<T = void>(callback: TransactionCallback<T>, options: CallOptions = {}): Promise<TransactionDone<T>> {
+  async transaction<T = void>(
+    callback: TransactionCallback<T>,
+    options: CallOptions = {},
+  ): Promise<TransactionDone<T>> {
     checkArgument('the callback of transaction()', callback, 'function')
     checkOptions('transaction', options, optionKinds.call)
     if (this.#transactions === undefined) {

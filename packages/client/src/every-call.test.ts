@@ -261,7 +261,7 @@ const followers: typeof calls = {
 /** They do not wait for the cluster, or have limits of their own. */
 const others = new Set([
   ...['Cipherlog.kv', 'Cipherlog.log', 'Cipherlog.counter', 'Cipherlog.vector', 'Cipherlog.close', 'Cipherlog.status'],
-  ...['Kv.toPut', 'Kv.toDelete', 'Counter.sealAdd', 'Cipherlog.poll'],
+  ...['Kv.toPut', 'Kv.toDelete', 'Counter.sealAdd', 'Cipherlog.poll', 'Cipherlog.machine'],
   // Nothing is announced here, so it is refused before anything is sent. Else it is as `submit`.
   'Operator.refuseOperators',
 ])

@@ -1,6 +1,13 @@
 /** The SDK, for writing and reading a log whose servers cannot read it. Operators use `cipherlog/operator`. */
 export { Cipherlog, type ConnectOptions, type LogStatus, type OpenOptions } from './cipherlog.ts'
 export { type GetOptions, type Kv, type KvOptions, type PutOptions } from './values/kv.ts'
+export {
+  type Machine,
+  type MachineAnswer,
+  type MachineCallOptions,
+  type MachineEntry,
+  type MachineListOptions,
+} from './values/machine.ts'
 export { type UpdateOptions } from './write/update-options.ts'
 export { type AtomicWrite } from './values/atomic.ts'
 export { type Transaction, type TransactionPutOptions, type TransactionRead } from './transactions/attempt.ts'

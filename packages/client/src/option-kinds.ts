@@ -15,6 +15,7 @@ import type { NameWriteOptions, ValueOptions } from './values/condition.ts'
 import type { ErasureOptions } from './values/erasures.ts'
 import type { ExpiryOptions } from './values/expiry.ts'
 import type { GetOptions, KvOptions, PutOptions } from './values/kv.ts'
+import type { MachineListOptions } from './values/machine.ts'
 import type { RewrapOptions } from './values/rewrap.ts'
 import type { SubjectOptions } from './values/subject.ts'
 import type { ConsumeOptions } from './watch/consume.ts'
@@ -92,6 +93,7 @@ export const optionKinds = {
     confirmed: boolean,
     allPartitions: boolean,
   }),
+  listStates: kindsOf<MachineListOptions>({ ...call, after: string, onProblem: callback }),
   history: kindsOf<HistoryOptions>({ ...call, until: string, limit: number }),
   append: kindsOf<WriteOptions & SubjectOptions>({ ...write, ...subject }),
   addAmount: kindsOf<Parameters<Counter['add']>[1]>({

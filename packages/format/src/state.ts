@@ -50,7 +50,8 @@ export const storedValue = record(
     removed: [7, boolean()],
     /**
      * Set in a namespace with a circuit, together with `removed`: the commitment that the next put must name. It stays when
-     * the value is erased, and only a deletion removes the record.
+     * the value is erased, and only a deletion removes the record. For an application's state machine: the digest of the
+     * name's state.
      */
     commitment: [8, bytes(32)],
   },

@@ -193,3 +193,17 @@ export {
 } from './deprecated.ts'
 export { checkRuleOfNamespace, hasRule, ownCircuitsSince, problemOfOwnCircuitId } from './model/own-circuits.ts'
 export { checkOperation, grantsOfCheck, isCheck, transactOperation } from './model/checks.ts'
+export {
+  digestOfRecord,
+  firstRefusal,
+  fromJson,
+  machineCall,
+  runCall,
+  toJson,
+  type CallFacts,
+  type DefinedMachine,
+  type MachineDefinition,
+  type MachineOperation,
+  type MachineOutcome,
+  type MachineRecord,
+} from './model/own-machines.ts'

@@ -31,6 +31,10 @@ import {
   type RunningNode,
 } from '@cipherlog/server'
 
+export { findNondeterminism, type SampleCall } from './determinism.ts'
+
+type ReplicaOptions = Pick<NodeOptions, 'admit' | 'machines' | 'onLeadership' | 'onApplied'>
+
 /** The limits of a test cluster: the defaults of a new cluster. */
 export const testLimits: Limits = defaultLimits
 
@@ -44,8 +48,8 @@ export interface TestClusterOptions {
   readonly limits?: Partial<Limits>
   /** Rules that the log begins with; default: the newest. */
   readonly rulesVersion?: number
-  /** Options for each replica, such as a faulty admission. */
-  readonly nodeOptions?: Pick<NodeOptions, 'admit'>
+  /** Options for each replica, such as an application's state machines. */
+  readonly nodeOptions?: ReplicaOptions
 }
 
 export interface TestCluster {
@@ -163,10 +167,10 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
 
 class Replica implements TestReplica {
   readonly #config: NodeConfig
-  readonly #options: Pick<NodeOptions, 'admit'>
+  readonly #options: ReplicaOptions
   node: RunningNode | undefined
 
-  constructor(config: NodeConfig, options: Pick<NodeOptions, 'admit'>) {
+  constructor(config: NodeConfig, options: ReplicaOptions) {
     this.#config = config
     this.#options = options
   }
@@ -180,9 +184,12 @@ class Replica implements TestReplica {
 
   async start(): Promise<void> {
     const logger = createLogger({ level: 'silent', pretty: false })
-    const { admit } = this.#options
+    const { admit, machines = [], onLeadership, onApplied } = this.#options
     this.node = await startNode(this.#config, {
       ...(admit && { admit }),
+      ...(onLeadership && { onLeadership }),
+      ...(onApplied && { onApplied }),
+      machines,
       logger,
       // The error must be visible in the test's output.
       onFatal: (error) => {

@@ -6,6 +6,7 @@ import { group0, type TrustPolicy } from '@cipherlog/format'
 import type { State } from '@cipherlog/machine'
 import { clusterOfSigned } from '@cipherlog/registry'
 import type { Backup } from '@cipherlog/server'
+import { ownMachines } from './own-machines.ts'
 
 export interface RebuiltBackup {
   readonly report: AuditReport
@@ -62,11 +63,13 @@ export async function replayBackup(
   backup: Backup,
   { trustPolicy, onProgress, only }: Pick<Parameters<typeof rebuildState>[1], 'trustPolicy' | 'onProgress' | 'only'>,
 ): ReturnType<typeof rebuildState> {
+  const machines = await ownMachines()
   const verifier = await createWorkerVerifier({ threads: 2 })
   try {
     return await rebuildState(trailDirectory(backup.trail), {
       trustPolicy,
       verifier,
+      machines,
       wrapsOf: backup.wrapsOf,
       olderGenerations: backup.olderTrails.map(({ path }) => trailDirectory(path)),
       groups: backup.groupTrails.map(({ path }) => trailDirectory(path)),

@@ -36,6 +36,7 @@ import {
 } from '@cipherlog/server'
 import { rebuildCompleted } from '../backup/completed-backup.ts'
 import { openedBackupAt } from '../backup/decrypted-backup.ts'
+import { ownMachines } from '../backup/own-machines.ts'
 import { policyOf, rebuildBackup } from '../backup/rebuild-backup.ts'
 import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
 import { erasedByNodes, erasedBySource, originOfTrail, type EndOf } from './erased-since.ts'
@@ -119,7 +120,7 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
     trustPolicy: { ...trustPolicy, witnessesRequired: 0 },
     sources: [...(options.erasures ?? []), ...(await listNodes(profile.directory)).map((node) => node.dataDirectory)],
   })
-  const old = await Ledger.open(state, ledgerOptions)
+  const old = await Ledger.open(state, await ledgerOptions())
   if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
   const { registry } = old
   const signers = operatorsOfBackup(registry.operators, keyring.operators(registry.cluster))
@@ -152,7 +153,7 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
     state,
     signGroupStart(startBytes, signers),
     policyChain,
-    ledgerOptions,
+    await ledgerOptions(),
   )
   const begun = await beginGroups(ledger, state, groups)
   await deleteOutOfRange(ledger, state)
@@ -214,10 +215,10 @@ export async function writeJoinerData(
   const name = await openedBackupAt(options.backup)
   const backup = await openBackup(name)
   const { state, policyChain } = await rebuildBackup(backup, { name, trustPolicy: policyOf(cluster) })
-  const old = await Ledger.open(state, ledgerOptions)
+  const old = await Ledger.open(state, await ledgerOptions())
   if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
   const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
-  const started = await Ledger.startGeneration(state, start.signed, policyChain, ledgerOptions)
+  const started = await Ledger.startGeneration(state, start.signed, policyChain, await ledgerOptions())
   await deleteOutOfRange(started.ledger, state)
   const { peerId, dataDir } = options
   await writeRestoredData({ dataDir, cluster, peerId, started: { state, ...started }, olderTrails })
@@ -328,10 +329,11 @@ async function writeNodes(
 }
 
 /** A start adds nothing to a sum. */
-export const ledgerOptions: LedgerOptions = {
+export const ledgerOptions = async (): Promise<LedgerOptions> => ({
   evaluator: { add: () => Promise.reject(new Error('nothing is added while a cluster is restored')) },
   rootOfBatch,
-}
+  machines: await ownMachines(),
+})
 
 /**
  * Begins the groups that follow those of the backup.
@@ -346,7 +348,7 @@ export async function beginGroups(
   const begun: RestoredGroup[] = []
   for (const [i, { state }] of groups.entries()) {
     const successor = await takeRootRegistry(state, rootState, root.successors[i]!)
-    begun.push({ state, started: await Ledger.startSuccessor(state, successor, ledgerOptions) })
+    begun.push({ state, started: await Ledger.startSuccessor(state, successor, await ledgerOptions()) })
   }
   return begun
 }

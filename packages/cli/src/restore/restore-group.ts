@@ -47,7 +47,7 @@ export async function rebuildGroup(
   const { copy, trustPolicy, peerId, erasedFrom } = options
   const { report, state, groups } = await replayBackup(copy, { trustPolicy, only: lost.group })
   const [found] = groups
-  const root = state && (await Ledger.open(state, ledgerOptions))
+  const root = state && (await Ledger.open(state, await ledgerOptions()))
   if (root === undefined || found === undefined) {
     const [first] = [...report.problems, ...report.findings]
     const why = first === undefined ? 'it has no such group' : `${first.where}: ${first.message}`
@@ -83,7 +83,7 @@ export async function rebuildGroup(
   for (const entry of entries.toReversed()) {
     if (entry.successors?.some((next) => logs.has(toHex(next))) === true) logs.add(toHex(entry.group))
   }
-  const started = await Ledger.startSuccessor(found.state, successor, ledgerOptions)
+  const started = await Ledger.startSuccessor(found.state, successor, await ledgerOptions())
   return {
     operations: [...earlier.map((each) => ({ type: 'listErasures' as const, group, erasures: each })), begin],
     group: { state: found.state, started },

@@ -33,7 +33,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
     ...{ kv: ['a'], log: ['a'], counter: ['a'], vector: ['a'], atomic: [[]], watch: [], read: [], consume: ['a'] },
     ...{ eraseSubject: ['a'], erasureStatus: ['a#1'], untilErased: ['a#1'], resume: [bytes], lookUp: [bytes] },
     ...{ rekey: [bytes], makeKeySwitches: [bytes], sumsUnder: [bytes, 1], rewrap: [bytes], envelopesUnder: [bytes] },
-    ...{ poll: ['a'], transaction: [() => 1], changeKey: [], ready: [], status: [] },
+    ...{ machine: ['a', {}], poll: ['a'], transaction: [() => 1], changeKey: [], ready: [], status: [] },
   },
   kv: {
     ...{ put: ['a', 1], toPut: ['a', 1], update: ['a', () => 1], delete: ['a'], toDelete: ['a'], erase: ['a'] },

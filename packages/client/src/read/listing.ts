@@ -220,7 +220,7 @@ interface Page {
   readonly next: Uint8Array | undefined
 }
 
-async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
+export async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
   const { namespace, after, prefix } = query
   const { log, last: lastOfLog } = await context.view.logs.behind(namespace, after, prefix)
   const { view, replicas } = log

@@ -240,7 +240,7 @@ export class Reader {
         ? this.#options.replicas.read(prove)
         : newestValue(this, asked, { namespace, key }, prove))
     if (put === undefined) return undefined
-    this.#record(namespace, put)
+    this.record(namespace, put)
     return { put, version, name, reader: this }
   }
 
@@ -262,7 +262,7 @@ export class Reader {
     const verified = await this.verifier.verify(connection, namespace, value.leaf)
     const proven =
       value.ciphertext.length > 0
-        ? withCiphertext(provenIn(verified, namespace, value, putOnly))
+        ? withCiphertext(provenIn(verified, namespace, value, this.#writesOf(namespace)))
         : provenIn(verified, namespace, value, lastOperations)
     if (!equalBytes(proven.head.key!, key)) throw anotherCommand()
     if (known !== undefined && proven.origin !== view.trusted.origin) {
@@ -290,11 +290,12 @@ export class Reader {
 
   /** The newest value of a name, opened. The client remembers its position. */
   readOf(namespace: string, put: ProvenPut, content: OpenedContent): Read {
-    this.#record(namespace, put)
+    this.record(namespace, put)
     return readFrom(put, content)
   }
 
-  #record(namespace: string, { origin, head, leaf, command }: ProvenPut): void {
+  /** Remembers the position of a key, so that no older state of it is accepted. */
+  record(namespace: string, { origin, head, leaf, command }: ProvenPut): void {
     const { trusted } = this.#options.view
     // Positions of two generations cannot be compared.
     if (origin === trusted.origin) trusted.record(namespace, head.key!, { leaf, command })
@@ -361,12 +362,17 @@ export class Reader {
     }
   }
 
+  /** The operations that leave a value. Undefined for an application's machine, where all do. */
+  #writesOf(namespace: string): readonly string[] | undefined {
+    return this.#options.view.current.registry.namespace(namespace)?.application === undefined ? putOnly : undefined
+  }
+
   /** Verifies that a command has a key in the namespace and one of these operations, and was applied. */
   async prove(
     connection: Connection,
     namespace: string,
     command: ProvenCommand,
-    ops: readonly string[] = putOnly,
+    ops: readonly string[] | undefined = this.#writesOf(namespace),
   ): Promise<ProvenPut> {
     return withCiphertext(
       provenIn(await this.verifier.verify(connection, namespace, command.leaf), namespace, command, ops),
@@ -387,13 +393,13 @@ function provenIn(
   verified: VerifiedLeaf | undefined,
   namespace: string,
   { leaf, command, ciphertext }: ProvenCommand,
-  ops: readonly string[],
+  ops: readonly string[] | undefined,
 ): ProvenPut {
   const head = verified?.heads.get(command)
   const right =
     head !== undefined &&
     head.namespace === namespace &&
-    ops.includes(head.op) &&
+    (ops?.includes(head.op) ?? true) &&
     head.key !== undefined &&
     verified?.record.verdicts?.[command] === verdicts.applied
   if (!right) throw anotherCommand()

@@ -8,8 +8,8 @@ import { acceptsRangeCircuit, checkOperation, grantsOfCheck, rangeCircuits } fro
 import { type LogView } from './log-view.ts'
 import { type ProvenView } from './registry-view.ts'
 
-/** State machines that this SDK writes for. */
-export type MachineName = 'kv' | 'log' | 'counter' | 'tally' | 'vector' | 'poll'
+/** State machines that this SDK writes for. `application` stands for any machine of an application. */
+export type MachineName = 'kv' | 'log' | 'counter' | 'tally' | 'vector' | 'poll' | 'application'
 
 export interface ActiveVersion {
   readonly keyset: Uint8Array
@@ -30,16 +30,18 @@ export async function findNamespace(view: LogView, name: string, machine: Machin
     )
     const meant = near === undefined ? '' : `did you mean ${near}? Else `
     const command = machine === 'poll' ? `polls create ${name}` : `namespaces create ${name} --machine ${machine}`
+    const how = machine === 'application' ? 'operator.createNamespace()' : `cipherlog ${command}`
     throw new PolicyError(
       'ERR_POLICY_NAMESPACE',
-      `The log has no namespace ${name}; ${meant}have an operator create it: \`cipherlog ${command}\`.`,
+      `The log has no namespace ${name}; ${meant}have an operator create it: \`${how}\`.`,
       { details: { namespace: name, ...(near === undefined ? {} : { nearest: near }) } },
     )
   }
-  if (namespace.machine !== machine) {
+  if (machine === 'application' ? namespace.application === undefined : namespace.machine !== machine) {
+    const wanted = machine === 'application' ? 'machine of an application' : machine
     throw new PolicyError(
       'ERR_POLICY_NAMESPACE',
-      `The namespace ${name} is a ${namespace.machine}, not a ${machine}; use that handle.`,
+      `The namespace ${name} is a ${namespace.machine}, not a ${wanted}; use that handle.`,
     )
   }
   return namespace

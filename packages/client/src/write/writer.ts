@@ -215,6 +215,11 @@ export class Writer {
     return this.idempotent.writeContent(target, idempotencyKey, content, write, others)
   }
 
+  /** As {@link Writer.writeContent}, with the encoded arguments of an application's state machine. */
+  writeCall(target: WriteTarget, content: Uint8Array, args: Uint8Array): Promise<Done> {
+    return this.#writeContent(target, content, args)
+  }
+
   /** Such a write does not wait in the backlog, where its proof would delay all later writes. */
   #needsProof({ namespace, op }: WriteTarget): boolean {
     return op === 'put' && hasRule(this.view.current.registry.namespace(namespace))
@@ -478,7 +483,10 @@ export class Writer {
     const { identity, namespace, active } = context
     const { envelopes, provePut, random } = this.#options
     if (op === checkOperation) {
-      return { context, command: withBodies(startHead({ namespace, op, keyEpoch: active.keyEpoch, random, key, args }), {}) }
+      return {
+        context,
+        command: withBodies(startHead({ namespace, op, keyEpoch: active.keyEpoch, random, key, args }), {}),
+      }
     }
     const contentKey = await envelopes.forSealing(identity.client, namespace, active, subject && { subject, log })
     const command = this.#needsProof(target)
@@ -492,7 +500,11 @@ export class Writer {
   /**
    * Sends the envelope of a new content key separately, so that it is applied whatever happens to the other commands.
    */
-  #enqueueEnvelope({ keyset, keyEpoch }: ActiveVersion, contentKey: ContentKey, route: RouteOptions = { log: contentKey.log }): void {
+  #enqueueEnvelope(
+    { keyset, keyEpoch }: ActiveVersion,
+    contentKey: ContentKey,
+    route: RouteOptions = { log: contentKey.log },
+  ): void {
     const { envelopes, router } = this.#options
     const command = contentKey.takeCommand()
     if (command === undefined) return

@@ -54,7 +54,7 @@ export class Machines {
       application === undefined ? '' : ` version ${application.version} with code ${toHex(application.code)}`
     throw new CipherlogError(
       'ERR_MACHINE_UNKNOWN',
-      `The namespace ${namespace.name} runs the state machine ${machine}${which}, which this process was not given; start it with that module.`,
+      `The namespace ${namespace.name} runs the state machine ${machine}${which}, which this process was not given; start it with that module in CIPHERLOG_MACHINES_DIR.`,
       { details: { namespace: namespace.name, machine, version: application?.version } },
     )
   }

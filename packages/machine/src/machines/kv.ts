@@ -69,7 +69,7 @@ function isText(key: Uint8Array): boolean {
   }
 }
 
-function positionOf({ generation, leaf, command }: CommandContext): StoredValue {
+export function positionOf({ generation, leaf, command }: CommandContext): StoredValue {
   return { leaf, command, generation: generation === 0 ? undefined : generation }
 }
 

@@ -37,7 +37,7 @@ export interface CommandContext {
   readonly hasEarlierNames?: boolean
   /** For the machine `kv`: the key range of the log. The state may hold other keys for a while. */
   readonly kept?: KeyRange | undefined
-  /** For the machine `poll`: the client that has signed the command, 16 bytes. */
+  /** The client that has signed the command, 16 bytes. */
   readonly client?: Uint8Array
 }
 

@@ -19,6 +19,7 @@ const config: ReadonlySet<string | undefined> = new Set([
   'ERR_KEYS_FILE',
   'ERR_GENESIS_FILE',
   'ERR_TOKEN',
+  'ERR_MACHINE_INVALID',
 ])
 
 export function exitCodeOf(error: unknown): (typeof exitCodes)[keyof typeof exitCodes] {

@@ -23,6 +23,7 @@ import { type GroupMember } from '../pipeline/group-member.ts'
 import { type OpenMember } from '../pipeline/node.ts'
 import { type OlderTrails } from '../pipeline/repair/older-trails.ts'
 import { type NodeContext } from './node-context.ts'
+import { notify } from './telemetry/listeners.ts'
 import { groupLeadershipObserver, metricsOfGroup } from './telemetry/observers.ts'
 import { openOlderTrail } from './data/older-trails.ts'
 import { openFolder, type NodeData, type NodeDisk } from './data/open-data.ts'
@@ -144,6 +145,9 @@ export function fileGroupStores(
       const options = memberOptions(context, source, { data, raft, metrics, member: () => member })
       const member: GroupMember = await openMember(options)
       member.replicator.onLeadershipChange(groupLeadershipObserver(metrics, context.logger, toHex(group)))
+      member.replicator.onLeadershipChange((now) =>
+        notify(context.listeners?.onLeadership, () => ({ ...now, group: toHex(group) })),
+      )
       return member
     },
     leave: (group, order) => replaceFile(leftMarkerOf(group), utf8(`${order}\n`)),

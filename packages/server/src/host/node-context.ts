@@ -9,6 +9,7 @@ import { type Findings } from './health/findings.ts'
 import { type NodeLogger } from './telemetry/logging.ts'
 import { type NodeLoad } from '../pipeline/placement/node-load.ts'
 import { type Metrics } from './telemetry/metrics.ts'
+import { type NodeListeners } from './telemetry/listeners.ts'
 import { type PeerTraces } from './telemetry/peer-traces.ts'
 import { type BoundAddresses } from './config/own-addresses.ts'
 
@@ -27,6 +28,7 @@ export interface NodeContext {
   /** The processor time that each group costs this node. */
   readonly load: NodeLoad
   readonly traces: PeerTraces
+  readonly listeners?: NodeListeners
   readonly findings: Findings
   readonly diskSpace: DiskSpaceMonitor
   readonly diskTimes: DiskLatency

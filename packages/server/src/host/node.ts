@@ -26,6 +26,8 @@ import { createApiServer, type ApiServer } from './api/http.ts'
 import { fileGroupStores } from './group-stores.ts'
 import { HostProblems, lookAtHost } from './health/host-problems.ts'
 import { readNodeKeys } from './config/keys.ts'
+import { loadMachines } from './config/machine-files.ts'
+import { notify, type NodeListeners } from './telemetry/listeners.ts'
 import { createLogger, type NodeLogger } from './telemetry/logging.ts'
 import { leadershipObserver, observeLog } from './telemetry/observers.ts'
 import { createMetrics, type Metrics } from './telemetry/metrics.ts'
@@ -55,7 +57,7 @@ export const nodeVersion = '0.1.0'
 /** Verified proofs remembered between admission and apply. */
 const verifiedProofsMax = 4096
 
-export interface NodeOptions {
+export interface NodeOptions extends NodeListeners {
   readonly logger?: NodeLogger
   /** Called once if the node stops because of a fault. It then no longer answers, and closes its files. */
   readonly onFatal?: (error: unknown) => void
@@ -97,6 +99,7 @@ export interface RunningNode {
  */
 export async function startNode(config: NodeConfig, options: NodeOptions = {}): Promise<RunningNode> {
   await findTracing()
+  const machines = [...(options.machines ?? []), ...(await loadMachines(config.machinesDir))]
   const { context, keysUsed, signedGenesis } = await createContext(config, options)
   const { selfId, logger, metrics, findings, diskSpace } = context
   const opened = new Disposables()
@@ -127,7 +130,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
     await keysUsed.set()
     const source: MemberSource = {
       signedGenesis,
-      ledgerOptions: { evaluator, rootOfBatch, machines: options.machines ?? [] },
+      ledgerOptions: { evaluator, rootOfBatch, machines },
       verifier,
       network,
       admit: options.admit ?? diskSpace.admit,
@@ -197,6 +200,7 @@ async function createContext(config: NodeConfig, options: NodeOptions) {
     diskTimes: new DiskLatency({ selfId, clock, registry: metrics.registry }),
     diskDamage: new DiskDamage(selfId, clock),
     traces: new PeerTraces(),
+    listeners: options,
   }
   return { context, keysUsed, signedGenesis }
 }
@@ -242,6 +246,9 @@ async function openPipeline(
   opened.add(groupFiles)
   observeLog(metrics.registry, root)
   root.replicator.onLeadershipChange(leadershipObserver(metrics, logger))
+  root.replicator.onLeadershipChange((now) =>
+    notify(context.listeners?.onLeadership, () => ({ ...now, group: toHex(group0) })),
+  )
   return pipeline
 }
 

@@ -8,6 +8,7 @@ import { crossCheckTree } from '../pipeline/publish/cross-check.ts'
 import { type NodeConfig } from './config/config.ts'
 import { knownMembers } from './peers/known-replicas.ts'
 import { type NodeContext } from './node-context.ts'
+import { notify } from './telemetry/listeners.ts'
 import { countingVerifier, memberObserver, replicaObserver, type MemberMetrics } from './telemetry/observers.ts'
 import { type NodeData } from './data/open-data.ts'
 import { type PeerTransport } from './peers/peers.ts'
@@ -81,7 +82,13 @@ export function memberOptions(
       applied(entry) {
         counted.applied(entry)
         context.traces.applied(entry)
-        context.load.applied(toHex(member().ledger.group), entry.verdicts.length, entry.verifyMs)
+        const group = toHex(member().ledger.group)
+        context.load.applied(group, entry.verdicts.length, entry.verifyMs)
+        notify(context.listeners?.onApplied, () => ({
+          group,
+          digest: entry.digest.slice(),
+          verdicts: [...entry.verdicts],
+        }))
       },
     },
     crossCheck: crossCheckTree,

@@ -104,7 +104,9 @@ export function lastWords(node: NodeFiles, lines?: number): Promise<string[]> {
 /** A node reads its settings from its file, which has none for all native code. It must not get a person's passphrase. */
 function nodeEnvironment(): NodeJS.ProcessEnv {
   return Object.fromEntries(
-    Object.entries(process.env).filter(([name]) => !name.startsWith('CIPHERLOG_') || name === 'CIPHERLOG_NATIVE'),
+    Object.entries(process.env).filter(
+      ([name]) => !name.startsWith('CIPHERLOG_') || ['CIPHERLOG_NATIVE', 'CIPHERLOG_MACHINES_DIR'].includes(name),
+    ),
   )
 }
 

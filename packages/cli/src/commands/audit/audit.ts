@@ -6,6 +6,7 @@ import { dirname, join, resolve } from 'node:path'
 import type { AuditProgress, AuditReport, TrailSource } from '@cipherlog/audit'
 import type { Seen } from '@cipherlog/format'
 import { CipherlogError } from '@cipherlog/core'
+import { ownMachines } from '../../backup/own-machines.ts'
 import { clusterFiles, nodeFiles } from '../../cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
 import { readText, readTrustPolicy, unlessMissing } from '../../files.ts'
@@ -23,6 +24,7 @@ interface VerifyOptions {
   readonly group: readonly string[]
   readonly filesOnly?: boolean
   readonly archived?: boolean
+  readonly machinesDir?: string
 }
 
 export function addAudit(program: CliCommand): void {
@@ -47,6 +49,7 @@ export function addAudit(program: CliCommand): void {
       '--archived',
       'also read old files that the node has moved to its archive; only for a folder that you trust',
     )
+    .option('--machines-dir <folder>', "the modules of applications' state machines; default: CIPHERLOG_MACHINES_DIR")
     .option('--files-only', 'check signatures, tree and digests, without recomputing verdicts and sums')
     .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
       const [{ auditTrail }, { createWorkerVerifier, trailDirectory }, { withArchive }, { archiveMarkerPath }] =
@@ -66,12 +69,14 @@ export function addAudit(program: CliCommand): void {
       if (!output.json) requireTrail(trail, directory)
       const groups = options.group.length === 0 ? await groupsBeside(trail) : options.group
       const earlier = await Promise.all(options.earlier.map(readCheckpoint))
+      const machines = await ownMachines(options.machinesDir)
       const verifier = await createWorkerVerifier({ threads: Math.min(8, availableParallelism()) })
       try {
         const report = await auditTrail(await sourceOf(trail), {
           trustPolicy,
           verifier,
           earlier,
+          machines,
           olderGenerations: await Promise.all(options.older.map(sourceOf)),
           groups: await Promise.all(groups.map(sourceOf)),
           replay: options.filesOnly !== true,

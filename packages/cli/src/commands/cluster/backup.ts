@@ -246,7 +246,7 @@ function showBackup(
   if (removed.length > 0) output.note(`Removed ${removed.map(shown).join(', ')}.`)
   if (checked !== 'files') return
   output.note(
-    "Its files are intact. The log has an application's own state machine, so verdicts and wrapped keys were not checked: `rebuildState` of the audit package does that with the machine.",
+    "Its files are intact. The log has an application's own state machine, so verdicts and wrapped keys were not checked: set CIPHERLOG_MACHINES_DIR to the folder of its module.",
   )
 }
 

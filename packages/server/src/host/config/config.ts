@@ -87,6 +87,7 @@ const schema = z.strictObject({
   keys_file: path,
   token: z.string().min(1).optional(),
   genesis_file: path,
+  machines_dir: path.optional(),
   join: z.boolean().default(false),
   listen: z.strictObject({ api: address, peers: address }).readonly(),
   advertise: z
@@ -171,6 +172,8 @@ export interface NodeConfig {
   /** Hardware or a key service that opens the keys, as a PKCS #11 URI. */
   readonly token?: string | undefined
   readonly genesisFile: string
+  /** The folder with the modules of applications' state machines. */
+  readonly machinesDir?: string | undefined
   /** This replica is not in the genesis. It waits until operators add it. */
   readonly join: boolean
   readonly listen: { readonly api: Address; readonly peers: Address }
@@ -257,6 +260,7 @@ export const configKeys: readonly ConfigKey[] = [
     'hardware or a key service that keeps the keys, as given to `cipherlog-node keygen --token`',
   ),
   key('genesis_file', 'path', '<file>', 'the signed genesis of the cluster'),
+  key('machines_dir', 'path', '<folder>', "the modules of applications' state machines"),
   key('join', 'boolean', '<true|false>', 'this replica is not in the genesis: it waits until it is added'),
   key('listen.api', 'text', '<host:port>', 'where clients connect'),
   key('listen.peers', 'text', '<host:port>', 'where the other replicas connect'),
@@ -561,6 +565,7 @@ function toNodeConfig(data: z.infer<typeof schema>): NodeConfig {
     keysFile: data.keys_file,
     token: data.token,
     genesisFile: data.genesis_file,
+    machinesDir: data.machines_dir,
     join: data.join,
     listen: data.listen,
     advertise: data.advertise,

@@ -1,0 +1,38 @@
+import { emptyBytes, encode, utf8 } from '@cipherlog/core'
+import { verdicts } from '@cipherlog/format'
+import { expect, test } from 'vitest'
+import { machineCall, runCall, toJson, type MachineDefinition, type MachineOutcome } from './own-machines.ts'
+
+/** Its operations return their arguments as the outcome. */
+const echo = { apply: (_state: unknown, outcome: MachineOutcome<unknown>) => outcome }
+const definition: MachineDefinition = {
+  name: 'echo',
+  version: 1,
+  refusals: ['first', 'second'],
+  operations: { keep: echo, seal: { ...echo, seals: true }, grow: { apply: () => ({ state: 'x'.repeat(1919) }) } },
+}
+const [sealed, other] = [new Uint8Array(32).fill(1), new Uint8Array(32).fill(2)]
+const callOf = (args: Uint8Array, after: Uint8Array = sealed) => encode(machineCall, [[toJson(0), sealed], args, after])
+const run = (op: string, args: Uint8Array | undefined) => runCall(definition, { op, args }, new Uint8Array(16), 0)
+
+test('a call changes the state, removes it or is refused', () => {
+  expect(run('keep', callOf(toJson({ state: 1 })))).toEqual({ verdict: 0, record: [toJson(1), sealed] })
+  expect(run('seal', callOf(toJson({ state: 1 }), other))).toEqual({ verdict: 0, record: [toJson(1), other] })
+  expect(run('keep', callOf(toJson({ remove: true })))).toEqual({ verdict: 0 })
+  expect(run('keep', callOf(toJson({ refuse: 'second' })))).toEqual({ verdict: 66 })
+})
+
+test.each<[string, string, Uint8Array | undefined]>([
+  ['no arguments', 'keep', undefined],
+  ['malformed arguments', 'keep', utf8('nonsense')],
+  ['malformed JSON', 'keep', callOf(utf8('{'))],
+  ['an inherited operation', 'constructor', callOf(toJson({ state: 1 }))],
+  ['no outcome', 'keep', callOf(emptyBytes)],
+  ['no state', 'keep', callOf(toJson({}))],
+  ['an unknown refusal', 'keep', callOf(toJson({ refuse: 'third' }))],
+  ['a state that is too large', 'grow', callOf(emptyBytes)],
+  ['another value in an operation that keeps it', 'keep', callOf(toJson({ state: 1 }), other)],
+  ['no value in an operation that seals', 'seal', callOf(toJson({ state: 1 }), emptyBytes)],
+])('a call with %s is rejected', (_what, op, args) => {
+  expect(run(op, args)).toEqual({ verdict: verdicts.command })
+})

@@ -1,0 +1,105 @@
+/**
+ * An application's own state machine over named records (docs/reference/protocol.md "Applications' state machines").
+ * Replicas, auditors and readers all run {@link runCall}.
+ *
+ * Invariant: a call carries the state that it starts from, and replicas apply it only to that state. So the newest
+ * applied call of a name proves the name's state to a reader, and replicas store only its position and a digest.
+ */
+import { bytes, decode, encode, equalBytes, toHex, tuple, utf8, utf8ToString } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { verdicts, type CommandHead, type Verdict } from '@cipherlog/format'
+
+/** The facts of a call that the log supplies. */
+export interface CallFacts {
+  /** The id of the client that signed the call, in hex. */
+  readonly client: string
+  /** The log time of the call, in milliseconds since 1970. */
+  readonly time: number
+}
+
+/** The next state of the name, its removal, or one of the machine's `refusals`. */
+export type MachineOutcome<State> = { readonly state: State } | { readonly remove: true } | { readonly refuse: string }
+
+export interface MachineOperation<State> {
+  /** If true, a call brings a new sealed value. Other operations keep the value. */
+  readonly seals?: boolean
+  /**
+   * Must be a pure function. If it throws, the call is rejected.
+   * @param state - undefined if the name has none.
+   * @param args - any JSON value that a client has sent, whatever type the function declares.
+   */
+  apply(state: State | undefined, args: never, facts: CallFacts): MachineOutcome<State>
+}
+
+/** The default export of a machine's module. `State` must survive `JSON.stringify`. */
+export interface MachineDefinition<State = unknown> {
+  readonly name: string
+  readonly version: number
+  /** The reasons for which operations refuse a call. The first has verdict 65, the second 66, and so on. */
+  readonly refusals: readonly string[]
+  readonly operations: Readonly<Record<string, MachineOperation<State>>>
+}
+
+/** A definition with the SHA-256 of its module. */
+export interface DefinedMachine<Definition extends MachineDefinition = MachineDefinition> {
+  readonly definition: Definition
+  readonly code: Uint8Array
+}
+
+/** The size limit of a state, and of the arguments of a call, as JSON. A head has room for both. */
+export const machineJsonBytesMax = 1920
+export const firstRefusal = verdicts.command + 1
+
+/** A state as JSON, and the salted digest of the sealed value. Each is empty if there is none. */
+export type MachineRecord = [state: Uint8Array, sealed: Uint8Array]
+
+const json = bytes(0, machineJsonBytesMax)
+const machineRecord = tuple(json, bytes(0, 32))
+/** The `args` of a head: the record before the call, the arguments as JSON, and the digest of the value after it. */
+export const machineCall = tuple(machineRecord, json, bytes(0, 32))
+
+export const digestOfRecord = (record: MachineRecord): Uint8Array => sha256(encode(machineRecord, record))
+
+export interface CallResult {
+  readonly verdict: Verdict
+  /** The record after an applied call. Undefined if the call removes it. */
+  readonly record?: MachineRecord
+}
+
+/** Runs a call on the record that it carries. Never throws. */
+export function runCall(
+  { operations, refusals }: MachineDefinition,
+  head: Pick<CommandHead, 'op' | 'args'>,
+  client: Uint8Array,
+  time: number,
+): CallResult {
+  const invalid = { verdict: verdicts.command }
+  if (head.args === undefined || !Object.hasOwn(operations, head.op)) return invalid
+  const operation = operations[head.op]!
+  try {
+    const [[before, sealedBefore], args, sealed] = decode(machineCall, head.args)
+    if (operation.seals === true ? sealed.length !== 32 : !equalBytes(sealed, sealedBefore)) return invalid
+    const outcome = operation.apply(fromJson(before), fromJson(args) as never, { client: toHex(client), time })
+    if ('refuse' in outcome) {
+      const index = refusals.indexOf(outcome.refuse)
+      return index === -1 ? invalid : { verdict: firstRefusal + index }
+    }
+    if ('remove' in outcome) return outcome.remove === true ? { verdict: verdicts.applied } : invalid
+    const state = toJson(outcome.state)
+    return state.length === 0 ? invalid : { verdict: verdicts.applied, record: [state, sealed] }
+  } catch {
+    // A client chooses the input. An exception that left this function would stop every replica at this entry.
+    return invalid
+  }
+}
+
+/** Undefined becomes no bytes. @throws RangeError above {@link machineJsonBytesMax}; TypeError as `JSON.stringify`. */
+export function toJson(value: unknown): Uint8Array {
+  const encoded = utf8(JSON.stringify(value) ?? '')
+  if (encoded.length <= machineJsonBytesMax) return encoded
+  throw new RangeError(`arguments and states have at most ${machineJsonBytesMax} bytes as JSON, not ${encoded.length}`)
+}
+
+export function fromJson(encoded: Uint8Array): unknown {
+  return encoded.length === 0 ? undefined : JSON.parse(utf8ToString(encoded))
+}

@@ -1,0 +1,74 @@
+/** Loads applications' state machines from their modules. The SHA-256 of a module is the code hash that namespaces name. */
+import { readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { fileURLToPath, pathToFileURL } from 'node:url'
+import { CipherlogError, toHex } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { builtInMachines, machineOf, type LoadedMachine } from '@cipherlog/machine'
+import { firstRefusal, type MachineDefinition } from '@cipherlog/registry'
+
+const namePattern = /^[a-z][a-z0-9-]{0,31}$/
+/** The ledger and grants give these operations a meaning of their own. */
+const reserved = ['envelope', 'erase', 'read', 'rekey', 'transact', 'check']
+const refusalsMax = 256 - firstRefusal
+/** Finds the usual forms of an import. It guards against a mistake, and is no sandbox. */
+const importsCode = /^\s*import\s+(?!type\s)|^\s*export\s+(?:\*|\{[^}]*\})\s*from\b|\b(?:import|require)\s*\(/m
+
+/**
+ * Runs a module, and returns its default export as a machine. The module has all rights of this process.
+ * @throws CipherlogError `ERR_MACHINE_INVALID` if the file cannot be run, imports code or defines no machine.
+ */
+export async function loadMachine<Definition extends MachineDefinition = MachineDefinition>(
+  file: string | URL,
+): Promise<LoadedMachine<Definition>> {
+  const path = typeof file === 'string' ? file : fileURLToPath(file)
+  const fail = (cause: unknown): never => {
+    throw unusable(path, String(cause), cause)
+  }
+  const source = await readFile(path).catch(fail)
+  if (importsCode.test(source.toString())) {
+    throw unusable(path, 'it imports code that its hash would not cover; use only `import type`, or bundle it')
+  }
+  const code = sha256(source)
+  // Without the query, Node would return the module that it has loaded before the file changed.
+  const module = (await import(`${pathToFileURL(path).href}?${toHex(code)}`).catch(fail)) as { default?: Definition }
+  const problem = problemOf(module.default ?? {})
+  if (problem !== undefined) throw unusable(path, problem)
+  return machineOf(module.default!, code)
+}
+
+/** Loads every `.js`, `.mjs`, `.ts` and `.mts` file of a folder; none without a folder. @throws as {@link loadMachine}. */
+export async function loadMachines(folder: string | undefined): Promise<LoadedMachine[]> {
+  if (folder === undefined) return []
+  const names = await readdir(folder).catch((cause: unknown) => {
+    throw unusable(folder, String(cause), cause)
+  })
+  const files = names.filter((name) => /(?<!\.d)\.m?[jt]s$/.test(name)).sort()
+  const machines = await Promise.all(files.map((name) => loadMachine(join(folder, name))))
+  // Two copies of a module are one machine.
+  return [...new Map(machines.map((machine) => [toHex(machine.code), machine])).values()]
+}
+
+function problemOf({ name, version, refusals, operations }: Partial<MachineDefinition>): string | undefined {
+  if (typeof name !== 'string' || !namePattern.test(name)) return `its default export needs a name like ${namePattern}`
+  if (builtInMachines.some((machine) => machine.name === name)) return `the machine ${name} is built in; rename yours`
+  if (!Number.isSafeInteger(version) || version! < 1) return 'its version must be a whole number from 1 on'
+  if (!Array.isArray(refusals) || refusals.length > refusalsMax)
+    return `it needs a list of at most ${refusalsMax} refusals`
+  const all = Object.entries(operations ?? {})
+  if (all.length === 0) return 'it has no operations'
+  for (const [op, operation] of all) {
+    if (!namePattern.test(op)) return `the operation ${op} needs a name like ${namePattern}`
+    if (reserved.includes(op)) return `the name of the operation ${op} is reserved; rename it`
+    if (operation?.apply?.constructor !== Function || typeof operation === 'function') {
+      return `the operation ${op} must be an object with a function apply that is not async`
+    }
+  }
+  return undefined
+}
+
+function unusable(path: string, problem: string, cause?: unknown): CipherlogError {
+  return new CipherlogError('ERR_MACHINE_INVALID', `No state machine can be loaded from ${path}: ${problem}.`, {
+    cause,
+  })
+}
