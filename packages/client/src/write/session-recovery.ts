@@ -240,10 +240,11 @@ async function claimOf(
 
 /** A bundle for the same sequence that must be rejected, because its `notAfter` has passed. */
 function blocking(signed: Uint8Array, { identity, random }: SessionOptions): Proposal | undefined {
-  const { heads, ...bundle } = openSent(signed)
+  const { heads, transaction: _transaction, ...bundle } = openSent(signed)
   if (!equalBytes(bundle.client, identity.client)) return undefined
-  const { namespace, op, keyset, keyEpoch, suite } = heads[0]!
-  const head = { namespace, op, keyset, keyEpoch, suite, commandId: random.bytes(16) }
+  // A group refuses a command whose key is outside its range.
+  const { namespace, op, key, keyset, keyEpoch, suite } = heads[0]!
+  const head = { namespace, op, key, keyset, keyEpoch, suite, commandId: random.bytes(16) }
   const bytes = encode(commandBundle, { ...bundle, heads: [head], notAfter: 0 })
   return {
     kind: entryKinds.commandBundle,
