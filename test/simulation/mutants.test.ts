@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, it } from 'vitest'
 import { type RunReport } from './report.ts'
+import { sdkMutants } from './sdk-mutants.ts'
 import { applyPatches, type Mutant, mutants } from './mutants.ts'
 
 const core = mutants.filter(({ caughtBy }) => caughtBy === 'core')
@@ -60,5 +61,21 @@ describe('known bugs', { timeout: 400_000 }, () => {
   it.concurrent.each(mutants)('$caughtBy: $name is noticed within $seeds seeds', async (mutant) => {
     const { failures } = await simulate(mutant.caughtBy, mutant.seeds, mutant)
     expect(failures[0]?.message).toMatch(mutant.says)
+  })
+})
+
+describe('known bugs of the SDK', { timeout: 400_000 }, () => {
+  it.concurrent.each(sdkMutants)('$name fails its test', async ({ name, test }) => {
+    const root = join(import.meta.dirname, '../..')
+    const hook = `--import=${join(import.meta.dirname, 'mutate.ts')}`
+    const env = { ...process.env, CIPHERLOG_MUTANT: name, NODE_OPTIONS: hook, NO_COLOR: '1' }
+    const args = ['run', '--project', 'unit', '--testTimeout', '20000', test.file, '-t', test.title]
+    const done = promisify(execFile)(process.execPath, [join(root, 'node_modules/vitest/vitest.mjs'), ...args], {
+      cwd: root,
+      env,
+    })
+    const { stdout } = await done.catch((error: unknown) => error as { stdout: string })
+    // A file that does not load has no failed test.
+    expect(stdout).toMatch(/Tests +\d+ failed/)
   })
 })

@@ -26,7 +26,7 @@ import { bodyOf } from '../verify/stored-command.ts'
 import { openCommitted } from './committed-value.ts'
 import { ConfirmedKeys } from './confirmed/confirmed-keys.ts'
 import { newestValue } from './quorum-value.ts'
-import { ValueBatches, type NewestValue, type ValueQuery } from './value-batches.ts'
+import { ValueBatches, type ValueQuery } from './value-batches.ts'
 
 export interface ReaderOptions {
   readonly cluster: Uint8Array
@@ -233,7 +233,7 @@ export class Reader {
     { key, version }: StoredName,
     { linearizable, replicas: asked, confirmed }: HowAsked,
   ): Promise<NewestCommand | undefined> {
-    const prove = (connection: Connection) => this.valueOn(connection, { namespace, key, linearizable })
+    const prove = (connection: Connection) => this.#valueOrOwnWrite(connection, { namespace, key, linearizable })
     const put = await (confirmed
       ? this.#confirmed.newest(namespace, key, asked === 'all' ? 'all' : 'quorum')
       : asked === 'one'
@@ -249,7 +249,11 @@ export class Reader {
     const { view } = this.#options
     const known = view.trusted.position(namespace, key)
     const seenSize = view.trusted.head!.treeSize
-    const { value, appliedLeafCount } = await this.#valueAfter(connection, { namespace, key, linearizable }, known)
+    const { value, appliedLeafCount } = await this.#batches.value(
+      connection,
+      { namespace, key, linearizable },
+      known?.leaf,
+    )
     const behind = value === undefined ? known !== undefined && appliedLeafCount <= known.leaf : false
     if (
       behind ||
@@ -275,16 +279,17 @@ export class Reader {
   }
 
   /**
-   * Asks for the value of a key. If this client has committed a write to it that its group may not have applied yet, only a
+   * As {@link Reader.valueOn}. This client may have committed a write to the key that its group has not applied yet. Only a
    * linearizable read waits for that write.
    */
-  #valueAfter(connection: Connection, query: ValueQuery, known: Position | undefined): Promise<NewestValue> {
-    const answer = this.#batches.value(connection, query, known?.leaf)
-    if (query.linearizable || known === undefined || isBefore(known, endOfLeaf(known.leaf))) return answer
-    return answer.then((first) =>
-      first.value === undefined || isBefore(positionOf(first.value), known)
-        ? this.#batches.value(connection, { ...query, linearizable: true }, undefined)
-        : first,
+  #valueOrOwnWrite(connection: Connection, query: ValueQuery): Promise<ProvenPut | undefined> {
+    const read = this.valueOn(connection, query)
+    const known = query.linearizable ? undefined : this.#options.view.trusted.position(query.namespace, query.key)
+    if (known === undefined || isBefore(known, endOfLeaf(known.leaf))) return read
+    const again = () => this.valueOn(connection, { ...query, linearizable: true })
+    return read.then(
+      (put) => put ?? again(),
+      (error: unknown) => (error instanceof BehindError ? again() : Promise.reject(error as Error)),
     )
   }
 

@@ -1,11 +1,13 @@
-import { CipherlogError } from '@cipherlog/core'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { CipherlogError, RefusedError } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
-import { type Dial } from '../transport/connection.ts'
+import { type Connection, type Dial } from '../transport/connection.ts'
 import { dialManyValues, type ManyValuesLog } from '../fixtures/many-values.fixture.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { ValueBatches } from './value-batches.ts'
 
 const names = Array.from({ length: 300 }, (_, i) => `order ${i}`)
 
@@ -192,4 +194,36 @@ test('a replica that leaves out a leaf which the client has not got is not belie
     return Object.assign(connection, { values: withoutLeaves })
   })
   await expect(log.kv('orders').get('order 1')).rejects.toMatchObject({ code: 'ERR_DECODE_VALUE' })
+})
+
+describe('reads that meet the locks of a transaction', () => {
+  const locked = Uint8Array.of(1)
+  const unlocked = Promise.withResolvers<void>()
+  /** As a replica: a request for one key waits for its lock, and one for several keys names the locked ones. */
+  const values: Connection['values'] = async ({ keys }) => {
+    const indexes = [...keys.keys()].filter((i) => keys[i]![0] === locked[0])
+    if (indexes.length > 0 && keys.length > 1) {
+      throw new RefusedError('ERR_KEYS_LOCKED', 'Locked.', { details: { keys: JSON.stringify(indexes) } })
+    }
+    if (indexes.length > 0) await unlocked.promise
+    return { values: keys.map(() => undefined), appliedLeafCount: 1 }
+  }
+
+  test('hold up no read of another key, in the same request or behind them', async () => {
+    log = await world.connect()
+    const batches = new ValueBatches({ ask: (_, request) => request([]) }, log.clock, true)
+    const connection = { values } as Connection
+    const read = (...key: number[]) =>
+      batches.value(connection, { namespace: 'a', key: Uint8Array.from(key), linearizable: true }, undefined)
+    const waiting = [read(1, 0), read(1, 1)]
+    await Promise.all([read(2), read(3)])
+    // Each of these takes one of the requests that may be in flight.
+    for (const last of [2, 3]) {
+      waiting.push(read(1, last))
+      await nextTurn()
+    }
+    await read(4)
+    unlocked.resolve()
+    expect(await Promise.all(waiting)).toHaveLength(4)
+  })
 })

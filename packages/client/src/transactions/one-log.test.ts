@@ -3,7 +3,7 @@ import { entryKinds } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
-import { bankWorld, reportRejection, transfer, type BankWorld } from '../fixtures/test-bank.fixture.ts'
+import { bankWorld, reportVerdict, transfer, type BankWorld } from '../fixtures/test-bank.fixture.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { type Kv } from '../values/kv.ts'
@@ -269,7 +269,7 @@ describe('nothing is written', () => {
 })
 
 test('a transaction does not run twice if a leader reports a conflict for a commit that it has applied', async () => {
-  reportRejection(world.testLog, entryKinds.commandBundle, 'changed')
+  reportVerdict(world.testLog, entryKinds.commandBundle, 'changed')
   const done = log.transaction((tx) => transfer(tx, ada, bob, 10))
   await expect(done).rejects.toMatchObject({ code: 'ERR_VERIFY_ANSWER' })
   expect(await world.balances()).toEqual([90, 110])

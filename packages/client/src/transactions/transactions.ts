@@ -89,7 +89,7 @@ export class Transactions {
       value = await call()
     } catch (error) {
       attempt.end()
-      if (error instanceof EndlessCallback) throw error
+      if (error instanceof CipherlogError && ofEndless.has(error)) throw error
       await attempt.readsEnded()
       // The callback may have seen values of different moments, which no serial order shows.
       return (await this.#conflictOfReads(attempt, limits)) ?? Promise.reject(error as Error)
@@ -134,13 +134,16 @@ export class Transactions {
 
 const changedValue = new Conflict('changed')
 
-class EndlessCallback extends CipherlogError {}
+/** The errors for callbacks that have not ended. Their reads may not have ended either, so they are not checked. */
+const ofEndless = new WeakSet<object>()
 
 function endless(ms: number): CipherlogError {
-  return new EndlessCallback(
+  const error = new CipherlogError(
     'ERR_TIMEOUT',
     `The callback of the transaction has not ended after ${ms} ms; nothing was written. Move slow work out of it, or pass a longer timeoutMs.`,
   )
+  ofEndless.add(error)
+  return error
 }
 
 function gaveUp(attempts: number, { reason, write }: Conflict): CipherlogError {
