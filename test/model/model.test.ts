@@ -8,6 +8,8 @@ import { scenarioOf, shrink, type Scenario, type Step } from './scenario.ts'
 const runMsMax = 900_000
 const by = 'veteran'
 const ada = { by, namespace: 'people', name: 'ada' }
+const price = { namespace: 'prices', name: 'bob' }
+const pair = { by, first: { namespace: 'people', name: 'ada' }, second: price }
 const tour: readonly Step[] = [
   ...[{ op: 'raiseRules' }, { op: 'watch' }, { op: 'fill', by, namespace: 'people', subject: 'bob' }],
   ...[{ op: 'put', ...ada, subject: 'ada', hours: 72, key: 'job-1' }, { op: 'repeat' }, { op: 'update', ...ada }],
@@ -29,6 +31,11 @@ const tour: readonly Step[] = [
   ...[{ op: 'merge', by, device: 'phone', add: 'milk' }, { op: 'groupsOn' }, { op: 'split', group: 0 }],
   ...[{ op: 'move', group: 0, node: 0 }, { op: 'invite' }, { op: 'rotate', namespace: 'people', by: 'command' }],
   ...[{ op: 'rewrap', namespace: 'people', retires: true }, { op: 'revoke' }, { op: 'rekey' }, { op: 'rotateNames' }],
+  ...[
+    { op: 'split', at: 'prices' },
+    { op: 'transaction', by, actions: [pair.first, price].map((each) => ({ ...each, does: 'change' })) },
+    ...['race', 'afterCommit'].map((op) => ({ op, ...pair })),
+  ],
   ...[{ op: 'vote', by, voter: 'me', choice: 'curry' }],
   ...[{ op: 'changeKey' }, { op: 'keep', namespace: 'events', hours: 1 }, { op: 'backup' }, { op: 'delete', ...ada }],
   ...[{ op: 'eraseSubject', by, subject: 'bob' }, { op: 'restore' }, { op: 'mergeGroups', group: 0 }],

@@ -131,10 +131,11 @@ function describe(error: unknown, at: string): Pick<Failure, 'kind' | 'message'>
   }
   const message = error instanceof Error ? error.message : String(error)
   const code = /ERR_\w+/.exec(`${codeOf(error)} ${message}`)?.[0]
+  const cause = error instanceof Error && error.cause instanceof Error ? [`  cause: ${error.cause.message}`] : []
   const where =
     error instanceof Error ? (error.stack ?? '').split('\n').filter((line) => line.includes('/packages/')) : []
   return {
     kind: `${at}: ${code ?? message.slice(0, 20)}`,
-    message: [`${codeOf(error) ?? 'Error'}: ${message}`, ...where.slice(0, 5)].join('\n'),
+    message: [`${codeOf(error) ?? 'Error'}: ${message}`, ...cause, ...where.slice(0, 5)].join('\n'),
   }
 }

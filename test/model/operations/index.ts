@@ -7,10 +7,11 @@ import { type Operation } from './operation.ts'
 import { polls } from './polls.ts'
 import { reads } from './reads.ts'
 import { rules } from './rules.ts'
+import { transactions } from './transactions.ts'
 import { writes } from './writes.ts'
 
 export const operations: Readonly<Record<string, Operation>> = {
   ...{ ...writes, ...reads, ...following },
   ...{ ...erasing, ...keys, ...cluster, ...polls },
-  ...rules,
+  ...{ ...rules, ...transactions },
 }

@@ -66,7 +66,7 @@ export const keys = {
       ...asGuest,
       (await scene.handle('admin')).replicas.preferred,
     )
-    const grant = ['--grant', '*:read,envelope,put,delete,append,add,adjust']
+    const grant = ['--grant', '*:read,envelope,put,delete,append,add,adjust,transact']
     const { invitation } = await cluster.command<{ invitation: string }>(
       'clients',
       'add',

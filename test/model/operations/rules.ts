@@ -10,10 +10,11 @@ import { createRuledNamespace } from '../world/cluster.ts'
 import { erasing } from './erasing.ts'
 import { by, kvOf, name, oneOf, operation, partition, subject } from './operation.ts'
 import { checkGet } from './reads.ts'
+import { transact } from './transactions.ts'
 import { condition, key, send, writes } from './writes.ts'
 
 const call = oneOf(
-  ...(['put', 'put', 'put', 'put', 'update', 'update', 'atomic', 'delete', 'erase'] as const),
+  ...(['put', 'put', 'put', 'put', 'update', 'update', 'atomic', 'transaction', 'delete', 'erase'] as const),
   ...(['get', 'fall', 'leap', 'expire', 'keepNewest'] as const),
 )
 
@@ -37,6 +38,13 @@ export const rules = {
         return writes[step.call].run(scene, step as never)
       case 'update':
         return writes.update.run(scene, { ...targetOf(step), by: step.by } as never)
+      case 'transaction': {
+        const other = { does: 'change', namespace: 'people', name: step.name } as const
+        return transact(scene, {
+          by: step.by,
+          actions: [{ ...targetOf(step), does: 'change', subject: step.subject }, other],
+        })
+      }
       case 'erase':
         return erasing.erase.run(scene, { ...step, by: 'admin' })
       case 'get':

@@ -153,23 +153,28 @@ interface Sender {
 
 export function send(scene: Scene, step: Sender, all: readonly Write[], call: (log: Cipherlog) => Promise<Done[]>) {
   const content = JSON.stringify(all.map(({ op, partition, name, value }) => [op, partition, name, value]))
-  return decide(scene, step, { namespace: all[0]!.namespace, content, all }, call, (done) => {
-    const { ciphertexts, wraps, envelopes } = scene.cluster.wire.take()
-    const applied = [...all.entries()]
-    // Writes in flight keep the order of their calls, unless the SDK has to seal them again under another content key.
-    if (ciphertexts.length > all.length && envelopes > 1) {
-      applied.sort(([a], [b]) => done[a]!.position.localeCompare(done[b]!.position, 'en', { numeric: true }))
-    }
-    for (const [i, write] of applied) {
-      scene.model.apply(write, done[i]!.position)
-      // A receipt needs the handle, and only these stay open.
-      if (step.by === 'veteran' || step.by === 'admin') scene.kept.writes.set(done[i]!.position, done[i]!)
-      // With several writes at once, or one that was sealed again, it is not known which bytes belong to which.
-      const isKnown = ciphertexts.length === 1
-      const ownKeys = write.subject !== undefined && all.every((each) => each.subject === write.subject) ? wraps : []
-      scene.kept.bytes.set(done[i]!.position, { ciphertext: isKnown ? ciphertexts[0] : undefined, wraps: ownKeys })
-    }
-  })
+  return decide(scene, step, { namespace: all[0]!.namespace, content, all }, call, (done) =>
+    record(scene, step, all, done),
+  )
+}
+
+/** Applies acknowledged writes to the model, and keeps the bytes that were sent for them. */
+export function record(scene: Scene, step: Sender, all: readonly Write[], done: readonly Done[]): void {
+  const { ciphertexts, wraps, envelopes } = scene.cluster.wire.take()
+  const applied = [...all.entries()]
+  // Writes in flight keep the order of their calls, unless the SDK has to seal them again under another content key.
+  if (ciphertexts.length > all.length && envelopes > 1) {
+    applied.sort(([a], [b]) => done[a]!.position.localeCompare(done[b]!.position, 'en', { numeric: true }))
+  }
+  for (const [i, write] of applied) {
+    scene.model.apply(write, done[i]!.position)
+    // A receipt needs the handle, and only these stay open.
+    if (step.by === 'veteran' || step.by === 'admin') scene.kept.writes.set(done[i]!.position, done[i]!)
+    // With several writes at once, or one that was sealed again, it is not known which bytes belong to which.
+    const isKnown = ciphertexts.length === 1
+    const ownKeys = write.subject !== undefined && all.every((each) => each.subject === write.subject) ? wraps : []
+    scene.kept.bytes.set(done[i]!.position, { ciphertext: isKnown ? ciphertexts[0] : undefined, wraps: ownKeys })
+  }
 }
 
 function contribute(
