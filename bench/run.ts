@@ -38,6 +38,7 @@ import { stagesBench } from './stages.ts'
 import { stored } from './stored.ts'
 import { sums } from './sums.ts'
 import { traces } from './traces.ts'
+import { transactions } from './transactions/transactions.ts'
 import { wal } from './wal.ts'
 import { year } from './year.ts'
 
@@ -54,6 +55,7 @@ const benches: readonly Bench[] = [
   etcd,
   steady,
   idle,
+  transactions,
   profile,
   stagesBench,
   failover,

@@ -126,6 +126,14 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     expect(rest).toEqual([])
   })
 
+  longTest('of transactions has a table for each target, or says what is missing', async ({ skip }) => {
+    const { stdout, stderr, rest } = await run(['transactions', '--quick', '--json'])
+    const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
+    if (missing !== undefined) skip(missing)
+    expect((JSON.parse(stdout) as JsonReport).tables.map(({ rows }) => rows.length)).toEqual([2, 2, 3])
+    expect(rest).toEqual([])
+  })
+
   longTest('of idle compares with etcd, or says what is missing', async ({ skip }) => {
     const { stdout, stderr, rest } = await run(['idle', '--quick', '--json'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []

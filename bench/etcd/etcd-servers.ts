@@ -39,6 +39,8 @@ export interface EtcdWindow {
   readonly windowMs: number
   /** Reads of values that {@link EtcdServers.store} has put, instead of puts. */
   readonly reads?: 'get' | 'list' | undefined
+  /** Transfers within so many pairs of accounts, instead of puts. It is a multiple of `proposers`. */
+  readonly pairs?: number
 }
 
 /**
@@ -193,6 +195,7 @@ export class EtcdServers {
       'value-bytes': valueBytes,
       prefix,
       names,
+      pairs: window.pairs ?? 0,
       'warm-up-ms': warmUpMs,
       'window-ms': Math.round(windowMs),
       ...(reads === undefined ? {} : { reads, stored: this.#stored, page: valuesPerList }),

@@ -14,6 +14,7 @@ import (
 	"math/rand"
 	"os"
 	"sort"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +34,7 @@ var (
 	names       = flag.Int("names", 0, "puts overwrite so many names in turn; default: all names are different")
 	reads       = flag.String("reads", "", "get: one value of a call; list: a page of --page values; default: puts")
 	stored      = flag.Int("stored", 0, "values that are read; without --reads: puts so many and ends")
+	pairs       = flag.Int("pairs", 0, "transfers within so many pairs of accounts; default: puts")
 	page        = flag.Int("page", 256, "values of a list")
 )
 
@@ -155,6 +157,9 @@ func (c *caller) call(number int) error {
 		// Starts only where a full page follows.
 		return c.read(spread%(*stored-*page), *page, clientv3.WithRange("stored."), clientv3.WithLimit(int64(*page)))
 	}
+	if *pairs > 0 {
+		return c.transfer(number % *pairs)
+	}
 	if *names > 0 {
 		number %= *names
 	}
@@ -195,6 +200,38 @@ func (c *caller) put(name, value string) error {
 	}
 	if !answer.Succeeded || len(answer.Responses) != len(puts) {
 		return fmt.Errorf("a Txn applied %d of %d puts", len(answer.Responses), len(puts))
+	}
+	return c.appliedAt(answer.Header.Revision)
+}
+
+// Reads both accounts of a pair, and writes them if neither has changed. An absent account has 0.
+func (c *caller) transfer(pair int) error {
+	accounts := [2]string{fmt.Sprintf("%s-debited-%d", *prefix, pair), fmt.Sprintf("%s-credited-%d", *prefix, pair)}
+	read, err := c.client.Txn(context.Background()).Then(clientv3.OpGet(accounts[0]), clientv3.OpGet(accounts[1])).Commit()
+	if err != nil {
+		return err
+	}
+	var balances [2]int
+	var unchanged [2]clientv3.Cmp
+	for i, account := range accounts {
+		var revision int64
+		if found := read.Responses[i].GetResponseRange().Kvs; len(found) > 0 {
+			revision = found[0].ModRevision
+			if balances[i], err = strconv.Atoi(string(found[0].Value)); err != nil {
+				return err
+			}
+		}
+		unchanged[i] = clientv3.Compare(clientv3.ModRevision(account), "=", revision)
+	}
+	answer, err := c.client.Txn(context.Background()).If(unchanged[:]...).Then(
+		clientv3.OpPut(accounts[0], strconv.Itoa(balances[0]-1)),
+		clientv3.OpPut(accounts[1], strconv.Itoa(balances[1]+1)),
+	).Commit()
+	if err != nil {
+		return err
+	}
+	if !answer.Succeeded || balances[0] != -balances[1] {
+		return fmt.Errorf("pair %d has %v, or has changed during its transfer", pair, balances)
 	}
 	return c.appliedAt(answer.Header.Revision)
 }

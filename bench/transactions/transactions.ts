@@ -1,0 +1,170 @@
+/** Transfers between two keys, in one log and across two groups, beside the same work without a transaction and beside etcd. */
+import { join } from 'node:path'
+import { routingKeyOf } from '@cipherlog/registry'
+import { inTurns, type Bench, type BenchContext } from '../bench.ts'
+import { closedLoop, type CallFigures } from '../closed-loop.ts'
+import { buildEtcdLoad, EtcdServers } from '../etcd/etcd-servers.ts'
+import { haveGroups, splitAt } from '../groups/group-cluster.ts'
+import { measured, ratio, type Measured, type Table } from '../report.ts'
+import { createKv, SealedCluster } from '../sealed.ts'
+import { Accounts, creditNamespace } from './accounts.ts'
+
+const levels = [1, 64]
+
+/** One way to keep callers busy for a window. */
+type Side = (callers: number) => Promise<CallFigures>
+
+/** The figures of a side, by round. */
+interface Figures {
+  readonly rate: Measured
+  readonly latency: Measured
+}
+
+export const transactions: Bench = {
+  name: 'transactions',
+  about: 'transfers between two keys, in one log and across two groups, against plain writes and the Txn of etcd',
+  async run(context) {
+    const { folder, quick, scope } = context
+    const loadProgram = await buildEtcdLoad(folder)
+    const options = { members: quick ? 1 : 3, tls: false, loadProgram, scope }
+    const [etcd] = await EtcdServers.createEach(join(folder, 'etcd'), [], options)
+    const cluster = await SealedCluster.create(join(folder, 'sealed'), context)
+    await createKv(cluster.log, creditNamespace)
+    const accounts = await Accounts.open(cluster.log, quick ? 128 : 4096)
+
+    const [warmUpMs, windowMs] = quick ? [0, 200] : [300, 1_500]
+    const load = { ms: warmUpMs + windowMs, warmUpMs, callsMax: Infinity }
+    const sideOf =
+      (call: (caller: number, callers: number) => Promise<unknown>): Side =>
+      (callers) =>
+        closedLoop({ ...load, callers }, async (_, caller) => void (await call(caller, callers)))
+    const sides = {
+      transfers: sideOf((caller, callers) => accounts.transfer(caller, callers)),
+      plain: sideOf((caller, callers) => accounts.readAndPut(caller, callers)),
+      receipts: sideOf(async (caller) => (await accounts.putBeside(caller)).receipt()),
+      puts: sideOf((caller) => accounts.putBeside(caller)),
+      etcd: (proposers: number) =>
+        etcd!.run({
+          proposers,
+          putsPerCall: 2,
+          valueBytes: 8,
+          prefix: 'account',
+          warmUpMs,
+          windowMs,
+          pairs: accounts.pairs,
+        }),
+    }
+
+    const oneLog = await inOneLog(context, sides)
+    await accounts.checkAll()
+    await etcd!.stop()
+    await haveGroups(cluster, 1)
+    await splitAt(cluster, [routingKeyOf(creditNamespace)])
+    await accounts.expectGroups()
+    const tables = [oneLog.table, await acrossGroups(context, sides, oneLog.etcd), await bystanders(context, sides)]
+    await accounts.checkAll()
+    return tables
+  },
+}
+
+type Sides = Record<'transfers' | 'plain' | 'receipts' | 'puts' | 'etcd', Side>
+
+/** Measures sides in turns, after a round that warms them up. */
+async function compare(
+  context: BenchContext,
+  what: string,
+  callers: number,
+  sides: readonly Side[],
+): Promise<Figures[]> {
+  const { quick, rounds, say } = context
+  const windows = sides.map((): CallFigures[] => [])
+  for (let round = quick ? 1 : 0; round <= rounds; round++) {
+    say(`${round === 0 ? 'warming up' : `round ${round} of ${rounds}`}: ${what}, ${callers} at a time`)
+    await inTurns(
+      round,
+      sides.map((side, i) => async () => {
+        const figures = await side(callers)
+        if (round > 0) windows[i]!.push(figures)
+      }),
+    )
+  }
+  return windows.map((own) => ({
+    rate: measured(own.map(({ callsPerSecond }) => callsPerSecond)),
+    latency: measured(own.map(({ p50Ms }) => p50Ms)),
+  }))
+}
+
+async function inOneLog(context: BenchContext, sides: Sides): Promise<{ table: Table; etcd: Figures[] }> {
+  const [rows, ofEtcd] = [new Array<Table['rows'][number]>(), new Array<Figures>()]
+  for (const callers of levels) {
+    const compared = await compare(context, 'one log', callers, [sides.transfers, sides.plain, sides.etcd])
+    const [own, plain, etcd] = compared as [Figures, Figures, Figures]
+    ofEtcd.push(etcd)
+    rows.push([String(callers), own.rate, own.latency, plain.rate, ratio(plain.rate, own.rate), ...beside(own, etcd)])
+  }
+  const columns = [
+    'callers',
+    'transfers per second',
+    'median, ms',
+    'reads and puts alone, per second',
+    'cost',
+    ...etcdColumns,
+  ]
+  const notes = [
+    'A transfer reads two accounts and writes both. `cost` is its time over that of the same two reads and two plain puts; the target is at most 1.5×.',
+    'etcd reads both accounts in one Txn, and writes them in a second one that compares their revisions. No two callers share an account.',
+  ]
+  return { table: { title: 'Transfers in one log', columns, rows, notes }, etcd: ofEtcd }
+}
+
+const etcdColumns = ['etcd, per second', 'etcd, median, ms', 'rate over that of etcd']
+const beside = (own: Figures, etcd: Figures): Measured[] => [etcd.rate, etcd.latency, ratio(own.rate, etcd.rate)]
+
+async function acrossGroups(context: BenchContext, sides: Sides, etcd: readonly Figures[]): Promise<Table> {
+  const rows: Table['rows'][number][] = []
+  for (const [level, callers] of levels.entries()) {
+    const [own, put] = (await compare(context, 'two groups', callers, [sides.transfers, sides.receipts])) as [
+      Figures,
+      Figures,
+    ]
+    const latencies = [own.latency, put.latency, ratio(own.latency, put.latency)]
+    rows.push([String(callers), own.rate, ...latencies, ...beside(own, etcd[level]!)])
+  }
+  return {
+    title: 'Transfers across two groups',
+    columns: [
+      'callers',
+      'transfers per second',
+      'median, ms',
+      'put with receipt, median, ms',
+      'latency',
+      ...etcdColumns,
+    ],
+    rows,
+    notes: [
+      '`latency` is that of a transfer, with its reads, over that of a put that waits for its receipt; the target is at most 1.5×. etcd has one log, and its figures are those above.',
+    ],
+  }
+}
+
+async function bystanders(context: BenchContext, { puts, transfers, receipts }: Sides): Promise<Table> {
+  const besideOne =
+    (other: Side): Side =>
+    async (callers) =>
+      (await Promise.all([puts(callers), other(1)]))[0]
+  const compared = await compare(context, 'other writes', 1, [puts, besideOne(receipts), besideOne(transfers)])
+  const [alone, plain, own] = compared as [Figures, Figures, Figures]
+  const rowOf = (title: string, { rate, latency }: Figures) => [title, rate, latency, ratio(latency, alone.latency)]
+  return {
+    title: 'Puts that touch no locked key',
+    columns: ['one caller', 'puts per second', 'median, ms', 'latency over that alone'],
+    rows: [
+      rowOf('alone', alone),
+      rowOf('beside puts with receipts', plain),
+      rowOf('beside transfers across groups', own),
+    ],
+    notes: [
+      'The puts go to a group that has locks, through the same handle. The target is that they wait for no lock. They share the processors with the other caller, as the middle row shows.',
+    ],
+  }
+}
