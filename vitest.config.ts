@@ -19,6 +19,7 @@ const promises = Object.values({
   "an application's own circuit": 'slow/stock',
   "an application's own state machine": 'slow/machines',
   groups: 'slow/groups',
+  transactions: 'slow/bank',
   erasure: 'faults/erasures',
   backups: 'slow/checked-backups',
   restore: 'faults/restored-groups',

@@ -1,5 +1,5 @@
 /**
- * Sets up the log for an example: a cluster of one node, which is created for this run with the commands that you would
+ * Sets up the log for an example: a cluster, by default of one node, which is created for this run with the commands that you would
  * type, and removed afterwards. If `CIPHERLOG_DIR` names the folder of a cluster, the example uses that cluster. Your own
  * application calls `Cipherlog.open()` instead.
  */
@@ -30,6 +30,7 @@ export interface OwnLog extends AsyncDisposable {
 export async function openOwnLog(
   namespaces: Readonly<Record<string, 'kv' | 'log' | 'counter'>>,
   setUp?: (own: Pick<OwnLog, 'cipherlog' | 'folder'>) => Promise<void>,
+  nodes = 1,
 ): Promise<OwnLog> {
   const { CIPHERLOG_DIR: given, CIPHERLOG_PASSPHRASE: passphrase = randomUUID() } = process.env
   const folder = given ?? (await mkdtemp(join(tmpdir(), 'cipherlog-example-')))
@@ -40,7 +41,7 @@ export async function openOwnLog(
   await using scope = new AsyncDisposableStack()
   if (given === undefined) {
     scope.defer(() => rm(folder, { recursive: true, force: true }))
-    await cipherlog('up', '--detach', '--nodes', '1', '--base-port', '0')
+    await cipherlog('up', '--detach', '--nodes', String(nodes), '--base-port', '0')
     scope.defer(async () => void (await cipherlog('down')))
   }
   for (const [name, machine] of Object.entries(namespaces)) {
