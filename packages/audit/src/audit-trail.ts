@@ -256,22 +256,12 @@ async function replayOlder(
     const own = new Remarks()
     const transactions = new TransactionCheck()
     const replayed = await replayOne(source, own, generation, start.end, older, { ...options, transactions })
-    const { tools, trails, wrapDigests, erased, watchers } = options
-    const groups =
-      replayed &&
-      (await auditGroups(replayed, trails, {
-        remarks: own,
-        tools,
-        erased,
-        watchers,
-        earlier: older?.groups,
-        ends: start.groups,
-        transactions,
-      }))
+    const groupOptions = { ...options, remarks: own, transactions, earlier: older?.groups, ends: start.groups }
+    const groups = replayed && (await auditGroups(replayed, options.trails, groupOptions))
     if (groups !== undefined) transactions.finish(endsOfGroups(replayed!, groups), own)
     remarks.include(own, `generation ${generation}, `)
     if (replayed?.state === undefined) return 'not at hand'
-    noteWraps(wrapDigests, replayed, groups)
+    noteWraps(options.wrapDigests, replayed, groups)
     older = { state: replayed.state, policyChain: chainBefore(trusted, link), groups }
   }
   return older

@@ -1,25 +1,27 @@
 import { encode, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { commandBundle, leafKinds, signedCommandBundle, verdicts } from '@cipherlog/format'
+import { commandBundle, leafKinds, signedCommandBundle, verdicts, type LeafRecord } from '@cipherlog/format'
 import { decideRequest, signedDecideRequest, transactionId } from '@cipherlog/format/transaction'
 import { expect, test } from 'vitest'
 import { Remarks } from '../report.ts'
-import { TransactionCheck } from './transaction-check.ts'
+import { TransactionCheck, type GroupEnd, type SeeLeaf } from './transaction-check.ts'
 
-const filled = (length, byte) => new Uint8Array(length).fill(byte)
+const filled = (length: number, byte: number) => new Uint8Array(length).fill(byte)
 const [cluster, client, signature] = [filled(32, 1), filled(16, 2), filled(64, 3)]
 const [first, second] = [filled(16, 4), filled(16, 5)]
 const deadline = 10_000
 const descriptor = { nonce: filled(16, 6), deadline, registry: 7, groups: [first, second] }
 const id = transactionId(cluster, client, descriptor)
 
-function decision(verdict, logTime = deadline) {
-  const request = { version: 1, cluster, generation: 0, client, transactions: [{ descriptor, commit: true }] }
+type Leaf = Pick<LeafRecord, 'kind' | 'verdicts' | 'logTime'> & { signed: Uint8Array }
+
+function decision(verdict: number, logTime = deadline): Leaf {
+  const request = { version: 1 as const, cluster, generation: 0, client, transactions: [{ descriptor, commit: true }] }
   const signed = encode(signedDecideRequest, [encode(decideRequest, request), signature])
   return { kind: leafKinds.decide, signed, verdicts: [verdict], logTime }
 }
 
-function part(verdict) {
+function part(verdict: number): Leaf {
   const head = { namespace: 'bank', op: 'check', keyset: client, keyEpoch: 1, suite: 1, commandId: client }
   const place = { cluster, group: first, generation: 1, registry: 7, client, session: 1, firstSequence: 1 }
   const bundle = encode(commandBundle, { version: 1, ...place, auth: 1, heads: [head], transaction: descriptor })
@@ -30,15 +32,26 @@ function part(verdict) {
 const later = { kind: leafKinds.registry, signed: filled(1, 0), logTime: deadline + 1 }
 const [prepared, applied] = [part(verdicts.prepared), part(verdicts.applied)]
 
-/** The first group has applied its part. `leaves` are those of the second, and `size` is where a restore cut them. */
-function audit({ root = [decision(verdicts.applied)], leaves, size, hasEnded = false, locks = [] }) {
+interface Scene {
+  root?: Leaf[]
+  /** The trail of the second group. The first one has applied its part. */
+  leaves?: Leaf[]
+  /** A restore has cut that trail here. */
+  size?: number
+  hasEnded?: boolean
+  locks?: { id: Uint8Array }[]
+}
+
+function audit({ root = [decision(verdicts.applied)], leaves, size, hasEnded = false, locks = [] }: Scene) {
   const check = new TransactionCheck()
-  const feed = (see, all) =>
-    all.forEach(({ signed, ...record }, index) => see({ index, signed }, { ...record, digest: sha256(signed) }))
+  const feed = (see: SeeLeaf, all: Leaf[]) =>
+    all.forEach(({ signed, ...record }, index) =>
+      see({ index, signed, record: signed, body: undefined }, { ...record, digest: sha256(signed) } as LeafRecord),
+    )
   feed(check.ofRoot(), root)
   feed(check.ofGroup(toHex(first)), [prepared, applied])
   if (leaves !== undefined) feed(check.ofGroup(toHex(second), size), leaves)
-  const ledger = { hasEnded: false, locks: { all: locks } }
+  const ledger = { hasEnded: false, locks: { all: locks } } as unknown as GroupEnd['ledger']
   const remarks = new Remarks()
   const ends = new Map([first, second].map((group) => [toHex(group), { hasEnded, ledger }]))
   const counts = check.finish(ends, remarks)
@@ -51,7 +64,7 @@ test('a commit whose parts are all applied is whole', () => {
   expect(audit({ leaves: [prepared, later, applied] })).toEqual({ counts, said: [], isValid: true })
 })
 
-test.each([
+test.each<[string, Scene]>([
   ['is not provided', {}],
   ['ends before the deadline', { leaves: [] }],
   ['ends while the part holds its locks', { leaves: [prepared, later], locks: [{ id }] }],
@@ -60,7 +73,7 @@ test.each([
   expect(audit(scene)).toEqual({ counts: { committed: 1, whole: 0, unchecked: 1 }, said, isValid: true })
 })
 
-test.each([
+test.each<[string, Scene]>([
   ['its client never prepared it', { leaves: [part(verdicts.changed), later] }],
   ['operators quarantined leaf 1', { leaves: [prepared, part(verdicts.quarantined)] }],
   ['the group was restored before it applied', { leaves: [prepared, applied], size: 1, hasEnded: true }],
