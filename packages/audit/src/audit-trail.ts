@@ -255,16 +255,33 @@ async function replayOlder(
     }
     const own = new Remarks()
     const transactions = new TransactionCheck()
-    const replayed = await replayOne(source, own, generation, start.end, older, { ...options, transactions })
-    const groupOptions = { ...options, remarks: own, transactions, earlier: older?.groups, ends: start.groups }
-    const groups = replayed && (await auditGroups(replayed, options.trails, groupOptions))
+    const replayed = await replayOne(source, own, { generation, end: start.end, older, transactions }, options)
+    const { tools, trails, wrapDigests, erased, watchers } = options
+    const groups =
+      replayed &&
+      (await auditGroups(replayed, trails, {
+        remarks: own,
+        tools,
+        erased,
+        watchers,
+        earlier: older?.groups,
+        ends: start.groups,
+        transactions,
+      }))
     if (groups !== undefined) transactions.finish(endsOfGroups(replayed!, groups), own)
     remarks.include(own, `generation ${generation}, `)
     if (replayed?.state === undefined) return 'not at hand'
-    noteWraps(options.wrapDigests, replayed, groups)
+    noteWraps(wrapDigests, replayed, groups)
     older = { state: replayed.state, policyChain: chainBefore(trusted, link), groups }
   }
   return older
+}
+
+interface OlderTrail {
+  readonly generation: number
+  readonly end: Seen
+  readonly older: OlderGeneration | undefined
+  readonly transactions: TransactionCheck
 }
 
 /**
@@ -274,12 +291,10 @@ async function replayOlder(
 async function replayOne(
   source: TrailSource,
   remarks: Remarks,
-  generation: number,
-  end: Seen,
-  older: OlderGeneration | undefined,
-  options: OlderOptions & { readonly transactions: TransactionCheck },
+  { generation, end, older, transactions }: OlderTrail,
+  options: OlderOptions,
 ): Promise<ReplayResult | undefined> {
-  const { trustPolicy, tools, erased, watchers, transactions } = options
+  const { trustPolicy, tools, erased, watchers } = options
   const reader = await TrailReader.open(source, remarks)
   const { start: _, ...anyStart } = trustPolicy
   const policy = generation === trustPolicy.generation ? trustPolicy : { ...anyStart, generation }
