@@ -29,6 +29,8 @@ import { useEachGroup } from './checkers/service-check.ts'
 import { SimulatedNetwork } from './world/simulated-network.ts'
 import { addressOf } from './world/simulated-replica.ts'
 import { olderSoftware, presentSoftware, type Software } from './world/software.ts'
+import { Tellers } from './actors/tellers.ts'
+import { type AppliedWrite } from './checkers/transaction-history.ts'
 import { Upgrade } from './actors/upgrade.ts'
 import { WireCheck } from './checkers/wire-check.ts'
 import { canaryText, SimulatedClient, type WorkloadWorld, type OperatorWorld } from './actors/workload.ts'
@@ -51,6 +53,9 @@ const setUpMsMax = 60_000
 
 /** Time after the faults in which each group serves again and has receipts for all of its leaves. */
 const serviceMsMax = 60_000
+
+/** Time in which a lock ends without its client. The root log records a group unasked only once a minute. */
+const unlockMsMax = 20_000
 
 /** A group waits ten minutes for a node that was wiped while it was joining. */
 const mendMsMax = 12 * 60_000
@@ -81,8 +86,7 @@ export async function runSimulation(
   const size = manyLogs && drawn === 3 && seed % 2 === 0 ? 4 : drawn
   // Some clusters begin with rules 1 and with the software of that time.
   const software = prng.chance(0.25) && !manyLogs ? await olderSoftware() : presentSoftware
-  // The final checks open every record. One log keeps its last leaves anyway, but an ended log drops them too.
-  const blueprint = await blueprintOf(size, software.rulesVersionMax, manyLogs ? 30 * 86_400_000 : 0)
+  const blueprint = await blueprintOf(size, software.rulesVersionMax, manyLogs)
   const scheduler = new Scheduler()
   const world = new SimulationWorld({ seed, prng, manyLogs, long }, scheduler, blueprint, software)
   const onUnhandled = (error: unknown): void => world.fail(error)
@@ -127,6 +131,8 @@ class SimulationWorld {
   readonly #clients: SimulatedClient[] = []
   readonly #faults: FaultInjector
   readonly #stormMs: number
+  /** Only in a cluster that gets many logs. */
+  readonly #tellers: Tellers | undefined
   /** Whether the clients are working. */
   #busy = false
 
@@ -203,6 +209,9 @@ class SimulationWorld {
       this.#fork(),
       new Prng(~seed >>> 0),
     )
+    // Their identity is one that no writer has, so it is never revoked.
+    const spawn = (name: string): SimulatedClient => this.#client(name, blueprint.clients.length - 1)
+    this.#tellers = manyLogs ? new Tellers(this.#workload, this.#fork(), spawn) : undefined
   }
 
   #fork(): Prng {
@@ -234,6 +243,7 @@ class SimulationWorld {
     operator.start((each) => each.operate(writers[victimAt], this.#blueprint.clients[victimAt]!.client))
     const { manyLogs } = this.#workload
     const afterFaults = manyLogs ? this.#giveManyLogs() : undefined
+    this.#tellers?.start()
     this.#administer()
     this.#upgrade()
     this.#quarantine()
@@ -248,8 +258,18 @@ class SimulationWorld {
     this.#busy = false
     await afterFaults?.(sleeps)
     await this.#expectations.expect(() => this.#clients.every(({ finished }) => finished), 'clients finish')
+    if (this.#tellers !== undefined) await this.#endLocks(this.#tellers)
     await this.#settle()
     await this.#finale()
+  }
+
+  /** All locks end while no client works. In some runs a client has just left new ones. */
+  async #endLocks(tellers: Tellers): Promise<void> {
+    if (this.#run.seed % 4 < 2) {
+      const client = tellers.abandonLocks()
+      await this.#expectations.expect(() => client.finished, 'end of the last teller')
+    }
+    await this.#expectations.expect(() => !this.#fleet.hasLocks, 'end of all locks', unlockMsMax)
   }
 
   /** All hosts sleep, those of clients too, as laptops do. Work in flight continues as if no time had passed. */
@@ -416,6 +436,7 @@ class SimulationWorld {
   async #finale(): Promise<void> {
     const reader = this.#client('reader', 0)
     const entries: WatchEntry[] = []
+    let transacted: readonly AppliedWrite[] = []
     let size = 0
     reader.start(async (client) => {
       const log = await client.log()
@@ -425,10 +446,11 @@ class SimulationWorld {
       this.#workload.history.acknowledged(value, done)
       size = (await done.receipt()).checkpoint.size
       if (this.#workload.manyLogs) {
-        while (!this.#fleet.isPublished) await client.sleep(100)
+        while (!this.#fleet.isPublished || this.#fleet.hasLocks) await client.sleep(100)
         for (const namespace of Object.values(namespaces)) {
           entries.push(...(await log.read({ namespace, limit: 10_000 })).entries)
         }
+        transacted = await this.#tellers!.applied(log)
         return
       }
       for await (const entry of log.watch()) {
@@ -445,10 +467,15 @@ class SimulationWorld {
       'its checkpoint on every replica',
     )
     this.counts.add('leaves', this.#checkers.root.ledger.largest)
-    if (this.#workload.manyLogs) {
+    if (this.#tellers !== undefined) {
+      const { history } = this.#tellers
       await checkTrails(this.#fleet.replicas, this.#checkers.logs, this.counts)
+      history.check(transacted)
       const whole = this.#fleet.living.filter(({ damaged }) => !damaged)
-      await checkBackup(whole, this.#workload)
+      await checkBackup(whole, this.#workload, (has) => {
+        this.#workload.history.checkCopy(has)
+        this.counts.add('transaction in a backup', history.checkCopy(transacted, has))
+      })
     }
     this.#workload.history.check(entries)
     for (const { group, ledger } of this.#checkers.logs) {

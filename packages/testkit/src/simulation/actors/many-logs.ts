@@ -104,6 +104,11 @@ export class ManyLogs {
       this.#isMarking = true
       while (this.#ordered.size > 0 && busy()) await this.#client.sleep(pauseMs)
       try {
+        if (prng.chance(0.5)) {
+          await this.#submit({ type: 'announceBackup' })
+          counts.add('backup announced')
+          await this.#pause()
+        }
         await this.#submit({ type: 'backup' })
         counts.add('backup marked')
       } catch (error) {

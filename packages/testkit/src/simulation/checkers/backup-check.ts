@@ -21,10 +21,14 @@ interface CutTrail {
   readonly size: number
 }
 
-/** @param replicas - the running replicas with undamaged disks. */
+/**
+ * @param replicas - the running replicas with undamaged disks.
+ * @param checkCopy - checks the backup against the clients' histories, given whether it has the command at a position.
+ */
 export async function checkBackup(
   replicas: readonly SimulatedReplica[],
-  { blueprint, counts, history }: WorkloadWorld,
+  { blueprint, counts }: WorkloadWorld,
+  checkCopy: (has: (position: string) => boolean) => void,
 ): Promise<void> {
   const [first] = replicas
   const { backupPoint, directory } = first?.running?.member.ledger ?? {}
@@ -44,7 +48,10 @@ export async function checkBackup(
   const root = await cutTrail(replicas, group0, backupPoint.event)
   if (root === undefined) return counts.add('backup not at hand')
   sizes.set(0, root.size)
-  history.checkCopy((generation, leaf) => leaf < (sizes.get(generation) ?? 0))
+  checkCopy((position) => {
+    const [, generation, leaf] = /\/(\d+)#(\d+)(?:\.\d+)?$/.exec(position)!
+    return Number(leaf) < (sizes.get(Number(generation)) ?? 0)
+  })
 
   const wraps = await wrapsOn(replicas)
   const rebuilt = await rebuildState(root.files, {

@@ -170,13 +170,9 @@ export class ClientHistory {
 
   /**
    * Checks a copy of all logs: with each command it has all that the writer had written or read before.
-   * @param has - whether the copy has a leaf of the log of a generation.
+   * @param isCopied - whether the copy has the command at a position.
    */
-  checkCopy(has: (generation: number, leaf: number) => boolean): void {
-    const isCopied = (position: string): boolean => {
-      const [, generation, leaf] = /\/(\d+)#(\d+)(?:\.\d+)?$/.exec(position)!
-      return has(Number(generation), Number(leaf))
-    }
+  checkCopy(isCopied: (position: string) => boolean): void {
     for (const [value, position] of this.#acknowledged) {
       if (!isCopied(position)) continue
       const { client, count } = this.#causes.get(value)!

@@ -5,6 +5,7 @@ import { group0 } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openMemoryTrail, type MemoryDisk, type StateMemory } from '@cipherlog/storage'
 import { type Checkers } from './checkers.ts'
+import { checkCommits } from './commits-checker.ts'
 import { type Counts } from '../world/counts.ts'
 import { type Fleet } from '../world/fleet.ts'
 import { LogsChecker } from './logs-checker.ts'
@@ -89,6 +90,7 @@ export async function checkTrails(
     }
   }
   counts.add('command on a trail', checker.check())
+  checkCommits(checker.signedLeaves, counts)
   for (const { group, ledger } of logs) ledger.kept(checker.recordsOf(origins.get(toHex(group)) ?? ''))
 }
 

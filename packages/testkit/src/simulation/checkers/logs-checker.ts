@@ -57,6 +57,11 @@ export class LogsChecker {
     return this.#logs.get(origin)?.map(({ record }) => record) ?? []
   }
 
+  /** The leaves of all logs, without their batch records. */
+  get signedLeaves(): readonly Leaf[] {
+    return [...this.#logs.values()].flat().filter(({ signed }) => signed.length > 0)
+  }
+
   /** @returns the number of applied commands. */
   check(): number {
     const starts = new Map<string, SuccessorStart>()

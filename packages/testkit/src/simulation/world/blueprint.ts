@@ -38,6 +38,8 @@ import { epochMs } from './scheduler.ts'
 
 /** Namespaces of every simulated cluster, by their kind. */
 export const namespaces = { kv: 'orders', log: 'events', counter: 'revenue' } as const
+/** Further `kv` namespaces of a cluster that gets many logs. They sort before, between and after the others. */
+export const tellersNamespaces: readonly string[] = ['accounts', 'fees', 'stock']
 const circuit = 'sealed-amount-32'
 const eventMsMax = 3_600_000
 /** Low, so that there are many snapshots. */
@@ -112,12 +114,12 @@ const made = new Map<string, Promise<Blueprint>>()
 
 /**
  * The blueprint of a cluster of `size` replicas that begins under these rules.
- * @param keepMsMin - least time for which namespaces keep their records.
+ * @param manyLogs - the cluster will get many logs, and clients will run transactions.
  */
-export function blueprintOf(size: number, rulesVersion: number, keepMsMin = 0): Promise<Blueprint> {
-  const key = `${size} ${rulesVersion} ${keepMsMin}`
+export function blueprintOf(size: number, rulesVersion: number, manyLogs = false): Promise<Blueprint> {
+  const key = `${size} ${rulesVersion} ${manyLogs}`
   let blueprint = made.get(key)
-  if (blueprint === undefined) made.set(key, (blueprint = makeBlueprint(size, rulesVersion, keepMsMin)))
+  if (blueprint === undefined) made.set(key, (blueprint = makeBlueprint(size, rulesVersion, manyLogs)))
   return blueprint
 }
 
@@ -130,7 +132,7 @@ async function openFirstSum(random: Random): Promise<void> {
   await openElgamal({ secretKey, ciphertext, max: 2n ** 24n })
 }
 
-async function makeBlueprint(size: number, rulesVersion: number, keepMsMin: number): Promise<Blueprint> {
+async function makeBlueprint(size: number, rulesVersion: number, manyLogs: boolean): Promise<Blueprint> {
   const random = randomOf(new Prng(size))
   const names = Array.from({ length: size }, (_, i) => `r${i + 1}`)
   const nodeKeys = names.map((name) => nodeKeysOf(name))
@@ -176,6 +178,8 @@ async function makeBlueprint(size: number, rulesVersion: number, keepMsMin: numb
   const amounts = await addKeyset(suites.elgamalBjj)
   const readPolicy = readPolicies.public
   const suite = suites.hpkeXwing
+  // The final checks open every record. One log keeps its last leaves anyway, but an ended log drops them too.
+  const keepMsMin = manyLogs ? 30 * 86_400_000 : 0
   const forgets = (keepMs: number) =>
     rulesVersion >= retentionSince ? { retention: { keepMs: Math.max(keepMs, keepMsMin) } } : {}
   const sealed = { suite, keyset: records, readPolicy }
@@ -190,6 +194,8 @@ async function makeBlueprint(size: number, rulesVersion: number, keepMsMin: numb
     readPolicy,
     circuit,
   })
+  for (const name of manyLogs ? tellersNamespaces : []) add({ type: 'createNamespace', name, machine: 'kv', ...sealed })
+  const operations = ['envelope', 'append', 'put', 'delete', 'add', ...(manyLogs ? ['transact'] : [])]
   const clients = Array.from({ length: clientsMax }, (): Identity => {
     const [client, secretKey] = [random.bytes(16), random.bytes(32)]
     const possession = possessionOf(secretKey, roles.client, cluster)
@@ -198,7 +204,7 @@ async function makeBlueprint(size: number, rulesVersion: number, keepMsMin: numb
       client,
       publicKey: publicKeyOf(secretKey),
       possession,
-      grants: [{ namespaces: '*', operations: ['envelope', 'append', 'put', 'delete', 'add'] }],
+      grants: [{ namespaces: '*', operations }],
     })
     return { client, secretKey }
   })

@@ -129,6 +129,11 @@ export class Fleet {
     replica.startAfter(0)
   }
 
+  /** Whether a running replica knows of a lock. */
+  get hasLocks(): boolean {
+    return this.living.some(({ running }) => running?.groups.members.some(({ ledger }) => ledger.locks.size > 0))
+  }
+
   /** True if all replicas agree on every log, and have published it. */
   get isPublished(): boolean {
     const members = this.living.flatMap(({ running }) => running?.groups.members ?? [])
