@@ -11,6 +11,7 @@
 import { groupsMutants } from './groups-mutants.ts'
 import { placementMutants } from './placement-mutants.ts'
 import { systemMutants } from './system-mutants.ts'
+import { transactionMutants } from './transaction-mutants.ts'
 
 export interface Patch {
   /** From the repository's root. */
@@ -491,7 +492,13 @@ const coreMutants: readonly Mutant[] = [
   },
 ]
 
-export const mutants: readonly Mutant[] = [...coreMutants, ...systemMutants, ...groupsMutants, ...placementMutants]
+export const mutants: readonly Mutant[] = [
+  ...coreMutants,
+  ...systemMutants,
+  ...groupsMutants,
+  ...transactionMutants,
+  ...placementMutants,
+]
 
 /** `text` with every patch made. @throws Error if one does not fit exactly once. */
 export function applyPatches(text: string, patches: readonly Patch[]): string {

@@ -243,7 +243,7 @@ class SimulationWorld {
     operator.start((each) => each.operate(writers[victimAt], this.#blueprint.clients[victimAt]!.client))
     const { manyLogs } = this.#workload
     const afterFaults = manyLogs ? this.#giveManyLogs() : undefined
-    this.#tellers?.start()
+    this.#tellers?.start(() => this.#fleet.directory.entries.length > 2)
     this.#administer()
     this.#upgrade()
     this.#quarantine()

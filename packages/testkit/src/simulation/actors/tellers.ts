@@ -19,6 +19,8 @@ const deathsMax = 3
 /** Longer than the time that the SDK gives a transaction. */
 const stallMsMax = 8_000
 const thinkMsMax = 200
+/** Faults may leave no time for a commit, so a teller does this much work in any case. */
+const roundsMin = 3
 /** A transaction or a write gave up, because others held its keys for too long. */
 const contended: readonly string[] = ['ERR_TRANSACTION_CONFLICT', 'ERR_REJECTED_LOCKED']
 
@@ -53,8 +55,12 @@ export class Tellers {
     this.#mishaps = prng.pick([0, 0.03, 0.1])
   }
 
-  start(): void {
-    for (let i = 1; i <= tellerCount; i++) this.#startTeller(`t${i}`)
+  /** @param isSplit - whether a group has been split. Transactions before that would all stay in one log. */
+  start(isSplit: () => boolean): void {
+    this.#spawn('tellers').start(async (client) => {
+      while (!isSplit() && this.#world.busy()) await client.sleep(thinkMsMax)
+      if (isSplit()) for (let i = 1; i <= tellerCount; i++) this.#startTeller(`t${i}`)
+    })
   }
 
   /** Starts a client that locks keys in the first and the last group, and dies before its decision. */
@@ -87,7 +93,7 @@ export class Tellers {
     })
     client.start(async () => {
       const log = await this.#connect(client, () => this.#drawMishap())
-      while (this.#world.busy()) {
+      for (let round = 0; round < roundsMin || this.#world.busy(); round++) {
         await this.#attempted(client, () => this.#workOnce(client, log))
         await client.sleep(this.#prng.float() * thinkMsMax)
       }
