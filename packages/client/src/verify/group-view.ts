@@ -38,6 +38,8 @@ export interface GroupViewOptions {
   readonly directory: () => Directory
   /** Fetches a newer directory from the root log. */
   readonly renew: () => Promise<unknown>
+  /** Asks one replica after the other for its directory, until the condition holds or all were asked. */
+  readonly renewUntil: (holds: () => boolean) => Promise<void>
   /** Verifies a checkpoint of the root log with the help of one of its replicas. */
   readonly openRoot: (note: string) => Promise<VerifiedCheckpoint>
   readonly entry: GroupEntry
@@ -176,7 +178,7 @@ export class GroupView implements LogView {
    * changed.
    */
   async #verify(log: LogId, note: string): Promise<VerifiedCheckpoint> {
-    const { directory, renew, root } = this.#options
+    const { directory, renew, renewUntil, root } = this.#options
     const verify = (): VerifiedCheckpoint => {
       const entry = directory().of(log)
       if (entry === undefined) {
@@ -198,7 +200,20 @@ export class GroupView implements LogView {
     } catch (error) {
       if (!(error instanceof CipherlogError) || error.code === 'ERR_VERIFY_SPLIT_VIEW') throw error
       await renew()
+      // The replica that has answered may lag behind the root log's newest directory.
+      await renewUntil(() => !lacksCosigners(verify))
       return verify()
     }
+  }
+}
+
+/** Whether a checkpoint has too few signatures of the known members. Any other error is passed on. */
+function lacksCosigners(verify: () => unknown): boolean {
+  try {
+    verify()
+    return false
+  } catch (error) {
+    if (error instanceof PolicyError && error.code === 'ERR_POLICY_QUORUM') return true
+    throw error
   }
 }

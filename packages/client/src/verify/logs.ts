@@ -163,13 +163,8 @@ export class Logs {
    * is asked for its directory before the log counts as unknown.
    */
   async lookUp(origin: string): Promise<LogId | undefined> {
-    const { replicas } = this.#options
     if (this.generationOf(origin) === undefined) return undefined
-    // A request that is already in flight may predate the origin, so there is one more attempt than there are replicas.
-    for (let asked = 0; this.named(origin) === undefined && asked <= replicas.addresses.length; asked++) {
-      if (asked > 1) replicas.next(replicas.preferred)
-      await this.newestDirectory()
-    }
+    await this.#renewUntil(() => this.named(origin) !== undefined)
     return this.named(origin)
   }
 
@@ -306,6 +301,15 @@ export class Logs {
     await Promise.all(logs.map(({ view }) => view.trusted.flush()))
   }
 
+  async #renewUntil(holds: () => boolean): Promise<void> {
+    const { replicas } = this.#options
+    // A request that is already in flight may be too old, so there is one more attempt than there are replicas.
+    for (let asked = 0; !holds() && asked <= replicas.addresses.length; asked++) {
+      if (asked > 1) replicas.next(replicas.preferred)
+      await this.newestDirectory()
+    }
+  }
+
   #isFresh({ checkpoint }: Directory): boolean {
     const { clock, registryMaxAgeMs } = this.#options
     return clock.now() - checkpoint.cosignedAtSeconds * 1000 <= registryMaxAgeMs
@@ -370,6 +374,7 @@ export class Logs {
       root,
       directory: () => this.#directory!,
       renew: () => this.renew(),
+      renewUntil: (holds) => this.#renewUntil(holds),
       openRoot: (note) => ofRoot.read((connection) => root.open(connection, note)),
       newest: () => replicas.read((connection) => acceptNewest(view, connection)),
       entry,
