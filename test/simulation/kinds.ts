@@ -45,6 +45,8 @@ export const manyLogsKinds: readonly string[] = [
   ...['group left', 'command on a trail', 'replica away', 'group served'],
   ...['disk wiped', 'group left a wiped node', 'entry set aside', 'all hosts slept'],
   ...['laptop woke after the end of its log', 'former member not believed'],
+  ...['transaction in one log', 'transaction across groups', 'transaction in a backup', 'backup announced'],
+  'teller dies before (decide)',
   ...['process killed', 'power lost', 'message lost', 'partition healed', 'snapshot taken', 'client revoked'],
 ]
 
