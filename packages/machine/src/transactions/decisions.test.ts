@@ -67,7 +67,7 @@ test('links that begin after a commit end no lock, even if the commit came at th
   await rootBatchAt(descriptor.deadline + 1)
   expect(await learn(1)).toMatchObject(noProof)
   await learn()
-  expect(await learn(1)).toMatchObject(noProof)
+  for (const from of [0, 1]) expect(await learn(from)).toMatchObject(noProof)
   expect(group.ledger.locks.all).toMatchObject([{ committed: true }])
 })
 
