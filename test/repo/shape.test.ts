@@ -11,7 +11,19 @@ const sourcesPerFolderMax = 25
 const flatFolders = ['packages/format/src', 'packages/raft/src']
 const functionLinesMax = 150
 /** A folder of the SDK imports values only from the folders before it. */
-const sdkFolders = ['model', 'transport', 'verify', 'keys', 'write', 'read', 'watch', 'values', 'transactions', 'sums', 'polls']
+const sdkFolders = [
+  'model',
+  'transport',
+  'verify',
+  'keys',
+  'write',
+  'read',
+  'watch',
+  'values',
+  'transactions',
+  'sums',
+  'polls',
+]
 
 const parse = (path: string, text: string) => ts.createSourceFile(path, text, ts.ScriptTarget.Latest, true)
 const lineOf = (source: ts.SourceFile, at: number) => source.getLineAndCharacterOfPosition(at).line + 1

@@ -75,7 +75,8 @@ export class Attempt {
     get: async <T>(kv: Kv<T>, name: string) => {
       const entry = this.#entryOf(kv, name)
       if (entry.write?.op === 'delete') return undefined
-      if (entry.write !== undefined) return { value: decodeContent(entry.write.content).value as T, position: undefined }
+      if (entry.write !== undefined)
+        return { value: decodeContent(entry.write.content).value as T, position: undefined }
       const read = await this.#read(entry)
       return read && { value: read.value as T, position: read.position }
     },
@@ -143,7 +144,9 @@ export class Attempt {
     const checks = this.#checksOf([...this.#entries.values()].filter(({ write }) => write === undefined))
     const own = await Promise.all([...writes, ...checks])
     const deletions = written.flatMap(({ kv, name, write }) =>
-      write!.op === 'delete' ? Kv.deletionsOfOtherForms(kv, name, subjectAndExpiryAfter(undefined, write!.options)) : [],
+      write!.op === 'delete'
+        ? Kv.deletionsOfOtherForms(kv, name, subjectAndExpiryAfter(undefined, write!.options))
+        : [],
     )
     return { all: [...own, ...deletions], writeCount: writes.length }
   }
@@ -171,7 +174,8 @@ export class Attempt {
   }
 
   #entryOf<T>(kv: Kv<T>, name: string): Entry {
-    if (this.#isOver) throw new TypeError('the transaction has ended; await everything that uses it inside its callback')
+    if (this.#isOver)
+      throw new TypeError('the transaction has ended; await everything that uses it inside its callback')
     if (!Kv.isOf(kv, this.#writer)) {
       throw new TypeError('a transaction takes a handle from kv() of the same log as its first argument')
     }
@@ -188,7 +192,9 @@ export class Attempt {
 const noContent = new Uint8Array(0)
 
 export function tooManyNames(): RangeError {
-  return new RangeError(`a transaction reads and writes at most ${namesMax} names; nothing was written. Divide the work`)
+  return new RangeError(
+    `a transaction reads and writes at most ${namesMax} names; nothing was written. Divide the work`,
+  )
 }
 
 const givesSubject = ({ subject, subjectId }: TransactionPutOptions) => subject !== undefined || subjectId !== undefined

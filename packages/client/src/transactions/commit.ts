@@ -42,7 +42,11 @@ export class Committer {
         const commands = indexes.map((index) => all[index]!)
         const writes = commands.map(({ place, content, args: own }, i) => {
           const args = isOneLog && i === 0 && all.length > 1 ? { ...own, atomic: all.length } : own
-          return { target: limits ? { ...place, limits } : place, content, args: args && encode(commandArguments, args) }
+          return {
+            target: limits ? { ...place, limits } : place,
+            content,
+            args: args && encode(commandArguments, args),
+          }
         })
         return { sealed: await this.#writer.sealFor(log, writes, { isPrepare: !isOneLog }), commands, indexes }
       }),

@@ -72,6 +72,7 @@ export function withoutEffect(error: unknown): unknown {
   if (!(error instanceof ProposalOutcomeUnknownError)) return error
   const { cause } = error
   if (cause instanceof CipherlogError && ['ERR_TIMEOUT', 'ERR_ABORTED'].includes(cause.code)) return cause
-  const message = 'A log has not answered in time, so the transaction has not committed and nothing was written. Try again.'
+  const message =
+    'A log has not answered in time, so the transaction has not committed and nothing was written. Try again.'
   return new CipherlogError('ERR_UNAVAILABLE', message, { cause })
 }

@@ -170,7 +170,18 @@ export class Bundler {
       )
       return
     }
-    const unit: Unit = traced({ commands, headBytes, bodyBytes, isAtomic, limits, isOfTransaction, transaction, resolve, reject, isLeft: false })
+    const unit: Unit = traced({
+      commands,
+      headBytes,
+      bodyBytes,
+      isAtomic,
+      limits,
+      isOfTransaction,
+      transaction,
+      resolve,
+      reject,
+      isLeft: false,
+    })
     this.#queue.push(limits === undefined ? unit : this.#limited(unit, limits))
     if (!this.#running) void this.#run()
   }
@@ -261,7 +272,8 @@ export class Bundler {
           // Only a newer directory names the next log, and the root log records the end a moment later.
           const isReplaced = await view.logs.hasEnded(view)
           if (!isReplaced) await sleep(clock, replicas.backoff(1))
-          if ((isReplaced || clock.monotonic() - this.#endedAt < deadlineMs) && (await this.#moveOn([], error))) continue
+          if ((isReplaced || clock.monotonic() - this.#endedAt < deadlineMs) && (await this.#moveOn([], error)))
+            continue
           this.#endedAt = undefined
         }
         const reason =
@@ -357,7 +369,8 @@ export class Bundler {
       unit.locked = { count: count + 1, since }
       const { resolve } = unit
       // An envelope before the write has been applied, and will be rejected when it comes again.
-      unit.resolve = (later) => resolve(outcomes.map((each, i) => (each.verdict === verdicts.applied ? each : later[i]!)))
+      unit.resolve = (later) =>
+        resolve(outcomes.map((each, i) => (each.verdict === verdicts.applied ? each : later[i]!)))
       const fail = (error: unknown): void => {
         this.#queue = this.#queue.filter((queued) => queued !== unit)
         const isUnknown = error instanceof CipherlogError && error.code !== 'ERR_VERIFY_ANSWER'

@@ -35,6 +35,7 @@ export function notBehindHeld<Unit extends { readonly commands: readonly Command
 }
 
 function keyOf(command: Command): string[] {
-  const [{ namespace }, key] = 'template' in command ? [command.template, command.key] : [command.head, command.head.key]
+  const [{ namespace }, key] =
+    'template' in command ? [command.template, command.key] : [command.head, command.head.key]
   return key === undefined ? [] : [`${namespace} ${toHex(key)}`]
 }

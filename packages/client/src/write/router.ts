@@ -10,7 +10,13 @@ import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { keyEnvelope, type CommandHead } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { Backlog } from './backlog.ts'
-import { Bundler, type BundlerOptions, type CommandOutcome, type QueuedCommands, type EnqueueOptions } from './bundler.ts'
+import {
+  Bundler,
+  type BundlerOptions,
+  type CommandOutcome,
+  type QueuedCommands,
+  type EnqueueOptions,
+} from './bundler.ts'
 import { type Deadline } from '../model/deadline.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { retryTransient } from '../transport/read-retries.ts'
