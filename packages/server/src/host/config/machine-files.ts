@@ -1,5 +1,6 @@
 /** Loads applications' state machines from their modules. The SHA-256 of a module is the code hash that namespaces name. */
 import { readdir, readFile } from 'node:fs/promises'
+import { stripTypeScriptTypes } from 'node:module'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { CipherlogError, toHex } from '@cipherlog/core'
@@ -12,7 +13,8 @@ const namePattern = /^[a-z][a-z0-9-]{0,31}$/
 const reserved = ['envelope', 'erase', 'read', 'rekey', 'transact', 'check']
 const refusalsMax = 256 - firstRefusal
 /** Finds the usual forms of an import. It guards against a mistake, and is no sandbox. */
-const importsCode = /^\s*import\s+(?!type\s)|^\s*export\s+(?:\*|\{[^}]*\})\s*from\b|\b(?:import|require)\s*\(/m
+const importsCode =
+  /^\s*import(?:\s+(?!type\s)|[{*'"])|^\s*export\s+(?:\*|\{[^}]*\})\s*from\b|\b(?:import|require)\s*\(/m
 
 /**
  * Runs a module, and returns its default export as a machine. The module has all rights of this process.
@@ -30,11 +32,17 @@ export async function loadMachine<Definition extends MachineDefinition = Machine
     throw unusable(path, 'it imports code that its hash would not cover; use only `import type`, or bundle it')
   }
   const code = sha256(source)
-  // Without the query, Node would return the module that it has loaded before the file changed.
-  const module = (await import(`${pathToFileURL(path).href}?${toHex(code)}`).catch(fail)) as { default?: Definition }
+  const module = (await run(source.toString(), path).catch(fail)) as { default?: Definition }
   const problem = problemOf(module.default ?? {})
   if (problem !== undefined) throw unusable(path, problem)
   return machineOf(module.default!, code)
+}
+
+/** Runs the text that was hashed. An import of the path would read the file again, and it may have changed by then. */
+async function run(source: string, path: string): Promise<unknown> {
+  const script = /\.m?ts$/.test(path) ? stripTypeScriptTypes(source) : source
+  const named = `${script}\n//# sourceURL=${pathToFileURL(path).href}`
+  return import(`data:text/javascript;base64,${Buffer.from(named).toString('base64')}`)
 }
 
 /** Loads every `.js`, `.mjs`, `.ts` and `.mts` file of a folder; none without a folder. @throws as {@link loadMachine}. */
