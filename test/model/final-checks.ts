@@ -8,6 +8,7 @@ import { isSameName, type Target } from './model.ts'
 import { backUp, restore, stopAll } from './operations/cluster.ts'
 import { checkErased, searchErased } from './operations/erasing.ts'
 import { checkRead, endWatches, resume } from './operations/following.ts'
+import { checkTickets } from './operations/machines.ts'
 import { cells, counters, kvNamespaces, logNamespaces } from './operations/operation.ts'
 import { checkPoll } from './operations/polls.ts'
 import { checkAllPartitions, checkContributions, checkGet, checkHistory, checkSums } from './operations/reads.ts'
@@ -117,4 +118,5 @@ async function checkReads(scene: Scene): Promise<void> {
   for (const namespace of counters)
     for (const cell of cells) await checkContributions(scene, 'veteran', { namespace, cell })
   await checkPoll(scene, log)
+  await checkTickets(scene, log)
 }

@@ -22,6 +22,7 @@ const tour: readonly Step[] = [
     { op: 'count', by, namespace: 'revenue', cell: 'acme', amount: 250 },
     { op: 'measure', by, cell: 'acme', sample: 2 },
   ],
+  ...[{ op: 'addTickets' }, { op: 'ticket', by, call: 'raise', name: 'ada' }],
   ...[{ op: 'newPoll', voter: 'ana', choice: 'pasta' }],
   ...[
     { op: 'addRule' },
@@ -63,6 +64,8 @@ const tour: readonly Step[] = [
     { op: 'catchUp', by },
     { op: 'consume', by, namespace: 'people', count: 3 },
   ],
+  ...['ada', 'bob'].map((name) => ({ op: 'ticket', by, call: name === 'ada' ? 'raise' : 'close', name })),
+  { op: 'tickets', by },
   ...[{ op: 'openPoll', by, trustees: ['me', 'ben'], waits: true }],
   ...['ada', 'bob'].map((name) => ({ op: 'underRule', by, call: 'update', name })),
   ...[{ op: 'erase', ...ada }, { op: 'untilErased' }, { op: 'idle' }],

@@ -88,6 +88,8 @@ interface Stored {
   /** The newest poll, and the id of the key of all polls. */
   poll?: StoredPoll
   trusteesKeyset?: Uint8Array
+  /** The names of an application's own state machine, once its namespace exists. */
+  tickets?: Map<string, { readonly state: number; readonly value: number; readonly position: string }>
 }
 
 export interface Backup {

@@ -43,9 +43,6 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
   'It uploads a real circuit; the model registers one with a trapdoor by the same event (slow/stock.test.ts).': [
     'Operator.registerCircuit',
   ],
-  "The model has no namespace of an application's own state machine yet (slow/machines.test.ts).": [
-    ...['Cipherlog.machine', 'Machine.call', 'Machine.get', 'Machine.list'],
-  ],
   'The model has one guest with fixed rights, who joins by an invitation (granted-reads.test.ts).': [
     ...['Operator.addClient'],
   ],

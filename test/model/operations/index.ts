@@ -3,6 +3,7 @@ import { cluster } from './cluster.ts'
 import { erasing } from './erasing.ts'
 import { following } from './following.ts'
 import { keys } from './keys.ts'
+import { machines } from './machines.ts'
 import { type Operation } from './operation.ts'
 import { polls } from './polls.ts'
 import { reads } from './reads.ts'
@@ -13,5 +14,5 @@ import { writes } from './writes.ts'
 export const operations: Readonly<Record<string, Operation>> = {
   ...{ ...writes, ...reads, ...following },
   ...{ ...erasing, ...keys, ...cluster, ...polls },
-  ...{ ...rules, ...transactions },
+  ...{ ...rules, ...transactions, ...machines },
 }

@@ -1,4 +1,5 @@
 /** The two ways to run nodes: in this process on virtual time, or each in a process of its own. */
+import { join } from 'node:path'
 import { lastWords, startNodeProcess, type NodeFiles } from '@cipherlog/cli/cluster'
 import { createLogger, loadConfig, startNode } from '@cipherlog/server'
 import { type VirtualTime } from './virtual-time.ts'
@@ -19,8 +20,16 @@ export interface Host {
   begin(now: number): void
 }
 
+export const machinesFolder: string = join(import.meta.dirname, '../machines')
+// Commands that replay a log, and nodes in processes of their own, take the folder from this process.
+process.env['CIPHERLOG_MACHINES_DIR'] = machinesFolder
+
 /** Short files of the write-ahead log and few heartbeats make runs cheaper. */
-const settings = { CIPHERLOG_STORAGE_LOG_BYTES_MAX: String(4 * 1024 * 1024), CIPHERLOG_TUNING_TICK_MS: '200' }
+const settings = {
+  CIPHERLOG_STORAGE_LOG_BYTES_MAX: String(4 * 1024 * 1024),
+  CIPHERLOG_TUNING_TICK_MS: '200',
+  CIPHERLOG_MACHINES_DIR: machinesFolder,
+}
 
 export function virtualHost(time: VirtualTime, isVerbose: boolean): Host {
   return {
