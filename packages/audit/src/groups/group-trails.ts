@@ -90,7 +90,7 @@ export async function auditGroups(
   return audited
 }
 
-/** How far each group of the directory has come, by its id in hex. */
+/** The end of each group's trail, by the group's id in hex. */
 export function endsOfGroups(root: ReplayResult, groups: AuditedGroups): ReadonlyMap<string, GroupEnd> {
   return new Map(
     root.ledger!.directory!.entries.slice(1).map(({ group, successors }) => {
