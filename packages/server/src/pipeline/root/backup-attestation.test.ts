@@ -4,6 +4,7 @@ import { afterEach, expect, test } from 'vitest'
 import { appliedOf } from '../fixtures/cluster.fixture.ts'
 import { leaderOf, ManyLogs } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
+import { rootLogOf } from './root-log.ts'
 
 let many: ManyLogs | undefined
 afterEach(async () => {
@@ -96,13 +97,16 @@ test('without an announcement, such a write is in the backup', async () => {
   expect(leaf).toBeLessThan(ledger.backupPoint!.size)
 })
 
-test('a group stops asking the root log a minute after an announcement that no backup follows', async () => {
-  const { cluster, writer, node, ledger } = await withTwoLeaders({ isAnnounced: true })
-  const announcedAt = node.groups.root.ledger.logTime
-  for (const each of cluster.nodes) each.laterMs += backupAnnouncedMsMax + 1
-  await cluster.toRoot(cluster.cluster.event(cluster.cluster.addClient('zoe', [])))
-  await until(() => ledger.role.attestedAt! > announcedAt + backupAnnouncedMsMax, 'the group has synced')
-  node.missesRootLog = true
-  await expect(cluster.write(writer, 'later')).resolves.toMatchObject({ verdicts: [0] })
-  expect(ledger.registry.announcedBackup).toBeDefined()
+test('the root log is asked for a backup until a minute after its announcement', async () => {
+  const announcedAt = 5_000
+  const barriersAt = async (logTime: number): Promise<number> => {
+    let barriers = 0
+    const ledger = { logTime, registry: { lastBackup: 3, event: () => ({ logTime: announcedAt }) } }
+    const member = { ledger, replica: { caughtUp: () => Promise.resolve(void barriers++) } }
+    const root = rootLogOf(member as never, { find: () => undefined, recordSoon: () => undefined })
+    expect(await root.newestBackup(7)).toBe(3)
+    return barriers
+  }
+  expect(await barriersAt(announcedAt + backupAnnouncedMsMax)).toBe(1)
+  expect(await barriersAt(announcedAt + backupAnnouncedMsMax + 1)).toBe(0)
 })
