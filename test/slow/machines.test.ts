@@ -90,7 +90,7 @@ test('the example runs, and its machine keeps its state through a split, a backu
   })
 })
 
-test('one of several workers gets a job, and the host hears of leaders and entries', async () => {
+test('one of several workers gets a job, and the host is notified of leaders and entries', async () => {
   const [leaders, applied]: [LeadershipNotice[], AppliedNotice[]] = [[], []]
   const cluster = await startTestCluster({
     nodeOptions: {

@@ -110,7 +110,7 @@ export async function entriesOf(
   const stored = await openBundle(view, leaf, view.logAt(view.lineage.originOf(leaf.generation))!)
   if (stored === undefined) return []
   const { heads, transaction } = stored.bundle
-  // A part of a transaction stands on the log twice, and takes effect the second time.
+  // A part of a transaction is appended to the log twice, and takes effect the second time.
   if (transaction !== undefined && stored.record.verdicts![0] !== verdicts.applied) return []
   const bodies = bodiesOf(heads, leaf.body)
   const withheld = new Set(leaf.withheld)

@@ -203,7 +203,7 @@ test('after a split and a merge, the high leaf number of a deleted value does no
   }
 })
 
-test('a client follows a split that it has not heard of, and lists both halves', async () => {
+test('a client with an outdated directory follows a split, and lists both halves', async () => {
   await world.operator.enableGroups()
   await Promise.all(['a', 'b', 'c', 'd'].map((name) => written.put(name, 1)))
   const [gets, lists] = [await reader(), await reader()]
@@ -216,7 +216,7 @@ test('a client follows a split that it has not heard of, and lists both halves',
   expect(await listOf(lists)).toEqual(['a=2', 'b=1', 'c=1', 'd=1'])
 })
 
-test('a client that has not heard of a new name key does not get the value under the earlier one', async () => {
+test('a client with an outdated name key does not get the value under that key', async () => {
   await Promise.all(['a', 'b', 'c'].map((name) => written.put(name, 'old')))
   const [gets, lists] = [await reader(), await reader()]
   await world.operator.replaceNameKey()

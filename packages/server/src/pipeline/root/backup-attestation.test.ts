@@ -73,7 +73,7 @@ async function withTwoLeaders({ isAnnounced }: { isAnnounced: boolean }) {
   return { cluster, writer, node, ledger }
 }
 
-test('after an announcement, a leader that has not heard of the backup keeps a later write out of it', async () => {
+test('after an announcement, a leader that has not synced the backup keeps a later write out of it', async () => {
   const { cluster, writer, node, ledger } = await withTwoLeaders({ isAnnounced: true })
   node.missesRootLog = true
   await cluster.toRoot(cluster.cluster.event({ type: 'backup' }))

@@ -286,6 +286,6 @@ export class RootSync {
 }
 
 function backupUnknown(cause?: unknown): RefusedError {
-  const message = 'A backup is announced, and the group has not heard of it from the root log; try again when it has.'
+  const message = 'A backup is announced, and the group cannot sync with the root log; try again when it can.'
   return new RefusedError('ERR_GROUP_STALE', message, { cause })
 }
