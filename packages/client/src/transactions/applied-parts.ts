@@ -29,8 +29,10 @@ export function appliedWrites(
       // Writes come before the other commands.
       if (indexes[0]! >= writeCount) return
       const applied = await secondLeaf(context, prepared[part]![0]!, commands[0]!.namespace)
-      for (const [command, index] of indexes.entries()) {
-        if (index < writeCount) results[index] = doneOf(context, commands[command]!.place, { ...applied, command })
+      for (const [i, index] of indexes.entries()) {
+        // In a shared commit, the commands of other transactions may come first.
+        const { command } = prepared[part]![i]!
+        if (index < writeCount) results[index] = doneOf(context, commands[i]!.place, { ...applied, command })
       }
     }
     await Promise.all(parts.map(find))

@@ -1,6 +1,6 @@
 /**
  * Commits the commands of a transaction. If one log serves all names, they are one atomic run of a bundle and take no
- * locks. Otherwise {@link file://./two-phase.ts} takes over.
+ * locks. Otherwise they take a two-phase commit ({@link file://./shared-commits.ts}).
  *
  * Invariant: commands go to the logs that they were divided for. If one has ended, the attempt ends as a conflict.
  */
@@ -18,22 +18,29 @@ import { sizeOf } from '../write/seal-bundle.ts'
 import { type Writer } from '../write/writer.ts'
 import { namesMax, tooManyNames, type Commands } from './attempt.ts'
 import { Conflict, conflictOf, outcomeUnknown, withoutEffect, type Committed, type Part } from './outcomes.ts'
-import { TwoPhase } from './two-phase.ts'
+import { SharedCommits } from './shared-commits.ts'
 
 /** Room for the fields of a bundle beside its commands, and for the descriptor of a transaction. */
 const bundleOverheadBytes = 2048
 
 export class Committer {
   readonly #writer: Writer
-  readonly #twoPhase: TwoPhase
+  readonly #acrossGroups: SharedCommits
 
   constructor(writer: Writer) {
     this.#writer = writer
-    this.#twoPhase = new TwoPhase(writer)
+    this.#acrossGroups = new SharedCommits(writer, () => this.#bytesMax)
   }
 
-  /** @throws RangeError if the commands are too many or too large, before anything is sent. */
-  async commit({ all, writeCount }: Commands, limits: Deadline | undefined): Promise<Committed | Conflict> {
+  /**
+   * @param mayShare - as in {@link SharedCommits.commit}.
+   * @throws RangeError if the commands are too many or too large, before anything is sent.
+   */
+  async commit(
+    { all, writeCount }: Commands,
+    limits: Deadline | undefined,
+    mayShare = false,
+  ): Promise<Committed | Conflict> {
     if (all.length > namesMax) throw tooManyNames()
     const indexesByLog = await this.#divide(all, limits)
     const isOneLog = indexesByLog.size === 1
@@ -51,8 +58,9 @@ export class Committer {
         return { sealed: await this.#writer.sealFor(log, writes, { isPrepare: !isOneLog }), commands, indexes }
       }),
     )
-    this.#checkSize(parts)
-    return isOneLog ? this.#inOneLog(parts[0]!, writeCount, limits) : this.#twoPhase.commit(parts, writeCount, limits)
+    const bytes = this.#checkedSize(parts)
+    if (isOneLog) return this.#inOneLog(parts[0]!, writeCount, limits)
+    return this.#acrossGroups.commit({ parts, writeCount, bytes, limits }, mayShare)
   }
 
   /** The indexes of the commands for each log. */
@@ -68,14 +76,18 @@ export class Committer {
   }
 
   /** The limit is that of one part, so that a split or a merge does not decide whether a transaction fits. */
-  #checkSize(parts: readonly Part[]): void {
+  get #bytesMax(): number {
     const { bodiesBytesMax } = this.#writer.view.current.registry.genesis.limits
-    const bytesMax = Math.min(preparedBytesMax, bodiesBytesMax) - bundleOverheadBytes
+    return Math.min(preparedBytesMax, bodiesBytesMax) - bundleOverheadBytes
+  }
+
+  #checkedSize(parts: readonly Part[]): number {
+    const bytesMax = this.#bytesMax
     let bytes = 0
     for (const { sealed } of parts) {
       for (const { headBytes, bodyBytes } of sealed.commands.map(sizeOf)) bytes += headBytes + bodyBytes
     }
-    if (bytes <= bytesMax) return
+    if (bytes <= bytesMax) return bytes
     throw new RangeError(
       `a transaction takes at most ${bytesMax} bytes once it is sealed, and this one has ${bytes}; nothing was written. Divide the work`,
     )

@@ -25,7 +25,10 @@ export interface TransactionDone<T = void> {
   readonly value: T
   /** How often the callback has run. */
   readonly attempts: number
-  /** 32 hex digits, as in the `transaction` of its entries. Undefined unless the transaction has written across groups. */
+  /**
+   * 32 hex digits, as in the `transaction` of its entries. Undefined unless the transaction has written across groups.
+   * Concurrent transactions of one handle can commit together, and then have the same id.
+   */
   readonly id: string | undefined
   /**
    * Returns one result for each written name, in the order of their first writes. Across groups, the call waits until each
@@ -58,7 +61,12 @@ export class Transactions {
       }
       for (let attempts = 1; ; attempts++) {
         const attempt = new Attempt(this.#writer, { timeoutMs: options.timeoutMs, signal: limits?.signal })
-        const outcome = await this.#attempt(attempt, () => this.#call(callback, attempt, options), limits)
+        const outcome = await this.#attempt(
+          attempt,
+          () => this.#call(callback, attempt, options),
+          limits,
+          attempts === 1,
+        )
         if (!(outcome instanceof Conflict)) return this.#doneOf(outcome.value, attempts, outcome.committed)
         const pauseMs = conflictPauseMs(attempts, random)
         if (attempts === attemptsMax || clock.monotonic() + pauseMs >= end) throw gaveUp(attempts, outcome)
@@ -83,6 +91,7 @@ export class Transactions {
     attempt: Attempt,
     call: () => Promise<T>,
     limits: Deadline | undefined,
+    isFirst: boolean,
   ): Promise<{ readonly value: T; readonly committed: Committed } | Conflict> {
     let value: T
     try {
@@ -100,7 +109,7 @@ export class Transactions {
       return (await this.#conflictOfReads(attempt, limits)) ?? { value, committed: nothingWritten }
     }
     try {
-      const committed = await this.#committer.commit(await attempt.commands(), limits)
+      const committed = await this.#committer.commit(await attempt.commands(), limits, isFirst)
       return committed instanceof Conflict ? committed : { value, committed }
     } catch (error) {
       // Under a circuit, a put is proven from the name's newest value, and may fail before anything is sent.

@@ -20,12 +20,19 @@ import { endOfLeaf } from '../verify/recent-keys.ts'
 import { type CommandOutcome } from '../write/bundler.ts'
 import { provenReceipt } from '../write/done.ts'
 import { type Writer } from '../write/writer.ts'
-import { appliedWrites } from './applied-parts.ts'
-import { Decisions } from './decisions.ts'
-import { Conflict, conflictOf, withoutEffect, type Committed, type Part } from './outcomes.ts'
+import { Decisions, type DecisionRequest } from './decisions.ts'
+import { Conflict, conflictOf, withoutEffect, type Part } from './outcomes.ts'
 
 /** Half of what the logs allow, so that their clocks may be ahead or behind by as much. */
 const lifeMs = transactionMsMax / 2
+
+/** A transaction whose groups have all proven that they hold its locks. */
+export interface Prepared {
+  readonly request: DecisionRequest
+  readonly parts: readonly Part[]
+  /** For each part, the outcomes of its commands. */
+  readonly outcomes: readonly (readonly CommandOutcome[])[]
+}
 
 export class TwoPhase {
   readonly #writer: Writer
@@ -38,13 +45,13 @@ export class TwoPhase {
     this.#decisions = new Decisions(writer)
   }
 
-  async commit(
+  /** @param onAnswered - is called when the groups have answered, before their receipts are there. */
+  async prepare(
     parts: readonly Part[],
-    writeCount: number,
     limits: Deadline | undefined,
-  ): Promise<Committed | Conflict> {
-    const { view, clock, random, cluster, client } = this.#writer
-    await this.#checkMayLock(parts, limits)
+    onAnswered?: () => void,
+  ): Promise<Prepared | Conflict> {
+    const { view, clock, random } = this.#writer
     const descriptor: TransactionDescriptor = {
       nonce: random.bytes(16),
       deadline: Math.round(clock.now() + this.#aheadMs + lifeMs),
@@ -52,8 +59,10 @@ export class TwoPhase {
       groups: parts.map(({ sealed }) => sealed.log.view.group),
     }
     const request = { descriptor, endsAt: clock.monotonic() + lifeMs }
+    const sent = parts.map(({ sealed }) => sealed.send({ limits, transaction: descriptor }))
+    void Promise.allSettled(sent).then(onAnswered)
     // An abort that overtook a prepare would leave its locks until the deadline, so all answers come first.
-    const answers = await Promise.allSettled(parts.map((part) => this.#prepare(part, descriptor, limits)))
+    const answers = await Promise.allSettled(parts.map((part, i) => this.#proven(part, sent[i]!, descriptor, limits)))
     const prepared = answers.flatMap((answer) =>
       answer.status === 'fulfilled' && !(answer.value instanceof Conflict) ? [answer.value] : [],
     )
@@ -65,24 +74,30 @@ export class TwoPhase {
       for (const answer of answers) if (answer.status === 'rejected') throw withoutEffect(answer.reason)
       return conflicts[0]!
     }
+    return { request, parts, outcomes: prepared }
+  }
 
+  abort({ request }: Prepared): void {
+    this.#decisions.abort(request)
+  }
+
+  /** @returns the id of the transaction, in hex, once it has committed. */
+  async decide({ request, parts, outcomes }: Prepared, limits: Deadline | undefined): Promise<string | Conflict> {
     const decision = await this.#decisions.commit(request, limits)
     if (decision === undefined) return new Conflict(verdictName(verdicts.notAfter))
     if (decision.outcome.verdict !== verdicts.applied) return this.#afterAbort(decision.outcome, decision.aheadMs!)
     for (const [i, { sealed, commands }] of parts.entries()) {
-      const { leaf } = prepared[i]![0]!
+      const { leaf } = outcomes[i]![0]!
       for (const { namespace, place } of commands) {
         // The write will stand after its prepare, so every value up to there is older.
         if (place.op !== 'check') sealed.log.view.trusted.record(namespace, place.key!, endOfLeaf(leaf))
       }
     }
-    return {
-      id: toHex(transactionId(cluster, client, descriptor)),
-      writes: (options) => appliedWrites(this.#writer.done, { parts, prepared, writeCount }, options),
-    }
+    return toHex(transactionId(this.#writer.cluster, this.#writer.client, request.descriptor))
   }
 
-  async #checkMayLock(parts: readonly Part[], limits: Deadline | undefined): Promise<void> {
+  /** @throws RangeError; PolicyError `ERR_POLICY_GRANT`. */
+  async checkMayLock(parts: readonly Part[], limits: Deadline | undefined): Promise<void> {
     if (parts.length > transactionGroupsMax) {
       throw new RangeError(
         `a transaction spans at most ${transactionGroupsMax} groups, and the names of this one are in ${parts.length}; nothing was written. Give names that belong together one partition`,
@@ -97,15 +112,16 @@ export class TwoPhase {
   }
 
   /** @returns the outcomes of the part's commands, once a receipt proves that the group has prepared them. */
-  async #prepare(
+  async #proven(
     part: Part,
+    sent: Promise<CommandOutcome[]>,
     transaction: TransactionDescriptor,
     limits: Deadline | undefined,
   ): Promise<CommandOutcome[] | Conflict> {
     const { clock, done } = this.#writer
     let outcomes: CommandOutcome[]
     try {
-      outcomes = await part.sealed.send({ limits, transaction })
+      outcomes = await sent
     } catch (error) {
       if (errorCode(error) === logEnded) return new Conflict('ended')
       throw error

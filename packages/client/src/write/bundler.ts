@@ -465,7 +465,8 @@ export class Bundler {
   }
 }
 
-const ofOneCommand: ReadonlySet<string> = new Set(['ERR_PROOF', 'ERR_GATE', 'ERR_BODY_DIGEST'])
+/** Refusals that one command of a bundle causes. */
+export const ofOneCommand: ReadonlySet<string> = new Set(['ERR_PROOF', 'ERR_GATE', 'ERR_BODY_DIGEST'])
 
 /** Keeps the commands sealed as they were sent, so that another bundle contains the same commands. */
 function keepSealed({ units, bundle: { signed, body } }: Attempt): void {

@@ -69,9 +69,16 @@ interface AtomicAnswer {
   readonly outcomes: CommandOutcome[]
 }
 
+/** A command of a transaction, and what it was sealed under. */
+export interface SealedWrite extends Prepared {
+  readonly target: Write['target']
+  readonly context: SealContext
+}
+
 /** The commands of a transaction for one log. */
 export interface SealedPart {
   readonly log: OpenLog
+  readonly writes: readonly SealedWrite[]
   readonly commands: readonly Command[]
   /**
    * Sends the commands to this log only, after their envelopes. Resolves to one outcome each, whatever the verdict.
@@ -449,10 +456,16 @@ export class Writer {
    */
   async sealFor(log: OpenLog, writes: readonly Write[], { isPrepare }: { isPrepare: boolean }): Promise<SealedPart> {
     const sealed = await Promise.all(writes.map((write) => this.#sealFor(log, write, isPrepare)))
+    return this.partOf(log, sealed, { isPrepare })
+  }
+
+  /** @param sealed - the writes of one or several results of {@link Writer.sealFor}, for the same log. */
+  partOf(log: OpenLog, sealed: readonly SealedWrite[], { isPrepare }: { isPrepare: boolean }): SealedPart {
     const commands = sealed.map(({ command }) => command)
     const route = { log, isOfTransaction: true, isForPrepare: isPrepare }
     return {
       log,
+      writes: sealed,
       commands,
       send: ({ limits, transaction }) =>
         new Promise((resolve, reject) => {
@@ -463,20 +476,20 @@ export class Writer {
           this.#options.router!.enqueue(commands, resolve, reject, options)
         }),
       wasOvertaken: async (command, outcome) => {
-        const { context, contentKey } = sealed[command]!
+        const { target, context, contentKey } = sealed[command]!
         const { verdict, leaf } = outcome
         if (verdict !== verdicts.nameKey && verdict !== verdicts.overtaken) {
           return this.#wasOvertaken(outcome, context.active, contentKey)
         }
         const { registry } = await this.contexts.beforeSending(undefined, () => outcome.log.past(leaf))
         // The key was blinded before its context was looked up, so it is compared with the current name key.
-        const { namespace, key } = writes[command]!.target
+        const { namespace, key } = target
         return verdict === verdicts.overtaken || nameKeyVersionOf(key!) !== registry.nameKeysOf(namespace)?.current
       },
     }
   }
 
-  async #sealFor(log: OpenLog, write: Write, isPrepare: boolean): Promise<Prepared & { context: SealContext }> {
+  async #sealFor(log: OpenLog, write: Write, isPrepare: boolean): Promise<SealedWrite> {
     const { target, content, args } = write
     const { op, key, subject } = target
     const context = this.contexts.cached(target) ?? (await this.contexts.of(target))
@@ -484,6 +497,7 @@ export class Writer {
     const { envelopes, provePut, random } = this.#options
     if (op === checkOperation) {
       return {
+        target,
         context,
         command: withBodies(startHead({ namespace, op, keyEpoch: active.keyEpoch, random, key, args }), {}),
       }
@@ -494,7 +508,7 @@ export class Writer {
       : isPrepare
         ? sealedCommand(write, context, contentKey, random)
         : openCommand(target, content, context, contentKey, args)
-    return { context, contentKey, command }
+    return { target, context, contentKey, command }
   }
 
   /**
