@@ -1,6 +1,7 @@
 /** The CPU time, memory and disk use of processes, including all their threads. Linux only. */
 import { readFileSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
 
 /** Linux counts in hundredths of a second towards user space, whatever its own clock does (proc_pid_stat(5)). */
 const ticksPerSecond = 100
@@ -9,6 +10,19 @@ const ticksPerSecond = 100
 export async function cpuSecondsOf(pids: readonly number[]): Promise<number> {
   const each = await Promise.all(pids.map(cpuSecondsOfOne))
   return each.reduce((sum, seconds) => sum + seconds, 0)
+}
+
+/**
+ * Waits until processes together use less than a quarter of a core, for half a minute at most. Otherwise a window would pay
+ * for the snapshots and compactions that an earlier one has caused, in its own system or in the other.
+ */
+export async function settled(pids: readonly number[]): Promise<void> {
+  const stepMs = 250
+  for (let waitedMs = 0; waitedMs < 30_000; waitedMs += stepMs) {
+    const before = await cpuSecondsOf(pids)
+    await sleep(stepMs)
+    if (((await cpuSecondsOf(pids)) - before) * 1000 < stepMs / 4) return
+  }
 }
 
 /** Seconds of CPU by thread name, summed over threads of the same name. The main thread is `main`. */

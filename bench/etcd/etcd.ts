@@ -6,7 +6,7 @@
 import { join } from 'node:path'
 import { inTurns, type Bench, type BenchContext } from '../bench.ts'
 import { type CallFigures } from '../closed-loop.ts'
-import { cpuSecondsOf } from '../cpu.ts'
+import { cpuSecondsOf, settled } from '../cpu.ts'
 import { writeEtcdPlots, type PlottedFigures, type PlottedRow } from './etcd-plots.ts'
 import { buildEtcdLoad, EtcdServers, fastestOf, valuesPerList } from './etcd-servers.ts'
 import { valueBytes } from '../load.ts'
@@ -216,7 +216,10 @@ async function startBoth(context: BenchContext, chosen: readonly Row[]): Promise
     )
   }
   return {
-    measure,
+    async measure(row, prefix, windowMs) {
+      if (!quick) await settled([...cluster.pids, ...[...new Set(fastest.values())].flatMap(({ pids }) => pids)])
+      return measure(row, prefix, windowMs)
+    },
     async warmUp(row, prefix, windowMs) {
       const rateOf = async (servers?: EtcdServers): Promise<number> => {
         const { perSecond } = await measure(row, prefix, windowMs, servers)

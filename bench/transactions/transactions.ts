@@ -32,7 +32,7 @@ export const transactions: Bench = {
     await createKv(cluster.log, creditNamespace)
     const accounts = await Accounts.open(cluster.log, quick ? 128 : 4096)
 
-    const [warmUpMs, windowMs] = quick ? [0, 200] : [300, 1_500]
+    const [warmUpMs, windowMs] = quick ? [0, 200] : [500, 2_500]
     const load = { ms: warmUpMs + windowMs, warmUpMs, callsMax: Infinity }
     const sideOf =
       (call: (caller: number, callers: number) => Promise<unknown>): Side =>

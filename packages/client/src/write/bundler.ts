@@ -436,25 +436,22 @@ export class Bundler {
    */
   async #deliver(attempt: Attempt): Promise<{ readonly answered: Attempt; readonly delivered: Delivered }> {
     const { signed, body } = attempt.bundle
+    // A commit waits for the receipts of its prepares, so the leader can close the batch before it is asked.
+    const receipt = attempt.units[0]!.transaction !== undefined
     let answered = attempt
     const send = (traceparent?: string): Promise<Delivered> =>
-      deliver(
-        { kind: entryKinds.commandBundle, signed, body, receipt: false, traceparent },
-        attempt.count,
-        this.#options,
-        {
-          recover: async (refusal) => {
-            const earlier = this.#attempts.filter((other) => other !== attempt).map(({ bundle }) => bundle.signed)
-            const resolved = await resolveRefusal([signed, ...earlier], refusal, this.#options)
-            if (resolved.outcome === 'unused') throw refusal.error
-            if (resolved.outcome === 'unknown') throw outcomeUnknown(refusal.error)
-            answered = this.#attempts.find(({ bundle }) => bundle.signed === resolved.signed)!
-            // The replica that denied this bundle would deny the next one too.
-            this.#session = undefined
-            return resolved.delivered
-          },
+      deliver({ kind: entryKinds.commandBundle, signed, body, receipt, traceparent }, attempt.count, this.#options, {
+        recover: async (refusal) => {
+          const earlier = this.#attempts.filter((other) => other !== attempt).map(({ bundle }) => bundle.signed)
+          const resolved = await resolveRefusal([signed, ...earlier], refusal, this.#options)
+          if (resolved.outcome === 'unused') throw refusal.error
+          if (resolved.outcome === 'unknown') throw outcomeUnknown(refusal.error)
+          answered = this.#attempts.find(({ bundle }) => bundle.signed === resolved.signed)!
+          // The replica that denied this bundle would deny the next one too.
+          this.#session = undefined
+          return resolved.delivered
         },
-      )
+      })
     const leaveRound = this.#options.rounds?.sent(attempt.count)
     try {
       const delivered = await sendTraced(attempt.units, send)
