@@ -6,7 +6,6 @@
  */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Operator } from 'cipherlog/operator'
 import { loadMachine } from 'cipherlog/server'
 import type Queue from './machines/queue.ts'
 import { openOwnLog } from './own-log.ts'
@@ -14,18 +13,13 @@ import { openOwnLog } from './own-log.ts'
 // The nodes that this example starts load the machines of this folder.
 const folder = join(import.meta.dirname, 'machines')
 process.env['CIPHERLOG_MACHINES_DIR'] = folder
-const queue = await loadMachine<typeof Queue>(join(folder, 'queue.ts'))
-await using own = await openOwnLog({})
+const file = join(folder, 'queue.ts')
+await using own = await openOwnLog({}, async ({ cipherlog }) => {
+  await cipherlog('namespaces', 'create', 'jobs', '--machine', file)
+})
 const { log } = own
 
-const operator = new Operator(log)
-const { keyset } = await operator.createKeyset({ suite: 1, readers: [log.keyring] })
-const application = { version: queue.version, code: queue.code }
-await operator.createNamespace({ name: 'jobs', machine: queue.name, application, suite: 1, keyset })
-const client = log.identity!.client
-const { grants } = log.view.current.registry.client(client)!
-await operator.setGrants(client, [...grants, { namespaces: 'jobs', operations: ['envelope', ...queue.operations] }])
-
+const queue = await loadMachine<typeof Queue>(file)
 const jobs = log.machine<typeof Queue, { to: string }>('jobs', queue)
 await jobs.call('add', 'mail-1', { value: { to: 'ada@example.org' } })
 console.log('add it again:', (await jobs.call('add', 'mail-1', { value: { to: 'eve@example.org' } })).refused)

@@ -30,6 +30,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     'cipherlog namespaces create audit --machine log --keep 90d',
     'cipherlog namespaces create revenue --machine counter',
     'cipherlog namespaces create stock --machine kv --circuit stock --parameter 50',
+    'cipherlog namespaces create jobs --machine machines/queue.ts',
   ],
   'cipherlog namespaces keep': ['cipherlog namespaces keep orders 30d'],
   'cipherlog namespaces list': ['cipherlog namespaces list'],

@@ -19,3 +19,9 @@ test.each([
   const code = await run(['--dir', 'none', 'namespaces', 'create', 'a', '--machine', machine, '--keep', keep], io)
   expect([code, io.err()]).toEqual([2, expect.stringContaining(because)])
 })
+
+test('the error for an unknown machine says that an application gives its file', async () => {
+  const io = testIo()
+  const code = await run(['--dir', 'none', 'namespaces', 'create', 'a', '--machine', 'queue'], io)
+  expect([code, io.err()]).toEqual([2, expect.stringContaining('or give the file of your own')])
+})

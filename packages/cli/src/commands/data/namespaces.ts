@@ -12,6 +12,7 @@ import {
   type Retention,
   type Suite,
 } from '@cipherlog/format'
+import type { LoadedMachine } from '@cipherlog/server'
 import { id, integer, oneOf } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../context.ts'
 import { formatDuration, parseDuration } from '../../arguments/units.ts'
@@ -33,7 +34,7 @@ interface CreateOptions {
 }
 
 const machines = ['kv', 'log', 'counter', 'vector'] as const
-type Machine = (typeof machines)[number]
+type Machine = (typeof machines)[number] | 'application'
 
 /** The suite of a new keyset for each machine. */
 const suiteOfMachine: Readonly<Record<Machine, Suite>> = {
@@ -41,6 +42,7 @@ const suiteOfMachine: Readonly<Record<Machine, Suite>> = {
   log: suites.hpkeXwing,
   counter: suites.elgamalBjj,
   vector: suites.bfv4096,
+  application: suites.hpkeXwing,
 }
 
 const bound = integer(1, 0x7fff_ffff)
@@ -58,6 +60,13 @@ these limits:
   - Replicas no longer serve the ciphertext of any namespace as files
     (/trail/tile/body). An audit of a copy made over HTTP can then not check
     proofs and sums; \`cipherlog audit verify\` on a node's own trail still can.
+`
+
+const aboutOwnMachine = `
+With a JavaScript or TypeScript file as --machine, the command runs that module,
+and grants its operations to your client. Restart every node with the module in
+CIPHERLOG_MACHINES_DIR first, because a follower that lacks it stops. The
+namespace keeps exactly this file permanently.
 `
 
 const aboutOrdered = `
@@ -88,7 +97,10 @@ export function addNamespaces(program: CliCommand): void {
     .command('create')
     .description('create a namespace, which cannot be deleted later')
     .argument('<name>', 'such as orders or eu/revenue; servers see it')
-    .requiredOption('--machine <machine>', `the type of the namespace: ${machines.join(', ')}`)
+    .requiredOption(
+      '--machine <machine>',
+      `the type of the namespace: ${machines.join(', ')}, or the file of your own state machine`,
+    )
     .option('--keyset <id>', 'the keyset that encrypts it, or `new` to create one', 'new')
     .option(
       '--circuit <id>',
@@ -109,10 +121,10 @@ export function addNamespaces(program: CliCommand): void {
     )
     .option('--ordered', 'kv: store names in plaintext and in order; servers see them')
     .option('--keep <time>', 'kv, log: how long old content is kept: a duration such as 30d, newest, or all', 'all')
-    .addHelpText('after', aboutGranted + aboutOrdered + aboutKeep)
+    .addHelpText('after', aboutGranted + aboutOrdered + aboutKeep + aboutOwnMachine)
     .handle(async (context, name: string, options: CreateOptions) => {
       requireName(name)
-      const machine = oneOf(options.machine, machines, 'machine')
+      const { machine, own } = await machineOf(options.machine)
       const keepMs = keepMsOf(options.keep ?? 'all')
       const parts = {
         ...partsFor(machine, options),
@@ -129,14 +141,19 @@ export function addNamespaces(program: CliCommand): void {
         requireCreatable(log, name)
         if (machine === 'kv') await requireRule(log, parts)
         const chosen = await chooseKeyset(log, operator, { name, machine, keyset, vector: parts.vector })
-        const definition = { name, machine, ...chosen, ...(circuit === undefined ? {} : { circuit }), ...parts }
-        if (parts.readPolicy === readPolicies.granted) await letOwnClientRead(log, operator, name)
+        const runs =
+          own === undefined ? { machine } : { machine: own.name, application: { version: own.version, code: own.code } }
+        const definition = { name, ...runs, ...chosen, ...(circuit === undefined ? {} : { circuit }), ...parts }
+        await grantToOwnClient(log, operator, name, [
+          ...(parts.readPolicy === readPolicies.granted ? ['read'] : []),
+          ...(own === undefined ? [] : ['envelope', ...own.operations]),
+        ])
         const { number, leaf } = await operator.createNamespace(definition)
         return { ...definition, number, leaf }
       })
       context.output.result(
         { ...created, suite: suiteNames[created.suite] },
-        `Created ${name}, a ${machine} of suite ${suiteNames[created.suite]}, keyset ${toHex(created.keyset)}.`,
+        `Created ${name}, a ${created.machine} of suite ${suiteNames[created.suite]}, keyset ${toHex(created.keyset)}.`,
       )
       if (options.ordered === true) {
         context.output.note(
@@ -181,6 +198,19 @@ export function addNamespaces(program: CliCommand): void {
     })
 }
 
+/** Parses `--machine`: the name of a built-in machine, or the file of an application's own. */
+async function machineOf(text: string): Promise<{ machine: Machine; own?: LoadedMachine }> {
+  const machine = machines.find((each) => each === text)
+  if (machine !== undefined) return { machine }
+  if (!/\.m?[jt]s$/.test(text)) {
+    throw new UsageError(
+      `${JSON.stringify(text)} is not a machine; choose one of ${machines.join(', ')}, or give the file of your own, such as machines/queue.ts.`,
+    )
+  }
+  const { loadMachine } = await import('@cipherlog/server')
+  return { machine: 'application', own: await loadMachine(text) }
+}
+
 /** The log would refuse these too, but only after a keyset was created for the namespace, and keysets are permanent. */
 function requireValidRetention(machine: Machine, keepMs: number): void {
   if (machine !== 'kv' && machine !== 'log') throw new UsageError('--keep is for --machine kv and log.')
@@ -198,15 +228,21 @@ export function keptText(machine: string | undefined, { keepMs }: Retention = {}
 }
 
 /**
- * Runs before the namespace is created, so that somebody can read it. Clients that an older version added lack this
- * grant.
+ * Runs before the namespace is created, so that somebody can use it. Clients that an older version added lack the grant
+ * `read`, and the default grants lack the operations of an application's machine.
  */
-async function letOwnClientRead({ identity, view }: Cipherlog, operator: Operator, name: string): Promise<void> {
+async function grantToOwnClient(
+  { identity, view }: Cipherlog,
+  operator: Operator,
+  name: string,
+  needed: readonly string[],
+): Promise<void> {
   const { registry, batchRecord } = view.current
   const own = identity && registry.client(identity.client)
   if (own === undefined || own.revoked !== undefined) return
-  if (registry.grantFor(own.id, name, 'read', batchRecord.logTime) !== undefined) return
-  await operator.setGrants(own.id, [...own.grants, { namespaces: name, operations: ['read'] }])
+  const operations = needed.filter((op) => registry.grantFor(own.id, name, op, batchRecord.logTime) === undefined)
+  if (operations.length === 0) return
+  await operator.setGrants(own.id, [...own.grants, { namespaces: name, operations }])
 }
 
 function partsFor(machine: Machine, options: CreateOptions): Pick<NamespaceDefinition, 'vector'> {
