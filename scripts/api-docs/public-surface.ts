@@ -22,7 +22,7 @@ const classesForApplications = /^(?:LowLevel|Registry)$/
 
 /** The entries that also serve the `cipherlog` command, and those of their exports that are meant for applications. */
 const applicationExports: Readonly<Record<string, RegExp>> = {
-  'cipherlog/server': /^(?:startNode|nodeVersion|loadConfig|checkConfig|createLogger|ConfigError)$/,
+  'cipherlog/server': /^(?:startNode|loadMachines?|nodeVersion|loadConfig|checkConfig|createLogger|ConfigError)$/,
   'cipherlog/cluster': /^(?:createCluster|connectAs\w*|registerOwnClient|read\w+|(?:list|start|stop)Nodes)$/,
 }
 

@@ -33,7 +33,9 @@ async function node(machinesDir: string, ...args: string[]): Promise<string> {
     CIPHERLOG_PASSPHRASE: passphrase,
     CIPHERLOG_MACHINES_DIR: machinesDir,
   }
-  return (await promisify(execFile)(process.execPath, args, { cwd: root, env })).stdout
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, args, { cwd: root, env })
+  expect(stderr).not.toContain('ExperimentalWarning')
+  return stdout
 }
 const withMachines = (dir: string, ...args: string[]) => node(dir, 'packages/cli/bin/cipherlog.js', '--json', ...args)
 const cipherlog = async <T>(...args: string[]) => JSON.parse(await withMachines(machines, ...args)) as T
@@ -76,7 +78,7 @@ test('the example runs, and its machine keeps its state through a split, a backu
   const audit = ['audit', 'verify', join(directory, 'nodes/1/data/trail')]
   expect(JSON.parse(await withMachines(edited, ...audit, '--machines-dir', machines))).toMatchObject({ valid: true })
   await expect(withMachines(edited, ...audit)).rejects.toMatchObject({
-    stdout: expect.stringContaining('ERR_MACHINE_UNKNOWN') as string,
+    stdout: expect.stringMatching(/ERR_MACHINE_UNKNOWN.*if the file was changed/) as string,
   })
   await expect(withMachines(edited, 'restore', backup)).rejects.toThrow('runs the state machine queue version 1')
   await expect(withMachines(edited, 'up', '--detach')).rejects.toThrow('runs the state machine queue version 1')
@@ -91,10 +93,14 @@ test('the example runs, and its machine keeps its state through a split, a backu
 })
 
 test('one of several workers gets a job, and the host is notified of leaders and entries', async () => {
+  const faulty = join(folder, 'faulty.mjs')
+  const operations = "{ add: { apply() { throw new Error('no seats') } } }"
+  await writeFile(faulty, `export default { name: 'faulty', version: 1, refusals: [], operations: ${operations} }`)
+  const throwing = await loadMachine(faulty)
   const [leaders, applied]: [LeadershipNotice[], AppliedNotice[]] = [[], []]
   const cluster = await startTestCluster({
     nodeOptions: {
-      machines: [queue],
+      machines: [queue, throwing],
       onLeadership: (notice) => void leaders.push(notice),
       onApplied: (notice) => void applied.push(notice),
     },
@@ -112,7 +118,14 @@ test('one of several workers gets a job, and the host is notified of leaders and
   const { keyset } = await operator.createKeyset({ suite: 1, readers: [keyring] })
   const application = { version: 1, code: queue.code }
   await operator.createNamespace({ name: 'jobs', machine: 'queue', application, suite: 1, keyset })
-  await operator.addClient({ grants: [{ namespaces: 'jobs', operations: ['envelope', 'add', 'lease'] }], keyring })
+  await operator.createNamespace({
+    name: 'seats',
+    machine: 'faulty',
+    application: { version: 1, code: throwing.code },
+    suite: 1,
+    keyset,
+  })
+  await operator.addClient({ grants: [{ namespaces: '*', operations: ['envelope', 'add', 'lease'] }], keyring })
   const logs = [await connect(), await connect(), await connect()]
   const jobs = jobsOf(logs[0]!)
 
@@ -123,8 +136,15 @@ test('one of several workers gets a job, and the host is notified of leaders and
   await expect(jobs.call('finish', 'a')).rejects.toMatchObject({ code: 'ERR_POLICY_GRANT' })
   await expect(jobs.call('lease', 'a', { value: 'other' })).rejects.toThrow('lease keeps the value')
   await expect(jobs.call('add', 'b')).rejects.toThrow('add needs a value')
+  await expect(jobs.call('lease', 'a', { arg: 1 } as never)).rejects.toThrow('did you mean args?')
   const other = logs[0]!.machine('jobs', await loadMachine(join(edited, 'queue.mts')))
   await expect(other.get('a')).rejects.toMatchObject({ code: 'ERR_POLICY_NAMESPACE' })
+
+  await expect(logs[0]!.machine('seats', throwing).call('add', 'a')).rejects.toMatchObject({
+    code: 'ERR_REJECTED_COMMAND',
+    message: expect.stringContaining('add fails with Error: no seats') as string,
+    cause: { message: 'no seats' },
+  })
 
   // A faulty worker replaces the value of the job that it leases.
   await jobs.call('add', 'b', { value: 'secret' })

@@ -199,6 +199,7 @@ export {
   fromJson,
   machineCall,
   runCall,
+  runCallOrThrow,
   toJson,
   type CallFacts,
   type DefinedMachine,

@@ -20,6 +20,7 @@ import {
   fromJson,
   machineCall,
   runCall,
+  runCallOrThrow,
   toJson,
   type DefinedMachine,
   type MachineDefinition,
@@ -88,7 +89,7 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
 
   constructor(namespace: string, machine: DefinedMachine<D>, reader: Reader, writer: Writer) {
     if (!(machine?.code instanceof Uint8Array) || machine.definition === undefined) {
-      throw new TypeError('the machine must come from loadMachine()')
+      throw new TypeError('the machine must be the result of `await loadMachine(file)`')
     }
     this.namespace = namespace
     this.#machine = machine
@@ -99,7 +100,7 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
   /**
    * Calls an operation on a name. It reads the name first, and repeats the call if another one comes in between.
    * @throws TypeError, RangeError on an unknown operation, or on arguments or a value that do not fit. Nothing is sent then.
-   * @throws RejectedError `ERR_REJECTED_COMMAND` if the operation throws or returns no valid outcome;
+   * @throws RejectedError `ERR_REJECTED_COMMAND` if the operation throws or returns no valid outcome, with the reason in `cause`;
    *   `ERR_REJECTED_CHANGED` after a hundred conflicts; otherwise as {@link Machine.get} and `Kv.put`.
    */
   async call<Op extends OperationOf<D>>(
@@ -109,7 +110,8 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
   ): Promise<MachineAnswer<D['refusals'][number]>> {
     checkArgument('the options of call()', options, 'object')
     const { args, value, ...others } = options
-    checkOptions('call', others, optionKinds.call)
+    // `args` and `value` may have any type. They are listed so that the error for a misspelt option names them.
+    checkOptions('call', others, { args: [], value: [], ...optionKinds.call })
     const { operations, refusals } = this.#machine.definition
     if (!Object.hasOwn(operations, op)) {
       throw new TypeError(`the machine has no operation ${op}; choose from ${Object.keys(operations).join(', ')}`)
@@ -199,7 +201,23 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
     })
     const target = { namespace: this.namespace, machine: 'application', op: call.op, key, limits } as const
     const args = encode(machineCall, [before, call.args, digestOf(salted)])
-    return this.#writer.writeCall(target, this.#writer.encode(call.name, salted), args)
+    try {
+      return await this.#writer.writeCall(target, this.#writer.encode(call.name, salted), args)
+    } catch (error) {
+      if (error instanceof RejectedError && error.verdict === verdicts.command) this.#addReason(error, call.op, args)
+      throw error
+    }
+  }
+
+  /** The log records only the verdict, so the call runs again here, with this clock in place of the log time. */
+  #addReason(error: RejectedError, op: string, args: Uint8Array): void {
+    const { identity, clock } = this.#writer
+    try {
+      runCallOrThrow(this.#machine.definition, { op, args }, identity.client, clock.now())
+    } catch (cause) {
+      error.cause = cause
+      if (cause instanceof Error) error.message += ` On this client, ${op} fails with ${String(cause)}`
+    }
   }
 
   async #checkNamespace(): Promise<void> {

@@ -52,9 +52,14 @@ export class Machines {
     const { machine, application } = namespace
     const which =
       application === undefined ? '' : ` version ${application.version} with code ${toHex(application.code)}`
+    const edited = this.#own.find(({ name, version }) => name === machine && version === application?.version)
+    const hint =
+      edited === undefined
+        ? ''
+        : ` Its module of that name and version has the code ${toHex(edited.code!)}; if the file was changed, restore the original.`
     throw new CipherlogError(
       'ERR_MACHINE_UNKNOWN',
-      `The namespace ${namespace.name} runs the state machine ${machine}${which}, which this process was not given; start it with that module in CIPHERLOG_MACHINES_DIR.`,
+      `The namespace ${namespace.name} runs the state machine ${machine}${which}, which this process was not given; start it with that module in CIPHERLOG_MACHINES_DIR.${hint}`,
       { details: { namespace: namespace.name, machine, version: application?.version } },
     )
   }

@@ -1,7 +1,14 @@
 import { emptyBytes, encode, utf8 } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
 import { expect, test } from 'vitest'
-import { machineCall, runCall, toJson, type MachineDefinition, type MachineOutcome } from './own-machines.ts'
+import {
+  machineCall,
+  runCall,
+  runCallOrThrow,
+  toJson,
+  type MachineDefinition,
+  type MachineOutcome,
+} from './own-machines.ts'
 
 /** Its operations return their arguments as the outcome. */
 const echo = { apply: (_state: unknown, outcome: MachineOutcome<unknown>) => outcome }
@@ -35,4 +42,14 @@ test.each<[string, string, Uint8Array | undefined]>([
   ['no value in an operation that seals', 'seal', callOf(toJson({ state: 1 }), emptyBytes)],
 ])('a call with %s is rejected', (_what, op, args) => {
   expect(run(op, args)).toEqual({ verdict: verdicts.command })
+})
+
+test.each([
+  ['keep', undefined, 'apply must return'],
+  ['keep', { remove: false }, 'apply must return'],
+  ['keep', { count: 1 }, 'apply must return'],
+  ['keep', { refuse: 'third' }, "third is not one of the machine's refusals"],
+  ['grow', undefined, 'at most 1920 bytes'],
+])('the rejection of %s with %j has a reason', (op, args, reason) => {
+  expect(() => runCallOrThrow(definition, { op, args: callOf(toJson(args)) }, new Uint8Array(16), 0)).toThrow(reason)
 })

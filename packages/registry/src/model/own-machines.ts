@@ -66,32 +66,43 @@ export interface CallResult {
   readonly record?: MachineRecord
 }
 
+type Call = [definition: MachineDefinition, head: Pick<CommandHead, 'op' | 'args'>, client: Uint8Array, time: number]
+
 /** Runs a call on the record that it carries. Never throws. */
-export function runCall(
-  { operations, refusals }: MachineDefinition,
-  head: Pick<CommandHead, 'op' | 'args'>,
-  client: Uint8Array,
-  time: number,
-): CallResult {
-  const invalid = { verdict: verdicts.command }
-  if (head.args === undefined || !Object.hasOwn(operations, head.op)) return invalid
-  const operation = operations[head.op]!
+export function runCall(...call: Call): CallResult {
   try {
-    const [[before, sealedBefore], args, sealed] = decode(machineCall, head.args)
-    if (operation.seals === true ? sealed.length !== 32 : !equalBytes(sealed, sealedBefore)) return invalid
-    const outcome = operation.apply(fromJson(before), fromJson(args) as never, { client: toHex(client), time })
-    if ('refuse' in outcome) {
-      const index = refusals.indexOf(outcome.refuse)
-      return index === -1 ? invalid : { verdict: firstRefusal + index }
-    }
-    if ('remove' in outcome) return outcome.remove === true ? { verdict: verdicts.applied } : invalid
-    const state = toJson(outcome.state)
-    return state.length === 0 ? invalid : { verdict: verdicts.applied, record: [state, sealed] }
+    return runCallOrThrow(...call)
   } catch {
     // A client chooses the input. An exception that left this function would stop every replica at this entry.
-    return invalid
+    return { verdict: verdicts.command }
   }
 }
+
+/** @throws the reason for which {@link runCall} rejects the call, which may be any exception of the operation. */
+export function runCallOrThrow(...[{ operations, refusals }, head, client, time]: Call): CallResult {
+  if (head.args === undefined || !Object.hasOwn(operations, head.op)) throw new TypeError('the command is not a call')
+  const operation = operations[head.op]!
+  const [[before, sealedBefore], args, sealed] = decode(machineCall, head.args)
+  if (operation.seals === true ? sealed.length !== 32 : !equalBytes(sealed, sealedBefore)) {
+    throw new TypeError('the sealed value does not fit the operation')
+  }
+  const outcome = operation.apply(fromJson(before), fromJson(args) as never, { client: toHex(client), time })
+  if (Object(outcome) !== outcome) throw noOutcome()
+  if ('refuse' in outcome) {
+    const index = refusals.indexOf(outcome.refuse)
+    if (index === -1) throw new RangeError(`${outcome.refuse} is not one of the machine's refusals`)
+    return { verdict: firstRefusal + index }
+  }
+  if ('remove' in outcome) {
+    if (outcome.remove !== true) throw noOutcome()
+    return { verdict: verdicts.applied }
+  }
+  const state = toJson(outcome.state)
+  if (state.length === 0) throw noOutcome()
+  return { verdict: verdicts.applied, record: [state, sealed] }
+}
+
+const noOutcome = (): TypeError => new TypeError('apply must return { state }, { remove: true } or { refuse }')
 
 /** Undefined becomes no bytes. @throws RangeError above {@link machineJsonBytesMax}; TypeError as `JSON.stringify`. */
 export function toJson(value: unknown): Uint8Array {

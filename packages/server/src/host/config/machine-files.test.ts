@@ -27,3 +27,12 @@ test('a minified module cannot import a file that its hash does not cover', asyn
   await writeFile(join(folder, 'minified.mjs'), `import{version}from'./other.mjs';${sourceOf('version')}`)
   await expect(loadMachine(join(folder, 'minified.mjs'))).rejects.toThrow('it imports code')
 })
+
+test.each([
+  ['export default', 'export const machine =', 'in `export default'],
+  ['a: {', 'addJob: {', 'addJob needs a name of at most 32 lowercase letters'],
+  ['a: {', 'a: { seal: true,', 'has the field seal'],
+])('a module with %j replaced by %j is refused with the reason', async (right, wrong, reason) => {
+  await writeFile(join(folder, 'mistaken.mjs'), sourceOf('1').replace(right, wrong))
+  await expect(loadMachine(join(folder, 'mistaken.mjs'))).rejects.toThrow(reason)
+})

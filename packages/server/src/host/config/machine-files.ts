@@ -9,6 +9,7 @@ import { builtInMachines, machineOf, type LoadedMachine } from '@cipherlog/machi
 import { firstRefusal, type MachineDefinition } from '@cipherlog/registry'
 
 const namePattern = /^[a-z][a-z0-9-]{0,31}$/
+const nameRule = 'a name of at most 32 lowercase letters, digits and dashes that begins with a letter'
 /** The ledger and grants give these operations a meaning of their own. */
 const reserved = ['envelope', 'erase', 'read', 'rekey', 'transact', 'check']
 const refusalsMax = 256 - firstRefusal
@@ -33,16 +34,28 @@ export async function loadMachine<Definition extends MachineDefinition = Machine
   }
   const code = sha256(source)
   const module = (await run(source.toString(), path).catch(fail)) as { default?: Definition }
-  const problem = problemOf(module.default ?? {})
+  if (!module.default) throw unusable(path, 'it needs a name and operations in `export default { ... }`')
+  const problem = problemOf(module.default)
   if (problem !== undefined) throw unusable(path, problem)
-  return machineOf(module.default!, code)
+  return machineOf(module.default, code)
 }
 
 /** Runs the text that was hashed. An import of the path would read the file again, and it may have changed by then. */
 async function run(source: string, path: string): Promise<unknown> {
-  const script = /\.m?ts$/.test(path) ? stripTypeScriptTypes(source) : source
+  const script = /\.m?ts$/.test(path) ? withoutTypes(source) : source
   const named = `${script}\n//# sourceURL=${pathToFileURL(path).href}`
   return import(`data:text/javascript;base64,${Buffer.from(named).toString('base64')}`)
+}
+
+/** Node warns that its function is experimental, which users cannot act on. The call is synchronous, so no other warning is lost. */
+function withoutTypes(source: string): string {
+  const original = Object.getOwnPropertyDescriptor(process, 'emitWarning')!
+  process.emitWarning = () => {}
+  try {
+    return stripTypeScriptTypes(source)
+  } finally {
+    Object.defineProperty(process, 'emitWarning', original)
+  }
 }
 
 /** Loads every `.js`, `.mjs`, `.ts` and `.mts` file of a folder; none without a folder. @throws as {@link loadMachine}. */
@@ -58,7 +71,7 @@ export async function loadMachines(folder: string | undefined): Promise<LoadedMa
 }
 
 function problemOf({ name, version, refusals, operations }: Partial<MachineDefinition>): string | undefined {
-  if (typeof name !== 'string' || !namePattern.test(name)) return `its default export needs a name like ${namePattern}`
+  if (typeof name !== 'string' || !namePattern.test(name)) return `its default export needs ${nameRule}`
   if (builtInMachines.some((machine) => machine.name === name)) return `the machine ${name} is built in; rename yours`
   if (!Number.isSafeInteger(version) || version! < 1) return 'its version must be a whole number from 1 on'
   if (!Array.isArray(refusals) || refusals.length > refusalsMax)
@@ -66,11 +79,13 @@ function problemOf({ name, version, refusals, operations }: Partial<MachineDefin
   const all = Object.entries(operations ?? {})
   if (all.length === 0) return 'it has no operations'
   for (const [op, operation] of all) {
-    if (!namePattern.test(op)) return `the operation ${op} needs a name like ${namePattern}`
+    if (!namePattern.test(op)) return `the operation ${op} needs ${nameRule}`
     if (reserved.includes(op)) return `the name of the operation ${op} is reserved; rename it`
     if (operation?.apply?.constructor !== Function || typeof operation === 'function') {
       return `the operation ${op} must be an object with a function apply that is not async`
     }
+    const unknown = Object.keys(operation).find((key) => key !== 'apply' && key !== 'seals')
+    if (unknown !== undefined) return `the operation ${op} has the field ${unknown}; it takes only apply and seals`
   }
   return undefined
 }
