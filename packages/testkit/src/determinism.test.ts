@@ -14,7 +14,7 @@ function problemsOf(next: (time: number) => unknown): string[] {
 }
 
 test('a machine that uses only the log time has no problem', () => {
-  expect(problemsOf((time) => new Date(time).toISOString())).toEqual([])
+  expect(problemsOf((time) => [new Date(time).toISOString(), new Date(time).getUTCDay()])).toEqual([])
 })
 
 test.each<[string, () => unknown]>([
@@ -23,6 +23,11 @@ test.each<[string, () => unknown]>([
   ['Math.random()', () => Math.random() < 1],
   ['crypto.randomUUID()', () => crypto.randomUUID().length],
   ['the locale', () => 'a'.localeCompare('b')],
+  ['the locale', () => new Date(0).toLocaleDateString()],
+  ['the locale', () => new Intl.Collator().compare('a', 'b')],
+  ['the time zone', () => new Date(0).getFullYear()],
+  ['the time zone', () => String(new Date(0))],
+  ['the time zone', () => new Date(2026, 0).getTime()],
 ])('%s is found although the outcome repeats, and globals are restored', (label, next) => {
   const before = [Date, Date.now, Math.random]
   expect(problemsOf(next)).toEqual([`Call 2 (step) uses ${label}.`])

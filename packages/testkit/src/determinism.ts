@@ -13,21 +13,23 @@ export interface SampleCall {
   readonly time?: number
 }
 
+type Source = readonly [label: string, owner: object, key: string]
+
+const methodsOf = (label: string, owner: object, pattern: RegExp): Source[] =>
+  Object.getOwnPropertyNames(owner).flatMap((key) => (pattern.test(key) ? [[label, owner, key] as const] : []))
+
 /** Functions whose results differ between hosts or moments. */
-const sources: readonly (readonly [label: string, owner: object, key: string])[] = [
+const sources: readonly Source[] = [
   ['Date.now()', Date, 'now'],
   ['Date()', globalThis, 'Date'],
-  ['the time zone', Date.prototype, 'getHours'],
-  ['the time zone', Date.prototype, 'getDate'],
-  ['the time zone', Date.prototype, 'getDay'],
-  ['the time zone', Date.prototype, 'getTimezoneOffset'],
+  ...methodsOf('the time zone', Date.prototype, /^[gs]et(?!UTC|Time$|Milli)|^to(Date|Time)?String$/),
   ['Math.random()', Math, 'random'],
   ['performance.now()', performance, 'now'],
+  ['process.hrtime.bigint()', process.hrtime, 'bigint'],
   ['crypto.randomUUID()', crypto, 'randomUUID'],
   ['crypto.getRandomValues()', crypto, 'getRandomValues'],
-  ['the locale', String.prototype, 'localeCompare'],
-  ['the locale', Number.prototype, 'toLocaleString'],
-  ['the locale', Date.prototype, 'toLocaleString'],
+  ...[String, Number, BigInt, Date].flatMap(({ prototype }) => methodsOf('the locale', prototype, /locale/i)),
+  ...methodsOf('the locale', Intl, /^[A-Z]/),
 ]
 
 /**
@@ -67,8 +69,10 @@ function watched<T>(run: () => T, report: (problem: string) => void): T {
         return Reflect.apply(target, self, args) as unknown
       },
       construct(target, args) {
-        // A date of a given time is harmless.
-        if (args.length === 0) report(`uses new ${label}`)
+        if (key !== 'Date') report(`uses ${label}`)
+        else if (args.length === 0) report('uses new Date()')
+        // A timestamp is harmless, but a year and a month are local.
+        else if (args.length > 1) report('uses the time zone')
         return Reflect.construct(target, args) as object
       },
     })

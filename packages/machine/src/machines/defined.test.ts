@@ -4,17 +4,17 @@ import { machineCall, toJson } from '@cipherlog/registry'
 import { openMemorySnapshots } from '@cipherlog/storage'
 import { FixtureCluster, keyEvent, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { LedgerDriver, ledgerOptions } from '../fixtures/ledger-driver.fixture.ts'
 import { openSnapshot } from '../open-snapshot.ts'
 import { createMemoryState } from '../state/state.ts'
 import { machineOf } from './defined.ts'
 
-const step = { apply: (count: number | undefined) => (count === 2 ? { refuse: 'full' } : { state: (count ?? 0) + 1 }) }
+const step = { apply: vi.fn((count?: number) => (count === 2 ? { refuse: 'full' } : { state: (count ?? 0) + 1 })) }
 const machine = machineOf({ name: 'steps', version: 1, refusals: ['full'], operations: { step } }, opaque('code', 32))
 const options = { ...ledgerOptions, machines: [machine] }
 
-test('a call counts only for the state that it carries, and a snapshot keeps that state', async () => {
+test('a call runs only if it carries the present state, and a snapshot keeps that state', async () => {
   const cluster = await FixtureCluster.build({ rulesVersion: 2, operations: ['envelope', 'step'] })
   const driver = await LedgerDriver.fromGenesis(cluster, options)
   for (const signed of cluster.setup) await driver.apply(keyEvent(signed))
@@ -35,6 +35,9 @@ test('a call counts only for the state that it carries, and a snapshot keeps tha
   }
   const { applied, changed } = verdicts
   expect(await stepsFrom(driver, 1, undefined, undefined, 2)).toEqual([changed, applied, changed, changed])
+  expect(step.apply.mock.calls.map(([state]) => state)).toEqual([undefined])
+  const malformed = alice.put('a', envelope.id, { namespace: 'steps', op: 'step', args: Uint8Array.of(0xff) })
+  expect(await driver.apply(alice.bundle([malformed]))).toEqual([verdicts.command])
 
   const { pairs, ...head } = driver.ledger.snapshot((await driver.mark())!)
   const confState = { voters: [], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false }

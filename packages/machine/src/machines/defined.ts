@@ -2,9 +2,16 @@
  * Runs an application's definition as a state machine. Its records have the keys and the format of `kv` values, so
  * splits, merges, snapshots and restores carry them along.
  */
-import { decode, encode, equalBytes } from '@cipherlog/core'
-import { sealedValueBytesMin, storedValue, suites, verdicts } from '@cipherlog/format'
-import { digestOfRecord, machineCall, runCall, type DefinedMachine, type MachineDefinition } from '@cipherlog/registry'
+import { decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
+import { sealedValueBytesMin, storedValue, suites, verdicts, type CommandHead } from '@cipherlog/format'
+import {
+  digestOfRecord,
+  machineCall,
+  runCall,
+  type DefinedMachine,
+  type MachineDefinition,
+  type MachineRecord,
+} from '@cipherlog/registry'
 import { hasExactly } from '../state/command-arguments.ts'
 import { stateKeys } from '../state/state-keys.ts'
 import { readStored } from '../state/state.ts'
@@ -34,17 +41,27 @@ export function machineOf<Definition extends MachineDefinition>(
     costOf: () => 0.1,
     apply(context, head) {
       const { state, namespace, client, logTime } = context
-      const { verdict, record } = runCall(definition, head, client!, logTime)
-      if (verdict === verdicts.command) return verdict
+      const before = recordIn(head)
+      if (before === undefined) return verdicts.command
       const key = stateKeys.value(namespace.name, head.key!)
-      const [before] = decode(machineCall, head.args!)
       const stored = readStored(state, key, storedValue)?.commitment ?? noRecord
-      // A refusal also counts only for the present state.
+      // An operation trusts its state, so it must never run on one that a client has made up.
       if (!equalBytes(stored, digestOfRecord(before))) return verdicts.changed
+      const { verdict, record } = runCall(definition, head, client!, logTime)
       if (verdict !== verdicts.applied) return verdict
       if (record === undefined) state.delete(key)
       else state.put(key, encode(storedValue, { ...positionOf(context), commitment: digestOfRecord(record) }))
       return verdict
     },
+  }
+}
+
+/** The record that a call claims to start from; undefined if the call is malformed. */
+function recordIn({ args }: CommandHead): MachineRecord | undefined {
+  try {
+    return decode(machineCall, args!)[0]
+  } catch (error) {
+    if (error instanceof DecodeError) return undefined
+    throw error
   }
 }
