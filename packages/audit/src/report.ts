@@ -34,7 +34,7 @@ export type FindingCode =
   | 'older generation not at hand'
   /** The trail of a group was not given, so nothing is known of its data. */
   | 'group not at hand'
-  /** A part of a committed transaction was not applied: operators quarantined or lost it, or its client left it out. */
+  /** A part of a committed transaction was not applied once: operators quarantined or lost it, or its client sent none or two. */
   | 'transaction not whole'
   /** A trail that holds a part or the commit of a transaction was not given, or does not reach it yet. */
   | 'transactions not checked'

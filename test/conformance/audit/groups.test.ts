@@ -25,17 +25,9 @@ import { registryProposal } from '../../../packages/machine/src/plan/root-sync.t
 import { stateKeys } from '../../../packages/machine/src/state/state-keys.ts'
 import { Auditor } from '../../../packages/web/src/audit/auditor.ts'
 import { conclude } from '../../../packages/web/src/audit/conclusion.ts'
-import { noteOf, plainLeaf, storeTrail } from './rich-trail.ts'
+import { published } from './rich-trail.ts'
 
 type Files = Map<string, Uint8Array>
-
-/** The trail of a log up to its newest batch record. */
-async function published({ ledger, leaves, closed }: LedgerDriver, cosigners = ['r1', 'r2']): Promise<Files> {
-  const { size, rootHash } = closed.at(-1)!
-  const checkpoint = noteOf(ledger.origin, { treeSize: size, rootHash }, { cosigners })
-  const policyChain = ledger.registry.policyChain(() => undefined)
-  return storeTrail(leaves.slice(0, size).map(plainLeaf), [{ checkpoint, size, policyChain }])
-}
 
 const verifier = {
   verify: (checks: readonly unknown[]) => Promise.resolve(checks.map(() => true)),

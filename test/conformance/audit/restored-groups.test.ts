@@ -14,20 +14,9 @@ import { rebuildGroup } from '../../../packages/cli/src/restore/restore-group.ts
 import { firstGroup, groups, opening } from '../../../packages/machine/src/fixtures/groups.fixture.ts'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { endOf, newReplicas, restored } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
-import { noteOf, plainLeaf, storeTrail } from './rich-trail.ts'
+import { published } from './rich-trail.ts'
 
 type Files = Map<string, Uint8Array>
-
-/** The trail of a log up to a batch record; default: the newest. */
-async function published(driver: LedgerDriver, cosigners = ['r1', 'r2'], batch = -1): Promise<Files> {
-  const { size: treeSize, rootHash } = driver.closed.at(batch)!
-  const end = { treeSize, rootHash }
-  const checkpoint = noteOf(driver.ledger.origin, end, { cosigners })
-  const policyChain = driver.ledger.registry.policyChain(() => undefined)
-  return storeTrail(driver.leaves.slice(0, end.treeSize).map(plainLeaf), [
-    { checkpoint, size: end.treeSize, policyChain },
-  ])
-}
 
 const verifier = {
   verify: (checks: readonly unknown[]) => Promise.resolve(checks.map(() => true)),

@@ -119,6 +119,18 @@ export async function storeTrail(
 
 export const plainLeaf = ({ record, signed, trailBody }: Leaf): PlainLeaf => ({ record, signed, body: trailBody })
 
+/** The trail of a log up to a batch record, by default its newest. */
+export function published(
+  { ledger, leaves, closed }: LedgerDriver,
+  cosigners = ['r1', 'r2'],
+  batch = -1,
+): Promise<Map<string, Uint8Array>> {
+  const { size, rootHash } = closed.at(batch)!
+  const checkpoint = noteOf(ledger.origin, { treeSize: size, rootHash }, { cosigners })
+  const policyChain = ledger.registry.policyChain(() => undefined)
+  return storeTrail(leaves.slice(0, size).map(plainLeaf), [{ checkpoint, size, policyChain }])
+}
+
 /** Its proofs pass the real verifier, and take milliseconds. test/integration/proofs.test.ts audits those of the circuit. */
 const trapdoor = createTrapdoorKey(seedOf('rich trail'))
 

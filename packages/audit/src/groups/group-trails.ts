@@ -191,6 +191,7 @@ async function auditGroup(
       onLeaf: watch.files,
     },
   )
+  if (!sound) transactions.disregard(toHex(entry.group))
   if (!sound || start === undefined) {
     const why = sound ? 'the predecessor of this group was not replayed to its end' : 'files are damaged'
     remarks.finding('not replayed', 'leaf 0', `Verdicts and sums were not recomputed, because ${why}.`)

@@ -1,6 +1,6 @@
 /**
- * Checks over all trails of one generation that each committed transaction is applied in every group that it names, and
- * that no group has applied a transaction without its commit.
+ * Checks over all trails of one generation that each committed transaction is applied once in every group that it names,
+ * and that no group has applied a transaction without its commit.
  *
  * It reads the recorded verdicts in the first pass, so it also works for trails without bodies. The replay checks those
  * verdicts within each log.
@@ -22,12 +22,20 @@ interface Commit {
   readonly groups: readonly string[]
 }
 
+interface SecondLeaf {
+  readonly leaf: number
+  readonly deadline: number
+  readonly isApplied: boolean
+  /** An earlier second leaf of the same transaction. A group forgets an id with its locks, so a client can prepare it again. */
+  readonly earlier: number | undefined
+}
+
 /** The parts of transactions in one group's trail. Ids and digests are in hex. */
 interface GroupParts {
   /** The prepared bundles that have no second leaf so far, by digest. */
   readonly prepared: Map<string, { readonly id: string; readonly deadline: number }>
-  /** The second leaves, by id. */
-  readonly ended: Map<string, { readonly leaf: number; readonly deadline: number; readonly isApplied: boolean }>
+  /** The newest second leaf of each transaction, by id. */
+  readonly ended: Map<string, SecondLeaf>
   logTime: number
 }
 
@@ -41,7 +49,7 @@ export interface GroupEnd {
 
 type PartOutcome =
   | { readonly is: 'applied' | 'unchecked' | 'dropped' }
-  | { readonly is: 'missing'; readonly because: string }
+  | { readonly is: 'missing' | 'doubled'; readonly because: string }
 
 export class TransactionCheck {
   readonly #commits = new Map<string, Commit>()
@@ -81,8 +89,15 @@ export class TransactionCheck {
       const first = parts.prepared.size === 0 ? undefined : parts.prepared.get(toHex(digest))
       if (first === undefined) return
       parts.prepared.delete(toHex(digest))
-      parts.ended.set(first.id, { leaf: index, deadline: first.deadline, isApplied: verdict === verdicts.applied })
+      const { id, deadline } = first
+      const earlier = parts.ended.get(id)?.leaf
+      parts.ended.set(id, { leaf: index, deadline, isApplied: verdict === verdicts.applied, earlier })
     }
+  }
+
+  /** Treats the trail of a group as not provided. A damaged leaf must not count as a part that its client has left out. */
+  disregard(group: string): void {
+    this.#groups.delete(group)
   }
 
   /**
@@ -109,7 +124,7 @@ export class TransactionCheck {
       else if (outcomes.every((is) => is === 'applied' || is === 'unchecked')) counts.unchecked++
     }
     if (counts.unchecked > 0) {
-      const message = `${counts.unchecked} of ${counts.committed} committed transactions have a part in a group whose trail was not provided, or does not reach that part yet.`
+      const message = `${counts.unchecked} of ${counts.committed} committed transactions have a part in a group whose trail was not provided, is damaged, or does not reach that part yet.`
       remarks.finding('transactions not checked', 'the root log', message)
     }
     return counts
@@ -143,6 +158,12 @@ function judgeOf(
   const mayBeRestored = hasEnded && ledger?.hasEnded !== true
   return (id, { deadline }) => {
     const second = parts.ended.get(id)
+    if (second?.earlier !== undefined) {
+      return {
+        is: 'doubled',
+        because: `its client prepared the bundles of leaves ${second.earlier} and ${second.leaf} for it`,
+      }
+    }
     if (second?.isApplied === true) return { is: 'applied' }
     if (second !== undefined) return { is: 'missing', because: `operators quarantined leaf ${second.leaf}` }
     if (prepared.has(id)) {
@@ -161,6 +182,8 @@ function judgeOf(
 function report(outcome: PartOutcome, where: string, part: string, remarks: Remarks): void {
   if (outcome.is === 'missing') {
     remarks.finding('transaction not whole', where, `${part} was not applied, because ${outcome.because}.`)
+  } else if (outcome.is === 'doubled') {
+    remarks.finding('transaction not whole', where, `${part} is ambiguous, because ${outcome.because}.`)
   } else if (outcome.is === 'dropped') {
     const message = `${part} was dropped. The root log showed that group another outcome; keep both trails.`
     remarks.problem('ERR_AUDIT_TRANSACTION', where, message)

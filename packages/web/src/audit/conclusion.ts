@@ -79,7 +79,7 @@ const notCheckedInWords: Readonly<Partial<Record<FindingCode, (count: number) =>
   'older generation not at hand': () => 'The log from before a restore: its trail was not provided.',
   'group not at hand': (count) => `${countOfText(count, 'group')} of the cluster, whose trails were not provided.`,
   'transaction not whole': (count) =>
-    `${countOfText(count, 'part')} of committed transactions that no group has applied. The report names each.`,
+    `${countOfText(count, 'part')} of committed transactions, missing or doubled. The report names each.`,
   'transactions not checked': () => 'The newest transactions, which not all trails reach yet.',
   'unknown file': (count) => `${countOfText(count, 'file')} outside the trail.`,
 }

@@ -106,8 +106,23 @@ export function indexedLeaf(bytes: LeafBytes): (IndexedLeaf & { readonly operati
   }
 }
 
-function rowKindsOf({ kind: leafKind, record, bundle }: OpenedLeaf): RowKind[] {
-  const decided = record?.verdicts
+/** The verdict of each row. A request to decide has one row for all its transactions, and an abort does not reject it. */
+function verdictsOf({ kind, record }: OpenedLeaf): readonly number[] | undefined {
+  const isDecided = kind === leafKinds.decide && record?.verdicts?.[0] !== verdicts.quarantined
+  return isDecided ? [verdicts.applied] : record?.verdicts
+}
+
+function kindInWords({ kind, record }: OpenedLeaf): string {
+  const words = kindsInWords[kind] ?? `Leaf of kind ${kind}`
+  if (kind !== leafKinds.decide) return words
+  const decided = record?.verdicts ?? []
+  const committed = decided.filter((verdict) => verdict === verdicts.applied).length
+  return `${words}: ${committed} committed, ${decided.length - committed} aborted`
+}
+
+function rowKindsOf(leaf: OpenedLeaf): RowKind[] {
+  const { kind: leafKind, bundle } = leaf
+  const decided = verdictsOf(leaf)
   if (bundle === undefined) return [{ leafKind, ...(decided?.[0] === undefined ? {} : { verdict: decided[0] }) }]
   let last: RowKind | undefined
   return bundle.heads.map(({ namespace, op: operation }, command) => {
@@ -126,9 +141,9 @@ export function rowsShown(leaf: OpenedLeaf, filter: RowFilter): number[] {
 
 /** @param command - number of the row: that of the command, or 0. */
 export function rowOf(leaf: OpenedLeaf, command: number, labels: Labels): RecordRow {
-  const { index, kind, record, batch, bundle, operation } = leaf
+  const { index, record, batch, bundle, operation } = leaf
   const head = bundle?.heads[command]
-  const verdict = record?.verdicts?.[command] ?? verdicts.applied
+  const verdict = verdictsOf(leaf)?.[command] ?? verdicts.applied
   return {
     position: head === undefined ? String(index) : `${index}.${command}`,
     logTime: (record ?? batch!).logTime,
@@ -137,7 +152,7 @@ export function rowOf(leaf: OpenedLeaf, command: number, labels: Labels): Record
         ? `${head.op} in ${head.namespace}`
         : operation !== undefined
           ? keyEventInWords(operation, labels)
-          : (kindsInWords[kind] ?? `Leaf of kind ${kind}`),
+          : kindInWords(leaf),
     client: record?.client === undefined ? '' : nameIn(labels, toHex(record.client)),
     applied: verdict === verdicts.applied,
     ...(verdict === verdicts.prepared && { prepared: true }),
