@@ -8,6 +8,7 @@ import { LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
 import { orderProposal } from '../plan/order.ts'
 import { registryProposal } from '../plan/root-sync.ts'
 import { backedUp } from '../fixtures/restored.fixture.ts'
+import { transacting } from '../fixtures/transactions.fixture.ts'
 
 const backup: KeyOperation = { type: 'backup' }
 const refused = (code: string) => ({ outcome: 'refused', error: { code } })
@@ -48,6 +49,14 @@ test('a group syncs a backup with a leaf of its own, without later events', asyn
   await root.mark()
   expect(await group.commit(registryProposal(wordOf(root), events))).toMatchObject(refused('ERR_GROUP_WORD'))
   expect(group.ledger.backupPoint).toBeUndefined()
+})
+
+test('no backup is announced while a group is about to end, because the group could miss the announcement', async () => {
+  const { cluster, root, group } = await transacting()
+  const change = { type: 'split', at: routingKeyOf('p') } as const
+  await root.apply(orderProposal({ version: 1, number: 1, group: group.ledger.group, change }))
+  const announcement = keyEvent(cluster.event({ type: 'announceBackup' }))
+  expect(await root.commit(announcement)).toMatchObject(refused('ERR_GROUP_ORDER'))
 })
 
 test('there is no backup while a group is about to end, and none in a cluster with one log', async () => {

@@ -60,7 +60,8 @@ export async function groupsAtBackupPoint(
 
 /**
  * Checks that no group is about to end. Its successors could otherwise begin before the backup point, and their data
- * would be in no copy. A group that gets an order later syncs the backup event first.
+ * would be in no copy. It could also end without the announcement, for which the backup would wait in vain. A group that gets
+ * an order later syncs either event first.
  * @throws RefusedError `ERR_GROUP_ORDER`.
  */
 export function checkMayBackUp(directory: Directory | undefined): void {

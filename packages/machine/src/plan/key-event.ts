@@ -47,7 +47,7 @@ export function planKeyEvent(
   }
   const { operation, number } = checked.event
   if (operation.type === 'setRules') checkKeysOfRules(operation.circuits ?? [])
-  if (operation.type === 'backup') checkMayBackUp(log.directory)
+  if (operation.type === 'backup' || operation.type === 'announceBackup') checkMayBackUp(log.directory)
   const changed = operation.type === 'restoreGroup' ? afterRestore(log.directory, registry, operation, logTime) : []
   const digest = sha256(signed)
   if (!quarantined) checkKnown(operation, machines)
