@@ -74,6 +74,9 @@ test('the example runs, and its machine keeps its state through a split, a backu
 
   const backup = join(folder, 'backup')
   await cipherlog('backup', backup)
+  expect(JSON.parse(await withMachines(edited, 'backup', join(folder, 'unchecked')))).toMatchObject({
+    checked: 'files',
+  })
   await cipherlog('down')
   const audit = ['audit', 'verify', join(directory, 'nodes/1/data/trail')]
   expect(JSON.parse(await withMachines(edited, ...audit, '--machines-dir', machines))).toMatchObject({ valid: true })

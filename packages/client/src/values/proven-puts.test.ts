@@ -1,11 +1,13 @@
 import { suites } from '@cipherlog/format'
 import { commitTo } from '@cipherlog/format/own-circuit'
+import { routingKeyOf } from '@cipherlog/registry'
 import { proveRising, risingCircuit, type RisingWitness } from '@cipherlog/testkit/rising-rule'
 import { afterEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
 import { allOf, dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { putByHand, type PutByHand } from '../fixtures/own-proof.fixture.ts'
 import { prover } from '../fixtures/test-prover.fixture.ts'
+import { endLocksBeforeReads } from '../fixtures/test-bank.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { Keyring } from '../keys/keyring.ts'
 import { Names } from '../keys/names.ts'
@@ -97,6 +99,24 @@ describe('a put under a rule', () => {
     await expect(both(4, 3)).rejects.toMatchObject({ code: 'ERR_RULE_BROKEN', details: { name: 'b' } })
     expect((await both(2, 3, 'job'))[0]).toMatchObject({ position: first!.position, duplicate: true })
     expect([(await shelf.get('a'))!.value, (await shelf.get('b'))!.value]).toEqual([{ n: 2 }, { n: 3 }])
+  })
+
+  test('works in a transaction across groups, which writes nothing if the value breaks the rule', async () => {
+    const { world, log, stock } = await started()
+    await world.operator.enableGroups()
+    await world.testLog.groups[0]!.split(routingKeyOf('stock'))
+    await world.testLog.groups[0]!.record()
+    endLocksBeforeReads(world.testLog)
+    const orders = log.kv('orders')
+    const both = (n: number) => log.transaction((tx) => (tx.put(orders, 'a', n), tx.put(stock, 'a', { n })))
+    const values = async () => [(await orders.get('a'))?.value, (await stock.get('a'))?.value.n]
+    await both(1)
+    expect((await both(2)).id).toBeDefined()
+    await expect(both(1)).rejects.toMatchObject({ code: 'ERR_RULE_BROKEN' })
+    expect(await values()).toEqual([2, 2])
+    // The next proof starts from the commitment that the second leaf has stored.
+    await stock.put('a', { n: 3 })
+    expect(await values()).toEqual([2, 3])
   })
 
   test('is recognised by its idempotency key, although it could not be proven again', async () => {

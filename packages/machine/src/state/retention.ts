@@ -6,8 +6,8 @@
  *
  * Invariant: the newest value of a name is never outdated.
  *
- * Values, idempotency keys and the root log's decisions also expire by log time alone. Their records then count as absent. Snapshots
- * leave them out, and each replica deletes them at its own pace.
+ * Values, idempotency keys and the root log's decisions also expire by log time alone. Their records then count as absent.
+ * Snapshots leave them out, and each replica deletes them at its own pace.
  */
 import { Batched, batchesOf, filtered, type Sequence } from '@cipherlog/core'
 import {

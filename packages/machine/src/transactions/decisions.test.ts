@@ -2,7 +2,7 @@ import { verdicts } from '@cipherlog/format'
 import { emptyDecisionChain } from '@cipherlog/format/decisions'
 import { keyEvent } from '@cipherlog/testkit/paper-cluster'
 import { expect, test } from 'vitest'
-import { wordOf } from '../fixtures/groups.fixture.ts'
+import { noteOf, wordOf } from '../fixtures/groups.fixture.ts'
 import { refused, transacting } from '../fixtures/transactions.fixture.ts'
 import { decisionsProposal } from './decisions.ts'
 
@@ -117,4 +117,21 @@ test('the root log continues its chain after a restart', async () => {
   await decide(descriptor)
   await learn()
   expect(locks()).toEqual([true])
+})
+
+test('a record under new cosigners counts with their policy chain, although the group keeps its own set', async () => {
+  const { cluster, root, group, descriptor, request, decisions, locks } = await withLock()
+  await root.apply(request(descriptor))
+  await root.apply(keyEvent(cluster.event(cluster.cosignerSet(['r1', 'r4', 'r5']))))
+  await root.mark()
+  const transition = noteOf(root, { replicas: ['r1', 'r2', 'r4'] })
+  await root.apply(keyEvent(cluster.event(cluster.addClient('carol', []))))
+  await root.mark()
+  const leaf = { ...decisions(), ...wordOf(root, undefined, { replicas: ['r4', 'r5'] }) }
+  const policyChain = root.ledger.registry.policyChain(() => transition)
+  expect(await group.commit(decisionsProposal(leaf))).toMatchObject(noProof)
+  expect(await group.commit(decisionsProposal({ ...decisions(), policyChain }))).toMatchObject(noProof)
+  await group.apply(decisionsProposal({ ...leaf, policyChain }))
+  expect(locks()).toEqual([true])
+  expect(group.ledger.registry.cosignerSets).toHaveLength(1)
 })

@@ -20,7 +20,7 @@ import { type Proposal } from '../state/entry.ts'
 import { transactionKeys, transactionPrefixes } from '../state/state-keys.ts'
 import { decodeStored, mapKey, readStored, type State } from '../state/state.ts'
 
-/** A rejected writer tries again within this time. Checks that overlap could otherwise keep it out forever. */
+/** A key is reserved this long for a rejected writer to try again. Checks that overlap could otherwise keep it out forever. */
 const wantedMs = 1_000
 
 /** The locks of one prepared bundle. */

@@ -105,7 +105,7 @@ async function withLongPositions(log: Cipherlog, range: ReturnType<typeof rangeO
   return { ...range, after: await longPosition(log, range.after), until }
 }
 
-function formatEntry(entry: Omit<WatchEntry, 'receipt' | 'resume'>): string {
+export function formatEntry(entry: Omit<WatchEntry, 'receipt' | 'resume'>): string {
   const { logTime, verdictName, namespace, op, client, position } = entry
   return [
     new Date(logTime).toISOString(),

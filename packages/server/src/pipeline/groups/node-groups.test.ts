@@ -1,8 +1,9 @@
-import { compareBytes, decode, errorCode, toHex } from '@cipherlog/core'
+import { compareBytes, decode, emptyBytes, encode, errorCode, toHex } from '@cipherlog/core'
 import { group0, groupEntry, verdicts, type GroupEntry, type TrustPolicy } from '@cipherlog/format'
-import { routingKeyOf, verifyReceipt } from '@cipherlog/registry'
+import { machineOf } from '@cipherlog/machine'
+import { machineCall, routingKeyOf, toJson, verifyReceipt } from '@cipherlog/registry'
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest'
-import { appliedOf, idOf } from '../fixtures/cluster.fixture.ts'
+import { appliedOf, idOf, opaque } from '../fixtures/cluster.fixture.ts'
 import { type GroupMember } from '../group-member.ts'
 import { endOf } from '../read/log-end.ts'
 import { has, keyOf, leaderOf, ManyLogs, strayKeysOf, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
@@ -242,6 +243,70 @@ describe('a node in a cluster with many logs', () => {
     await nodes[0]!.stop()
     await many.write(alice, 'c')
     expect(many.faults).toEqual([])
+  })
+
+  it("takes the state of an application's machine from a snapshot, and stops with the reason without the machine", async () => {
+    many = await ManyLogs.start(['r1', 'r2', 'r3'], [2], 8)
+    const { cluster, nodes } = many
+    const third = nodes[2]!
+    const step = { apply: (count?: number) => ({ state: (count ?? 0) + 1 }) }
+    const machine = machineOf({ name: 'steps', version: 1, refusals: [], operations: { step } }, opaque('code', 32))
+    for (const node of many.up) {
+      await node.stop()
+      node.machines = [machine]
+      await node.start()
+    }
+    const grants = [{ namespaces: '*', operations: ['envelope', 'put', 'step'] }]
+    await many.synced(cluster.applicationNamespace('steps', machine), cluster.addClient('tina', grants))
+    const tina = await many.writer('tina')
+    const stepFrom = async (count?: number) => {
+      const { head, bodies } = tina.put('a', 'a', 'steps')
+      const args = encode(machineCall, [[toJson(count), emptyBytes], emptyBytes, emptyBytes])
+      const bundle = tina.bundle({ head: { ...head, op: 'step', args }, bodies })
+      return appliedOf(await (await many!.group()).replica.propose({ ...bundle, receipt: false }))
+    }
+    await stepFrom()
+    const root = await leaderOf(many.up, (node) => node.groups.root)
+    const end = root.ledger.appliedIndex
+    for (let n = 0; root.replicator.status().compactedIndex <= end; n++) {
+      await many.toRoot(cluster.event(cluster.addClient(`client ${n}`, [])))
+    }
+
+    await third.start()
+    await until(() => third.faults.length > 0, 'it stops')
+    expect(third.faults.splice(0)).toMatchObject([{ code: 'ERR_MACHINE_UNKNOWN', details: { namespace: 'steps' } }])
+    await third.stop()
+    third.machines = [machine]
+    await third.start()
+    await until(() => third.group !== undefined, 'it has the group')
+    expect([third.arrivals, third.begun]).toEqual([1, []])
+    // A checkpoint then needs its signature, and so the same verdicts.
+    await nodes[0]!.stop()
+    const answers = [await stepFrom(), await stepFrom(1)]
+    expect(answers.map((answer) => answer.verdicts)).toEqual([[verdicts.changed], [verdicts.applied]])
+    await until(() => third.group!.replica.publishedSize > answers[1]!.leaf, 'it has signed both')
+    expect(many.faults).toEqual([])
+  })
+
+  it('keeps the rules from being raised as a member of a group, although it has no vote in the root log', async () => {
+    many = await ManyLogs.start()
+    await many.group()
+    const root = await leaderOf(many.nodes, (node) => node.groups.root)
+    const node = many.nodes.find(({ groups }) => groups.root !== root)!
+    await root.replicator.proposeChange({
+      transition: 'auto',
+      changes: [{ type: 'addLearner', peer: node.id }],
+      addresses: [],
+    })
+    await until(() => !root.replicator.status().configuration.voters.includes(node.id), 'it is a learner')
+    const raise = many.cluster.event({ type: 'setRules', rulesVersion: 4 })
+    for (const reported of [undefined, 3]) {
+      node.rulesVersionMax = reported
+      await expect(many.toRoot(raise)).rejects.toMatchObject({ code: 'ERR_RULES_UNSUPPORTED' })
+    }
+    node.rulesVersionMax = 4
+    await many.toRoot(raise)
+    await until(() => node.group?.ledger.registry.rulesVersion === 4, 'its group has the new rules')
   })
 
   it('begins a group once, also if it was away, or its process ended before the group was complete', async () => {

@@ -1,8 +1,9 @@
 import { backupAnnouncedMsMax } from '@cipherlog/registry'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, expect, test } from 'vitest'
 import { appliedOf } from '../fixtures/cluster.fixture.ts'
-import { leaderOf, ManyLogs } from '../fixtures/many-logs.fixture.ts'
+import { ManyLogs } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
 import { rootLogOf } from './root-log.ts'
 
@@ -61,16 +62,10 @@ test('every replica publishes the checkpoints of the backup points, while client
 async function withTwoLeaders({ isAnnounced }: { isAnnounced: boolean }) {
   const cluster = (many = await ManyLogs.start())
   const writer = await cluster.writer()
-  const root = await leaderOf(cluster.up, (node) => node.groups.root)
-  const node = cluster.nodes.find(({ groups }) => groups.root !== root)!
-  await until(() => node.group !== undefined, 'the node has the group')
-  const leader = await cluster.group()
-  if (leader !== node.group) await leader.replicator.transferLeadership(node.id)
-  await cluster.toRoot(cluster.cluster.event({ type: 'setRules', rulesVersion: 4 }))
-  if (isAnnounced) await cluster.toRoot(cluster.cluster.event({ type: 'announceBackup' }))
-  const { ledger } = node.group!
-  await until(() => ledger.registry.head.number === root.ledger.registry.head.number, 'the group has synced')
-  return { cluster, writer, node, ledger }
+  const { node } = await cluster.separateLeaders()
+  await cluster.synced({ type: 'setRules', rulesVersion: 4 })
+  if (isAnnounced) await cluster.synced({ type: 'announceBackup' })
+  return { cluster, writer, node, ledger: node.group!.ledger }
 }
 
 test('after an announcement, a leader that has not synced the backup keeps a later write out of it', async () => {
@@ -95,6 +90,19 @@ test('without an announcement, such a write is in the backup', async () => {
   node.missesRootLog = false
   await until(() => (ledger.backupPoint?.size ?? 0) > 0, 'the group has its backup point')
   expect(leaf).toBeLessThan(ledger.backupPoint!.size)
+})
+
+longTest('a group writes without the root log a minute after an announcement that no backup follows', async () => {
+  const { cluster, writer, node, ledger } = await withTwoLeaders({ isAnnounced: true })
+  const announcedAt = node.groups.root.ledger.logTime
+  for (const each of cluster.nodes) each.laterMs += backupAnnouncedMsMax + 1
+  await cluster.synced(cluster.cluster.addClient('zoe', []))
+  // Cosignatures have whole seconds.
+  expect(ledger.role.attestedAt).toBeGreaterThan(announcedAt + backupAnnouncedMsMax - 1_000)
+  node.missesRootLog = true
+  expect(await cluster.write(writer, 'later')).toMatchObject({ verdicts: [0] })
+  expect(ledger.registry.announcedBackup).toBeDefined()
+  expect(cluster.faults).toEqual([])
 })
 
 test('the root log is asked for a backup until a minute after its announcement', async () => {

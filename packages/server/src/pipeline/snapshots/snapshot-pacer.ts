@@ -3,8 +3,8 @@
  * work. While the node applies entries, its snapshots therefore work in short slices and leave the time between them to
  * the writers. On an idle node they run at full speed.
  *
- * Invariant: except for the one wait for its turn, a wait ends one period after its slice began. So a snapshot ends under any load, and an event loop that
- * is slow by itself causes no further wait.
+ * Invariant: except for the one wait for its turn, a wait ends one period after its slice began. So a snapshot ends under
+ * any load, and an event loop that is slow by itself causes no further wait.
  */
 import { Batched, batchesOf, sleep, type Sequence, type TimedClock } from '@cipherlog/core'
 

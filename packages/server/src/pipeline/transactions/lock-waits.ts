@@ -8,7 +8,7 @@ import { type Ledger } from '@cipherlog/machine'
 import { steadyNow } from '../steady-clock.ts'
 import { stopping } from '../unavailable.ts'
 
-/** The reader then asks again, until its own deadline. */
+/** The longest wait for a lock. The reader then asks again, until its own deadline. */
 const waitMsMax = 5_000
 /** A request for several keys serves unrelated callers. It waits only as long as the locks of a healthy client last. */
 const sharedWaitMsMax = 100
@@ -59,7 +59,7 @@ export class LockWaits {
     if (!(await this.#ended(ledger.reads.locksIn(range, steadyNow(clock)), waitMsMax))) throw stillLocked()
   }
 
-  /** Every read waits here. @returns false if one of these bundles still holds its locks after `waitMs`. */
+  /** @returns false if one of these bundles still holds its locks after `waitMs`. */
   async #ended(digests: readonly Uint8Array[], waitMs: number): Promise<boolean> {
     const { clock, leaves, stopped } = this.#options
     const deadline = clock.monotonic() + waitMs

@@ -85,10 +85,11 @@ export class Unlocker {
     if (undecided.length === 0) return false
     const known = registry.head.number
     const tree = await root.decisions.tree(known)
-    // Decisions that keep coming must not keep a dead client's locks waiting, so those are first.
+    // Locks that can no longer commit come first. A steady flow of new decisions would otherwise keep them waiting.
     const late = undecided.filter((lock) => isTooLate(lock, known, tree.record))
     const overdue = late.length === 0 ? this.#dueForNudge(undecided) : []
-    // An idle root log's time stands still. It grows when it records this group, and the group grows by the leaf below.
+    // An idle root log's time stands still. Recording this group advances it, and the next `decisions` leaf gives it a new
+    // checkpoint of the group to record.
     if (overdue.length > 0) root.recordSoon(group)
     const ids = undecided.map(({ id }) => id)
     const leaf =
