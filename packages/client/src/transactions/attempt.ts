@@ -69,16 +69,24 @@ export class Attempt {
   readonly #entries = new Map<string, Entry>()
   readonly #written = new Set<Entry>()
   #isOver = false
+  /** The calls of `get` that have not returned. */
+  #reading = 0
 
   /** The argument of the callback. Its methods need no `this`. */
   readonly transaction: Transaction = {
-    get: async <T>(kv: Kv<T>, name: string) => {
+    get: async <T>(kv: Kv<T>, name: string, options: object = {}) => {
+      checkOptions('get', options, optionKinds.none)
       const entry = this.#entryOf(kv, name)
       if (entry.write?.op === 'delete') return undefined
       if (entry.write !== undefined)
         return { value: decodeContent(entry.write.content).value as T, position: undefined }
-      const read = await this.#read(entry)
-      return read && { value: read.value as T, position: read.position }
+      this.#reading++
+      try {
+        const read = await this.#read(entry)
+        return read && { value: read.value as T, position: read.position }
+      } finally {
+        this.#reading--
+      }
     },
     put: (kv, name, value, options = {}) => {
       checkOptions('put', options, optionKinds.transactionPut)
@@ -98,6 +106,11 @@ export class Attempt {
 
   get hasWrites(): boolean {
     return this.#written.size > 0
+  }
+
+  /** If the callback has ended meanwhile, the writes that wait for these reads would be missing from the commit. */
+  get isReading(): boolean {
+    return this.#reading > 0
   }
 
   /** Refuses further calls of the callback. */

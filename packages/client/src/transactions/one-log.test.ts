@@ -256,6 +256,14 @@ describe('nothing is written', () => {
     await expect(done).rejects.toMatchObject({ code: 'ERR_POLICY_NAMESPACE' })
   })
 
+  test('if the callback has not awaited a read, on which further writes may depend', async () => {
+    const done = log.transaction((tx) => {
+      tx.put(ada, 'eur', 90)
+      void tx.get(bob, 'eur')
+    })
+    await expect(done).rejects.toThrow('Await each get()')
+  })
+
   test('with a handle of another log, a wrong value or option, or after the callback has ended', async () => {
     const misuse = (use: (tx: Transaction) => unknown) =>
       log.transaction(async (tx) => (await transfer(tx, ada, bob, 10), use(tx)))
@@ -263,6 +271,7 @@ describe('nothing is written', () => {
     await expect(misuse((tx) => tx.get('eur' as never, 'eur'))).rejects.toThrow('a handle from kv()')
     await expect(misuse((tx) => tx.put(ada, 'eur', undefined as never))).rejects.toThrow('value is undefined')
     await expect(misuse((tx) => tx.put(ada, 'eur', 1, { ifAbsent: true } as object))).rejects.toThrow('no option')
+    await expect(misuse((tx) => tx.get(ada, 'eur', { confirmed: true }))).rejects.toThrow('no option confirmed')
     const { value: late } = await log.transaction((tx) => tx)
     expect(() => late.delete(ada, 'eur')).toThrow('the transaction has ended')
   })

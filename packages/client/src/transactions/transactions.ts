@@ -104,6 +104,9 @@ export class Transactions {
       return (await this.#conflictOfReads(attempt, limits)) ?? Promise.reject(error as Error)
     }
     attempt.end()
+    if (attempt.isReading) {
+      throw new TypeError('the callback has ended before one of its reads; nothing was written. Await each get()')
+    }
     await attempt.readsEnded()
     if (!attempt.hasWrites) {
       return (await this.#conflictOfReads(attempt, limits)) ?? { value, committed: nothingWritten }
