@@ -81,7 +81,7 @@ test('the example runs, and its machine keeps its state through a split, a backu
   const audit = ['audit', 'verify', join(directory, 'nodes/1/data/trail')]
   expect(JSON.parse(await withMachines(edited, ...audit, '--machines-dir', machines))).toMatchObject({ valid: true })
   await expect(withMachines(edited, ...audit)).rejects.toMatchObject({
-    stdout: expect.stringMatching(/ERR_MACHINE_UNKNOWN.*if the file was changed/) as string,
+    stdout: expect.stringMatching(/ERR_MACHINE_UNKNOWN.*cannot be checked.*if the file was changed/) as string,
   })
   await expect(withMachines(edited, 'restore', backup)).rejects.toThrow('runs the state machine queue version 1')
   await expect(withMachines(edited, 'up', '--detach')).rejects.toThrow('runs the state machine queue version 1')

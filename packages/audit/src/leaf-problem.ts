@@ -9,6 +9,8 @@ export class LeafProblem extends CipherlogError {
   }
 }
 
+const needsOtherSoftware: ReadonlySet<string> = new Set(['ERR_RULES_UNKNOWN', 'ERR_MACHINE_UNKNOWN'])
+
 /**
  * Runs a check of the log's rules. A refusal becomes a {@link LeafProblem} with the rule's own code. An {@link
  * InvariantViolation} is a fault of this software and is passed on.
@@ -20,6 +22,9 @@ export async function byTheRules<T>(check: () => T | Promise<T>): Promise<T> {
     if (!(error instanceof CipherlogError) || error instanceof InvariantViolation || error instanceof LeafProblem) {
       throw error
     }
-    throw new LeafProblem(`The log's rules do not allow this leaf here: ${error.message}`, error.code, error)
+    const finding = needsOtherSoftware.has(error.code)
+      ? 'This leaf cannot be checked'
+      : "The log's rules do not allow this leaf here"
+    throw new LeafProblem(`${finding}: ${error.message}`, error.code, error)
   }
 }
