@@ -26,7 +26,13 @@ describe('bits that flip in the log', () => {
     const others = everyone.filter((node) => node !== leader)
     const next = await waitForLeader(cluster, others)
     const { commitIndex } = (await statusOf(cluster, next))!
-    const last = (await bundlesOf(leader)).filter(({ header }) => header.index <= commitIndex).at(-1)!
+    // The old leader may have further entries at these indexes, which nobody else has got and the new leader replaces.
+    const terms = new Map(
+      (await entriesOnDisk(cluster.nodes[next - 1]!)).map(({ header }) => [header.index, header.term]),
+    )
+    const last = (await bundlesOf(leader)).findLast(
+      ({ header }) => header.index <= commitIndex && terms.get(header.index) === header.term,
+    )!
     await startDamaged(leader, last)
     await load.progress(10)
     // Now it may lead: what it mended is what the others have.
