@@ -8,6 +8,7 @@ import { routingKeyOf } from '@cipherlog/registry'
 import { type AppliedNotice, type LeadershipNotice } from '@cipherlog/server'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { startTestCluster, type TestCluster } from './cluster.ts'
+import { eventually } from './eventually.ts'
 
 const [leaders, applied]: [LeadershipNotice[], AppliedNotice[]] = [[], []]
 const keyring = new Keyring()
@@ -40,7 +41,7 @@ beforeAll(async () => {
   const group = fromHex((await groups())[0]!.group)
   const order = orderProposal({ version: 1, number: 1, group, change: { type: 'split', at: routingKeyOf('west') } })
   await cluster.replicas[0]!.node!.replica.propose({ ...order, receipt: false })
-  await vi.waitUntil(async () => (await groups()).length === 2, { timeout: 60_000 })
+  await eventually(async () => expect(await groups()).toHaveLength(2))
   ;[writer, reader] = [await connect(), await connect()]
 })
 afterAll(async () => {

@@ -271,6 +271,7 @@ describe('nothing is written', () => {
     await expect(misuse((tx) => tx.get('eur' as never, 'eur'))).rejects.toThrow('a handle from kv()')
     await expect(misuse((tx) => tx.put(ada, 'eur', undefined as never))).rejects.toThrow('value is undefined')
     await expect(misuse((tx) => tx.put(ada, 'eur', 1, { ifAbsent: true } as object))).rejects.toThrow('no option')
+    // @ts-expect-error A caller without a compiler could pass the options of `kv.get`.
     await expect(misuse((tx) => tx.get(ada, 'eur', { confirmed: true }))).rejects.toThrow('no option confirmed')
     const { value: late } = await log.transaction((tx) => tx)
     expect(() => late.delete(ada, 'eur')).toThrow('the transaction has ended')
