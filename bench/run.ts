@@ -13,6 +13,7 @@ import { loadavg, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { SkippedError, type Bench, type Choices } from './bench.ts'
+import { agent } from './agent.ts'
 import { audit } from './audit.ts'
 import { client } from './client.ts'
 import { codec } from './codec.ts'
@@ -46,6 +47,7 @@ const benches: readonly Bench[] = [
   codec,
   client,
   cold,
+  agent,
   load,
   stored,
   proofs,

@@ -64,6 +64,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['wal', 1],
     ['client', 1],
     ['cold', 1],
+    ['agent', 1],
     ['stages', 2, '--callers', '8', '--identities', '2'],
     ['costs', 9],
     ['proofs', 5],

@@ -1,6 +1,7 @@
-/** Writes docs/reference/commands.md from the commands of `cipherlog`: `npm run command-docs`. */
+/** Writes docs/reference/commands.md and agent.openapi.json from the sources of `cipherlog`: `npm run command-docs`. */
 import { writeFileSync } from 'node:fs'
 import type { Command } from 'commander'
+import { openApi } from '../packages/cli/src/agent/openapi.ts'
 import { examples } from '../packages/cli/src/help/examples.ts'
 import { groupsOf, pathOf, sentenceOf, visibleTree } from '../packages/cli/src/help/format-help.ts'
 import { createProgram } from '../packages/cli/src/program.ts'
@@ -82,4 +83,7 @@ export function commandsPage(): string {
   return `${blocks.join('\n\n')}\n`
 }
 
-if (import.meta.main) writeFileSync(commandsFile, commandsPage())
+if (import.meta.main) {
+  writeFileSync(commandsFile, commandsPage())
+  writeFileSync(new URL('agent.openapi.json', commandsFile), `${JSON.stringify(openApi(), undefined, 2)}\n`)
+}

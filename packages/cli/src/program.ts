@@ -1,6 +1,7 @@
 /** The command line: lists the commands, and turns every outcome into an exit code. */
 import { readFileSync } from 'node:fs'
 import { CommanderError } from 'commander'
+import { addAgent } from './commands/data/agent.ts'
 import { addAudit } from './commands/audit/audit.ts'
 import { addBackup } from './commands/cluster/backup.ts'
 import { addCeremony } from './commands/keys/ceremony.ts'
@@ -49,6 +50,7 @@ const dataCommands = [
   addExport,
   addErase,
   addResume,
+  addAgent,
 ]
 const clusterCommands = [addUp, addDown, addStatus, addDoctor, addInit, addCluster, addNode, addBackup, addRestore]
 const accessCommands = [addClients, addJoin, addKeys, addOperators, addCeremony]

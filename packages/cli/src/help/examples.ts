@@ -43,6 +43,8 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog erase': ['cipherlog erase customers ada', 'cipherlog erase --subject ada --yes'],
   'cipherlog resume': ['cipherlog resume .cipherlog/unanswered-3fa85f6457174562.command'],
 
+  'cipherlog agent': ['cipherlog agent', 'cipherlog agent --port 7200 --token-file agent.token'],
+
   'cipherlog up': ['cipherlog up --nodes 3 --detach'],
   'cipherlog down': ['cipherlog down', 'cipherlog down --node 2'],
   'cipherlog status': ['cipherlog status'],

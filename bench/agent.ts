@@ -1,0 +1,71 @@
+/** The CPU that `cipherlog agent` adds to a call, compared with the same call to the SDK. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { Agent, request, type IncomingMessage } from 'node:http'
+import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { systemRandom } from '@cipherlog/core'
+import { root } from '../scripts/pack/entries.ts'
+import { inTurns, type Bench } from './bench.ts'
+import { closedLoop } from './closed-loop.ts'
+import { cpuSecondsOf } from './cpu.ts'
+import { valueBytes } from './load.ts'
+import { measured, ratio, type Table } from './report.ts'
+import { namespace, SealedCluster } from './sealed.ts'
+
+const names = 64
+
+export const agent: Bench = {
+  name: 'agent',
+  about: 'CPU of `cipherlog agent` for a call, against the same call to the SDK',
+  async run(context) {
+    const { folder, quick, rounds, say, scope } = context
+    const cluster = await SealedCluster.create(join(folder, 'sealed'), context)
+    const socketPath = join(folder, 'agent.sock')
+    const env = { ...process.env, CIPHERLOG_DIR: cluster.profile.directory, CIPHERLOG_PASSPHRASE: cluster.passphrase }
+    const words = [join(root, 'packages/cli/bin/cipherlog.js'), 'agent', '--socket', socketPath]
+    const child = spawn(process.execPath, words, { env, stdio: ['ignore', 'pipe', 'inherit'] })
+    const exited = once(child, 'exit')
+    scope.defer(async () => void (await (child.kill() && exited)))
+    await Promise.race([once(child.stdout, 'data'), exited])
+
+    const value = systemRandom.bytes(valueBytes)
+    const connections = new Agent({ keepAlive: true })
+    async function viaAgent(method: 'PUT' | 'GET', name: string): Promise<unknown> {
+      const [path, headers] = [`/v1/kv/${namespace}/${name}`, { 'content-type': 'application/octet-stream' }]
+      const sending = request({ socketPath, agent: connections, method, path, headers })
+      const [response] = (await once(sending.end(method === 'PUT' ? value : undefined), 'response')) as [
+        IncomingMessage,
+      ]
+      const body = await buffer(response)
+      if (response.statusCode !== 200) throw new Error(`The agent has answered: ${body.toString()}`)
+      return body
+    }
+    const kv = cluster.log.kv(namespace)
+    const direct = (method: 'PUT' | 'GET', name: string) => (method === 'PUT' ? kv.put(name, value) : kv.get(name))
+    await Promise.all(Array.from({ length: names }, (_, n) => direct('PUT', `name-${n}`)))
+
+    const rows: Table['rows'][number][] = []
+    for (const callers of [16, 1]) {
+      for (const method of ['PUT', 'GET'] as const) {
+        say(`${method}, ${callers} at a time`)
+        const [own, sdk]: [number[], number[]] = [[], []]
+        const side = (call: typeof viaAgent, pid: number, into: number[]) => async (): Promise<void> => {
+          const before = await cpuSecondsOf([pid])
+          const load = { callers, ms: quick ? 200 : 1_500, callsMax: Infinity }
+          const { calls } = await closedLoop(load, async (n) => void (await call(method, `name-${n % names}`)))
+          into.push((((await cpuSecondsOf([pid])) - before) * 1e6) / calls)
+        }
+        const sides = [side(viaAgent, child.pid!, own), side(direct, process.pid, sdk)]
+        for (let round = 0; round <= rounds; round++) await inTurns(round, sides)
+        // The first round warms up.
+        const [ofAgent, ofSdk] = [own.slice(1), sdk.slice(1)]
+        const added = measured(ofAgent.map((each, i) => each - ofSdk[i]!))
+        const both = [measured(ofAgent), measured(ofSdk)] as const
+        rows.push([`${method.toLowerCase()}, ${callers} at a time`, ...both, added, ratio(...both)])
+      }
+    }
+    const columns = ['µs of CPU for each call', 'agent', 'SDK', 'added', 'agent / SDK']
+    return [{ title: 'The agent', columns, rows, notes: ['The target is at most 500 µs added.'] }]
+  },
+}

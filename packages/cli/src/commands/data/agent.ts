@@ -1,0 +1,72 @@
+/** `cipherlog agent`: offers the log to programs in other languages. */
+import { once } from 'node:events'
+import { join, resolve } from 'node:path'
+import { integer } from '../../arguments/arguments.ts'
+import type { CliCommand } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { readText } from '../../files.ts'
+import { printError } from '../../terminal/output.ts'
+
+interface AgentFlags {
+  readonly socket?: string
+  readonly port?: number
+  readonly tokenFile?: string
+}
+
+/** Less than the 30 seconds after which Kubernetes kills a container. */
+const graceMs = 20_000
+
+export function addAgent(program: CliCommand): void {
+  program
+    .command('agent')
+    .summary('serve plain HTTP and JSON to a local program')
+    .description('hold the keys of this folder, and serve plain HTTP and JSON to a local program, until Ctrl-C')
+    .option(
+      '--socket <path>',
+      'the Unix socket, which only its owner can use; default: agent.sock in the cluster directory',
+    )
+    .option('--port <port>', 'listen on this port of 127.0.0.1 instead; requires --token-file', integer(0, 65_535))
+    .option('--token-file <file>', 'callers must send the token in this file as `Authorization: Bearer TOKEN`')
+    .handle(async (context, { socket, port, tokenFile }: AgentFlags) => {
+      const { output, directory } = context
+      if (port !== undefined && socket !== undefined) throw new UsageError('Give --socket or --port, not both.')
+      if (port !== undefined && tokenFile === undefined)
+        throw new UsageError(
+          `Every user of this machine can reach a port, so --port requires --token-file. ${howToMake}`,
+        )
+      const token = tokenFile === undefined ? undefined : await readToken(tokenFile)
+      const [{ Cipherlog }, { readProfile }, { Agent }, { listenOnPort, listenOnSocket }] = await Promise.all([
+        import('@cipherlog/client'),
+        import('@cipherlog/client/profile'),
+        import('../../agent/agent.ts'),
+        import('../../agent/listen.ts'),
+      ])
+      // A wrong folder is reported before the prompt.
+      await readProfile(directory)
+      const passphrase = await context.passphrase()
+      const connect = () => Cipherlog.open(directory, { passphrase })
+      const agent = await Agent.start({ connect, token, onError: (error) => printError(error, output.json, context) })
+      try {
+        const stop = context.stopSignal()
+        if (port === undefined) {
+          const path = resolve(socket ?? join(directory, 'agent.sock'))
+          await listenOnSocket(agent.server, path)
+          output.result({ socket: path }, `listening on ${path}`)
+        } else {
+          const url = await listenOnPort(agent.server, port)
+          output.result({ url }, `listening on ${url}`)
+        }
+        if (!stop.aborted) await once(stop, 'abort')
+      } finally {
+        await agent.stop(graceMs)
+      }
+    })
+}
+
+const howToMake = 'Make one with `(umask 077; openssl rand -hex 32 > agent.token)`.'
+
+async function readToken(file: string): Promise<string> {
+  const token = (await readText(file)).trim()
+  if (/^[\x21-\x7e]{20,1024}$/.test(token)) return token
+  throw new UsageError(`${file} must hold one token of 20 to 1,024 ASCII characters, without spaces. ${howToMake}`)
+}

@@ -1,0 +1,256 @@
+/** `cipherlog agent` in front of a real node. */
+import { execFile } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { link, rename, stat, symlink, writeFile } from 'node:fs/promises'
+import { connect } from 'node:net'
+import { dirname, join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { promisify } from 'node:util'
+import { run } from '@cipherlog/cli'
+import { longTest } from '@cipherlog/testkit/long-form'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { testIo } from '../../packages/cli/src/streams.fixture.ts'
+import { answered, description, startAgent, type Sent, type TestAgent } from '../support/agent.ts'
+import { codeBlocksOf, outputPattern } from '../support/manual.ts'
+import { createKv, passphrase, startProcesses, type ProcessCluster } from './processes.ts'
+
+let cluster: ProcessCluster
+let agent: TestAgent
+let folder: string
+
+async function cipherlog(...words: string[]): Promise<void> {
+  const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+  expect(await run(['--dir', cluster.directory, ...words], io), io.err()).toBe(0)
+}
+
+beforeAll(async () => {
+  cluster = await startProcesses({ nodes: 1 })
+  folder = dirname(cluster.directory)
+  await createKv(cluster, 'shop/items')
+  for (const [name, machine] of Object.entries({ orders: 'kv', events: 'log', sales: 'counter' })) {
+    await cipherlog('namespaces', 'create', name, '--machine', machine)
+  }
+  await cipherlog(...'namespaces create usage --machine vector --length 2 --max-abs 9 --max-count 9'.split(' '))
+  agent = await startAgent(cluster.directory)
+})
+afterAll(async () => {
+  await agent?.stop()
+  await cluster.close()
+})
+
+const items = '/v1/kv/shop%2Fitems'
+const typed = (type: string, body: string | Uint8Array): Sent => ({ body, headers: { 'content-type': type } })
+const failure = (status: number, code: string, words = '') => ({
+  status,
+  json: { error: { code, message: expect.stringContaining(words) as string } },
+})
+
+test('the curl and Python of the manual print what it says', async () => {
+  await symlink(cluster.directory, join(folder, '.cipherlog'))
+  const programs: Record<string, string[]> = { bash: ['bash', '-ec'], python: ['python3', '-c'] }
+  const blocks = (await codeBlocksOf('docs/coding/agent.md')).filter(({ language }) => language in programs)
+  expect(blocks.map(({ language }) => language)).toEqual(['bash', 'python', 'bash'])
+  const [definition] = blocks[0]!.code.split('\n')
+  for (const { language, code } of blocks) {
+    const [program, flag] = programs[language]!
+    const script = language === 'bash' ? `${definition}\n${code}` : code
+    const { stdout } = await promisify(execFile)(program!, [flag!, script], { cwd: folder })
+    expect(stdout).toMatch(outputPattern([...code.matchAll(/# → (.*)/g)].map(([, line]) => line!)))
+  }
+})
+
+describe('the calls', () => {
+  test('store JSON, text and bytes as the SDK reads them, under any name', async () => {
+    const kv = cluster.log.kv('shop/items')
+    const bytes = new Uint8Array(randomBytes(100_000))
+    await agent.call('PUT', `${items}/raw`, typed('application/octet-stream', bytes))
+    await agent.call('PUT', `${items}/a/s%C3%B8ren%20+%3F`, typed('Text/Plain; charset=UTF-8', '=1+1\r\n'))
+    await agent.call('PUT', `${items}/big`, { body: '\ufeff{"id": 9007199254740993}' })
+    const values = await Promise.all(['raw', 'a/søren +?', 'big'].map(async (name) => (await kv.get(name))?.value))
+    expect(values).toEqual([bytes, '=1+1\r\n', { id: 9007199254740993n }])
+
+    const read = async (name: string, accept = '*/*') =>
+      (await agent.call('GET', `${items}/${name}`, { headers: { accept } })).bytes
+    expect((await read('raw?confirmed=true')).equals(bytes)).toBe(true)
+    expect(String(await read('big'))).toBe('{"id":9007199254740993}\n')
+    expect(String(await read('a/s%C3%B8ren%20+%3F', 'text/plain'))).toBe('=1+1\r\n')
+  })
+
+  test('list in pages, and delete', async () => {
+    for (const name of 'abc') await agent.call('PUT', `${items}/${name}?partition=p`, { body: [name] })
+    await agent.call('DELETE', `${items}/b?partition=p`)
+    const names: string[] = []
+    for (let after = ''; ;) {
+      const { json } = await agent.call('GET', `${items}?partition=p&limit=1${after}`)
+      names.push(...(json['entries'] as unknown as { name: string }[]).map(({ name }) => name))
+      if (json['next'] === undefined) break
+      after = `&after=${encodeURIComponent(json['next'])}`
+    }
+    expect(names.sort()).toEqual(['a', 'c'])
+    expect(await agent.call('GET', `${items}/b?partition=p`)).toMatchObject(failure(404, 'ERR_NOT_FOUND'))
+  })
+
+  test('write under a condition, and once for an idempotency key', async () => {
+    const put = (headers: Record<string, string>) => agent.call('PUT', `${items}/lock`, { body: 1, headers })
+    const { etag } = (await put({ 'if-none-match': '*' })).headers
+    expect(await put({ 'if-none-match': '*' })).toMatchObject(failure(412, 'ERR_REJECTED_CHANGED'))
+    expect((await agent.call('GET', `${items}/lock`)).headers.etag).toBe(etag)
+    expect([(await put({ 'if-match': etag! })).status, (await put({ 'if-match': etag! })).status]).toEqual([200, 412])
+    const [first, second] = [await put({ 'idempotency-key': 'job' }), await put({ 'idempotency-key': 'job' })]
+    expect(second.json).toEqual({ ...first.json, duplicate: true })
+  })
+
+  test('apply all writes of a transaction or none', async () => {
+    const { position } = (await agent.call('PUT', '/v1/kv/orders/stock', { body: 5 })).json
+    const body = {
+      conditions: [{ namespace: 'orders', name: 'stock', position }],
+      writes: [
+        { op: 'put', namespace: 'orders', name: 'stock', value: null },
+        { op: 'put', namespace: 'shop/items', name: 'sold', bytes: 'AAH/' },
+      ],
+    }
+    expect((await agent.call('POST', '/v1/transactions', { body })).json['writes']).toHaveLength(2)
+    body.writes[1]!.bytes = 'AAAA'
+    expect(await agent.call('POST', '/v1/transactions', { body })).toMatchObject(failure(412, 'ERR_REJECTED_CHANGED'))
+    expect((await cluster.log.kv('shop/items').get('sold'))?.value).toEqual(Uint8Array.of(0, 1, 255))
+  })
+
+  test('return a receipt that the command verifies', async () => {
+    const { json } = await agent.call('PUT', `${items}/proven?receipt=true`, { body: true })
+    const receipt = json['receipt'] as unknown as { bytes: string; bundle: string; command: number }
+    const [file, bundle] = [join(folder, 'receipt'), join(folder, 'bundle')]
+    await writeFile(file, receipt.bytes, 'base64')
+    await writeFile(bundle, receipt.bundle, 'base64')
+    await cipherlog('receipt', 'verify', file, '--bundle', bundle, '--command', String(receipt.command))
+  })
+
+  test('add to sums and read them', async () => {
+    for (const body of [3, 4]) await agent.call('POST', '/v1/counters/sales?cell=eu', { body })
+    expect((await agent.call('GET', '/v1/counters/sales?cell=eu')).json).toMatchObject({ sum: 7, count: 2 })
+    await agent.call('POST', '/v1/vectors/usage', { body: [1, 2] })
+    expect((await agent.call('GET', '/v1/vectors/usage')).json['sum']).toEqual([1, 2])
+  })
+
+  test('append records, and watch them without a gap across two connections', async () => {
+    const append = (body: string) => agent.call('POST', '/v1/logs/events', typed('text/plain', body))
+    await append('first\n\ndata: 1')
+    const events = agent.events('/v1/watch?namespace=events')
+    const next = async (from = events) => (await from.next()).value!
+    expect([await next(), await next()]).toMatchObject([
+      { data: { value: 'first\n\ndata: 1' } },
+      { event: 'caught-up' },
+    ])
+    await append('second')
+    const { id, data } = await next()
+    expect(data).toMatchObject({ op: 'append', value: 'second' })
+    await events.return()
+    await append('third')
+    const resumed = agent.events('/v1/watch?namespace=events', { 'last-event-id': id! })
+    expect((await next(resumed)).data['value']).toBe('third')
+    await resumed.return()
+  })
+
+  test('are all in the OpenAPI file, and each has been held to it', async () => {
+    expect((await agent.call('GET', '/v1/ready')).status).toBe(200)
+    expect((await agent.call('GET', '/v1/openapi.json')).json).toEqual(description)
+    const operations = Object.values(description.paths).flatMap((methods) => Object.values(methods))
+    expect(answered).toEqual(new Set(operations.map(({ operationId }) => operationId)))
+  })
+})
+
+describe('a bad request gets an error that names its cause', () => {
+  const tooLarge = new Uint8Array(8 * 2 ** 20 + 1)
+  const chunked = { 'content-type': 'application/octet-stream', 'transfer-encoding': 'chunked' }
+  const write = (fields: object) => ({ body: { writes: [{ op: 'put', namespace: 'orders', name: 'a', ...fields }] } })
+  test.each<[string, string, Sent, number, string]>([
+    ['GET', '/v2/kv', {}, 404, 'no such path'],
+    ['POST', `${items}/bad`, { body: 1 }, 405, 'takes GET or PUT or DELETE'],
+    ['GET', '/v1/kv/nowhere/bad', {}, 404, 'nowhere'],
+    ['GET', '/v1/watch?namespace=nowhere', {}, 404, 'nowhere'],
+    ['GET', '/v1/watch?after=7', {}, 400, 'position'],
+    ['GET', '/v1/watch?since=soon', {}, 400, 'soon'],
+    ['GET', `${items}/100%`, {}, 400, '%25'],
+    ['GET', `${items}/s%F8ren`, {}, 400, 'UTF-8'],
+    ['GET', `${items}?limit=0`, {}, 400, 'limit'],
+    ['GET', `${items}?limit=1&limit=2`, {}, 400, 'twice'],
+    ['GET', `${items}?after=x`, {}, 400, 'not a list cursor'],
+    ['GET', `${items}/${'n'.repeat(70_000)}`, {}, 431, 'at most 65536 bytes'],
+    ['PUT', `${items}/bad?expires=1h`, { body: 1 }, 400, 'expires'],
+    ['PUT', `${items}/bad?expiresIn=soon`, { body: 1 }, 400, 'expiresIn'],
+    ['PUT', `${items}/bad`, { body: '{"a": 1,}' }, 400, 'not JSON'],
+    ['PUT', `${items}/bad`, { body: '{"a": 1, "a": 2}' }, 400, 'twice'],
+    ['PUT', `${items}/bad`, { body: '['.repeat(100_000) + ']'.repeat(100_000) }, 400, 'deep'],
+    ['PUT', `${items}/bad`, typed('text/plain', Uint8Array.of(0xf8)), 400, 'not UTF-8'],
+    ['PUT', `${items}/bad`, typed('text/plain; charset=latin1', 'a'), 415, 'latin1'],
+    ['PUT', `${items}/bad`, typed('application/x-www-form-urlencoded', '1'), 415, 'Set Content-Type'],
+    ['PUT', `${items}/bad`, { body: 1, headers: { 'content-encoding': 'gzip' } }, 415, 'Content-Encoding'],
+    ['PUT', `${items}/bad`, { body: 1, headers: { 'if-match': '*' } }, 400, 'osition'],
+    ['PUT', `${items}/bad`, { body: '', headers: { 'content-length': 2 ** 40 } }, 413, 'at most 8388608 bytes'],
+    ['PUT', `${items}/bad`, { body: tooLarge, headers: chunked }, 413, 'at most 8388608 bytes'],
+    ['PUT', `${items}/bad`, typed('application/octet-stream', tooLarge.subarray(1)), 400, 'bytes'],
+    ['PUT', '/v1/kv/events/bad', { body: 1 }, 404, 'events'],
+    ['POST', '/v1/counters/sales', { body: 1.5 }, 400, 'int'],
+    ['POST', '/v1/counters/sales', { body: 2 ** 40 }, 400, 'amount'],
+    ['POST', '/v1/transactions', write({}), 400, 'either value or bytes'],
+    ['POST', '/v1/transactions', write({ bytes: 'AB==' }), 400, 'writes.0.bytes'],
+    ['POST', '/v1/transactions', { ...write({ value: 1 }), headers: { 'idempotency-key': 'a' } }, 400, 'idempotency'],
+  ])('%#: %s', async (method, path, sent, status, words) => {
+    const { json, ...answer } = await agent.call(method, path, sent)
+    expect([answer.status, json['error']]).toMatchObject([
+      status,
+      { message: expect.stringContaining(words) as string },
+    ])
+  })
+
+  test('also if it is not HTTP, and none has written anything', async () => {
+    expect(await text(connect(agent.socket).end('GET /v1/kv/a b HTTP/1.1\r\n\r\n'))).toMatch(/^HTTP\/1.1 400[^]*%20/)
+    expect([await cluster.log.kv('shop/items').get('bad'), agent.printed()]).toEqual([undefined, ''])
+  })
+})
+
+describe('access', () => {
+  test('only the owner can use the socket, and a second agent does not take it', async () => {
+    expect((await stat(agent.socket)).mode & 0o777).toBe(0o600)
+    await expect(startAgent(cluster.directory)).rejects.toThrow('ERR_LISTEN_ADDRESS_IN_USE')
+    expect((await agent.call('GET', '/v1/ready')).status).toBe(200)
+  })
+
+  test('a stop ends watches, and the socket that a killed agent leaves is replaced', async () => {
+    const events = agent.events('/v1/watch?namespace=events&since=0s')
+    await events.next()
+    await link(agent.socket, `${agent.socket}.left`)
+    expect(await agent.stop()).toBe(0)
+    for await (const { event } of events) expect(event).not.toBe('error')
+    await rename(`${agent.socket}.left`, agent.socket)
+    agent = await startAgent(cluster.directory)
+    expect((await agent.call('GET', '/v1/ready')).status).toBe(200)
+  })
+
+  test('a port needs a token', async () => {
+    await expect(startAgent(cluster.directory, '--port', '0')).rejects.toThrow('requires --token-file')
+    const [file, token] = [join(folder, 'token'), randomBytes(32).toString('hex')]
+    await writeFile(file, `${token}\r\n`)
+    const onPort = await startAgent(cluster.directory, '--port', '0', '--token-file', file)
+    onTestFinished(async () => void (await onPort.stop()))
+    const statuses = ['', 'Bearer', `Bearer ${token}0`, `bearer ${token}`].map(
+      async (authorization) => (await onPort.call('GET', '/v1/ready', { headers: { authorization } })).status,
+    )
+    expect(await Promise.all(statuses)).toEqual([401, 401, 401, 200])
+  })
+})
+
+longTest('a running agent follows a new key, groups and a restore', async () => {
+  const put = async (value: number) => (await agent.call('PUT', '/v1/kv/orders/kept', { body: value })).status
+  await cipherlog('keys', 'rotate', 'orders')
+  await cipherlog('cluster', 'groups', 'on', '--yes')
+  expect(await put(1)).toBe(200)
+  await cipherlog('backup', join(folder, 'backup'))
+  expect(await put(2)).toBe(200)
+  await cluster.stopNodes()
+  expect(await agent.call('GET', '/v1/kv/orders/kept?timeoutMs=300')).toMatchObject({ status: 503 })
+  await cipherlog('restore', join(folder, 'backup'))
+  await cipherlog('up', '--detach')
+  onTestFinished(() => cipherlog('down'))
+  await expect.poll(async () => (await agent.call('GET', '/v1/kv/orders/kept')).json).toBe(1)
+  expect(await put(3)).toBe(200)
+})
