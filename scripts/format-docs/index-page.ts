@@ -13,6 +13,7 @@ const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, cov
   openSession: ['signature, client key', 'session opening bytes'],
   bundle: ['signature, client key', 'command bundle bytes'],
   applied: ['signature, answer key', 'applied bytes'],
+  sharedApplied: ['signature, answer key', 'the root of a tree whose leaves are applied bytes'],
   statement: ['signature, reader or answer key', 'statement bytes (reserved)'],
   confirmation: ['signature, answer key', 'confirmation bytes'],
   readRequest: ['signature, client or reader key', 'read request bytes'],

@@ -20,6 +20,7 @@ const requests = fc
     signed: bytes,
     body: bytes,
     receipt: fc.boolean(),
+    sharedSignature: fc.boolean(),
     tag: fc.bigInt(0n, 2n ** 64n - 1n),
     traceparent: fc.constantFrom('', `00-${'1'.repeat(32)}-${'2'.repeat(16)}-01`),
   })

@@ -205,7 +205,7 @@ export {
   type StoredCell,
   type StoredSlice,
 } from './cell.ts'
-export { applied, signedApplied, type Applied } from './applied.ts'
+export { answersPerSignatureMax, applied, sharedApplied, signedApplied, type Applied } from './applied.ts'
 export {
   confirmation,
   confirmationNonceBytes,

@@ -28,6 +28,7 @@ it.each<[string, Codec<unknown>, number]>([
   ["a leaf of the trail edge, in a snapshot's stream", format.snapshotLeaf, format.snapshotValueBytesMax],
   ['a session opening, signed', format.sessionOpening, limitIn(format.signedSessionOpening, 0)],
   ['an applied answer, signed', format.applied, limitIn(format.signedApplied, 0)],
+  ['an applied answer, under a shared signature', format.applied, limitIn(format.sharedApplied, 0)],
   ['a key envelope, as args of a head', format.keyEnvelope, limitIn(format.commandHead, 'args')],
   ['wraps, stored', format.wraps, limitIn(format.storedEnvelope, 'wraps')],
   ['a signed bundle, in a log entry', format.signedCommandBundle, limitIn(format.logEntry, 0)],

@@ -12,6 +12,7 @@ import { snapshotLeaf, snapshotManifest } from '@cipherlog/format/snapshot'
 import { hardState } from '@cipherlog/format/hard-state'
 import { confState, memberAddress, membershipChange } from '@cipherlog/format/membership'
 import { entryName, entryRef, logPart, peerHeader, snapshotMeta } from '@cipherlog/format/peer-frame'
+import { leafHash, nodeHash } from '@cipherlog/merkle/verify'
 import { groupSamples } from './group-samples.ts'
 import { operatorSamples } from './operator-samples.ts'
 import { pollSamples } from './poll-samples.ts'
@@ -128,6 +129,7 @@ const appliedValue: format.Applied = {
   verdicts: [format.verdicts.applied, format.verdicts.applied],
 }
 const appliedBytes = encode(format.applied, appliedValue)
+const otherAnswer = leafHash(encode(format.applied, { ...appliedValue, leaf: appliedValue.leaf - 1 }))
 
 const rewrapClaimValue: format.RewrapClaim = [cluster, keysetId, 2, world.envelopeId, sha256(world.wrapsBody), 0]
 
@@ -646,6 +648,17 @@ export const samples: readonly Sample[] = [
   sample(format.signedApplied, [
     appliedBytes,
     signLabelled(world.replicas[0].answer.secretKey, labels.applied, appliedBytes),
+  ]),
+  sample(format.sharedApplied, [
+    appliedBytes,
+    signLabelled(
+      world.replicas[0].answer.secretKey,
+      labels.sharedApplied,
+      nodeHash(otherAnswer, leafHash(appliedBytes)),
+    ),
+    1,
+    2,
+    [otherAnswer],
   ]),
   sample(format.trustPolicy, {
     version: 1,

@@ -440,18 +440,23 @@ export class Bundler {
     const receipt = attempt.units[0]!.transaction !== undefined
     let answered = attempt
     const send = (traceparent?: string): Promise<Delivered> =>
-      deliver({ kind: entryKinds.commandBundle, signed, body, receipt, traceparent }, attempt.count, this.#options, {
-        recover: async (refusal) => {
-          const earlier = this.#attempts.filter((other) => other !== attempt).map(({ bundle }) => bundle.signed)
-          const resolved = await resolveRefusal([signed, ...earlier], refusal, this.#options)
-          if (resolved.outcome === 'unused') throw refusal.error
-          if (resolved.outcome === 'unknown') throw outcomeUnknown(refusal.error)
-          answered = this.#attempts.find(({ bundle }) => bundle.signed === resolved.signed)!
-          // The replica that denied this bundle would deny the next one too.
-          this.#session = undefined
-          return resolved.delivered
+      deliver(
+        { kind: entryKinds.commandBundle, signed, body, receipt, traceparent, sharedSignature: true },
+        attempt.count,
+        this.#options,
+        {
+          recover: async (refusal) => {
+            const earlier = this.#attempts.filter((other) => other !== attempt).map(({ bundle }) => bundle.signed)
+            const resolved = await resolveRefusal([signed, ...earlier], refusal, this.#options)
+            if (resolved.outcome === 'unused') throw refusal.error
+            if (resolved.outcome === 'unknown') throw outcomeUnknown(refusal.error)
+            answered = this.#attempts.find(({ bundle }) => bundle.signed === resolved.signed)!
+            // The replica that denied this bundle would deny the next one too.
+            this.#session = undefined
+            return resolved.delivered
+          },
         },
-      })
+      )
     const leaveRound = this.#options.rounds?.sent(attempt.count)
     try {
       const delivered = await sendTraced(attempt.units, send)

@@ -14,16 +14,18 @@ import {
   VerificationError,
   type TimedClock,
 } from '@cipherlog/core'
-import { sha256 } from '@cipherlog/crypto/hash'
+import { labels, sha256, type Label } from '@cipherlog/crypto/hash'
 import { verifyAnswer } from '@cipherlog/crypto/signature/answer'
 import {
   applied as appliedCodec,
   entryKinds,
+  sharedApplied,
   signedApplied,
   type Applied,
   type CosignerMember,
   type CosignerSet,
 } from '@cipherlog/format'
+import { leafHash, rootFromInclusionProof } from '@cipherlog/merkle/verify'
 import { logEnded } from '../model/errors.ts'
 import { leaderIdOf, NoLeader } from '../transport/replicas.ts'
 import { type LogView } from '../verify/log-view.ts'
@@ -179,22 +181,44 @@ function checkAnswer(bytes: Uint8Array, digest: Uint8Array, verdictCount: number
  */
 export function openApplied(bytes: Uint8Array, { signers, trusted }: Pick<LogView, 'signers' | 'trusted'>): Applied {
   let answer: Applied
-  let answerBytes: Uint8Array
-  let signature: Uint8Array
+  let parts: AnswerParts
   try {
-    ;[answerBytes, signature] = decode(signedApplied, bytes, 8192)
-    answer = decode(appliedCodec, answerBytes, 4096)
+    parts = partsOf(bytes)
+    answer = decode(appliedCodec, parts.statement, 4096)
   } catch (cause) {
     if (!(cause instanceof CipherlogError)) throw cause
     throw wrongAnswer(bytes, 'cannot be read', cause)
   }
   const last = lastToAnswer.get(signers)
-  const hasSigned = ({ answerKey }: CosignerMember) => verifyAnswer(answerKey, answerBytes, signature)
+  const hasSigned = ({ answerKey }: CosignerMember) =>
+    verifyAnswer(answerKey, parts.signed, parts.signature, parts.label)
   const signer = last !== undefined && hasSigned(last) ? last : signers.members.find(hasSigned)
   if (signer === undefined) throw wrongAnswer(bytes, 'is not signed by a replica of the cosigner set')
   lastToAnswer.set(signers, signer)
   if (answer.origin !== trusted.origin) throw wrongAnswer(bytes, 'is about another log')
   return answer
+}
+
+interface AnswerParts {
+  readonly statement: Uint8Array
+  /** The statement itself, or the root of a tree that contains it. */
+  readonly signed: Uint8Array
+  readonly label: Label
+  readonly signature: Uint8Array
+}
+
+/** The first byte of a `signed-applied`, a CBOR array of two items. */
+const pairHead = 0x82
+
+function partsOf(bytes: Uint8Array): AnswerParts {
+  if (bytes[0] === pairHead) {
+    const [statement, signature] = decode(signedApplied, bytes, 8192)
+    return { statement, signed: statement, label: labels.applied, signature }
+  }
+  // Index and size are not signed. They only give the shape of the path, and any path to the root proves the statement.
+  const [statement, signature, leafIndex, treeSize, proof] = decode(sharedApplied, bytes, 8192)
+  const signed = rootFromInclusionProof({ leafIndex, treeSize, leafHash: leafHash(statement), proof })
+  return { statement, signed, label: labels.sharedApplied, signature }
 }
 
 function wrongAnswer(answer: Uint8Array, what: string, cause?: unknown): VerificationError {

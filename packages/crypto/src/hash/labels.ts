@@ -13,6 +13,7 @@ export const labels = Object.freeze({
   openSession: 'cipherlog/v1/open-session',
   bundle: 'cipherlog/v1/bundle',
   applied: 'cipherlog/v1/applied',
+  sharedApplied: 'cipherlog/v1/shared-applied',
   statement: 'cipherlog/v1/statement',
   confirmation: 'cipherlog/v1/confirmation',
   readRequest: 'cipherlog/v1/read-request',

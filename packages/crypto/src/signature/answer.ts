@@ -5,10 +5,15 @@
 import { answerTables } from '#answer-tables'
 import { sha256 } from '../hash/digest.ts'
 import { labelledBytes } from '../hash/labelled.ts'
-import { labels } from '../hash/labels.ts'
+import { labels, type Label } from '../hash/labels.ts'
 import { verifyUsing } from './signature.ts'
 
-/** Gives the verdict of `verifyLabelled` for the label `applied`. */
-export function verifyAnswer(answerKey: Uint8Array, answer: Uint8Array, signature: Uint8Array): boolean {
-  return verifyUsing(answerTables, answerKey, labelledBytes(labels.applied, sha256(answer)), signature)
+/** Gives the verdict of `verifyLabelled`. */
+export function verifyAnswer(
+  answerKey: Uint8Array,
+  signed: Uint8Array,
+  signature: Uint8Array,
+  label: Label = labels.applied,
+): boolean {
+  return verifyUsing(answerTables, answerKey, labelledBytes(label, sha256(signed)), signature)
 }

@@ -10,6 +10,7 @@ import {
   group0,
   mark,
   markReasons,
+  sharedApplied,
   signedApplied,
   verdicts,
   wraps,
@@ -89,6 +90,18 @@ describe('Replica, writing', () => {
     const verified = verifyReceipt({ receipt, trustPolicy, bundle: bundle.signed, command: 1 })
     expect(verified).toMatchObject({ leafIndex: statement.leaf, verdict: verdicts.applied })
     expect(verified.position).toBe(`${bench.ledger.origin}#${statement.leaf}.1`)
+  })
+
+  it('signs once for the answers that are ready together, except for a client that does not allow it', async () => {
+    await start()
+    const writer = await setUp()
+    const bundle = { ...writer.bundle(writer.put('a')), receipt: false }
+    const answers = await Promise.all(
+      [undefined, true, true, true].map((sharedSignature) => bench.replica.propose({ ...bundle, sharedSignature })),
+    )
+    expect(appliedOf(answers[0]!).verdicts).toEqual([verdicts.applied])
+    const shared = answers.slice(1).map((answer) => decode(sharedApplied, answer.applied).slice(1, 4))
+    expect(shared).toEqual([0, 1, 2].map((index) => [shared[0]![0], index, 3]))
   })
 
   it('gives a retry the first answer, at once, after a restart, and joined', async () => {

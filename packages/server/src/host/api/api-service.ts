@@ -98,7 +98,7 @@ export function createApiService(options: ApiServiceOptions): ServiceImpl<typeof
 
 /** Checks a proposal and counts it against the budget. Every protocol proposes through this function. */
 export function createPropose({ node, budget, logger }: ProposeOptions): Propose {
-  return async ({ kind, signed, body, receipt, traceparent }, target = node) => {
+  return async ({ kind, signed, body, receipt, traceparent, sharedSignature }, target = node) => {
     if ((kind < 1 || kind > 4) && kind !== 9) {
       throw badRequest(
         'kind',
@@ -111,7 +111,7 @@ export function createPropose({ node, budget, logger }: ProposeOptions): Propose
     budget.take(bytes)
     try {
       const answer = await traced({ name: 'cipherlog.propose', traceparent }, () =>
-        target.propose({ kind, signed, body, receipt }),
+        target.propose({ kind, signed, body, receipt, sharedSignature }),
       )
       const { followed } = target
       return followed === undefined ? answer : { ...answer, followed }

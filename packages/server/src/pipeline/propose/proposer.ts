@@ -15,13 +15,13 @@ import {
   sleep,
   type TimedClock,
 } from '@cipherlog/core'
-import { labels, sha256 } from '@cipherlog/crypto/hash'
-import { applied, entryKinds, mark, markReasons, signedApplied } from '@cipherlog/format'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { applied, entryKinds, mark, markReasons } from '@cipherlog/format'
 import { type Ledger, type StoredAnswer } from '@cipherlog/machine'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { type ProposeOutcome, type Replicator } from '../../replicator.ts'
-import { signAnswer } from '../read/sign-answer.ts'
 import { admit, type Admitted, type Reserve } from './admission.ts'
+import { AnswerSigner } from './answer-signer.ts'
 import { type ApplyLoop } from '../apply/apply-loop.ts'
 import { busy, CostBudget } from './cost-budget.ts'
 import { pausedError, stopping } from '../unavailable.ts'
@@ -66,6 +66,7 @@ export class Proposer {
   readonly #options: ProposerOptions
   readonly #budget: CostBudget
   readonly #throttle: ProofThrottle
+  readonly #signer: AnswerSigner
   readonly pending: PendingProposals
   #stopping = false
   #endingBatch: Promise<unknown> | undefined
@@ -75,6 +76,7 @@ export class Proposer {
     this.pending = new PendingProposals(options.clock)
     this.#budget = new CostBudget(options.unappliedCostMsMax, () => options.clock.monotonic())
     this.#throttle = new ProofThrottle(options.clock)
+    this.#signer = new AnswerSigner(options.answerKey)
   }
 
   /** From now on this replica cannot report outcomes. */
@@ -97,7 +99,9 @@ export class Proposer {
     // Groups learn of a decision from a checkpoint, and hold their locks until then.
     if (proposal.receipt || proposal.kind === entryKinds.decide) wantMark()
     try {
-      return this.answer(outcome.answer, outcome.outcome === 'duplicate')
+      const duplicate = outcome.outcome === 'duplicate'
+      if (proposal.sharedSignature !== true) return this.answer(outcome.answer, duplicate)
+      return { applied: await this.#signer.shared(statementOf(outcome.answer, this.#options.ledger.origin)), duplicate }
     } catch (error) {
       if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
       // The command is applied, but the token cannot sign the answer. Another leader can answer when the client resends
@@ -233,16 +237,11 @@ export class Proposer {
    * The result of applying a proposal, signed by this replica.
    * @param origin - the origin of the log that has the leaf; default: this one.
    */
-  answer(
-    { leaf, digest, verdicts }: StoredAnswer,
-    duplicate: boolean,
-    origin = this.#options.ledger.origin,
-  ): ProposalAnswer {
-    const { answerKey } = this.#options
-    const statement = encode(applied, { version: 1, origin, leaf, digest, verdicts: [...verdicts] })
-    return {
-      applied: encode(signedApplied, [statement, signAnswer(answerKey, labels.applied, statement)]),
-      duplicate,
-    }
+  answer(stored: StoredAnswer, duplicate: boolean, origin = this.#options.ledger.origin): ProposalAnswer {
+    return { applied: this.#signer.alone(statementOf(stored, origin)), duplicate }
   }
+}
+
+function statementOf({ leaf, digest, verdicts }: StoredAnswer, origin: string): Uint8Array {
+  return encode(applied, { version: 1, origin, leaf, digest, verdicts: [...verdicts] })
 }
