@@ -60,8 +60,8 @@ function leaderWith({
   return {
     asked,
     following,
-    async command() {
-      const proposal = { kind: entryKinds.commandBundle } as Proposal
+    async command(kind: number = entryKinds.commandBundle) {
+      const proposal = { kind } as Proposal
       const args = [ledger, undefined, proposal] as unknown as Parameters<RootSync['admit']>
       void following.admit(...args)
       await Promise.resolve()
@@ -92,6 +92,12 @@ it.each([-10 * minute, 0, 10 * minute])(
 it('a command for a group that has ended long ago waits for no attestation', async () => {
   const { asked, command } = leaderWith({ ageMs: 11 * minute, hasEnded: true })
   await command()
+  expect(asked).toEqual(['admit'])
+})
+
+it('a quarantine waits for no attestation, because a paused group cannot apply one', async () => {
+  const { asked, command } = leaderWith({ ageMs: 11 * minute })
+  await command(entryKinds.quarantine)
   expect(asked).toEqual(['admit'])
 })
 

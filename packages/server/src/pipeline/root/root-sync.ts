@@ -82,7 +82,8 @@ export class RootSync {
   readonly admit: typeof admit = async (ledger, verifier, proposal, reserve, context) => {
     const { clock } = this.#options
     const isOwnStep = ownKinds.includes(proposal.kind) || isSecondLeaf(ledger, proposal)
-    if (!isOwnStep) {
+    // A paused group applies no attestation, so its quarantine cannot wait for one.
+    if (!isOwnStep && proposal.kind !== entryKinds.quarantine) {
       this.#isWritten = true
       const deadline = clock.monotonic() + staleWaitMsMax
       // An ended group gets no more attestations, and refuses at once.
