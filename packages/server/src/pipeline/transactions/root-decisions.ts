@@ -64,9 +64,9 @@ export class RootDecisions {
     return this.#member.replica.publishedSize
   }
 
-  /** Resolves once the root log has published more than `size` leaves, or after `waitMs`. */
-  async grown(size: number, waitMs: number): Promise<void> {
-    await this.#member.replica.published(size + 1, waitMs)
+  /** Whether the root log publishes more than `size` leaves within `waitMs`. A replica that has stopped says no at once. */
+  grown(size: number, waitMs: number): Promise<boolean> {
+    return this.#member.replica.published(size + 1, waitMs)
   }
 
   /**

@@ -43,7 +43,7 @@ export class Unlocker {
     this.#options = options
   }
 
-  /** Starts the work if there is any. It then continues until the group has no locks. */
+  /** Starts the work if there is any. It then continues until the group has no locks, or the root log has no news. */
   tick(): void {
     const { clock, logger, onFatal } = this.#options
     if (this.#isWorking || !this.#hasWork || clock.monotonic() < this.#retryAt) return
@@ -73,7 +73,8 @@ export class Unlocker {
       const committed = locks.all.filter((lock) => lock.committed).slice(0, secondLeavesMax)
       const applying = committed.map((lock) => propose(locks.proposalOf(lock), false))
       const [hasLearned] = await Promise.all([this.#learn(), ...applying])
-      if (!hasLearned && committed.length === 0) await root.decisions.grown(publishedSize, pollMs)
+      // The root log's replica waits for nothing once it has stopped, so only the next tick may look again.
+      if (!hasLearned && committed.length === 0 && !(await root.decisions.grown(publishedSize, pollMs))) return
     }
   }
 
