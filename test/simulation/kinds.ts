@@ -46,7 +46,12 @@ export const manyLogsKinds: readonly string[] = [
   ...['disk wiped', 'group left a wiped node', 'entry set aside', 'all hosts slept'],
   ...['laptop woke after the end of its log', 'former member not believed'],
   ...['transaction in one log', 'transaction across groups', 'transaction in a backup', 'backup announced'],
-  'teller dies before (decide)',
+  ...['transactions shared a commit', 'transaction only read', 'bundle met a lock', 'lock outlived its client'],
+  ...['decision aborted', 'decision overtaken', 'revoked teller stopped', 'key rotated'],
+  ...['teller dies before (decide)', 'teller dies after (prepare)', 'teller stalls (decide)'],
+  ...['get', 'confirmed get', 'page', 'confirmed page', 'history'].map((way) => `teller read (${way})`),
+  ...['group split', 'groups merged', 'group moved'].map((order) => `${order} (ordered during locks)`),
+  'backup asked for during locks',
   ...['process killed', 'power lost', 'message lost', 'partition healed', 'snapshot taken', 'client revoked'],
 ]
 

@@ -6,7 +6,7 @@
  */
 import { parseArgs } from 'node:util'
 import { runSimulation, type SimulationResult } from '@cipherlog/testkit/simulation'
-import { missingKinds } from './kinds.ts'
+import { kinds, manyLogsKinds, missingKinds } from './kinds.ts'
 import { runSeeds, seedOptions } from './seeds.ts'
 
 /** Fewer seeds may by chance lack a kind. */
@@ -27,7 +27,8 @@ await runSeeds<SimulationResult>(
       `${replicas} replicas, ${virtualMs} ms of virtual time, ${events} events, ${digest}`,
     replay: `npm run test:sim --${manyLogs ? ' --many-logs' : ''}${long ? ' --long' : ''}`,
     seedsDefault: 20,
-    missing: (counts, seeds) => (seeds < kindsExpectedFrom || manyLogs ? [] : missingKinds(counts)),
+    missing: (counts, seeds) =>
+      seeds < kindsExpectedFrom ? [] : missingKinds(counts, manyLogs ? manyLogsKinds : kinds),
   },
   values,
 )

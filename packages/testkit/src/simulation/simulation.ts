@@ -18,7 +18,7 @@ import { simulatedDial } from './world/client-link.ts'
 import { Counts } from './world/counts.ts'
 import { Expectations, messageOf } from './checkers/expectations.ts'
 import { drawFaults, FaultInjector } from './actors/faults.ts'
-import { checkDisk, checkTrails, stateOf } from './checkers/final-checks.ts'
+import { auditDisk, checkTrails, searchDisk, stateOf } from './checkers/final-checks.ts'
 import { Fleet } from './world/fleet.ts'
 import { FormerMember } from './actors/former-member.ts'
 import { Laptop } from './actors/laptop.ts'
@@ -61,9 +61,7 @@ const unlockMsMax = 20_000
 const mendMsMax = 12 * 60_000
 
 export interface SimulationOptions {
-  /**
-   * The operator gives the cluster many logs. The other faults and work of the seed stay the same up to that moment.
-   */
+  /** The operator gives the cluster many logs, and clients run transactions. */
   readonly manyLogs?: boolean
   /** The faults last longer, so that they hit more work. */
   readonly long?: boolean
@@ -71,6 +69,12 @@ export interface SimulationOptions {
 
 /** Longer than every time limit after which a replica or client forgets something. */
 const sleepMs = 11 * 60_000
+
+/** The time for which clients work before the faults begin, if groups serve by then. */
+const headStartMs = 400
+
+/** Conditions on many logs are too costly to check after every event. */
+const pollMs = 20
 
 /** How much longer the faults last in long runs. */
 const longer = 4
@@ -81,9 +85,7 @@ export async function runSimulation(
   { manyLogs = false, long = false }: SimulationOptions = {},
 ): Promise<SimulationResult> {
   const prng = new Prng(seed)
-  const drawn = drawSize(prng)
-  // A group moves only if there are more nodes than it must have.
-  const size = manyLogs && drawn === 3 && seed % 2 === 0 ? 4 : drawn
+  const size = drawSize(prng, manyLogs)
   // Some clusters begin with rules 1 and with the software of that time.
   const software = prng.chance(0.25) && !manyLogs ? await olderSoftware() : presentSoftware
   const blueprint = await blueprintOf(size, software.rulesVersionMax, manyLogs)
@@ -110,8 +112,10 @@ export async function runSimulation(
   }
 }
 
-function drawSize(prng: Prng): number {
+function drawSize(prng: Prng, manyLogs: boolean): number {
   const roll = prng.float()
+  // Each node runs several logs, so large clusters are rare. A group moves only if there are more than three nodes.
+  if (manyLogs) return roll < 0.65 ? 3 : roll < 0.94 ? 4 : roll < 0.99 ? 5 : 7
   return roll < 0.65 ? 3 : roll < 0.9 ? 5 : 7
 }
 
@@ -148,7 +152,7 @@ class SimulationWorld {
     this.#scheduler = scheduler
     this.#blueprint = blueprint
     scheduler.record(`seed ${seed}\n`)
-    this.#expectations = new Expectations(scheduler)
+    this.#expectations = new Expectations(scheduler, manyLogs ? pollMs : 0)
     const fail = (error: unknown): void => this.fail(error)
     const { counts } = this
     const wire = new WireCheck([textCanary('a planted name or value', canaryText)])
@@ -163,7 +167,7 @@ class SimulationWorld {
       fail,
     )
     this.#checkers = checkers
-    const tickMs = prng.pick([50, 100])
+    const tickMs = prng.pick(manyLogs ? [50, 100, 100, 100] : [50, 100])
     const shared = { scheduler, network, blueprint, wire, counts }
     this.#fleet = new Fleet(
       {
@@ -175,13 +179,15 @@ class SimulationWorld {
         leaseMs: prng.chance(0.5) ? 0 : tickMs * 6,
         // Chosen by the seed's number, so that all random numbers of a seed stay the same.
         quiesceTicks: seed % 4 === 0 ? 5 : 0,
+        hasPageCache: manyLogs,
       },
       software,
       prng,
       fail,
     )
     const { replicas } = this.#fleet
-    this.#stormMs = ((4000 + prng.float() * 12_000) / (blueprint.names.length / 3)) * (long ? longer : 1)
+    this.#stormMs =
+      ((4000 + prng.float() * (manyLogs ? 5000 : 12_000)) / (blueprint.names.length / 3)) * (long ? longer : 1)
     this.#workload = {
       ...shared,
       at: (address) => replicas.find((replica) => addressOf(replica.name) === address),
@@ -189,8 +195,9 @@ class SimulationWorld {
       keyring: blueprint.keyring(),
       manyLogs,
       busy: () => this.#busy,
-      thinkMsMean: 100 + prng.float() * 500,
-      addsMax: prng.chance(0.4) ? prng.between(1, Math.min(4, additionsMax)) : 0,
+      hasLocks: () => this.#fleet.hasLocks,
+      thinkMsMean: (100 + prng.float() * 500) * (manyLogs ? 2 : 1),
+      addsMax: prng.chance(0.4) ? prng.between(1, Math.min(manyLogs ? 1 : 4, additionsMax)) : 0,
       damaged: () => replicas.some((replica) => replica.damaged),
       onFailure: fail,
     }
@@ -209,9 +216,10 @@ class SimulationWorld {
       this.#fork(),
       new Prng(~seed >>> 0),
     )
-    // Their identity is one that no writer has, so it is never revoked.
-    const spawn = (name: string): SimulatedClient => this.#client(name, blueprint.clients.length - 1)
-    this.#tellers = manyLogs ? new Tellers(this.#workload, this.#fork(), spawn) : undefined
+    // The operator may revoke the identity of the last writer. The last identity belongs to no writer.
+    const spawn = (name: string, mayBeRevoked = false): SimulatedClient =>
+      Object.assign(this.#client(name, (mayBeRevoked ? clientCount : blueprint.clients.length) - 1), { mayBeRevoked })
+    this.#tellers = manyLogs ? new Tellers({ ...this.#workload, fleet: this.#fleet }, this.#fork(), spawn) : undefined
   }
 
   #fork(): Prng {
@@ -234,26 +242,30 @@ class SimulationWorld {
     for (const replica of this.#fleet.replicas) replica.start()
     await this.#setUp()
 
+    const writers = [...this.#clients]
+    const { manyLogs } = this.#workload
+    const groups = manyLogs ? await this.#prepareGroups() : undefined
     const storm = this.#scheduler.now + this.#stormMs
     this.#busy = true
-    const writers = [...this.#clients]
     for (const client of writers) client.start((each) => each.write())
     const operator = this.#client('operator', undefined)
     const victimAt = writers.length - 1
     operator.start((each) => each.operate(writers[victimAt], this.#blueprint.clients[victimAt]!.client))
-    const { manyLogs } = this.#workload
-    const afterFaults = manyLogs ? this.#giveManyLogs() : undefined
-    this.#tellers?.start(() => this.#fleet.directory.entries.length > 2)
+    const afterFaults = groups && this.#giveManyLogs(groups)
+    this.#tellers?.start()
     this.#administer()
     this.#upgrade()
     this.#quarantine()
+    // Clients that have connected and opened their sessions get more work done under faults.
+    if (groups !== undefined && this.#fleet.isSplit)
+      await this.#expectations.until(() => false, this.#scheduler.now + headStartMs)
     this.#faults.begin()
     await this.#expectations.until(() => false, storm)
 
     this.#faults.calm()
     this.#expectations.calm = true
     const { seed, long } = this.#run
-    const sleeps = manyLogs ? seed % 3 !== 1 : long && seed % 2 === 1
+    const sleeps = manyLogs ? seed % 3 === 2 : long && seed % 2 === 1
     if (sleeps) await this.#sleepEverywhere()
     this.#busy = false
     await afterFaults?.(sleeps)
@@ -275,21 +287,37 @@ class SimulationWorld {
   /** All hosts sleep, those of clients too, as laptops do. Work in flight continues as if no time had passed. */
   async #sleepEverywhere(): Promise<void> {
     await this.#expectations.until(() => this.#fleet.living.every(({ isUp }) => isUp), this.#scheduler.now + 1000)
-    const hosts = [...this.#fleet.living, ...this.#clients]
-    const processes = hosts.flatMap(({ process }) => (process?.paused === false ? [process] : []))
-    for (const process of processes) process.paused = true
+    const processes: SimulatedProcess[] = []
+    const pause = (): void => {
+      for (const { process } of [...this.#fleet.living, ...this.#clients]) {
+        if (process?.paused !== false) continue
+        process.paused = true
+        processes.push(process)
+      }
+    }
+    pause()
     let isOver = false
     this.#scheduler.after(sleepMs, undefined, 'hosts wake', () => (isOver = true))
-    await this.#expectations.expect(() => isOver, 'end of the sleep', 2 * sleepMs)
+    // A replica that starts meanwhile would campaign in all its logs for the whole time.
+    if (this.#workload.manyLogs) this.#scheduler.after(2000, undefined, 'late hosts sleep', pause)
+    await this.#expectations.until(() => isOver, this.#scheduler.now + sleepMs)
     for (const process of processes) this.#scheduler.resume(process)
     this.counts.add('all hosts slept')
   }
 
-  /** @returns the check to run once the faults have ended. */
-  #giveManyLogs(): (hasSlept: boolean) => Promise<void> {
+  /** In four runs of five, two groups serve before the faults begin. In the others the faults hit the hand-over. */
+  async #prepareGroups(): Promise<ManyLogs> {
     const client = this.#client('many logs', undefined)
     const manyLogs = new ManyLogs(this.#operatorWorld(), client)
-    client.start(() => manyLogs.work())
+    if (this.#run.seed % 5 === 0) return manyLogs
+    client.start(() => manyLogs.prepare())
+    await this.#expectations.expect(() => client.finished, 'first split', setUpMsMax)
+    return manyLogs
+  }
+
+  /** @returns the check to run once the faults have ended. */
+  #giveManyLogs(manyLogs: ManyLogs): (hasSlept: boolean) => Promise<void> {
+    manyLogs.start()
     const sleeper = this.#client('laptop', undefined)
     const laptop = new Laptop(this.#workload, this.#fleet, sleeper)
     sleeper.start(() => laptop.work())
@@ -482,7 +510,11 @@ class SimulationWorld {
       const states = await Promise.all(this.#fleet.living.map((replica) => stateOf(replica, group)))
       ledger.equalStates(states.filter((state) => state !== undefined))
     }
-    for (const replica of this.#fleet.living) await checkDisk(replica, this.#fleet, this.#workload)
+    const { living } = this.#fleet
+    for (const replica of living) await searchDisk(replica, this.#workload)
+    // An audit replays all logs, and `checkTrails` has compared the leaves of all disks.
+    const audited = this.#workload.manyLogs ? [this.prng.pick(living)] : living
+    for (const replica of audited) await auditDisk(replica, this.#fleet, this.#workload)
   }
 
   /** The last events and the status of every replica, for a person. */

@@ -1,5 +1,5 @@
 /**
- * A cluster gets many logs during faults: the operator lets the root log hand its data over. Then groups are split,
+ * A cluster gets many logs, before or during faults: the operator lets the root log hand its data over. Then groups are split,
  * merged and moved between nodes, by orders that any leader of the root log is given. Clients do not change.
  *
  * Invariant: each group has a majority of members whose disks stay whole, as the cluster has. So all runs can be
@@ -14,8 +14,9 @@ import { namespaces } from '../world/blueprint.ts'
 import { type SimulatedClient, type OperatorWorld } from './workload.ts'
 
 const pauseMs = 300
+const pollMs = 100
 /** Mean time before each step. */
-const stepMs = 700
+const stepMs = 500
 const registryAgeMsMax = 60_000
 const membersMin = 3
 /** Groups that serve at once. Each costs time in every run. */
@@ -46,11 +47,29 @@ export class ManyLogs {
     this.#client = client
   }
 
-  /** Works until the workload ends. A step that has begun is finished, if needed after the faults have ended. */
-  async work(): Promise<void> {
-    await this.#pause()
+  /** Switches groups on and splits the first one at once, so that the faults of a run hit transactions across groups. */
+  async prepare(): Promise<void> {
+    await this.#switchOn()
+    while (this.#world.fleet.directory.entries.length === 0) await this.#client.sleep(pollMs)
+    // A group that lacks a node can exchange members, and costs less.
+    const move = this.#move(this.#serving[0]!)
+    if (move !== undefined) await this.#carryOut(move)
+    await this.#carryOut(this.#split(this.#serving[0]!)!)
+  }
+
+  /**
+   * Works until the workload ends and several groups serve. A step that has begun is finished, if needed after the faults have
+   * ended.
+   */
+  start(): void {
+    this.#client.start(() => this.#work())
+  }
+
+  async #work(): Promise<void> {
+    const isOn = this.#world.fleet.directory.entries.length > 0
+    if (!isOn) await this.#pause()
     const orders = Array.from({ length: ordersMax }, () => this.#giveOrders())
-    await Promise.all([this.#switchOn(), this.#markBackups(), ...orders])
+    await Promise.all([isOn || this.#switchOn(), this.#markBackups(), ...orders])
   }
 
   async #giveOrders(): Promise<void> {
@@ -58,13 +77,20 @@ export class ManyLogs {
     while (this.#world.fleet.directory.entries.length === 0) await this.#client.sleep(pauseMs)
     do {
       await this.#pause()
+      await this.#client.awaitLocks()
       const order = this.#drawOrder()
       if (order === undefined) continue
       const numbers = order.entries.map((entry) => entry!.number)
       for (const number of numbers) this.#ordered.add(number)
+      if (this.#world.hasLocks()) this.#world.counts.add(`${order.what} (ordered during locks)`)
       await this.#carryOut(order)
       for (const number of numbers) this.#ordered.delete(number)
-    } while (this.#world.busy() || this.#serving.some((entry) => this.#world.fleet.replacedIn(entry) !== undefined))
+    } while (this.#world.busy() || this.#hasWorkLeft)
+  }
+
+  get #hasWorkLeft(): boolean {
+    const { fleet } = this.#world
+    return !fleet.isSplit || this.#serving.some((entry) => fleet.replacedIn(entry) !== undefined)
   }
 
   get #serving(): readonly GroupEntry[] {
@@ -98,7 +124,7 @@ export class ManyLogs {
   async #markBackups(): Promise<void> {
     const { busy, prng, counts, fleet } = this.#world
     for (;;) {
-      await this.#client.sleep(prng.float() * 8 * stepMs)
+      await this.#client.sleep(prng.float() * 12 * stepMs)
       if (!busy()) return
       if (fleet.directory.entries.length === 0) continue
       this.#isMarking = true
@@ -109,6 +135,8 @@ export class ManyLogs {
           counts.add('backup announced')
           await this.#pause()
         }
+        await this.#client.awaitLocks()
+        if (this.#world.hasLocks()) counts.add('backup asked for during locks')
         await this.#submit({ type: 'backup' })
         counts.add('backup marked')
       } catch (error) {
@@ -133,7 +161,9 @@ export class ManyLogs {
     const short = free.find((entry) => fleet.replacedIn(entry) !== undefined)
     // Some groups are split or merged before they have all members again.
     if (short !== undefined && (prng.chance(0.7) || !busy())) return this.#move(short)
-    if (prng.chance(serving.length / (groupsMax + 2))) {
+    if (!fleet.isSplit && (prng.chance(0.7) || !busy())) return this.#split(free[0]!)
+    if (!busy()) return undefined
+    if (prng.chance(0.2 + serving.length / (groupsMax + 2))) {
       const merge = this.#merge(free)
       if (merge !== undefined) return merge
     }

@@ -2,6 +2,9 @@
  * Clients that run transactions through the real SDK, beside plain reads and writes of the same keys. The keys are in three
  * namespaces, so that every split separates some of them. A teller may die, stall or lose an answer at any step of a commit.
  * A dead one is replaced by a new process, which knows nothing of its transaction.
+ *
+ * Each commit costs several entries on every replica. So tellers work in rounds that begin at the same times: few transactions
+ * then meet each other's locks. An observer reads the keys of a commit as soon as it is acknowledged, while they are still locked.
  */
 import { decode, errorCode, ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { type Cipherlog, type Connection, type Kv } from '@cipherlog/client'
@@ -10,6 +13,7 @@ import { type Prng } from '../../prng.ts'
 import { TransactionHistory, type AppliedWrite, type RecordedAttempt } from '../checkers/transaction-history.ts'
 import { tellersNamespaces } from '../world/blueprint.ts'
 import { simulatedDial, withCalls } from '../world/client-link.ts'
+import { type Fleet } from '../world/fleet.ts'
 import { canaryText, type SimulatedClient, type WorkloadWorld } from './workload.ts'
 
 const tellerCount = 3
@@ -18,9 +22,12 @@ const namesPerNamespace = 2
 const deathsMax = 3
 /** Longer than the time that the SDK gives a transaction. */
 const stallMsMax = 8_000
-const thinkMsMax = 200
-/** Faults may leave no time for a commit, so a teller does this much work in any case. */
-const roundsMin = 3
+const pauseMs = 100
+/** The time between two rounds, and the spread of their beginnings. */
+const roundMs = 800
+const spreadMs = 150
+/** Faults may leave no time for a commit across groups. A teller then tries this many more rounds. */
+const lateRoundsMax = 3
 /** A transaction or a write gave up, because others held its keys for too long. */
 const contended: readonly string[] = ['ERR_TRANSACTION_CONFLICT', 'ERR_REJECTED_LOCKED']
 
@@ -32,35 +39,73 @@ interface Key {
 const keys: readonly Key[] = tellersNamespaces.flatMap((namespace) =>
   Array.from({ length: namesPerNamespace }, (_, i) => ({ namespace, name: `${canaryText} ${i}` })),
 )
+/** The keys with this number in the first and the last namespace. Every split separates them. */
+const outerKeys = (i: number): Key[] => [keys[i]!, keys.at(i - namesPerNamespace)!]
 const idOf = ({ namespace, name }: Key): string => `${namespace} ${name}`
 const kvOf = (log: Cipherlog, { namespace }: Key): Kv<string> => log.kv<string>(namespace)
 
+const valueInPage = async (kv: Kv<string>, name: string, confirmed: boolean): Promise<string | undefined> =>
+  (await kv.page({ confirmed })).entries.find((each) => each.name === name)?.value
+
+/** The linearizable ways to read the newest value of a name. */
+const waysToRead: Record<string, (kv: Kv<string>, name: string) => Promise<string | undefined>> = {
+  get: async (kv, name) => (await kv.get(name))?.value,
+  'confirmed get': async (kv, name) => (await kv.get(name, { confirmed: true }))?.value,
+  page: (kv, name) => valueInPage(kv, name, false),
+  'confirmed page': (kv, name) => valueInPage(kv, name, true),
+  async history(kv, name) {
+    for await (const { value } of kv.history(name, { limit: 1 })) return value
+    return undefined
+  },
+}
+
 type Proposal = Parameters<Connection['propose']>[0]
+type TellersWorld = WorkloadWorld & { readonly fleet: Pick<Fleet, 'isSplit'> }
+/** Makes a client whose identity may transact. */
+type Spawn = (name: string, mayBeRevoked?: boolean) => SimulatedClient
 type Mishap = 'dies before' | 'dies after' | 'stalls' | 'loses the answer'
 
 export class Tellers {
   readonly history = new TransactionHistory()
-  readonly #world: WorkloadWorld
+  readonly #world: TellersWorld
   readonly #prng: Prng
-  readonly #spawn: (name: string) => SimulatedClient
+  readonly #spawn: Spawn
   /** The chance of a mishap at each step of a commit. */
   readonly #mishaps: number
   #deaths = 0
+  #hasCommittedAcross = false
+  readonly #revoked = new Set<SimulatedClient>()
+  /** Makes the observer read a key; undefined while it is busy. */
+  #observe: ((key: Key) => void) | undefined
 
-  /** @param spawn - makes a client whose identity may transact. */
-  constructor(world: WorkloadWorld, prng: Prng, spawn: (name: string) => SimulatedClient) {
+  constructor(world: TellersWorld, prng: Prng, spawn: Spawn) {
     this.#world = world
     this.#prng = prng
     this.#spawn = spawn
-    this.#mishaps = prng.pick([0, 0.03, 0.1])
+    this.#mishaps = prng.pick([0, 0.05, 0.15])
   }
 
-  /** @param isSplit - whether a group has been split. Transactions before that would all stay in one log. */
-  start(isSplit: () => boolean): void {
+  start(): void {
     this.#spawn('tellers').start(async (client) => {
-      while (!isSplit() && this.#world.busy()) await client.sleep(thinkMsMax)
-      if (isSplit()) for (let i = 1; i <= tellerCount; i++) this.#startTeller(`t${i}`)
+      await this.#untilSplit(client)
+      for (let i = 1; i <= tellerCount; i++) this.#startTeller(`t${i}`, i === tellerCount)
+      this.#startObserver(client, (await this.#connect(client, () => undefined))!)
     })
+  }
+
+  /** With one group, all transactions would stay in one log. */
+  async #untilSplit(client: SimulatedClient): Promise<void> {
+    while (!this.#world.fleet.isSplit) await client.sleep(pauseMs)
+  }
+
+  #startObserver(client: SimulatedClient, log: Cipherlog): void {
+    this.#observe = (key) => {
+      this.#observe = undefined
+      client.start(async () => {
+        await this.#attempted(client, () => this.#read(client, log, key))
+        this.#startObserver(client, log)
+      })
+    }
   }
 
   /** Starts a client that locks keys in the first and the last group, and dies before its decision. */
@@ -68,7 +113,7 @@ export class Tellers {
     const client = this.#spawn('last teller')
     client.start(async () => {
       const log = await this.#connect(client, ({ kind }) => (kind === entryKinds.decide ? 'dies before' : undefined))
-      await this.#attempted(client, () => this.#transact(client, log, [], [keys[0]!, keys.at(-1)!]))
+      await this.#attempted(client, () => this.#transact(client, log!, [], outerKeys(0)))
     })
     return client
   }
@@ -85,17 +130,26 @@ export class Tellers {
     return writes
   }
 
-  #startTeller(name: string): void {
-    const client = this.#spawn(name)
+  #startTeller(name: string, mayBeRevoked: boolean): void {
+    const client = this.#spawn(name, mayBeRevoked)
     client.process.onEnd(() => {
       this.#deaths++
-      if (this.#world.busy()) this.#startTeller(`${name}x`)
+      if (this.#world.busy()) this.#startTeller(`${name}x`, mayBeRevoked)
     })
     client.start(async () => {
       const log = await this.#connect(client, () => this.#drawMishap())
-      for (let round = 0; round < roundsMin || this.#world.busy(); round++) {
+      if (log === undefined) return
+      const { busy, scheduler } = this.#world
+      while (!this.#revoked.has(client)) {
+        // The last round meets the orders that the faults have held up.
+        const isLast = !busy()
         await this.#attempted(client, () => this.#workOnce(client, log))
-        await client.sleep(this.#prng.float() * thinkMsMax)
+        if (isLast) break
+        await client.sleep(roundMs - (scheduler.now % roundMs) + this.#prng.float() * spreadMs)
+      }
+      for (let round = 0; round < lateRoundsMax && !mayBeRevoked && !this.#hasCommittedAcross; round++) {
+        await this.#untilSplit(client)
+        await this.#attempted(client, () => this.#transact(client, log, [], outerKeys(this.#prng.between(0, 1))))
       }
     })
   }
@@ -106,15 +160,21 @@ export class Tellers {
     return this.#prng.pick<Mishap>([...deaths, 'stalls', 'loses the answer'])
   }
 
-  /** @param mishapAt - is asked at each prepare and each request to decide. */
-  async #connect(client: SimulatedClient, mishapAt: (step: Proposal) => Mishap | undefined): Promise<Cipherlog> {
+  /**
+   * @param mishapAt - is asked at each prepare and each request to decide.
+   * @returns undefined if the client is revoked.
+   */
+  async #connect(
+    client: SimulatedClient,
+    mishapAt: (step: Proposal) => Mishap | undefined,
+  ): Promise<Cipherlog | undefined> {
     const { counts } = this.#world
     const die = (): Promise<never> => {
       client.finished = true
       client.process.end()
       return new Promise(() => undefined)
     }
-    const dial = withCalls(simulatedDial(this.#world, client.process), (connection) => ({
+    const dial = withCalls(simulatedDial(this.#world, client.process, { readsMany: true }), (connection) => ({
       propose: async (proposal) => {
         const step = client.process.alive ? stepOf(proposal) : undefined
         const mishap = step && mishapAt(proposal)
@@ -131,8 +191,8 @@ export class Tellers {
     }))
     for (;;) {
       const log = await this.#attempted(client, () => client.connect({ dial }))
-      if (log !== undefined) return log
-      await client.sleep(thinkMsMax)
+      if (log !== undefined || this.#revoked.has(client)) return log
+      await client.sleep(pauseMs)
     }
   }
 
@@ -144,6 +204,10 @@ export class Tellers {
       const code = errorCode(error) ?? ''
       if (contended.includes(code)) this.#world.counts.add(`client saw ${code}`)
       else client.expected(error)
+      if (client.isRevokedBy(error)) {
+        this.#world.counts.add('revoked teller stopped')
+        this.#revoked.add(client)
+      }
       return undefined
     }
   }
@@ -151,19 +215,29 @@ export class Tellers {
   async #workOnce(client: SimulatedClient, log: Cipherlog): Promise<void> {
     const [first, second, third] = this.#prng.shuffle(keys) as [Key, Key, Key]
     const roll = this.#prng.float()
-    if (roll < 0.35) await this.#transact(client, log, [first, second], [first, second])
-    else if (roll < 0.6) await this.#transact(client, log, [first, second], [third])
-    else if (roll < 0.7) await this.#transact(client, log, [first, second, third], [])
-    else if (roll < 0.85) await this.#put(client, log, first)
-    else await this.#get(client, log, first)
+    if (roll < 0.25) await this.#transact(client, log, [first, second], [first, second])
+    else if (roll < 0.48) await this.#transact(client, log, [first, second], [third])
+    else if (roll < 0.7) await this.#transactTwice(client, log)
+    else if (roll < 0.78) await this.#transact(client, log, [first, second, third], [])
+    else if (roll < 0.9) await this.#put(client, log, first)
+    else await this.#read(client, log, first)
   }
 
+  /** Two transactions of one handle with the same groups and different keys, which the SDK may join into one commit. */
+  async #transactTwice(client: SimulatedClient, log: Cipherlog): Promise<void> {
+    const isBlind = this.#prng.chance(0.5)
+    const transact = (own: Key[]) => this.#attempted(client, () => this.#transact(client, log, isBlind ? [] : own, own))
+    const [first, second] = await Promise.all([transact(outerKeys(0)), transact(outerKeys(1))])
+    if (first !== undefined && first === second) this.#world.counts.add('transactions shared a commit')
+  }
+
+  /** @returns the id of a commit across groups. */
   async #transact(
     client: SimulatedClient,
     log: Cipherlog,
     read: readonly Key[],
     written: readonly Key[],
-  ): Promise<void> {
+  ): Promise<string | undefined> {
     let attempt: RecordedAttempt | undefined
     try {
       const { id } = await log.transaction(async (transaction) => {
@@ -179,6 +253,11 @@ export class Tellers {
       this.history.committed(attempt!)
       const where = id === undefined ? 'in one log' : 'across groups'
       this.#world.counts.add(written.length === 0 ? 'transaction only read' : `transaction ${where}`)
+      if (id === undefined || written.length === 0) return id
+      this.#hasCommittedAcross = true
+      this.#observe?.(this.#prng.pick(written))
+      if (this.#prng.chance(0.2)) await this.#attempted(client, () => this.#read(client, log, written[0]!))
+      return id
     } catch (error) {
       if (attempt !== undefined && !(error instanceof ProposalOutcomeUnknownError)) attempt.outcome = 'failed'
       throw error
@@ -193,10 +272,12 @@ export class Tellers {
     this.history.committed(attempt)
   }
 
-  async #get(client: SimulatedClient, log: Cipherlog, key: Key): Promise<void> {
+  async #read(client: SimulatedClient, log: Cipherlog, key: Key): Promise<void> {
+    const [kind, read] = this.#prng.pick(Object.entries(waysToRead))
     const attempt = this.history.begin(client.process.name)
-    attempt.reads.set(idOf(key), (await kvOf(log, key).get(key.name))?.value)
+    attempt.reads.set(idOf(key), await read(kvOf(log, key), key.name))
     this.history.committed(attempt)
+    this.#world.counts.add(`teller read (${kind})`)
   }
 }
 

@@ -36,6 +36,8 @@ const unavailable: ReadonlySet<string> = new Set([
   ...['ERR_REPLICA_BEHIND', 'ERR_KEY_UNPROVEN', 'ERR_SESSION_EXPIRED', 'ERR_NOT_FOUND'],
   // Every replica that can be reached lags behind this client's trusted state.
   'ERR_POLICY_ROLLED_BACK',
+  // A group takes no key event while it has locks, and faults can make those outlast a write that names the event.
+  'ERR_REGISTRY_AHEAD',
 ])
 /**
  * While the command was under way, a key was rotated twice, the command was quarantined, or the client slept for long.
@@ -46,6 +48,9 @@ const overtaken: ReadonlySet<string> = new Set([
   'ERR_REJECTED_ENVELOPE',
   'ERR_REJECTED_QUARANTINED',
 ])
+/** The longest time for which an operator waits for locks to run into. */
+const lockWaitMsMax = 1000
+const lockPollMs = 25
 const revoked: ReadonlySet<string> = new Set(['ERR_REJECTED_REVOKED', 'ERR_POLICY_REVOKED', 'ERR_POLICY_CLIENT'])
 
 export interface WorkloadWorld extends LinkWorld {
@@ -58,6 +63,8 @@ export interface WorkloadWorld extends LinkWorld {
   readonly manyLogs: boolean
   /** False once clients should finish. */
   readonly busy: () => boolean
+  /** Whether a transaction holds locks. */
+  readonly hasLocks: () => boolean
   /** Mean time between two operations of a client, in ms. */
   readonly thinkMsMean: number
   /** The most additions in the run. Their proofs cost real time. */
@@ -110,6 +117,7 @@ export class SimulatedClient {
 
   /** Runs `work` as this client's process until it ends; a failure that faults do not explain fails the run. */
   start(work: (client: SimulatedClient) => Promise<void>): void {
+    this.finished = false
     this.#world.scheduler.as(this.process, () => {
       work(this)
         .then(() => (this.finished = true))
@@ -162,6 +170,17 @@ export class SimulatedClient {
     return sleep(this.#clock, ms)
   }
 
+  /** Waits a while for a transaction to hold locks, so that an operator's next step meets them. */
+  async awaitLocks(): Promise<void> {
+    const { busy, hasLocks } = this.#world
+    for (let ms = 0; busy() && ms < lockWaitMsMax && !hasLocks(); ms += lockPollMs) await this.sleep(lockPollMs)
+  }
+
+  /** Whether this client may be revoked, and `error` says that it is. */
+  isRevokedBy(error: unknown): boolean {
+    return this.mayBeRevoked && revoked.has(errorCode(error) ?? '')
+  }
+
   /** Counts an error that faults explain. @throws any other. */
   expected(error: unknown): void {
     const code = errorCode(error) ?? ''
@@ -169,7 +188,7 @@ export class SimulatedClient {
     const explained =
       unavailable.has(code) ||
       overtaken.has(code) ||
-      (this.mayBeRevoked && revoked.has(code)) ||
+      this.isRevokedBy(error) ||
       (damaged() && code.startsWith('ERR_VERIFY_'))
     if (explained) {
       counts.add(`client saw ${code}`)
@@ -192,7 +211,7 @@ export class SimulatedClient {
         await this.#writeOnce(log)
       } catch (error) {
         this.expected(error)
-        if (this.mayBeRevoked && revoked.has(errorCode(error) ?? '')) {
+        if (this.isRevokedBy(error)) {
           counts.add('revoked client stopped')
           return
         }
@@ -384,12 +403,13 @@ export class SimulatedClient {
 
   /** Rotates keys, adds and revokes clients. */
   async operate(victim: SimulatedClient | undefined, victimId: Uint8Array): Promise<void> {
-    const { busy, blueprint, counts, keyring } = this.#world
+    const { busy, blueprint, counts, keyring, manyLogs } = this.#world
     let revokedVictim = false
     while (busy()) {
       await this.sleep(500 - Math.log(1 - this.#prng.float()) * 3000)
       if (!busy()) return
       const operator = new Operator(await this.log(), { signers: [blueprint.operator] })
+      if (manyLogs) await this.awaitLocks()
       try {
         const roll = this.#prng.float()
         if (roll < 0.45) {

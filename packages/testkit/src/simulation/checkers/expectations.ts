@@ -10,11 +10,14 @@ const settleMsMax = 120_000
 export class Expectations {
   readonly #scheduler: Scheduler
   readonly #recent: SimulatedEvent[] = []
+  readonly #pollMs: number
   #failure: Error | undefined
   /** Every fault has ended. */
   calm = false
 
-  constructor(scheduler: Scheduler) {
+  /** @param pollMs - the least virtual time between two checks of a condition. */
+  constructor(scheduler: Scheduler, pollMs: number) {
+    this.#pollMs = pollMs
     this.#scheduler = scheduler
     scheduler.onEvent = (event) => {
       this.#recent.push(event)
@@ -29,7 +32,13 @@ export class Expectations {
 
   /** Runs until `done` or virtual time `limitMs`. @throws the first failure. */
   async until(done: () => boolean, limitMs: number): Promise<boolean> {
-    const reached = await this.#scheduler.run(() => this.#failure !== undefined || done(), limitMs)
+    let pollAt = 0
+    const poll = (): boolean => {
+      if (this.#scheduler.now < pollAt) return false
+      pollAt = this.#scheduler.now + this.#pollMs
+      return done()
+    }
+    const reached = await this.#scheduler.run(() => this.#failure !== undefined || poll(), limitMs)
     if (this.#failure !== undefined) throw this.#failure
     return reached
   }

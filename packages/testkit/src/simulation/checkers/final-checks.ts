@@ -13,12 +13,7 @@ import { oracleVerifier } from '../world/oracle-verifier.ts'
 import { type SimulatedReplica } from '../world/simulated-replica.ts'
 import { type WorkloadWorld } from '../actors/workload.ts'
 
-export async function checkDisk(
-  replica: SimulatedReplica,
-  fleet: Pick<Fleet, 'directory' | 'living' | 'membersOf'>,
-  { blueprint, counts, wire }: WorkloadWorld,
-): Promise<void> {
-  const { name, disk } = replica
+export async function searchDisk({ name, disk }: SimulatedReplica, { wire }: WorkloadWorld): Promise<void> {
   const folders = [disk, ...disk.groups.values()]
   for (const { state, stores } of folders) {
     for (const store of ['trail', 'wal'] as const) {
@@ -29,6 +24,14 @@ export async function checkDisk(
       wire.see(value, `${name} state`)
     }
   }
+}
+
+export async function auditDisk(
+  replica: SimulatedReplica,
+  fleet: Pick<Fleet, 'directory' | 'living' | 'membersOf'>,
+  { blueprint, counts }: WorkloadWorld,
+): Promise<void> {
+  const { name, disk } = replica
   const groups = groupsBeside(replica, fleet)
   const report = await auditTrail(trailFiles(await filesOf(disk.stores.trail)), {
     trustPolicy: blueprint.trustPolicy,

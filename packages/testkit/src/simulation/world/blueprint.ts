@@ -43,7 +43,7 @@ export const tellersNamespaces: readonly string[] = ['accounts', 'fees', 'stock'
 const circuit = 'sealed-amount-32'
 const eventMsMax = 3_600_000
 /** Low, so that there are many snapshots. */
-const snapshotEveryLeaves = 10
+const snapshotEveryLeaves = { oneLog: 10, manyLogs: 20 }
 /** Number of clients on the log. A run may revoke the last one. */
 const clientsMax = 4
 
@@ -145,7 +145,7 @@ async function makeBlueprint(size: number, rulesVersion: number, manyLogs: boole
     answerPossession: (claim) => possessionOf(nodeKeys[claim.index]!.answer, roles.answer, claim.cluster),
     operators: { threshold: 1, secretKeys: [operator.secretKey] },
     circuits: [{ id: circuit, r1cs: new Uint8Array(32).fill(1), verificationKey: trapdoor.verificationKey }],
-    limits: { snapshotEveryLeaves },
+    limits: { snapshotEveryLeaves: snapshotEveryLeaves[manyLogs ? 'manyLogs' : 'oneLog'] },
     rulesVersion,
     clock,
   })

@@ -17,6 +17,8 @@ const answerMsMax = 3_000
 /** A connection to a host without a listener, or to one that ends, fails after this time. */
 const resetMs = 5
 const tileBytesMax = 8192
+/** The size limit of an answer with several values. */
+const bytesMax = 1024 * 1024
 
 export interface LinkWorld {
   readonly scheduler: Scheduler
@@ -31,8 +33,16 @@ type Member = NonNullable<SimulatedReplica['running']>['member']
 /** @param member - the member of the log that the request names. Undefined if its replica has left the node. */
 type Ask<T> = (api: NodeApi, member: Member | undefined) => T | Promise<T>
 
-/** Dials as the client `process`. */
-export function simulatedDial({ scheduler, network, wire, at }: LinkWorld, process: SimulatedProcess): Dial {
+/**
+ * Dials as the client `process`.
+ * @param readsMany - the connections also have the calls that read several values. Without them the SDK asks for each value
+ * alone, and the replica's checkers see each answer.
+ */
+export function simulatedDial(
+  { scheduler, network, wire, at }: LinkWorld,
+  process: SimulatedProcess,
+  { readsMany = false } = {},
+): Dial {
   /** @param group - hex of the log's group; default: the root log. */
   const dial = (address: string, onFollowed: Parameters<Dial>[2], group?: string): Connection => {
     const replica = at(address)
@@ -91,7 +101,18 @@ export function simulatedDial({ scheduler, network, wire, at }: LinkWorld, proce
       })
     const tlsKey = replica === undefined ? undefined : publicKeyOf(replica.keys.tls)
     const readerOf = (sign: Parameters<Connection['cell']>[1]) => sign && { replica: undefined, ...sign(tlsKey) }
+    const manyValues: Pick<Connection, 'values' | 'list' | 'history' | 'confirm'> = {
+      values: (query, sign) =>
+        call('values', emptyBytes, (api) => api.values({ ...query, bytesMax, reader: readerOf(sign) })),
+      list: (query, sign) =>
+        call('list', query.prefix, (api) => api.list({ ...query, bytesMax, reader: readerOf(sign) })),
+      history: (query, sign) =>
+        call('history', query.key, (api) => api.history({ ...query, bytesMax, reader: readerOf(sign) })),
+      confirm: (query, sign) =>
+        call('confirm', emptyBytes, (api) => api.confirm!({ ...query, reader: readerOf(sign) })),
+    }
     const connection: Connection = {
+      ...(readsMany && manyValues),
       propose: (proposal) => call('propose', proposal.signed, (api) => api.propose(proposal), true),
       status: (query) =>
         call('status', emptyBytes, (api) => {

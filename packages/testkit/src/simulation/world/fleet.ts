@@ -87,6 +87,11 @@ export class Fleet {
     return this.#directory
   }
 
+  /** Whether several groups serve. The root log's entry has a successor. */
+  get isSplit(): boolean {
+    return this.directory.entries.filter(({ successors }) => successors === undefined).length > 1
+  }
+
   /** The replicas that must have a group, as the directory says. */
   membersOf({ members: { members } }: Pick<GroupEntry, 'members'>): readonly SimulatedReplica[] {
     const ids = members.map(({ peerId }) => toHex(peerId))

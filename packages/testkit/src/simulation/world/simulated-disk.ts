@@ -50,11 +50,15 @@ interface Operation {
   readonly tear: ((part: number) => void) | undefined
 }
 
+type Submit = <T>(effect: () => Promise<T>, tear?: (part: number) => void) => Promise<T>
+
 const sectorBytes = 512
 const doublewriteName = 'doublewrite'
 /** Milliseconds of one operation of a healthy disk. */
 const operationMsMin = 0.05
 const operationMsMax = 2
+/** The share of operations without a sync that a page cache completes at once. */
+const cacheHits = 0.9
 
 export class SimulatedDisk {
   readonly stores: Record<FileStore, MemoryDisk> = {
@@ -67,6 +71,8 @@ export class SimulatedDisk {
   readonly #records: Records = { head: undefined, joinNotes: [], applyNote: undefined, left: undefined }
   /** A snapshot has replaced the state, and the trail does not begin with it yet. */
   awaitsTrail = false
+  /** While the disk is healthy, most operations without a sync take no time, which saves most events of a run. */
+  hasPageCache = false
   /** Factor on the time of every operation. */
   slowness = 1
   hung = false
@@ -245,9 +251,11 @@ export class SimulatedDisk {
   files(process: SimulatedProcess, store: FileStore): MemoryDisk {
     const inner = this.stores[store]
     if (store === 'wal') this.#damagedLogFiles.clear()
-    const change = <T>(effect: () => Promise<T>, tear?: (part: number) => void): Promise<T> =>
+    const sync: Submit = (effect, tear) =>
       this.#submit(process, () => this.#guarded(inner, effect), { tear, changes: true })
-    const look = <T>(effect: () => Promise<T>): Promise<T> => this.#submit(process, effect, { changes: false })
+    const isCached = (): boolean => process.alive && this.#device.#hitsCache()
+    const change: Submit = (effect, tear) => (isCached() ? this.#guarded(inner, effect) : sync(effect, tear))
+    const look: Submit = (effect) => (isCached() ? effect() : this.#submit(process, effect, { changes: false }))
     return {
       ...inner,
       open: async (path, options = {}) => {
@@ -256,7 +264,7 @@ export class SimulatedDisk {
           inner.fault = () => undefined
           void plain.write(bytes, position)
         }
-        return this.#file(file, tear, look, change)
+        return this.#file(file, tear, { look, change, sync, write: options.durable === true ? sync : change })
       },
       readFile: (path) => look(() => inner.readFile(path)),
       list: (path) => look(() => inner.list(path)),
@@ -264,28 +272,32 @@ export class SimulatedDisk {
       rename: (from, to) => change(() => inner.rename(from, to)),
       remove: (path) => change(() => inner.remove(path)),
       removeDirectory: (path) => change(() => inner.removeDirectory(path)),
-      syncDirectory: (path) => change(() => inner.syncDirectory(path)),
+      syncDirectory: (path) => sync(() => inner.syncDirectory(path)),
     }
   }
 
   #file(
     file: DiskFile,
     tear: (bytes: Uint8Array, position: number) => void,
-    look: <T>(effect: () => Promise<T>) => Promise<T>,
-    change: <T>(effect: () => Promise<T>, tear?: (part: number) => void) => Promise<T>,
+    { look, change, sync, write }: Record<'look' | 'change' | 'sync' | 'write', Submit>,
   ): DiskFile {
     return {
       size: () => look(() => file.size()),
       read: (position, length) => look(() => file.read(position, length)),
       write: (bytes, position) =>
-        change(
+        write(
           () => file.write(bytes, position),
           (part) => tear(bytes.subarray(0, Math.ceil(bytes.length * part)), position),
         ),
       truncate: (size) => change(() => file.truncate(size)),
-      datasync: () => change(() => file.datasync()),
+      datasync: () => sync(() => file.datasync()),
       close: () => file.close(),
     }
+  }
+
+  #hitsCache(): boolean {
+    const isHealthy = !this.hung && this.slowness === 1 && this.countdown === undefined
+    return this.hasPageCache && isHealthy && this.#prng.chance(cacheHits)
   }
 
   /** On a full disk a write stores half of its bytes. */

@@ -62,6 +62,8 @@ export interface ReplicaWorld {
   readonly leaseMs: number
   /** Ticks without work after which a cluster falls asleep; 0: never. */
   readonly quiesceTicks: number
+  /** See {@link SimulatedDisk.hasPageCache}. */
+  readonly hasPageCache: boolean
   /** All replicas, by peer id in hex. */
   readonly replicas: () => ReadonlyMap<string, SimulatedReplica>
   /** The replica stopped by itself. `error` is undefined if it does not start. */
@@ -167,6 +169,7 @@ export class SimulatedReplica {
     this.#prng = prng
     this.cached = cached
     this.disk = new SimulatedDisk(world.scheduler, prng)
+    this.disk.hasPageCache = world.hasPageCache
   }
 
   /** Its process, if one runs. */
