@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { CommanderError } from 'commander'
 import { addAgent } from './commands/data/agent.ts'
+import { addBridge } from './bridge/bridge.ts'
 import { addAudit } from './commands/audit/audit.ts'
 import { addBackup } from './commands/cluster/backup.ts'
 import { addCeremony } from './commands/keys/ceremony.ts'
@@ -51,6 +52,7 @@ const dataCommands = [
   addErase,
   addResume,
   addAgent,
+  addBridge,
 ]
 const clusterCommands = [addUp, addDown, addStatus, addDoctor, addInit, addCluster, addNode, addBackup, addRestore]
 const accessCommands = [addClients, addJoin, addKeys, addOperators, addCeremony]

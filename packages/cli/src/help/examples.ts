@@ -161,6 +161,9 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog audit': ['cipherlog audit verify .cipherlog/nodes/1/data/trail'],
   'cipherlog audit verify': ['cipherlog audit verify .cipherlog/nodes/1/data/trail'],
   'cipherlog audit policy': ['cipherlog audit policy'],
+  'cipherlog bridge': ['cipherlog bridge in ORDERS orders'],
+  'cipherlog bridge in': ['cipherlog bridge in ORDERS orders --server tls://nats.example.org:4222'],
+  'cipherlog bridge out': ['cipherlog bridge out customers changes.customers --offsets consumers'],
   'cipherlog audit watch': ['cipherlog audit watch https://10.0.0.1:7443 --policy trust-policy.cbor'],
   'cipherlog audit evidence': ['cipherlog audit evidence split-view-3fa85f6457174562.json'],
   'cipherlog witness': [

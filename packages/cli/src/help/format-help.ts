@@ -12,7 +12,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, readonly string[]>
   cipherlog: {
     'Read and write': ['put', 'get', 'list', 'history', 'delete', 'append', 'add', 'read', 'log', 'watch'],
     'Manage data': ['namespaces', 'circuits', 'import', 'export', 'erase', 'resume'],
-    'Connect other programs': ['agent'],
+    'Connect other programs': ['agent', 'bridge'],
     'Run a cluster': ['up', 'down', 'status', 'doctor', 'init', 'cluster', 'node', 'backup', 'restore'],
     'Manage access and keys': ['clients', 'join', 'keys', 'operators', 'ceremony'],
     'Hold polls': ['trustees', 'polls'],

@@ -1,0 +1,35 @@
+import { utf8ToString } from '@cipherlog/core'
+import { suites } from '@cipherlog/format'
+import { expect, onTestFinished, test } from 'vitest'
+import { testWorld } from '@cipherlog/client/test-world'
+import { feedStream } from './feed-stream.ts'
+
+test('a feed repeats the entry that failed, leaves out rejected ones, and announces one that is too large', async () => {
+  const { operator, keyset, identity, connect } = await testWorld()
+  await operator.createNamespace({ name: 'offsets', machine: 'kv', suite: suites.hpkeXwing, keyset })
+  const log = await connect({ identity })
+  onTestFinished(() => log.close())
+  const orders = log.kv('orders')
+  const first = await orders.put('a', Uint8Array.of(255))
+  await expect(orders.put('a', 0, { ifAbsent: true })).rejects.toThrow()
+  const second = await orders.put('b', 2)
+  const large = await orders.put('c', 'x'.repeat(1000))
+
+  const sent: [id: string, message: object][] = []
+  const stop = new AbortController()
+  const publish = async (id: string, data: Uint8Array): Promise<void> => {
+    if (sent.push([id, JSON.parse(utf8ToString(data)) as object]) === 2) throw new Error('no answer')
+    if (id === large.position) stop.abort()
+  }
+  const options = { namespace: 'orders', offsets: 'offsets', signal: stop.signal, onPublished: () => {} }
+  const feed = () => feedStream(log, { subject: 'out', dataBytesMax: 500, publish }, options)
+  await expect(feed()).rejects.toThrow('no answer')
+  await feed()
+  expect(sent).toMatchObject([
+    [first.position, { position: first.position, op: 'put', name: 'a', value: 'ff' }],
+    [second.position, { value: 2 }],
+    [second.position, { value: 2 }],
+    [large.position, { problem: 'ERR_BRIDGE_MESSAGE' }],
+  ])
+  expect(sent[3]![1]).not.toHaveProperty('value')
+})
