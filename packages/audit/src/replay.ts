@@ -30,6 +30,8 @@ export interface ReplayResult {
   readonly state: State | undefined
   /** The ledger of that state. */
   readonly ledger: Ledger | undefined
+  /** The ledger after the last leaf, also if verdicts were taken on trust. Its registry and directory do not depend on bodies. */
+  readonly lastLedger: Pick<Ledger, 'registry' | 'directory'> | undefined
   /** Root of the tree at the last batch record that was replayed. */
   readonly rootHash: Uint8Array | undefined
   /** Roots in hex by tree size at each batch record, once the log has a directory. */
@@ -45,12 +47,13 @@ export async function replay(
   { size = checkpoint.size, onLeaf, ...start }: ReplayOptions,
 ): Promise<ReplayResult> {
   const ledger = new Replay(start, tools)
-  const result = (complete: boolean): ReplayResult => ({
+  const result = (complete: boolean, isAtEnd = complete): ReplayResult => ({
     leavesReplayed: ledger.leavesReplayed,
     proofsChecked: ledger.proofsChecked,
     complete: complete && ledger.quarantinedOnTrust.length === 0,
     state: complete ? ledger.state : undefined,
     ledger: complete ? ledger.ledger : undefined,
+    lastLedger: isAtEnd ? ledger.ledger : undefined,
     rootHash: ledger.rootHash,
     roots: ledger.roots,
     wrapDigests: ledger.wrapDigests,
@@ -87,7 +90,7 @@ export async function replay(
       'The leaf is recorded as quarantined, but this checkpoint does not cover the quarantine; audit a newer trail.'
     reader.remarks.finding('quarantine not covered yet', `leaf ${leaf}`, message)
   }
-  if (ledger.trustsVerdicts) return result(false)
+  if (ledger.trustsVerdicts) return result(false, true)
   // The first pass has checked the signed roots of smaller sizes.
   if (size < checkpoint.size) return result(true)
   const complete = ledger.rootHash !== undefined && equalBytes(ledger.rootHash, checkpoint.rootHash)

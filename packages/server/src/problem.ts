@@ -18,7 +18,7 @@ export const problemCodes = [
   // Outside witnesses.
   ...['witness-silent', 'witness-differs'],
   // Other services that a replica uses.
-  ...['archive-fails', 'token-fails'],
+  ...['archive-fails', 'mirror-fails', 'token-fails'],
   // Expiries.
   ...['key-due', 'certificate-ends', 'grant-ends'],
   'backup-late',

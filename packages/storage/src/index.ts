@@ -41,6 +41,8 @@ export {
   type StateStore,
 } from './state-store/state-store.ts'
 export { archiveMarkerPath } from './archive/archived-disk.ts'
+export { openMirror } from './archive/open-archive.ts'
+export { type MirroredLog, type MirroredLogs } from './archive/trail-mirror.ts'
 export { archivedDisk, openFileTrail, openMemoryTrail } from './trail/open-trail.ts'
 export { PackTable, packTableBytes } from './trail/pack.ts'
 export { loggedErasures, type LoggedErasures } from './trail/logged-erasures.ts'

@@ -66,7 +66,7 @@ export async function auditGroups(
   options: GroupOptions,
 ): Promise<AuditedGroups | undefined> {
   const { earlier, ends = [] } = options
-  const { ledger } = root
+  const { lastLedger: ledger } = root
   if (ledger?.directory === undefined) return undefined
   const { entries } = ledger.directory
   const audited = new Map(earlier)
@@ -93,7 +93,7 @@ export async function auditGroups(
 /** The end of each group's trail, by the group's id in hex. */
 export function endsOfGroups(root: ReplayResult, groups: AuditedGroups): ReadonlyMap<string, GroupEnd> {
   return new Map(
-    root.ledger!.directory!.entries.slice(1).map(({ group, successors }) => {
+    root.lastLedger!.directory!.entries.slice(1).map(({ group, successors }) => {
       const id = toHex(group)
       return [id, { hasEnded: successors !== undefined, ledger: groups.get(id)?.result?.ledger }]
     }),
@@ -159,7 +159,7 @@ async function auditGroup(
   entry: GroupEntry,
   { reader, note }: GivenTrail,
   { start, end }: { readonly start: BeginningGroup | undefined; readonly end: Seen | undefined },
-  { registry }: Ledger,
+  { registry }: Pick<Ledger, 'registry'>,
   { tools, erased, watchers, transactions }: GroupOptions,
 ): Promise<{ readonly report: AuditedGroup; readonly result?: ReplayResult }> {
   const { remarks } = reader

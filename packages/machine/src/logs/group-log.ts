@@ -175,6 +175,10 @@ export class GroupLog implements LogRole {
     return this.#stored.answered
   }
 
+  get attestedRootSize(): number {
+    return this.#stored.rootSize
+  }
+
   /** Whether the group has new members that the directory does not have yet, as far as the group knows. */
   get isMoving(): boolean {
     const { exchange } = this.#stored

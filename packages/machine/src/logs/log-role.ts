@@ -76,6 +76,8 @@ export interface LogRole {
   readonly openOrder: GroupEntry['order']
   /** The last order that the group has answered, and the leaf of the answer. */
   readonly answeredOrder: StoredGroup['answered']
+  /** The size of the root log in the newest attestation that the group has synced. */
+  readonly attestedRootSize: number
   /** Whether the group may not answer its order yet, because its right neighbour must end first. */
   readonly waitsForNeighbour: boolean
   /**

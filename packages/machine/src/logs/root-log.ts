@@ -27,6 +27,7 @@ export class RootLog implements LogRole {
   readonly attestedAt = undefined
   readonly openOrder = undefined
   readonly answeredOrder = undefined
+  readonly attestedRootSize = 0
   readonly waitsForNeighbour = false
   readonly isMoving = false
   readonly #registry: Registry

@@ -44,8 +44,9 @@ import { advertisedApi, localUrl, missingAddresses } from './config/own-addresse
 import { PeerTraces } from './telemetry/peer-traces.ts'
 import { createPeerTransport, type PeerTransport } from './peers/peers.ts'
 import { changedSettings, commonSettings, reloaded, type SettingsChange } from './config/reload.ts'
+import { mirroringOf } from './data/mirroring.ts'
 import { scrubbingOf } from './data/scrubbing.ts'
-import { trailArchiver, type TrailArchiver } from './data/trail-archiver.ts'
+import { trailArchiver } from './data/trail-archiver.ts'
 import { trailOfGroup, trailOfLog } from './api/trail-of-log.ts'
 import { openKeysUsedMarker } from './data/keys-used-marker.ts'
 import { createThreadedEvaluator } from './evaluator/vector-evaluator.ts'
@@ -143,9 +144,11 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
     if (options.processMetrics === true) monitorHost(context)
     const peers = await connectPeers(context, pipeline, network, opened)
     opened.defer(() => groups.stop())
-    const archiver = trailArchiver(context, groups, onFatal)
-    if (archiver !== undefined) opened.defer(() => archiver.stop())
-    opened.defer(startTicks(context, data.stores, groups, peers, archiver))
+    const copiers = [trailArchiver(context, groups, onFatal), mirroringOf(context, groups)].flatMap(
+      (each) => each ?? [],
+    )
+    for (const copier of copiers) opened.defer(() => copier.stop())
+    opened.defer(startTicks(context, data.stores, groups, peers, copiers))
     await pipeline.start()
     opened.add(witnessMember(context, member, onFatal))
     const { http, api } = await serveClients(context, pipeline, expiries, opened)
@@ -334,7 +337,7 @@ function startTicks(
   { wal, readOnly }: NodeData['stores'],
   groups: NodeGroups,
   peers: ConnectedPeers,
-  archiver: TrailArchiver | undefined,
+  copiers: readonly { tick(): void }[],
 ): () => Promise<void> {
   const { config, metrics, findings, diskSpace } = context
   const { root: member } = groups
@@ -344,7 +347,7 @@ function startTicks(
     peers.tick()
     diskSpace.tick()
     findings.tick()
-    archiver?.tick()
+    for (const copier of copiers) copier.tick()
     scrubbing?.tick().catch((error: unknown) => member.fail(error))
     metrics.damagedEntries.set(wal.holes(group0).length)
     metrics.commitIndex.set(member.replicator.status().commitIndex)

@@ -1,28 +1,15 @@
-import { execFileSync, spawn } from 'node:child_process'
-import { once } from 'node:events'
-import { mkdir, mkdtemp, rm } from 'node:fs/promises'
-import { type AddressInfo, createServer } from 'node:net'
+import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { setTimeout } from 'node:timers/promises'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { createFileDisk } from '../disk/file-disk.ts'
 import { type Archive, archivePieceBytes, folderArchive } from './archive.ts'
+import { hasMinio, minioSecrets as secrets, startMinio } from './s3/minio.fixture.ts'
 import { signedHeaders } from './s3/signature.ts'
 import { s3Archive } from './s3/s3-archive.ts'
 import { withoutZeros } from './without-zeros.ts'
 
-/** A real object store, if its program is there: `micromamba create -c conda-forge minio-server`. */
-const hasServer = ((): boolean => {
-  try {
-    execFileSync('minio', ['--version'])
-    return true
-  } catch {
-    return false
-  }
-})()
-const secrets = { region: 'us-east-1', accessKeyId: 'somebody', secretAccessKey: 'a secret for tests' }
 const credentials = () => Promise.resolve(secrets)
 
 let folder = ''
@@ -32,36 +19,8 @@ beforeAll(async () => {
 afterAll(() => rm(folder, { recursive: true }))
 
 async function startStore(): Promise<{ url: string; stop(): Promise<void> }> {
-  await mkdir(path.join(folder, 'store', 'bucket'), { recursive: true })
-  const probe = createServer().listen(0, '127.0.0.1')
-  await once(probe, 'listening')
-  const { port } = probe.address() as AddressInfo
-  probe.close()
-  const store = spawn('minio', ['server', '--address', `127.0.0.1:${port}`, path.join(folder, 'store')], {
-    env: {
-      ...process.env,
-      ...{ MINIO_ROOT_USER: secrets.accessKeyId, MINIO_ROOT_PASSWORD: secrets.secretAccessKey },
-      ...{ MINIO_BROWSER: 'off', MINIO_UPDATE: 'off' },
-    },
-    stdio: 'ignore',
-  })
-  onTestFinished(() => void store.kill())
-  const url = `http://127.0.0.1:${port}`
-  while (
-    !(await fetch(`${url}/minio/health/cluster`).then(
-      ({ ok }) => ok,
-      () => false,
-    ))
-  )
-    await setTimeout(100)
-  return {
-    url: `${url}/bucket/some/prefix`,
-    async stop() {
-      const ended = once(store, 'exit')
-      store.kill()
-      await ended
-    },
-  }
+  const store = await startMinio()
+  return { ...store, url: `${store.url}/bucket/some/prefix` }
 }
 
 async function expectArchive(archive: Archive): Promise<void> {
@@ -136,7 +95,4 @@ async function expectStore(): Promise<void> {
 test('an archive in a folder keeps whole files, and gives parts of them', () =>
   expectArchive(folderArchive(createFileDisk(folder), folder)))
 
-testUnless(needs('minio', hasServer))(
-  'an archive in an object store does the same, and leaves no versions',
-  expectStore,
-)
+testUnless(needs('minio', hasMinio))('an archive in an object store does the same, and leaves no versions', expectStore)

@@ -1,8 +1,9 @@
-/** Opens an archive by its location: the path of a folder, or the URL of a bucket. */
+/** Opens an archive or a mirror by its location: the path of a folder, or the URL of a bucket. */
 import { createFileDisk } from '../disk/file-disk.ts'
 import { type Archive, folderArchive } from './archive.ts'
 import { readCredentials } from './s3/credentials.ts'
 import { s3Archive } from './s3/s3-archive.ts'
+import { TrailMirror } from './trail-mirror.ts'
 import { withoutZeros } from './without-zeros.ts'
 
 /**
@@ -12,6 +13,12 @@ import { withoutZeros } from './without-zeros.ts'
 export function openArchive(location: string, signal?: AbortSignal): Archive {
   if (!isBucket(location)) return folderArchive(createFileDisk(location), location)
   return withoutZeros(s3Archive({ url: location, credentials: readCredentials, signal }), location)
+}
+
+/** As {@link openArchive}, in a bucket. */
+export function openMirror(url: string, signal: AbortSignal): TrailMirror {
+  // Without this, a browser or a CDN may pair a new checkpoint with an old pack.
+  return new TrailMirror(s3Archive({ url, credentials: readCredentials, signal, cacheControl: 'no-cache' }))
 }
 
 const isBucket = (location: string): boolean => /^https?:\/\//.test(location)

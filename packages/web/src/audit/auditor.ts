@@ -5,13 +5,14 @@
  * A running audit yields every few milliseconds, so that the user can browse the records meanwhile.
  */
 import { auditTrail, trailFiles, type AuditProgress, type AuditRemark, type TrailSource } from '@cipherlog/audit'
+import { mirroredTrails } from '@cipherlog/audit/mirror'
 import { CipherlogError, InvariantViolation } from '@cipherlog/core'
 import { type VerifyBeside } from '@cipherlog/crypto/signature'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { BrowsedLogs } from './browsed-logs.ts'
 import { findTrails, isOfTrail, identifyFile, seenIn, trustPolicyName, type FoundTrails } from './dropped-files.ts'
-import { httpTrail } from './http-trail.ts'
+import { httpTrail } from '@cipherlog/audit/http-trail'
 import { checkReceipt, type CheckedReceipt } from './receipt-steps.ts'
 import { type RowFilter } from './record-index.ts'
 import {
@@ -253,6 +254,8 @@ export class Auditor implements AuditThread {
       const onSilence = (why: string | undefined): void => emit({ type: 'silence', why })
       const options = { fetch, wait, signal, onSilence }
       const folder = url.endsWith('/') ? url : `${url}/`
+      const mirror = await mirroredTrails(folder, options)
+      if (mirror !== undefined) return mirror
       const beside = await trailsBeside(folder, options)
       return { ...beside, trail: httpTrail(folder, options) }
     }

@@ -37,7 +37,7 @@ export function startView(options: StartOptions): TemplateResult {
       <p role="status">${notice}</p>
     </section>
     <section class="card">
-      <h2>Or check a trail by its URL</h2>
+      <h2>Or check a trail or a mirror by its URL</h2>
       <form
         class="line"
         @submit=${(event: SubmitEvent) => {

@@ -8,8 +8,8 @@ import { type TrailSource } from '@cipherlog/audit'
 import { groupEntry } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openPolicyChain } from '@cipherlog/registry'
-import { boundedAnswer } from '../shell/bounded-answer.ts'
-import { httpTrail, type HttpTrailOptions } from './http-trail.ts'
+import { boundedAnswer } from '@cipherlog/audit/bounded-answer'
+import { httpTrail, type HttpTrailOptions } from '@cipherlog/audit/http-trail'
 import { trustIn } from './trust-in.ts'
 
 /** Nodes keep the list of groups below 10 MiB; checkpoints and policy chains are smaller. */

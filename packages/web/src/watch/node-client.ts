@@ -9,7 +9,7 @@ import {
   type PublishedGroups,
   type StatusResponse,
 } from '@cipherlog/api'
-import { boundedAnswer } from '../shell/bounded-answer.ts'
+import { boundedAnswer } from '@cipherlog/audit/bounded-answer'
 
 const answerMsMax = 8_000
 const textBytesMax = 4_194_304

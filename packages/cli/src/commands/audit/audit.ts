@@ -9,6 +9,7 @@ import { CipherlogError } from '@cipherlog/core'
 import { ownMachines } from '../../backup/own-machines.ts'
 import { clusterFiles, nodeFiles } from '../../cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
 import { readText, readTrustPolicy, unlessMissing } from '../../files.ts'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
@@ -35,7 +36,10 @@ export function addAudit(program: CliCommand): void {
     .description(
       'verify the signatures, tree, rules, verdicts and sums of a trail, offline. The exit code is 1 if it is not valid',
     )
-    .argument('<trail>', 'folder with the files of a trail, such as a copy of nodes/1/data/trail')
+    .argument(
+      '<trail>',
+      'folder with the files of a trail, such as a copy of nodes/1/data/trail; or the URL of a mirror',
+    )
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
     .option('--earlier <file>', 'a saved checkpoint that the trail must extend; may be repeated', collect, [])
     .option('--older <folder>', 'trail of an older generation, oldest first; may be repeated', collect, [])
@@ -52,36 +56,48 @@ export function addAudit(program: CliCommand): void {
     .option('--machines-dir <folder>', "the modules of applications' state machines; default: CIPHERLOG_MACHINES_DIR")
     .option('--files-only', 'check signatures, tree and digests, without recomputing verdicts and sums')
     .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
-      const [{ auditTrail }, { createWorkerVerifier, trailDirectory }, { withArchive }, { archiveMarkerPath }] =
-        await Promise.all([
-          import('@cipherlog/audit'),
-          import('@cipherlog/audit/node'),
-          import('./archived-source.ts'),
-          import('@cipherlog/storage'),
-        ])
+      const [
+        { auditTrail },
+        { createWorkerVerifier, trailDirectory },
+        { withArchive },
+        { archiveMarkerPath },
+        { TrailUrls },
+      ] = await Promise.all([
+        import('@cipherlog/audit'),
+        import('@cipherlog/audit/node'),
+        import('./archived-source.ts'),
+        import('@cipherlog/storage'),
+        import('./trail-urls.ts'),
+      ])
       const sourceOf = async (folder: string): Promise<TrailSource> => {
         const here = trailDirectory(folder)
         return options.archived === true ? withArchive(here, folder) : here
       }
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
-      for (const folder of [trail, ...options.older, ...options.group]) await requireDirectory(folder)
+      const isUrl = /^https?:\/\//.test(trail)
+      if (isUrl && !URL.canParse(trail)) throw new UsageError(`${trail} is not a valid URL.`)
+      for (const folder of [...(isUrl ? [] : [trail]), ...options.older, ...options.group])
+        await requireDirectory(folder)
       // Programs get a report for any folder. For a person it would list every file as unknown.
-      if (!output.json) requireTrail(trail, directory)
-      const groups = options.group.length === 0 ? await groupsBeside(trail) : options.group
+      if (!output.json && !isUrl) requireTrail(trail, directory)
+      const groups = options.group.length === 0 && !isUrl ? await groupsBeside(trail) : options.group
+      const urls = new TrailUrls(output)
+      const found = isUrl ? await urls.open(trail) : { trail: await sourceOf(trail), older: [], groups: [] }
       const earlier = await Promise.all(options.earlier.map(readCheckpoint))
       const machines = await ownMachines(options.machinesDir)
       const verifier = await createWorkerVerifier({ threads: Math.min(8, availableParallelism()) })
       try {
-        const report = await auditTrail(await sourceOf(trail), {
+        const report = await auditTrail(found.trail, {
           trustPolicy,
           verifier,
           earlier,
           machines,
-          olderGenerations: await Promise.all(options.older.map(sourceOf)),
-          groups: await Promise.all(groups.map(sourceOf)),
+          olderGenerations: options.older.length > 0 ? await Promise.all(options.older.map(sourceOf)) : found.older,
+          groups: [...found.groups, ...(await Promise.all(groups.map(sourceOf)))],
           replay: options.filesOnly !== true,
           onProgress: showAuditProgress(output),
         })
+        urls.requireAnswers()
         output.progress(undefined)
         output.result(report, formatReport(report))
         if (options.archived !== true && existsSync(join(trail, archiveMarkerPath))) {
@@ -162,6 +178,13 @@ export function formatReport(report: AuditReport): string {
       .map(([name, count]) => `${name} ${count}`)
       .join(', ') || 'none'
   const { transactions } = report
+  // A mirror has no bodies at all, which is a finding for every tile.
+  const [bodies, ...further] = report.findings.filter(({ code }) => code === 'bodies not available')
+  const findings = report.findings
+    .filter((finding) => !further.includes(finding))
+    .map((finding) =>
+      finding === bodies && further.length > 0 ? { ...finding, where: `${finding.where} and further files` } : finding,
+    )
   const cosigned = report.cosignedAt === undefined ? 'never' : new Date(report.cosignedAt * 1000).toISOString()
   return [
     `trail     ${report.origin ?? `of cluster ${report.cluster ?? 'unknown'}, without a valid checkpoint`}`,
@@ -178,7 +201,7 @@ export function formatReport(report: AuditReport): string {
     ...(transactions === undefined
       ? []
       : [`commits   ${transactions.committed} across groups, ${transactions.whole} applied whole`]),
-    ...report.findings.map(({ code, where, message }) => `finding   ${code}, ${where}: ${message}`),
+    ...findings.map(({ code, where, message }) => `finding   ${code}, ${where}: ${message}`),
     ...report.problems.map(({ code, where, message }) => `PROBLEM   ${code}, ${where}: ${message}`),
     !report.valid ? 'NOT VALID' : report.complete ? 'valid' : 'valid, as far as it could be checked: see the findings',
   ].join('\n')

@@ -66,6 +66,12 @@ const reachable = address.refine(({ host, port }) => !isWildcard(host) && port !
 const path = z.string().min(1)
 const count = (min: number, max: number) => z.int().min(min).max(max)
 const apiUrl = z.string().regex(/^https:\/\/[^\s/]+$/, 'the base URL of an API looks like https://host:port')
+const bucketUrl = z
+  .string()
+  .regex(
+    /^https?:\/\/[^\s/@]+\/[^\s?#]+$/,
+    'must be the URL of a bucket without credentials, such as https://s3.example.org/bucket',
+  )
 const archiveLocation = z.string().refine((text) => isAbsolute(text) || /^https?:\/\/[^/]+\/./.test(text), {
   message: 'must be the absolute path of a folder, or the URL of a bucket, such as https://s3.example.org/bucket',
 })
@@ -128,6 +134,13 @@ const schema = z.strictObject({
     .refine(({ location, place }) => location !== undefined || place !== undefined, {
       path: ['location'],
       message: 'is missing; set it in the file, with --archive-location or CIPHERLOG_ARCHIVE_LOCATION',
+    })
+    .readonly()
+    .optional(),
+  mirror: z
+    .strictObject({
+      location: bucketUrl,
+      interval_ms: count(1000, 86_400_000).default(60_000),
     })
     .readonly()
     .optional(),
@@ -209,6 +222,8 @@ export interface NodeConfig {
   }
   /** `place` is the setting `archive.location`, to which old files of the trails move. The newest `keepLeaves` stay. */
   readonly archive?: { readonly place: string; readonly keepLeaves: number } | undefined
+  /** The bucket that receives the public files of the trails, and the pause between two updates. */
+  readonly mirror?: { readonly location: string; readonly intervalMs: number } | undefined
   readonly log: Pick<LoggerOptions, 'level' | 'pretty' | 'file' | 'fileBytesMax'>
   readonly tuning: {
     readonly tickMs: number
@@ -279,6 +294,8 @@ export const configKeys: readonly ConfigKey[] = [
   key('archive.place', 'text', '<place>', 'deprecated name of archive.location'),
   key('archive.location', 'text', '<folder|url>', 'folder or bucket to which old files of the trail move'),
   key('archive.keep_leaves', 'integer', '<n>', 'newest leaves of each log whose files stay'),
+  key('mirror.location', 'text', '<url>', 'bucket that receives the public part of the trail, for auditors'),
+  key('mirror.interval_ms', 'integer', '<ms>', 'pause between two updates of that mirror'),
   key('log.level', 'text', '<level>', `one of ${logLevels.join(', ')}`),
   key('log.pretty', 'boolean', '<true|false>', 'log text for people instead of JSON'),
   key('log.file', 'path', '<file>', 'where the log goes; default: standard error'),
@@ -583,6 +600,7 @@ function toNodeConfig(data: z.infer<typeof schema>): NodeConfig {
     ...(data.archive && {
       archive: { place: (data.archive.location ?? data.archive.place)!, keepLeaves: data.archive.keep_leaves },
     }),
+    ...(data.mirror && { mirror: { location: data.mirror.location, intervalMs: data.mirror.interval_ms } }),
     log: {
       level: data.log.level,
       pretty: data.log.pretty,

@@ -26,6 +26,8 @@ const others: Readonly<Record<string, string>> = {
   'archive.place': '/cheap',
   'archive.location': '/cheap',
   'archive.keep_leaves': '5000',
+  'mirror.location': 'https://s3.test/bucket',
+  'mirror.interval_ms': '5000',
   witnesses,
   witnesses_required: '1',
 }
@@ -40,6 +42,7 @@ test('every setting that changed is named, as applied or as one for a restart, a
     if (path.startsWith('tls.')) Object.assign(flags, { 'tls.cert_file': '/cert', 'tls.key_file': '/key' })
     if (path === 'witnesses_required') Object.assign(flags, { witnesses })
     if (path === 'archive.keep_leaves') Object.assign(flags, { 'archive.place': '/cheap' })
+    if (path === 'mirror.interval_ms') Object.assign(flags, { 'mirror.location': others['mirror.location'] })
     const after = await load(flags)
     const change = changedSettings(before, after)
     expect([...change.applied, ...change.needRestart], path).toContain(path.replace('.place', '.location'))

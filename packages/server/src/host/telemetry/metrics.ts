@@ -101,6 +101,7 @@ export function createMetrics(options: { readonly process: boolean }) {
     snapshotsDiscarded: counter('snapshots_discarded_total', 'Snapshots, or parts, that were wrong.', ['problem']),
     trailFrom: gauge('trail_from', 'First leaf whose trail files are here.'),
     archiveFailures: counter('archive_failures_total', 'Moves, reads and removals in the archive that have failed.'),
+    mirrorFailures: counter('mirror_failures_total', 'Updates of the mirror of the trail that have failed.'),
     groupHasLeader: ofGroup('has_leader', '1 if this replica knows a leader of the group.'),
     groupIsLeader: ofGroup('is_leader', '1 if this replica leads the group.'),
     groupTreeSize: ofGroup('tree_size', 'Leaves of the tree of the group.'),

@@ -23,6 +23,8 @@ export interface S3Options {
   readonly credentials: () => Promise<S3Credentials>
   /** Ends all requests. */
   readonly signal?: AbortSignal | undefined
+  /** The header Cache-Control, with which the bucket serves the objects that are written. */
+  readonly cacheControl?: string
   readonly answerMsMax?: number
   readonly pausesMs?: readonly number[]
 }
@@ -71,6 +73,8 @@ async function sendOnce(options: S3Options, { method, path, query = {}, range, b
     .join('&')
   const own: Record<string, string> =
     range === undefined ? {} : { range: `bytes=${range.start}-${range.start + range.length - 1}` }
+  if (options.cacheControl !== undefined && (method === 'PUT' || method === 'POST'))
+    own['cache-control'] = options.cacheControl
   const headers = signedHeaders({ method, url, headers: own }, await credentials(), new Date())
   const late = new AbortController()
   const allow = (bytes: number) =>

@@ -1,13 +1,12 @@
 /**
- * A trail on a web server: a node's `/trail/`, or a copy on any static host.
+ * A trail on a web server: a node's `/trail/`, a log in its mirror, or a copy on any static host.
  *
  * A web server does not list its files. Their names follow from the size in the checkpoint, and each is fetched when the
  * audit reaches it. The server is trusted no more than a copied folder.
  *
  * An unreachable server does not make the trail invalid. The audit waits for it.
  */
-import { CipherlogError, utf8ToString } from '@cipherlog/core'
-import { type TrailFile, type TrailSource } from '@cipherlog/audit'
+import { CipherlogError, utf8, utf8ToString } from '@cipherlog/core'
 import {
   bodyPath,
   bundlePath,
@@ -18,7 +17,8 @@ import {
   tilePath,
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
-import { AnswerTooLong, boundedAnswer } from '../shell/bounded-answer.ts'
+import { type TrailFile, type TrailSource } from '../trail-source.ts'
+import { AnswerTooLong, boundedAnswer } from './bounded-answer.ts'
 
 /** Bytes that one request asks for. Most files have fewer. */
 const pieceBytes = 4_194_304
@@ -29,7 +29,7 @@ const heldBytesMax = 134_217_728
 /** Tiles that are fetched before the audit asks for them. */
 const tilesAhead = 2
 /** Above this number the list of files alone would fill the memory of a browser. */
-const leavesMax = 16_777_216
+const browserLeavesMax = 16_777_216
 const waitMsMax = 10_000
 
 export interface HttpTrailOptions {
@@ -40,6 +40,14 @@ export interface HttpTrailOptions {
   readonly wait: (ms: number, signal: AbortSignal) => Promise<void>
   /** Called when the server stops answering, and with undefined when it answers again. */
   readonly onSilence: (why: string | undefined) => void
+  /** A longer trail is refused. Default: the limit of a browser. */
+  readonly leavesMax?: number
+}
+
+/** The notes of a log, from the index of a mirror. */
+export interface MirroredNotes {
+  readonly checkpoint: string
+  readonly witnessed: string | undefined
 }
 
 /** The beginning of a file, and how long the file is. */
@@ -48,17 +56,21 @@ interface Piece {
   readonly fileBytes: number
 }
 
-/** @param url - the URL of the folder that holds `checkpoint`. */
-export function httpTrail(url: string, options: HttpTrailOptions): TrailSource {
-  return new HttpTrail(url.endsWith('/') ? url : `${url}/`, options)
+/**
+ * @param url - the URL of the folder that holds `checkpoint`.
+ * @param mirrored - replaces the notes in that folder, which then has no bodies.
+ */
+export function httpTrail(url: string, options: HttpTrailOptions, mirrored?: MirroredNotes): TrailSource {
+  return new HttpTrail(url.endsWith('/') ? url : `${url}/`, options, mirrored)
 }
 
 class HttpTrail implements TrailSource {
   readonly #url: string
   readonly #options: HttpTrailOptions
+  readonly #mirrored: MirroredNotes | undefined
   #files: Promise<readonly TrailFile[]> | undefined
   #listed: ReadonlySet<string> = new Set()
-  /** Files that may change while the log grows, as they were first fetched. */
+  /** Files that may change or vanish while the log grows, as they were first fetched. */
   readonly #kept = new Map<string, Piece>()
   #growing: readonly string[] = []
   /** The least recently used piece comes first. */
@@ -67,7 +79,8 @@ class HttpTrail implements TrailSource {
   readonly #missing = new Set<string>()
   readonly #underWay = new Map<string, Promise<Piece | undefined>>()
 
-  constructor(url: string, options: HttpTrailOptions) {
+  constructor(url: string, options: HttpTrailOptions, mirrored: MirroredNotes | undefined) {
+    this.#mirrored = mirrored
     this.#url = url
     this.#options = options
   }
@@ -78,8 +91,13 @@ class HttpTrail implements TrailSource {
   }
 
   async #list(): Promise<readonly TrailFile[]> {
+    const mirrored = this.#mirrored
+    const notes = { checkpoint: mirrored?.checkpoint, 'checkpoint.witnessed': mirrored?.witnessed }
+    for (const [path, text] of Object.entries(notes)) {
+      if (text !== undefined) this.#kept.set(path, { bytes: utf8(text), fileBytes: utf8(text).length })
+    }
     // The chain is fetched after the checkpoint, so it covers what the checkpoint does.
-    for (const path of ['checkpoint', 'checkpoint.witnessed', 'policy-chain']) {
+    for (const path of [...(mirrored ? [] : Object.keys(notes)), 'policy-chain']) {
       const piece = await this.#fetchPiece(path)
       if (piece !== undefined) this.#kept.set(path, piece)
     }
@@ -87,10 +105,10 @@ class HttpTrail implements TrailSource {
     if (note === undefined) {
       throw sourceError(`${this.#url} has no file named "checkpoint". Enter the address of the folder that contains it`)
     }
-    const size = sizeOfNote(note)
-    const paths = pathsOfTree(size)
+    const size = sizeOfNote(note, this.#options)
+    const paths = pathsOfTree(size).filter((path) => mirrored === undefined || !path.startsWith('tile/body/'))
     const last = Math.floor(size / tileWidthMax)
-    this.#growing = [bundlePath(last), bodyPath(last)]
+    this.#growing = [bundlePath(last), bodyPath(last), ...paths.filter((path) => path.includes('.p/'))]
     this.#listed = new Set(paths)
     return [
       ...[...this.#kept].map(([path, { fileBytes }]) => ({ path, bytes: fileBytes })),
@@ -106,7 +124,7 @@ class HttpTrail implements TrailSource {
     const piece = await this.#piece(path)
     if (piece === undefined) throw sourceError(`${path} is no longer there`)
     if (start + length <= piece.bytes.length) return piece.bytes.slice(start, start + length)
-    const { status, bytes } = await this.#fetch(path, start, length)
+    const { status, bytes } = await fetchRange(this.#url, path, { start, length }, this.#options)
     if (status === 206) return bytes
     if (status === 200) return bytes.slice(start, start + length)
     throw sourceError(`${path} is no longer there (status ${status})`)
@@ -163,52 +181,63 @@ class HttpTrail implements TrailSource {
   }
 
   async #fetchPiece(path: string): Promise<Piece | undefined> {
-    const { status, bytes, fileBytes } = await this.#fetch(path, 0, pieceBytes)
+    const { status, bytes, fileBytes } = await fetchRange(
+      this.#url,
+      path,
+      { start: 0, length: pieceBytes },
+      this.#options,
+    )
     if (status === 404 || status === 410) return undefined
+    // This is how a bucket that may not be listed answers for a missing file.
+    if (status === 403 && this.#mirrored !== undefined) return undefined
+    if (status === 206 && fileBytes === undefined && bytes.length === pieceBytes) {
+      throw sourceError(`The size of ${path} is unknown; the server's CORS rule must expose the header Content-Range`)
+    }
     // An empty file has no first byte.
     if (status === 416) return { bytes: new Uint8Array(), fileBytes: 0 }
     if (status === 200 || status === 206) return { bytes, fileBytes: fileBytes ?? bytes.length }
     throw sourceError(`The server refuses ${path} (status ${status})`)
   }
+}
 
-  async #fetch(
-    path: string,
-    start: number,
-    length: number,
-  ): Promise<{ readonly status: number; readonly bytes: Uint8Array; readonly fileBytes: number | undefined }> {
-    const { fetch, signal, wait, onSilence } = this.#options
-    const headers = { range: `bytes=${start}-${start + length - 1}` }
-    for (let waitMs = 500; ; waitMs = Math.min(waitMsMax, waitMs * 2)) {
-      let why: string
-      try {
-        const response = await fetch(this.#url + path, { headers, signal, credentials: 'omit' })
-        const { status } = response
-        if (status < 500 && status !== 429) {
-          const bounded = boundedAnswer(response, status === 206 ? length : fileBytesMax)
-          const bytes = new Uint8Array(await bounded.arrayBuffer())
-          onSilence(undefined)
-          const total = /\/(\d+)$/.exec(response.headers.get('content-range') ?? '')?.[1]
-          return { status, bytes, fileBytes: total === undefined ? undefined : Number(total) }
-        }
-        why = `status ${status}`
-      } catch (error) {
-        if (error instanceof AnswerTooLong) throw sourceError(`The server sent more of ${path} than was requested`)
-        // Browsers report every failure of a connection, a certificate or CORS as a TypeError.
-        if (!(error instanceof TypeError)) throw error
-        why = 'no answer'
+/** Repeats the request until the server answers. */
+export async function fetchRange(
+  url: string,
+  path: string,
+  { start, length }: { readonly start: number; readonly length: number },
+  { fetch, signal, wait, onSilence }: HttpTrailOptions,
+): Promise<{ readonly status: number; readonly bytes: Uint8Array; readonly fileBytes: number | undefined }> {
+  const headers = { range: `bytes=${start}-${start + length - 1}` }
+  for (let waitMs = 500; ; waitMs = Math.min(waitMsMax, waitMs * 2)) {
+    let why: string
+    try {
+      const response = await fetch(url + path, { headers, signal, credentials: 'omit' })
+      const { status } = response
+      if (status < 500 && status !== 429) {
+        const bounded = boundedAnswer(response, status === 206 ? length : fileBytesMax)
+        const bytes = new Uint8Array(await bounded.arrayBuffer())
+        onSilence(undefined)
+        const total = /\/(\d+)$/.exec(response.headers.get('content-range') ?? '')?.[1]
+        return { status, bytes, fileBytes: total === undefined ? undefined : Number(total) }
       }
-      onSilence(why)
-      await wait(waitMs, signal)
-      signal.throwIfAborted()
+      why = `status ${status}`
+    } catch (error) {
+      if (error instanceof AnswerTooLong) throw sourceError(`The server sent more of ${path} than was requested`)
+      // Browsers report every failure of a connection, a certificate or CORS as a TypeError.
+      if (!(error instanceof TypeError)) throw error
+      why = 'no answer'
     }
+    onSilence(why)
+    await wait(waitMs, signal)
+    signal.throwIfAborted()
   }
 }
 
-function sizeOfNote(note: Uint8Array): number {
+function sizeOfNote(note: Uint8Array, { leavesMax = browserLeavesMax }: HttpTrailOptions): number {
   const { size } = parseCheckpoint(parseNote(utf8ToString(note)).text)
   if (size <= leavesMax) return size
   throw sourceError(
-    `A browser checks up to ${leavesMax} leaves, and this trail has ${size}; use cipherlog audit verify`,
+    `The trail has ${size} leaves, and at most ${leavesMax} are read over HTTP here; use cipherlog audit verify on a copy`,
   )
 }
 
