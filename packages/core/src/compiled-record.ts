@@ -33,7 +33,6 @@ export function compiledWhenHot<T>(fields: readonly FieldShape[], general: Codec
 
 function compiled<T>(fields: readonly FieldShape[], general: Functions<T>): Functions<T> {
   try {
-    // oxlint-disable-next-line typescript/no-implied-eval -- see the invariants
     const make = new Function('general', ...fields.map((_, i) => `codec${i}`), sourceOf(fields))
     return (make as (...codecs: unknown[]) => Functions<T>)(general, ...fields.map(({ codec }) => codec))
   } catch (error) {
