@@ -30,6 +30,7 @@ const promises = Object.values({
   'the manual': 'slow/coding-guide',
   polls: 'slow/polls',
   'the status page': 'slow/page',
+  'a vote in a browser': 'slow/browser',
   'all features together': 'slow/model',
   'the same with real processes': 'faults/model',
 }).map((name) => `test/${name}.test.ts`)

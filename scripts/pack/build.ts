@@ -70,7 +70,7 @@ export async function buildMain(out: string = dist): Promise<void> {
 
   // Manifests that programs read beside their sources: versions, and which implementation `#sha256` and its like stand
   // for.
-  for (const name of ['cli', 'crypto', 'server']) {
+  for (const name of ['cli', 'client', 'crypto', 'server']) {
     const { version, imports } = await readJson<Manifest>(`packages/${name}/package.json`)
     const built = imports && (JSON.parse(JSON.stringify(imports).replaceAll('.ts"', '.js"')) as Manifest['imports'])
     const manifest = { type: 'module', version, ...(built === undefined ? {} : { imports: built }) }
@@ -83,6 +83,8 @@ export async function buildMain(out: string = dist): Promise<void> {
   // Imported late, because it needs a bundler, which an installation of the prover alone does not have.
   const { writeBundle } = await import('./bundle.ts')
   await writeBundle(out, { ...Object.fromEntries(inputs), command: 'packages/cli/src/main.js' })
+  const { writeBrowserBundle } = await import('./browser.ts')
+  await writeBrowserBundle(out)
   const mains = {
     'packages/cli/bin/cipherlog.js': `${bundleFolder}/command.js`,
     'packages/server/bin/cipherlog-node.js': 'packages/server/src/main.js',

@@ -85,7 +85,7 @@ const httpWithoutWebSocket: Plugin = {
 }
 
 /** The name, version and licence of each library that the modules belong to. */
-async function noticesOf(modules: readonly string[]): Promise<string> {
+export async function noticesOf(modules: readonly string[]): Promise<string> {
   const libraryOf = (file: string) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file.replaceAll('\\', '/'))?.[0]
   const notices: string[] = []
   for (const [folder, files] of Map.groupBy(modules, libraryOf)) {

@@ -13,19 +13,25 @@ export const dist: string = join(root, 'dist')
 /** The folder of the bundle in a built `dist`. */
 export const bundleFolder = 'bundle'
 
+/** The folder of the bundle for browsers in `dist`. */
+export const browserFolder = 'browser'
+
 export interface Entry {
   /** As in `exports`. */
   readonly name: string
   /** From the root of the repository. */
   readonly source: string
+  /** Whether the entry is also built for browsers. */
+  readonly inBrowsers?: boolean
 }
 
 /** The entries for applications, which docs/reference/api describes. */
 export const publicEntries: readonly Entry[] = [
-  { name: '.', source: 'packages/client/src/index.ts' },
-  { name: './merging', source: 'packages/client/src/merging/index.ts' },
+  { name: '.', source: 'packages/client/src/index.ts', inBrowsers: true },
+  { name: './verify', source: 'packages/client/src/verify/index.ts', inBrowsers: true },
+  { name: './merging', source: 'packages/client/src/merging/index.ts', inBrowsers: true },
   { name: './placement', source: 'packages/placement/src/choices/index.ts' },
-  { name: './operator', source: 'packages/client/src/operator/index.ts' },
+  { name: './operator', source: 'packages/client/src/operator/index.ts', inBrowsers: true },
   { name: './audit', source: 'packages/audit/src/node.ts' },
   { name: './server', source: 'packages/server/src/index.ts' },
   { name: './cluster', source: 'packages/cli/src/cluster/index.ts' },
@@ -59,16 +65,25 @@ export const bundledFileOf = (entry: Entry): string => fileOf(entry).replaceAll(
 export function manifestEntries(): { exports: Record<string, unknown>; bin: Record<string, string> } {
   const exports = [...publicEntries, ...proverEntries].map((entry): [string, unknown] => [
     entry.name,
-    { types: `./dist/${fileOf(entry)}.d.ts`, default: `./dist/${fileOf(entry)}.js` },
+    {
+      types: `./dist/${fileOf(entry)}.d.ts`,
+      ...(entry.inBrowsers && { browser: `./dist/${browserFolder}/${fileOf(entry)}.js` }),
+      default: `./dist/${fileOf(entry)}.js`,
+    },
   ])
   const bin = commands.map(({ name }): [string, string] => [name, `./dist/bin/${name}.js`])
   return { exports: Object.fromEntries(exports), bin: Object.fromEntries(bin) }
 }
 
 /** For a checkout: everything leads to the sources. */
-export async function writeSourceEntries(): Promise<void> {
-  await rm(dist, { recursive: true, force: true })
-  await writeEntries(dist, root, (entry) => ({ code: entry.source, types: entry.source }))
+export async function writeSourceEntries(out: string = dist): Promise<void> {
+  await rm(out, { recursive: true, force: true })
+  await writeEntries(out, root, (entry) => ({ code: entry.source, types: entry.source }))
+  await mkdir(join(out, browserFolder))
+  for (const entry of publicEntries.filter(({ inBrowsers }) => inBrowsers)) {
+    const file = join(out, browserFolder, `${fileOf(entry)}.js`)
+    await writeFile(file, `export * from '${pathTo(file, join(root, entry.source))}'\n`)
+  }
 }
 
 /** For a package: the code leads to the bundle in `out`, and the types to the declarations there. */

@@ -5,7 +5,8 @@
 import { createHash } from 'node:crypto'
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { rolldown, type Plugin } from 'rolldown'
+import { rolldown } from 'rolldown'
+import { sealInside, withoutNode } from './browser.ts'
 import { root } from './entries.ts'
 
 const folder = join(root, 'packages/web')
@@ -28,30 +29,12 @@ export async function buildPage(): Promise<void> {
   await writeFile(join(dist, 'cipherlog.html'), inOneFile(files))
 }
 
-/** The BFV library fetches its WebAssembly from beside itself. A script from a Blob has nothing beside it. */
-const sealInside: Plugin = {
-  name: 'seal-inside',
-  resolveId(name) {
-    if (name === 'node-seal/allows') return `\0${name}`
-    // The library imports this module only under Node.
-    return name === 'module' ? { id: name, external: true } : null
-  },
-  async load(id) {
-    if (id !== '\0node-seal/allows') return null
-    const library = join(root, 'node_modules/node-seal/dist/seal_allows')
-    const wasm = await readFile(`${library}.wasm`, 'base64')
-    return `import create from ${JSON.stringify(`${library}.js`)}
-      const wasmBinary = () => Uint8Array.from(atob('${wasm}'), (character) => character.charCodeAt(0))
-      export default () => create({ wasmBinary: wasmBinary(), locateFile: (path) => path })`
-  },
-}
-
 /** One script without imports. */
 async function bundle(source: string): Promise<string> {
   const bundle = await rolldown({
     input: join(folder, source),
     platform: 'browser',
-    plugins: [sealInside],
+    plugins: [sealInside, withoutNode],
     // A script from a Blob has no URL.
     transform: { define: { 'import.meta': '{}' } },
   })

@@ -150,7 +150,7 @@ test('the SDK starts from the bundle, which shares its classes among the entries
     const shared = sdk.CipherlogError === (await import('cipherlog/internal/core')).CipherlogError
     console.log(JSON.stringify({ libraries, separate, shared }))`,
   )
-  expect(JSON.parse(await shell('node loaded.mjs'))).toEqual({ libraries: ['node-seal'], separate: [], shared: true })
+  expect(JSON.parse(await shell('node loaded.mjs'))).toEqual({ libraries: [], separate: [], shared: true })
   const notices = await readFile(join(app, 'node_modules/cipherlog/dist/bundle/NOTICES.txt'), 'utf8')
   expect(notices).toMatch(/^zod \S+, MIT\n\nMIT License$/m)
   expect(notices).toMatch(/^mlkem \S+, MIT$/m)

@@ -60,7 +60,7 @@ test('the main entry reaches no module of Node, and not merkletreejs, which need
 
 test('sealing reaches no module of Node either, nor the binary for it', () => {
   const { sources, modules } = reach(join(packages, 'crypto/src/seal/index.ts'))
-  expect([...sources]).toContainEqual(expect.stringContaining('symmetric-unsupported.ts'))
+  expect([...sources]).toContainEqual(expect.stringContaining('symmetric-noble.ts'))
   expect([...sources]).not.toContainEqual(expect.stringContaining('native.ts'))
   expect(ofNode(modules)).toEqual([])
 })

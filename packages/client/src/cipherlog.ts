@@ -17,6 +17,7 @@ import {
 } from '@cipherlog/core'
 import { type TrustPolicy } from '@cipherlog/format'
 import { type DefinedMachine, type MachineDefinition } from '@cipherlog/registry'
+import { defaultDial, environmentVariable, importClusterFolder } from '#runtime'
 import { Envelopes } from './keys/envelopes.ts'
 import { checkedIdentity, checkMayWrite, LiveIdentity, type Identity } from './keys/identity.ts'
 import { Keyring } from './keys/keyring.ts'
@@ -26,8 +27,7 @@ import { LowLevel } from './low-level.ts'
 import { checkArgument, checkOptions } from './model/arguments.ts'
 import { type Value } from './model/content.ts'
 import { withDeadline, type CallOptions } from './model/deadline.ts'
-import { type TlsTrust } from './node/http2-session.ts'
-import { nodeDial } from './node/node-connection.ts'
+import type { TlsTrust } from './node/http2-session.ts'
 import { type AppliedEvent } from './operator/operator.ts'
 import { optionKinds } from './option-kinds.ts'
 import { Poll } from './polls/poll.ts'
@@ -117,7 +117,8 @@ export interface ConnectOptions {
   /**
    * How replicas are authenticated. The default, `{ kind: 'pinned' }`, accepts the TLS keys that operators have listed
    * on the log. Use `{ kind: 'ca' }` for clusters with certificates from a CA. Verification never depends on this
-   * option. It only decides whether an eavesdropper can see names of namespaces, sizes and times.
+   * option. It only decides whether an eavesdropper can see names of namespaces, sizes and times. A browser always
+   * uses its own CAs.
    */
   readonly tls?: TlsTrust | undefined
   /**
@@ -141,7 +142,7 @@ export interface ConnectOptions {
    * Default: 0, which proves in the calling thread and blocks it for each proof.
    */
   readonly proofThreads?: number | undefined
-  /** Replaces the default transport, HTTP/2 over TLS. */
+  /** Replaces the default transport: HTTP/2 over TLS, or `fetch` in a browser. */
   readonly dial?: Dial | undefined
   /** Default: the system clock. A clock without `after` uses the system's timers. */
   readonly clock?: (Clock & Partial<TimedClock>) | undefined
@@ -285,8 +286,8 @@ export class Cipherlog {
     checkOptions('open', options, optionKinds.open)
     const { passphrase, ...others } = options
     // Loaded here, so that applications with their own keyring do not load a parser for profiles.
-    const { openFolder } = await import('./node/cluster-folder.ts')
-    const found = await openFolder(folder ?? process.env['CIPHERLOG_DIR'] ?? '.cipherlog', passphrase)
+    const { openFolder } = await importClusterFolder()
+    const found = await openFolder(folder ?? environmentVariable('CIPHERLOG_DIR') ?? '.cipherlog', passphrase)
     const { endpoints = found.endpoints, memory = found.memory, tls = found.tls } = others
     return Cipherlog.connect({ ...others, ...found, endpoints, memory, tls })
   }
@@ -308,7 +309,7 @@ export class Cipherlog {
     const clock = timed(options.clock ?? systemClock)
     const { registryMaxAgeMs = 60_000, readMsMax = readMsMaxDefault } = options
     const witnessed = trustPolicy.witnessesRequired > 0
-    const dial = options.dial ?? nodeDial(options.tls ?? { kind: 'pinned' }, { witnessed })
+    const dial = options.dial ?? defaultDial(options.tls, { witnessed })
     const replicas = new Replicas({ endpoints, dial, clock, random, readMsMax, onConnection: options.onConnection })
     const view = new RegistryView({
       replicas,

@@ -48,6 +48,8 @@ export interface TestClusterOptions {
   readonly limits?: Partial<Limits>
   /** Rules that the log begins with; default: the newest. */
   readonly rulesVersion?: number
+  /** The origins of web pages that may write; default: none. */
+  readonly allowedOrigins?: readonly string[]
   /** Options for each replica, such as an application's state machines. */
   readonly nodeOptions?: ReplicaOptions
 }
@@ -107,6 +109,7 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
       listen: { api: address(ports[i]!), peers: address(ports[count + i]!) },
       join: false,
       tls: undefined,
+      allowedOrigins: options.allowedOrigins,
       storage: {
         onDamage: 'truncateToLastGood',
         logEntriesMax: 100_000,

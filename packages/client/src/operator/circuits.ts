@@ -2,6 +2,7 @@
 import { equalBytes, RefusedError, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { decodeCircuitFile } from '@cipherlog/format/own-circuit'
+import { importCeremonyTransfer } from '#runtime'
 import { type Cipherlog } from '../cipherlog.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 
@@ -40,6 +41,6 @@ export async function registerCircuit(
   const { rulesVersion } = registry
   const event = known === undefined ? await operator.submit({ type: 'setRules', rulesVersion, circuits }) : undefined
   if (!upload) return { id, event, problems: [] }
-  const { giveToAll } = await import('../node/ceremony-transfer.ts')
+  const { giveToAll } = await importCeremonyTransfer()
   return { id, event, problems: await giveToAll(replicas.addresses, file, onUpload) }
 }

@@ -5,6 +5,7 @@
 import { toHex, utf8, type Random } from '@cipherlog/core'
 import { encryptElgamal } from '@cipherlog/crypto/seal'
 import { adjustmentsSince, rangeCircuits } from '@cipherlog/registry'
+import { importCeremonyTransfer } from '#runtime'
 import { type Keyring } from '../keys/keyring.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
@@ -304,16 +305,13 @@ export class Counter {
     } as const
     // A development cluster has no ceremony, and uses the proving keys of this release.
     const sha256 = accepted?.ceremony
-    const ceremony = sha256 && (async () => (await transfer()).ceremonyFile(replicas.addresses, sha256))
+    const ceremony = sha256 && (async () => (await importCeremonyTransfer()).ceremonyFile(replicas.addresses, sha256))
     const proof = await cancellable(limits, async (signal) =>
       (await prover.get()).proveSealedAmount(witness, { onProgress, signal, ceremony }),
     )
     return withBodies(head, { ciphertext, proof })
   }
 }
-
-/** Loaded for clusters with a ceremony only. */
-const transfer = () => import('../node/ceremony-transfer.ts')
 
 /**
  * Reads a cell under all forms of its name, because an earlier version may have used the form that was given.

@@ -4,6 +4,7 @@
  */
 import { CipherlogError } from '@cipherlog/core'
 import type { CircuitFile, Opening } from '@cipherlog/format/own-circuit'
+import { importProver } from '#runtime'
 
 /** Proves that a sealed amount is in range. `@cipherlog/prover` implements it. */
 export interface AmountProver {
@@ -51,7 +52,7 @@ export interface AmountProver {
 export type ProveStage = 'queued' | 'witness' | 'proving' | 'checked'
 
 /** Whatever is installed as `@cipherlog/prover`. */
-interface ProverPackage {
+export interface ProverPackage {
   readonly createProver?: () => AmountProver
 }
 
@@ -61,10 +62,7 @@ export class LazyProver {
   readonly #importPackage: () => Promise<ProverPackage>
   #own: Promise<AmountProver> | undefined
 
-  constructor(
-    given: AmountProver | undefined,
-    importPackage = (): Promise<ProverPackage> => import('@cipherlog/prover'),
-  ) {
+  constructor(given: AmountProver | undefined, importPackage: () => Promise<ProverPackage> = importProver) {
     this.#given = given
     this.#importPackage = importPackage
   }

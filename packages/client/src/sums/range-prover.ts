@@ -8,6 +8,7 @@
  */
 import { CipherlogError, sleep, type Random, type TimedClock } from '@cipherlog/core'
 import { babyJubjub, proveAmount, type AmountStatement, type ProvenAmount } from '@cipherlog/crypto/zk'
+import { importProvingThreads } from '#runtime'
 import type { ProvingThreads } from '../node/proving-threads.ts'
 import { type ProveStage } from './prover.ts'
 
@@ -105,7 +106,7 @@ export class RangeProver {
   async #proveAll(group: readonly Pending[]): Promise<ProvenAmount[]> {
     const { threads, clock, random } = this.#options
     if (threads > 0) {
-      this.#threads ??= import('../node/proving-threads.ts').then(({ ProvingThreads }) => new ProvingThreads())
+      this.#threads ??= importProvingThreads().then(({ ProvingThreads }) => new ProvingThreads())
       return (await this.#threads).prove(group.map(({ job }) => job))
     }
     const proven: ProvenAmount[] = []

@@ -1,6 +1,6 @@
 /**
  * One replica as the SDK sees it: the interface to the network. {@link file://../node/node-connection.ts} speaks
- * HTTP/2. A browser's transport or a test double implements the same calls.
+ * HTTP/2, and {@link file://../browser/fetch-connection.ts} uses `fetch`. A test double implements the same calls.
  *
  * All results are attacker-controlled until the caller has verified them. A connection checks types and sizes only.
  * Returned bytes are new plain `Uint8Array`s.

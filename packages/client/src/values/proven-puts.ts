@@ -14,6 +14,7 @@ import {
 } from '@cipherlog/core'
 import { commandArguments, type Condition } from '@cipherlog/format'
 import { commitmentSaltBytes, commitTo, decodeCircuitFile, type Opening } from '@cipherlog/format/own-circuit'
+import { importCeremonyTransfer } from '#runtime'
 import { type ContentKey } from '../keys/envelopes.ts'
 import { contextOf, sealContent, startHead, withBodies } from '../keys/seal-command.ts'
 import { checkFits, decodeContent } from '../model/content.ts'
@@ -95,7 +96,7 @@ export class ProvenPuts {
     const context = contextOf(cluster, client, head)
     const witness = { circuit, verificationKey, context, parameter: namespace.parameter ?? 0, value, old }
     const file = async () => {
-      const { ceremonyFile } = await import('../node/ceremony-transfer.ts')
+      const { ceremonyFile } = await importCeremonyTransfer()
       return decodeCircuitFile(await ceremonyFile(reader.context.replicas.addresses, rule!.file, 'circuits register'))
     }
     const proof = await cancellable(limits, async (signal) => {

@@ -45,7 +45,7 @@ function keyOf(passphrase: string, salt: Uint8Array, logN: number): Promise<Uint
  * Seals `plaintext` under a passphrase; about 0.3 s and 128 MiB at the default cost.
  * @param input.logN - scrypt's N as a power of two, 14 to 20; default 17.
  * @returns a versioned CBOR record of `plaintext.length` + 16 + about 30 bytes.
- * @throws RangeError if `logN` is out of bounds; `ERR_UNSUPPORTED_RUNTIME` outside Node.
+ * @throws RangeError if `logN` is out of bounds.
  */
 export async function sealWithPassphrase(input: {
   readonly passphrase: string
@@ -73,7 +73,7 @@ const decodeSealed = (sealed: Uint8Array) => decode(sealedRecord, sealed, cipher
 /**
  * Opens what {@link sealWithPassphrase} made.
  * @throws {@link CipherlogError} `ERR_PASSPHRASE` if the passphrase is wrong or the bytes were altered; {@link
- *   DecodeError} if they are not such a record or its cost is out of bounds; `ERR_UNSUPPORTED_RUNTIME` outside Node.
+ *   DecodeError} if they are not such a record or its cost is out of bounds.
  */
 export async function openWithPassphrase(input: {
   readonly passphrase: string

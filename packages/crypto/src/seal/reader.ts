@@ -9,7 +9,7 @@ import { XWing } from '@hpke/hybridkem-x-wing'
 import { expand, extract } from '@noble/hashes/hkdf.js'
 import { sha256 } from '@noble/hashes/sha2.js'
 import { type Random } from '@cipherlog/core'
-import { aesGcmOpen, aesGcmSeal, isSupported } from '#symmetric'
+import { aesGcmOpen, aesGcmSeal } from '#symmetric'
 import { labelledHash, labels } from '../hash/index.ts'
 import { openFailed } from './open-failed.ts'
 
@@ -33,7 +33,6 @@ class Hkdf extends HkdfSha256 {
 
 class AesGcm extends Aes256Gcm {
   override createEncryptionContext(key: Bytes): AeadEncryptionContext {
-    if (!isSupported) return super.createEncryptionContext(key)
     return {
       seal: (nonce, plaintext, aad) =>
         Promise.resolve(copyOf(aesGcmSeal(viewOf(key), viewOf(nonce), viewOf(aad), viewOf(plaintext))).buffer),

@@ -3,9 +3,6 @@ import { createCipheriv, createDecipheriv, createSecretKey, scrypt as scryptOfNo
 
 export { native } from './native.ts'
 
-/** Whether this runtime has the functions below. */
-export const isSupported: boolean = true
-
 const tagBytes = 16
 
 /**

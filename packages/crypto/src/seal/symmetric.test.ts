@@ -1,7 +1,7 @@
-import { errorCode } from '@cipherlog/core'
+import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import * as nodeTwin from './symmetric-node.ts'
-import * as unsupported from './symmetric-unsupported.ts'
+import * as nobleTwin from './symmetric-noble.ts'
 
 const none = new Uint8Array(0)
 const zeros = (length: number) => new Uint8Array(length)
@@ -30,19 +30,27 @@ describe('AES-256-GCM and scrypt', () => {
     expect(nodeTwin.aesGcmOpen(zeros(32), zeros(12), none, zeros(15))).toBeUndefined()
   })
 
-  test('a runtime without node:crypto gets a clear error', () => {
-    for (const call of [
-      () => unsupported.aesGcmSeal(zeros(32), zeros(12), none, none),
-      () => unsupported.aesGcmOpen(zeros(32), zeros(12), none, zeros(16)),
-      () => unsupported.scrypt(none, zeros(16), 14, 8, 1),
-    ]) {
-      let caught: unknown
-      try {
-        void call()
-      } catch (error) {
-        caught = error
-      }
-      expect(errorCode(caught)).toBe('ERR_UNSUPPORTED_RUNTIME')
-    }
+  test('the twin for browsers makes the same bytes, also in place, and opens the same ciphertexts', () => {
+    const bytes = (minLength: number, maxLength = minLength) => fc.uint8Array({ minLength, maxLength, size: 'max' })
+    fc.assert(
+      fc.property(bytes(32), bytes(12), bytes(0, 70), bytes(0, 600), fc.nat(), (key, nonce, aad, text, at) => {
+        const sealed = nodeTwin.aesGcmSeal(key, nonce, aad, text)
+        expect(nobleTwin.aesGcmSeal(key, nonce, aad, text)).toEqual(sealed)
+        // Values are sealed at any offset of a bundle.
+        const place = new Uint8Array(sealed.length + 3).subarray(3)
+        place.set(text)
+        expect(nobleTwin.aesGcmSeal(key, nonce, aad, place.subarray(0, text.length), place)).toBe(place)
+        expect(place).toEqual(sealed)
+        expect(nobleTwin.aesGcmOpen(key, nonce, aad, place)).toEqual(text)
+        expect(nobleTwin.aesGcmOpen(key, nonce, aad, place.subarray(0, at % place.length))).toBeUndefined()
+        place[at % place.length]! ^= 1
+        expect(nobleTwin.aesGcmOpen(key, nonce, aad, place)).toBeUndefined()
+      }),
+    )
+  })
+
+  test('the twin for browsers derives the same key from a passphrase', async () => {
+    const input = [Uint8Array.of(1, 2, 3), zeros(16), 8, 8, 1] as const
+    expect(await nobleTwin.scrypt(...input)).toEqual(await nodeTwin.scrypt(...input))
   })
 })

@@ -307,6 +307,7 @@ async function serveClients(context: NodeContext, pipeline: NodePipeline, expiri
       trailOfGroup(groups, log),
     ceremonies,
     settings: commonSettings(config),
+    allowedOrigins: () => context.config.allowedOrigins,
     metrics,
     listen: config.listen.api,
     tls: expiries.certificates(await apiIdentities(config, keys), config.tls === undefined),

@@ -7,7 +7,7 @@
  * memory on one replica must stop the replica and not become a verdict. Equal input gives equal bytes on every machine.
  */
 import { invariant, InvariantViolation, plainBytes } from '@cipherlog/core'
-import initializeSeal, { type MainModule } from 'node-seal/allows'
+import type { MainModule } from 'node-seal/allows'
 import { createSealContext, sealErrorText } from './context.ts'
 import { hasBfvSumHeader, inspectBfvCiphertext, inspectBfvSum, inspectKeySwitch, withoutLinearPart } from './gate.ts'
 import { type BfvSuiteNumber, bfvSuites } from './suites.ts'
@@ -37,7 +37,8 @@ const evaluators = new Map<BfvSuiteNumber, Promise<BfvEvaluator>>()
 export function loadBfvEvaluator(suite: BfvSuiteNumber): Promise<BfvEvaluator> {
   let evaluator = evaluators.get(suite)
   if (evaluator === undefined) {
-    instance ??= initializeSeal()
+    // Imported late, because most programs use no vectors.
+    instance ??= import('node-seal/allows').then(({ default: initializeSeal }) => initializeSeal())
     evaluator = instance.then((seal) => createEvaluator(seal, suite))
     evaluators.set(suite, evaluator)
   }

@@ -10,12 +10,13 @@ import {
 import { connect } from 'node:tls'
 import { queryObjects } from 'node:v8'
 import { create, toBinary } from '@bufbuild/protobuf'
-import { type Client } from '@connectrpc/connect'
-import { ProposeRequestSchema, type CipherlogService, type StoredLeaf } from '@cipherlog/api'
+import { Code, type Client } from '@connectrpc/connect'
+import { createAsyncIterable } from '@connectrpc/connect/protocol'
+import { fromConnectError, ProposeRequestSchema, type CipherlogService, type StoredLeaf } from '@cipherlog/api'
 import { utf8 } from '@cipherlog/core'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { longTest } from '@cipherlog/testkit/long-form'
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, vi } from 'vitest'
 import { browser, closeAll, codeOf, json, pinned, PlainNode, service, start } from './http.fixture.ts'
 import { createLogger } from '../telemetry/logging.ts'
 import { peerTlsKey } from '../net/tls.ts'
@@ -391,6 +392,30 @@ describe('API server', () => {
     expect(preflight.headers['access-control-allow-headers']).toContain('Connect-Protocol-Version')
     const answer = await http(`${service}/Status`, { ...json, body: '{}' })
     expect(answer.headers['access-control-allow-origin']).toBe('*')
+    expect(answer.headers['access-control-expose-headers']).toContain('cipherlog-followed')
+  })
+
+  it('takes proposals only from pages of the allowed origins, and from programs', async () => {
+    let allowed: string[] | undefined
+    const { client, node } = await start({ allowedOrigins: () => allowed })
+    const propose = vi.spyOn(node, 'propose')
+    const proposal = { kind: 3, signed: Uint8Array.of(1) }
+    const from = (origin: string) => ({ headers: { origin } })
+    const refusalOf = (origin: string) => client.propose(proposal, from(origin)).catch(fromConnectError)
+    expect(await refusalOf('https://a.example')).toMatchObject({ name: 'RefusedError', code: 'ERR_ORIGIN' })
+    allowed = ['https://a.example']
+    for (const origin of ['https://a.example.org', 'http://a.example', 'null']) {
+      expect(await refusalOf(origin)).toMatchObject({ code: 'ERR_ORIGIN' })
+    }
+    const streamed = client.proposeStream(createAsyncIterable([proposal]), from('https://b.example'))
+    await expect(streamed[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code: Code.PermissionDenied })
+    expect(propose).not.toHaveBeenCalled()
+
+    await client.propose(proposal, from('https://a.example'))
+    await client.propose(proposal)
+    allowed = ['*']
+    await client.propose(proposal, from('https://b.example'))
+    expect(propose).toHaveBeenCalledTimes(3)
   })
 
   it('serves the trail with ranges, over HTTP/1.1', async () => {

@@ -3,26 +3,30 @@
  * `/ceremony/`, `/healthz`, `/readyz`, `/findings`, `/metrics`, and the web page at `/`.
  *
  * Every request is bounded in size before it is read. Web pages of any origin may read
- * (`Access-Control-Allow-Origin: *`), because no request carries credentials that a browser adds by itself.
+ * (`Access-Control-Allow-Origin: *`), because no request carries credentials that a browser adds by itself. Only pages of
+ * the allowed origins may propose.
  */
 import { constants, type Http2ServerRequest } from 'node:http2'
 import { cors, createConnectRouter, createContextValues } from '@connectrpc/connect'
 import { universalRequestFromNodeRequest, universalResponseToNodeResponse } from '@connectrpc/connect-node'
 import { type UniversalHandler, type UniversalServerRequest } from '@connectrpc/connect/protocol'
+import { errorToJson } from '@connectrpc/connect/protocol-connect'
 import {
   CipherlogService,
   envelopeContentType,
+  followedHeader,
   groupHeader,
   Health,
   proposeStreamPath,
   readProposeRequest,
   readValuesRequest,
+  toConnectError,
   valuesStreamPath,
   witnessedHeader,
   writeProposeResponse,
   writeValuesResponse,
 } from '@cipherlog/api'
-import { type Logger } from '@cipherlog/core'
+import { RefusedError, type Logger } from '@cipherlog/core'
 import { type NodeApi } from '../../node-api.ts'
 import { type Metrics } from '../telemetry/metrics.ts'
 import { AnswerBudget, unreadAnswerKey, type AnswerLimits } from './answer-budget.ts'
@@ -54,6 +58,8 @@ const requestBytesMax = 268_435_456
 /** Unread answers in memory. A connection may hold a piece of the trail for each of its calls, or seven full leaves. */
 const answerLimits: AnswerLimits = { bytesMax: 268_435_456, connectionBytesMax: 67_108_864 }
 
+const proposalPaths: ReadonlySet<string> = new Set([`/${CipherlogService.typeName}/Propose`, proposeStreamPath])
+const exposedHeaders = [...cors.exposedHeaders, 'content-range', 'retry-after', followedHeader].join()
 const monitoringPaths: ReadonlySet<string> = new Set(['/healthz', '/readyz', '/findings', '/metrics'])
 /** The texts of status 415, by kind of call and HTTP method. */
 const contentTypeHints = {
@@ -72,6 +78,8 @@ export interface RoutesOptions {
   readonly ceremonies?: CeremonyFiles
   /** The settings that `/findings` reports. */
   readonly settings?: Readonly<Record<string, number>>
+  /** The origins of web pages that may propose. A reload can change them. Default: none. */
+  readonly allowedOrigins?: () => readonly string[] | undefined
   readonly metrics: Metrics
   readonly logger: Logger
   readonly requestBytesMax?: number
@@ -105,9 +113,14 @@ export class Routes {
   async handle(request: Request, response: Response): Promise<void> {
     const path = request.url?.split('?', 1)[0] ?? ''
     response.setHeader('access-control-allow-origin', '*')
-    response.setHeader('access-control-expose-headers', [...cors.exposedHeaders, 'content-range', 'retry-after'].join())
+    response.setHeader('access-control-expose-headers', exposedHeaders)
     response.setHeader('x-content-type-options', 'nosniff')
     if (request.method === 'OPTIONS') return answerPreflight(response)
+    const { origin } = request.headers
+    if (origin !== undefined && proposalPaths.has(path)) {
+      const allowed = this.#options.allowedOrigins?.() ?? []
+      if (!allowed.includes(origin) && !allowed.includes('*')) return refuseOrigin(origin, request, response)
+    }
     if ('stream' in request && isPlainCall(request)) {
       if (path === proposeStreamPath) return this.#handleProposals(request, response)
       if (path === valuesStreamPath) return this.#handleValues(request, response)
@@ -271,10 +284,23 @@ export class Routes {
   }
 }
 
+/** The node refuses the request itself, and not its preflight, because a page cannot learn why a preflight has failed. */
+function refuseOrigin(origin: string, request: Request, response: Response): void {
+  const message = `Pages of ${origin.slice(0, 200)} may not write to this node; add the origin to allowed_origins in its configuration.`
+  const error = toConnectError(new RefusedError('ERR_ORIGIN', message))
+  reply(request, response, 403, 'application/json', JSON.stringify(errorToJson(error, undefined)))
+}
+
 function answerPreflight(response: Response): void {
   response.writeHead(204, {
     'access-control-allow-methods': [...cors.allowedMethods, 'HEAD'].join(),
-    'access-control-allow-headers': [...cors.allowedHeaders, 'range', groupHeader, witnessedHeader].join(),
+    'access-control-allow-headers': [
+      ...cors.allowedHeaders,
+      'range',
+      'traceparent',
+      groupHeader,
+      witnessedHeader,
+    ].join(),
     'access-control-max-age': '7200',
   })
   response.end()

@@ -72,6 +72,10 @@ const bucketUrl = z
     /^https?:\/\/[^\s/@]+\/[^\s?#]+$/,
     'must be the URL of a bucket without credentials, such as https://s3.example.org/bucket',
   )
+/** Browsers send exactly this form, so any other would never match. */
+const webOrigin = z.string().refine((text) => text === '*' || URL.parse(text)?.origin === text, {
+  message: 'must be * or an origin such as https://app.example.org, in lowercase and without a path or a default port',
+})
 const archiveLocation = z.string().refine((text) => isAbsolute(text) || /^https?:\/\/[^/]+\/./.test(text), {
   message: 'must be the absolute path of a folder, or the URL of a bucket, such as https://s3.example.org/bucket',
 })
@@ -108,6 +112,7 @@ const schema = z.strictObject({
     .readonly()
     .prefault({}),
   tls: z.strictObject({ cert_file: path, key_file: path }).readonly().optional(),
+  allowed_origins: z.array(webOrigin).max(256).optional(),
   peers: z
     .array(peer)
     .max(64)
@@ -197,6 +202,8 @@ export interface NodeConfig {
   readonly advertise?: { readonly api?: string | undefined; readonly peers?: Address | undefined } | undefined
   /** PEM files for the API instead of the node's own certificates. */
   readonly tls: { readonly certFile: string; readonly keyFile: string } | undefined
+  /** The origins of web pages that may write, or `*` for all. Default: none. */
+  readonly allowedOrigins?: readonly string[] | undefined
   readonly peers: readonly {
     /** Lowercase hex. */
     readonly id: string
@@ -283,6 +290,7 @@ export const configKeys: readonly ConfigKey[] = [
   key('advertise.peers', 'text', '<host:port>', 'where the other replicas reach it; default: where it listens'),
   key('tls.cert_file', 'path', '<file>', 'certificate chain of the API (PEM); its own if absent'),
   key('tls.key_file', 'path', '<file>', 'private key of that certificate (PEM)'),
+  key('allowed_origins', 'json', '<json>', 'web pages that may write: ["https://app.example.org", …]; default: none'),
   key('peers', 'json', '<json>', 'the other replicas: [{"id", "address", "api"}, …]'),
   key('witnesses', 'json', '<json>', 'outside witnesses that sign checkpoints: [{"vkey", "url"}, …]'),
   key('witnesses_required', 'integer', '<n>', 'how many of them must sign one; default: a majority'),
@@ -587,6 +595,7 @@ function toNodeConfig(data: z.infer<typeof schema>): NodeConfig {
     listen: data.listen,
     advertise: data.advertise,
     tls: data.tls === undefined ? undefined : { certFile: data.tls.cert_file, keyFile: data.tls.key_file },
+    allowedOrigins: data.allowed_origins,
     peers: data.peers.map(({ tls_key: tlsKey, ...rest }) => ({ ...rest, tlsKey })),
     witnesses: data.witnesses,
     witnessesRequired: data.witnesses_required,

@@ -54,6 +54,7 @@ test('every setting that changed is named, as applied or as one for a restart, a
   expect(applied.toSorted()).toEqual([
     'advertise.api',
     'advertise.peers',
+    'allowed_origins',
     'log.level',
     'peers',
     'storage.log_bytes_max',

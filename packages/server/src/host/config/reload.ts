@@ -8,7 +8,7 @@ import { valueAt } from './toml-lines.ts'
 /** These settings are not agreed with other replicas, and no file depends on them. */
 const liveSettings: ReadonlySet<string> = new Set([
   ...['log.level', 'peers', 'advertise.api', 'advertise.peers', 'tls.cert_file', 'tls.key_file'],
-  ...['witnesses', 'witnesses_required'],
+  ...['allowed_origins', 'witnesses', 'witnesses_required'],
   ...['storage.log_entries_max', 'storage.log_bytes_max'],
 ])
 
@@ -51,6 +51,7 @@ export function reloaded(before: NodeConfig, after: NodeConfig): NodeConfig {
     peers: after.peers,
     advertise: after.advertise,
     tls: after.tls,
+    allowedOrigins: after.allowedOrigins,
     witnesses: after.witnesses,
     witnessesRequired: after.witnessesRequired,
     storage: { ...before.storage, logEntriesMax, logBytesMax },

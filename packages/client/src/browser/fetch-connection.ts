@@ -1,0 +1,128 @@
+/**
+ * A replica over `fetch`. The browser authenticates it by a certificate from a CA, and shows no key to scripts
+ * (docs/reference/threat-model.md "Browsers and functions"). Each proposal is a call, because `fetch` has no streams in
+ * both directions.
+ */
+import { ConnectError, type Transport } from '@connectrpc/connect'
+import { type UniversalClientFn } from '@connectrpc/connect/protocol'
+import { createTransport } from '@connectrpc/connect/protocol-connect'
+import { ErrorDetailSchema } from '@cipherlog/api'
+import type * as api from '@cipherlog/api'
+import { CipherlogError, concatBytes, ProposalOutcomeUnknownError, systemClock } from '@cipherlog/core'
+import { type Dial } from '../transport/connection.ts'
+import {
+  copyOf,
+  headersOf,
+  readTile,
+  RpcConnection,
+  transportLimits,
+  unaryMsMax,
+  type DialOptions,
+  type RequestHeaders,
+} from '../transport/rpc-connection.ts'
+
+export function fetchDial(options: DialOptions = {}, send: typeof fetch = (...request) => fetch(...request)): Dial {
+  return (address, _checkPeerKey, onSynced = () => undefined) => {
+    const httpClient = httpClientOf(address, send)
+    // The transport of connect-web does not limit the size of an answer.
+    const transport = createTransport({
+      ...{ httpClient, baseUrl: address, useBinaryFormat: true, interceptors: [] },
+      ...{ ...transportLimits, sendCompression: null, compressMinBytes: 0 },
+    })
+    return new FetchConnection({ address, httpClient, transport }, headersOf(options), onSynced)
+  }
+}
+
+interface Route {
+  readonly address: string
+  readonly httpClient: UniversalClientFn
+  readonly transport: Transport
+}
+
+class FetchConnection extends RpcConnection {
+  readonly peerKey = undefined
+  readonly #route: Route
+
+  constructor(route: Route, headers: RequestHeaders, onSynced: (event: number) => void) {
+    super(route.transport, headers, onSynced)
+    this.#route = route
+  }
+
+  protected withHeaders(headers: RequestHeaders): RpcConnection {
+    return new FetchConnection(this.#route, headers, this.onSynced)
+  }
+
+  async propose({ kind, signed, body, receipt, traceparent }: api.Proposal): Promise<api.ProposalAnswer> {
+    const { outcome } = await this.call((options) =>
+      this.client.propose({ kind, signed, body, receipt, traceparent }, options).catch((error: unknown) => {
+        // `fetch` does not tell whether a request that failed was sent. Only a replica can say that it was not appended.
+        throw ConnectError.from(error).findDetails(ErrorDetailSchema).length > 0
+          ? error
+          : new ProposalOutcomeUnknownError()
+      }),
+    )
+    if (outcome.case !== 'answer') throw new ProposalOutcomeUnknownError()
+    const { applied, duplicate } = outcome.value
+    const followed = outcome.value.followed === undefined ? undefined : Number(outcome.value.followed)
+    if (followed !== undefined) this.onSynced(followed)
+    return { applied: copyOf(applied), duplicate, followed }
+  }
+
+  async tile(path: string): Promise<Uint8Array | undefined> {
+    const { address, httpClient } = this.#route
+    const over = new AbortController()
+    const cancel = systemClock.after(unaryMsMax, () => over.abort())
+    try {
+      const { status, body } = await httpClient({
+        url: `${address}/trail/${path}`,
+        method: 'GET',
+        header: new Headers(this.headers),
+        signal: AbortSignal.any([over.signal, this.closed]),
+      })
+      return await readTile(path, status, body)
+    } finally {
+      cancel()
+      over.abort()
+    }
+  }
+}
+
+function httpClientOf(address: string, send: typeof fetch): UniversalClientFn {
+  const fail = (cause: unknown): never => {
+    throw new CipherlogError(
+      'ERR_UNAVAILABLE',
+      `The replica at ${address} cannot be reached, or this browser does not trust its certificate. Open the address in a tab to find out, or try another endpoint.`,
+      { cause, details: { address } },
+    )
+  }
+  // Not every browser can iterate over a stream.
+  async function* piecesOf({ body }: Response): AsyncGenerator<Uint8Array> {
+    const reader = body?.getReader()
+    while (reader !== undefined) {
+      const { done, value } = await reader.read().catch(fail)
+      if (done) return
+      yield value
+    }
+  }
+  return async ({ url, method, header: headers, body: pieces, signal }) => {
+    const sent: Uint8Array[] = []
+    for await (const piece of pieces ?? []) sent.push(piece)
+    const body = pieces && (concatBytes(...sent) as Uint8Array<ArrayBuffer>)
+    // Firefox and Safari would ask the node for permission to send it.
+    headers.delete('user-agent')
+    // Tiles of a restored log and of different groups share their URLs, so nothing is cached.
+    const response = await send(url, {
+      method,
+      headers,
+      body,
+      signal,
+      cache: 'no-store',
+      credentials: 'omit',
+      redirect: 'error',
+    }).catch(fail)
+    const header = new Headers(response.headers)
+    // `fetch` has already undone the compression of a proxy.
+    header.delete('content-encoding')
+    return { status: response.status, header, body: piecesOf(response), trailer: new Headers() }
+  }
+}

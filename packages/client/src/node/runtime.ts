@@ -1,0 +1,24 @@
+/** The parts of the SDK that need Node, under the import `#runtime`. Its twin for browsers is ../browser/runtime.ts. */
+import type { ProverPackage } from '../sums/prover.ts'
+import type { Dial } from '../transport/connection.ts'
+import type { DialOptions } from '../transport/rpc-connection.ts'
+import type { TlsTrust } from './http2-session.ts'
+import { nodeDial } from './node-connection.ts'
+
+export { fileMemory } from './file-memory.ts'
+export { createKeyringFile, openKeyringFile } from './keyring-file.ts'
+
+export function defaultDial(tls: TlsTrust | undefined, options: DialOptions): Dial {
+  return nodeDial(tls ?? { kind: 'pinned' }, options)
+}
+
+export const environmentVariable = (name: string): string | undefined => process.env[name]
+
+// These are loaded on first use, because most programs need none of them.
+export const importClusterFolder = () => import('./cluster-folder.ts')
+export const importCeremonyTransfer = () => import('./ceremony-transfer.ts')
+export const importProvingThreads = () => import('./proving-threads.ts')
+
+/** esbuild bundles a program without this optional package only if the import has a `catch` of its own. */
+export const importProver = (): Promise<ProverPackage> =>
+  import('@cipherlog/prover').catch((error: Error) => Promise.reject(error))

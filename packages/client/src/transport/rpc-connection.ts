@@ -1,0 +1,470 @@
+/**
+ * A replica over Connect: the calls that are the same in every runtime. A subclass brings the transport, and decides how
+ * proposals and tiles travel.
+ */
+import { createClient, type CallOptions, type Client, type Transport } from '@connectrpc/connect'
+import {
+  CipherlogService,
+  fromConnectError,
+  followedHeader,
+  fromProvenCommands,
+  groupHeader,
+  witnessedHeader,
+} from '@cipherlog/api'
+import type * as api from '@cipherlog/api'
+import { tracing } from '@cipherlog/api/tracing'
+import { CipherlogError, DecodeError, emptyBytes, plainBytes, toHex } from '@cipherlog/core'
+import type {
+  Connection,
+  DiskStatus,
+  RangeQuery,
+  ReplicaErasures,
+  ReplicaStatus,
+  SignRead,
+  WatchQuery,
+} from './connection.ts'
+
+export const unaryMsMax = 20_000
+/** Time beyond the wait for a receipt at the replica. */
+const marginMs = 5_000
+/** A full tile: 256 hashes of 32 bytes. */
+const tileBytesMax = 8_192
+
+/** The options that every Connect transport gets. */
+export const transportLimits = {
+  // Sealed content does not compress, and answers that expand would be a risk.
+  acceptCompression: [],
+  // The largest answer has many key events with BFV keys.
+  readMaxBytes: 67_108_864,
+  writeMaxBytes: 10_485_760,
+  defaultTimeoutMs: unaryMsMax,
+}
+
+export type RequestHeaders = Readonly<Record<string, string>>
+
+export interface DialOptions {
+  /** Proofs are to come with checkpoints that outside witnesses have signed. */
+  readonly witnessed?: boolean
+}
+
+export const headersOf = ({ witnessed = false }: DialOptions): RequestHeaders =>
+  witnessed ? { [witnessedHeader]: '1' } : {}
+
+export abstract class RpcConnection implements Connection {
+  protected readonly client: Client<typeof CipherlogService>
+  /** The headers of every call. They name the log that the call is about. */
+  protected readonly headers: RequestHeaders
+  protected readonly onSynced: (event: number) => void
+  readonly #abort = new AbortController()
+  /** The same connection for other logs, by hex of the group. */
+  readonly #groups = new Map<string, RpcConnection>()
+
+  constructor(transport: Transport, headers: RequestHeaders, onSynced: (event: number) => void) {
+    this.client = createClient(CipherlogService, transport)
+    this.headers = headers
+    this.onSynced = onSynced
+  }
+
+  abstract readonly peerKey: Uint8Array | undefined
+  abstract propose(proposal: api.Proposal): Promise<api.ProposalAnswer>
+  abstract tile(path: string): Promise<Uint8Array | undefined>
+  /** A connection that shares the transport of this one. */
+  protected abstract withHeaders(headers: RequestHeaders): RpcConnection
+  /** Resolves once {@link RpcConnection.peerKey} is known. */
+  protected ready?(): Promise<void>
+  /** Resolves to undefined if the query must be made as a call. */
+  protected valuesOnStream?(
+    query: api.ValuesQuery,
+    sign: SignRead | undefined,
+  ): Promise<api.GetValuesResponse | undefined> | undefined
+
+  protected get closed(): AbortSignal {
+    return this.#abort.signal
+  }
+
+  close(): void {
+    for (const connection of [this, ...this.#groups.values()]) connection.endCalls()
+  }
+
+  /** Ends the calls about this log. */
+  protected endCalls(): void {
+    this.#abort.abort()
+  }
+
+  inGroup(group: Uint8Array): Connection {
+    const name = toHex(group)
+    let connection = this.#groups.get(name)
+    if (connection === undefined) {
+      connection = this.withHeaders({ ...this.headers, [groupHeader]: name })
+      this.#groups.set(name, connection)
+    }
+    return connection
+  }
+
+  async groups(): Promise<api.PublishedGroups> {
+    const { checkpoint, lastLeaf, proof, entries, nodes } = await this.call((options) =>
+      this.client.getGroups({}, options),
+    )
+    return {
+      checkpoint,
+      lastLeaf: copyOf(lastLeaf),
+      proof: proof.map(copyOf),
+      entries: entries.map(copyOf),
+      nodes: nodes.map(({ peerId, apiAddress }) => ({ peerId, apiAddress })),
+    }
+  }
+
+  async status({ keyUses = false }: api.StatusQuery = {}): Promise<ReplicaStatus> {
+    return statusOf(await this.call((options) => this.client.status({ keyUses }, options)))
+  }
+
+  async keyEvents(from: number, max: number): Promise<Uint8Array[]> {
+    const { signed } = await this.call((options) => this.client.getKeyEvents({ from: BigInt(from), max }, options))
+    return signed.map(copyOf)
+  }
+
+  async checkpoint() {
+    const { checkpoint, policyChain, lastLeaf, proof } = await this.call((options) =>
+      this.client.getCheckpoint({}, options),
+    )
+    return { checkpoint, policyChain: copyOf(policyChain), lastLeaf: copyOf(lastLeaf), proof: proof.map(copyOf) }
+  }
+
+  async receipt(leaf: number, waitMs: number, generation?: number): Promise<Uint8Array> {
+    const { receipt } = await this.call(
+      (options) => this.client.getReceipt({ leaf: BigInt(leaf), waitMs, ...inGeneration(generation) }, options),
+      waitMs + marginMs,
+    )
+    return copyOf(receipt)
+  }
+
+  async leaf(leaf: number, generation?: number) {
+    const { record, signed, body, wraps } = await this.call((options) =>
+      this.client.getLeaf({ leaf: BigInt(leaf), ...inGeneration(generation) }, options),
+    )
+    return { record: copyOf(record), signed: copyOf(signed), body: copyOf(body), wraps: copyOf(wraps) }
+  }
+
+  async value(
+    query: { readonly namespace: string; readonly key: Uint8Array; readonly linearizable: boolean },
+    sign?: SignRead,
+  ) {
+    const reader = await this.#signed(sign)
+    const response = await this.call((options) => this.client.getValue({ ...query, ...reader }, options))
+    return {
+      value: response.found ? valueOf(response) : undefined,
+      appliedLeafCount: safeNumber(response.appliedLeafCount),
+    }
+  }
+
+  async values(query: api.ValuesQuery, sign?: SignRead): Promise<api.FoundValues> {
+    const { keys } = query
+    const { found, answered, appliedLeafCount } =
+      (await this.valuesOnStream?.(query, sign)) ?? (await this.#getValues(query, sign))
+    if (answered < 1 || answered > keys.length) throw malformed(`answers ${answered} of ${keys.length} keys`)
+    const values = new Array<api.ProvenCommand | undefined>(answered).fill(undefined)
+    for (const { key, found: value } of fromProvenCommands(found)) {
+      if (key >= answered) throw malformed('answers a key that was not asked for')
+      values[key] = value
+    }
+    return { values, appliedLeafCount: safeNumber(appliedLeafCount) }
+  }
+
+  async #getValues(
+    { namespace, keys, linearizable, knownLeaves = [] }: api.ValuesQuery,
+    sign: SignRead | undefined,
+  ): Promise<api.GetValuesResponse> {
+    const reader = await this.#signed(sign)
+    return this.call((options) =>
+      this.client.getValues(
+        { namespace, keys: [...keys], linearizable, knownLeaves: [...knownLeaves], ...reader },
+        options,
+      ),
+    )
+  }
+
+  async list({ knownLeaves = [], ...query }: api.ListQuery, sign?: SignRead): Promise<api.ListedValues> {
+    const reader = await this.#signed(sign)
+    const { found, next, appliedLeafCount } = await this.call((options) =>
+      this.client.listValues({ ...query, knownLeaves: [...knownLeaves], ...reader }, options),
+    )
+    return {
+      values: fromProvenCommands(found).map(({ found: value }) => value),
+      next: next.length === 0 ? undefined : copyOf(next),
+      appliedLeafCount: safeNumber(appliedLeafCount),
+    }
+  }
+
+  async confirm(query: api.ConfirmQuery, sign?: SignRead): Promise<Uint8Array> {
+    const reader = await this.#signed(sign)
+    const { confirmation } = await this.call((options) => this.client.confirmValues({ ...query, ...reader }, options))
+    return copyOf(confirmation)
+  }
+
+  async history({ before, knownLeaves = [], ...query }: api.HistoryQuery, sign?: SignRead): Promise<api.KeyHistory> {
+    const reader = await this.#signed(sign)
+    const position = before && { ...before, generation: BigInt(before.generation), leaf: BigInt(before.leaf) }
+    const { found, next, appliedLeafCount } = await this.call((options) =>
+      this.client.getHistory(
+        { ...query, knownLeaves: [...knownLeaves], ...reader, ...(position === undefined ? {} : { before: position }) },
+        options,
+      ),
+    )
+    return {
+      values: fromProvenCommands(found).map(({ found: value }) => value),
+      next: next && { generation: safeNumber(next.generation), leaf: safeNumber(next.leaf), command: next.command },
+      appliedLeafCount: safeNumber(appliedLeafCount),
+    }
+  }
+
+  async cell(query: { readonly namespace: string; readonly key: Uint8Array }, sign?: SignRead) {
+    const reader = await this.#signed(sign)
+    const { found, cellProof, batchRecord, tlogProof } = await this.call((options) =>
+      this.client.getCell({ ...query, ...reader }, options),
+    )
+    return found ? { cellProof: copyOf(cellProof), batchRecord: copyOf(batchRecord), tlogProof } : undefined
+  }
+
+  async cells(query: api.CellsQuery, sign?: SignRead): Promise<api.ListedCells> {
+    const reader = await this.#signed(sign)
+    const { cells, more, appliedLeafCount } = await this.call((options) =>
+      this.client.listCells({ ...query, ...reader }, options),
+    )
+    return {
+      cells: cells.map(({ key, names }) => ({ key: copyOf(key), names: names.map(copyOf) })),
+      more,
+      appliedLeafCount: safeNumber(appliedLeafCount),
+    }
+  }
+
+  async envelopes(query: api.EnvelopesQuery, sign?: SignRead): Promise<api.ListedEnvelopes> {
+    const reader = await this.#signed(sign)
+    const { envelopes, next } = await this.call((options) =>
+      this.client.listEnvelopes({ ...query, ...reader }, options),
+    )
+    return {
+      envelopes: envelopes.map(({ fixed, wraps, offered, offeredWraps, offeredBy }) => ({
+        fixed: copyOf(fixed),
+        wraps: copyOf(wraps),
+        offered:
+          offered.length === 0
+            ? undefined
+            : { id: copyOf(offered), wraps: copyOf(offeredWraps), madeBy: copyOf(offeredBy) },
+      })),
+      next: next.length === 0 ? undefined : copyOf(next),
+    }
+  }
+
+  async erasures(): Promise<ReplicaErasures> {
+    const answer = await this.call((options) => this.client.getErasures({}, options))
+    return {
+      statement: answer.statement.length === 0 ? undefined : copyOf(answer.statement),
+      step: answer.step === '' ? undefined : answer.step,
+      leavesDone: safeNumber(answer.leavesDone),
+      leavesTotal: safeNumber(answer.leavesTotal),
+    }
+  }
+
+  async envelope(id: Uint8Array, sign?: SignRead) {
+    const reader = await this.#signed(sign)
+    const { fixed, wraps } = await this.call((options) => this.client.getEnvelope({ id, ...reader }, options))
+    return { fixed: copyOf(fixed), wraps: copyOf(wraps) }
+  }
+
+  async session(client: Uint8Array, number = 0, ended = emptyBytes) {
+    const { highWaterMark, open, lastAnswer } = await this.call((options) =>
+      this.client.getSession({ client, session: BigInt(number), ended }, options),
+    )
+    return {
+      highWaterMark: safeNumber(highWaterMark),
+      open: open.map((one) => ({ number: safeNumber(one.number), lastSequence: safeNumber(one.lastSequence) })),
+      lastAnswer: lastAnswer.length === 0 ? undefined : copyOf(lastAnswer),
+    }
+  }
+
+  async findCommand(query: api.KeyQuery): Promise<api.CommandPosition | undefined> {
+    const { found, generation, leaf, command } = await this.call((options) => this.client.findCommand(query, options))
+    return found ? { generation: safeNumber(generation), leaf: safeNumber(leaf), command } : undefined
+  }
+
+  watch(query: WatchQuery, signal: AbortSignal, sign?: SignRead): AsyncGenerator<api.WatchedLeaf> {
+    return this.#leaves(signal, async (options) =>
+      this.client.watch({ ...(await this.#rangeOf(query, sign)), singleBodies: true }, options),
+    )
+  }
+
+  readLeaves(query: RangeQuery, signal: AbortSignal, sign?: SignRead): AsyncGenerator<api.WatchedLeaf> {
+    return this.#leaves(signal, async (options) =>
+      this.client.readLeaves({ ...(await this.#rangeOf(query, sign)), lastLeaf: BigInt(query.lastLeaf) }, options),
+    )
+  }
+
+  async #rangeOf({ fromLeaf, namespace = '', generation, knownSize = 0 }: WatchQuery, sign: SignRead | undefined) {
+    const reader = await this.#signed(sign)
+    return {
+      fromLeaf: BigInt(fromLeaf),
+      namespace,
+      knownSize: BigInt(knownSize),
+      ...inGeneration(generation),
+      ...reader,
+    }
+  }
+
+  async *#leaves(
+    signal: AbortSignal,
+    open: (options: CallOptions) => Promise<AsyncIterable<api.WatchResponse>>,
+  ): AsyncGenerator<api.WatchedLeaf> {
+    // A reader that stops early must end the stream, which the library would keep open.
+    const left = new AbortController()
+    const either = AbortSignal.any([signal, this.closed, left.signal])
+    try {
+      for await (const leaf of await open({ timeoutMs: 0, signal: either, headers: this.headers })) {
+        if (leaf.followed !== undefined) this.onSynced(safeNumber(leaf.followed))
+        yield {
+          leaf: safeNumber(leaf.leaf),
+          record: copyOf(leaf.record),
+          signed: copyOf(leaf.signed),
+          body: copyOf(leaf.body),
+          withheld: leaf.withheld,
+        }
+      }
+    } catch (error) {
+      if (signal.aborted) return
+      throw errorOf(error)
+    } finally {
+      left.abort()
+    }
+  }
+
+  /** The field of a request that says who asks. @throws CipherlogError `ERR_UNAVAILABLE`, `ERR_POLICY_ENDPOINT` */
+  async #signed(sign: SignRead | undefined) {
+    if (sign === undefined) return {}
+    await this.ready?.()
+    const { time, replica, ...rest } = sign(this.peerKey)
+    return { reader: { ...rest, time: BigInt(time), ...(replica === undefined ? {} : { replica }) } }
+  }
+
+  protected async call<T>(call: (options: CallOptions) => Promise<T>, timeoutMs = unaryMsMax): Promise<T> {
+    const traceparent = tracing()?.header
+    try {
+      return await call({
+        timeoutMs,
+        signal: this.closed,
+        headers: traceparent === undefined ? this.headers : { ...this.headers, traceparent },
+        onHeader: (headers) => {
+          const followed = headers.get(followedHeader)
+          if (followed !== null && /^\d{1,15}$/.test(followed)) this.onSynced(Number(followed))
+        },
+      })
+    } catch (error) {
+      throw errorOf(error)
+    }
+  }
+}
+
+/**
+ * The tile in an HTTP answer, or undefined if the replica has none.
+ * @throws CipherlogError `ERR_UNAVAILABLE`; DecodeError `ERR_DECODE_TILE`; the errors of `body`.
+ */
+export async function readTile(
+  path: string,
+  status: number,
+  body: AsyncIterable<Uint8Array>,
+): Promise<Uint8Array | undefined> {
+  if (status === 404) return undefined
+  if (status !== 200) {
+    throw new CipherlogError('ERR_UNAVAILABLE', `The replica answers ${status} for ${path}; try another endpoint.`)
+  }
+  const tile = new Uint8Array(tileBytesMax)
+  let length = 0
+  for await (const chunk of body) {
+    if (length + chunk.length > tileBytesMax)
+      throw new DecodeError('ERR_DECODE_TILE', `${path} is longer than a tile can be.`)
+    tile.set(chunk, length)
+    length += chunk.length
+  }
+  return tile.slice(0, length)
+}
+
+const inGeneration = (generation: number | undefined) =>
+  generation === undefined ? {} : { generation: BigInt(generation) }
+
+/** The CipherlogError behind the library's error, if there is one. */
+function errorOf(error: unknown): CipherlogError {
+  for (let at = error; at instanceof Error; at = at.cause) if (at instanceof CipherlogError) return at
+  return fromConnectError(error)
+}
+
+/** A plain copy, because the library returns views of its receive buffer. */
+export function copyOf(bytes: Uint8Array): Uint8Array {
+  return new Uint8Array(plainBytes(bytes))
+}
+
+function safeNumber(value: bigint): number {
+  if (value > BigInt(Number.MAX_SAFE_INTEGER)) {
+    throw new DecodeError('ERR_DECODE_LIMIT', 'The replica names a number above 2^53-1; ask another one.')
+  }
+  return Number(value)
+}
+
+function malformed(what: string): DecodeError {
+  return new DecodeError('ERR_DECODE_VALUE', `The replica ${what}; ask another one.`)
+}
+
+function valueOf(response: api.GetValueResponse): api.StoredValue {
+  return {
+    leaf: safeNumber(response.leaf),
+    command: response.command,
+    record: copyOf(response.record),
+    signed: copyOf(response.signed),
+    ciphertext: copyOf(response.ciphertext),
+    tlogProof: response.tlogProof,
+  }
+}
+
+function statusOf(status: api.StatusResponse): ReplicaStatus {
+  return {
+    origin: status.origin,
+    cluster: status.cluster,
+    group: status.group,
+    generation: safeNumber(status.generation),
+    peerId: status.peerId,
+    role: status.role,
+    leaderId: status.leaderId === '' ? undefined : status.leaderId,
+    term: safeNumber(status.term),
+    commitIndex: safeNumber(status.commitIndex),
+    appliedIndex: safeNumber(status.appliedIndex),
+    treeSize: safeNumber(status.treeSize),
+    publishedSize: safeNumber(status.publishedSize),
+    registryNumber: safeNumber(status.registryNumber),
+    logTime: safeNumber(status.logTime),
+    peers: status.peers.map(({ peerId, apiAddress, connected, matchIndex, learner, peersAddress }) => ({
+      peerId,
+      apiAddress,
+      connected,
+      matchIndex: matchIndex === undefined ? undefined : safeNumber(matchIndex),
+      learner,
+      peersAddress: peersAddress === '' ? undefined : peersAddress,
+    })),
+    mode: status.mode,
+    trailFrom: safeNumber(status.trailFrom),
+    olderGenerations: status.olderGenerations.map(safeNumber),
+    version: status.version,
+    provingKeys: status.provingKeys,
+    clockMs: status.clockMs === 0n ? undefined : safeNumber(status.clockMs),
+    warnings: status.warnings,
+    keyUses: status.keyUses.map(({ keyset, keyEpoch, entries, bytes, ended: hasEnded }) => ({
+      ...{ keyset, keyEpoch, entries: safeNumber(entries), bytes: safeNumber(bytes), hasEnded },
+    })),
+    disk: status.disk && diskOf(status.disk),
+  }
+}
+
+function diskOf({ sizeBytes, freeBytes, growthPerDay, fullAt }: NonNullable<api.StatusResponse['disk']>): DiskStatus {
+  return {
+    sizeBytes: safeNumber(sizeBytes),
+    freeBytes: safeNumber(freeBytes),
+    growthPerDay: growthPerDay === undefined ? undefined : Number(growthPerDay),
+    fullAt: fullAt === undefined ? undefined : safeNumber(fullAt),
+  }
+}

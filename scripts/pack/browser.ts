@@ -1,0 +1,56 @@
+/**
+ * Bundles the entries for browsers with their libraries, so that an application's bundler needs no plugin, no polyfill and
+ * no file beside its scripts. Code that only some programs use stays in chunks that load on first use.
+ */
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { rolldown, type Plugin } from 'rolldown'
+import { noticesOf } from './bundle.ts'
+import { browserFolder, fileOf, publicEntries, root } from './entries.ts'
+
+/** @param out - the folder `dist` of the package. */
+export async function writeBrowserBundle(out: string): Promise<void> {
+  const folder = join(out, browserFolder)
+  const entries = publicEntries.filter(({ inBrowsers }) => inBrowsers)
+  const build = await rolldown({
+    input: Object.fromEntries(entries.map((entry) => [fileOf(entry), join(root, entry.source)])),
+    platform: 'browser',
+    // An application shares this library with the SDK.
+    external: ['@opentelemetry/api'],
+    plugins: [sealInside, withoutNode],
+    // Otherwise `cipherlog/verify` would load all that the indexes of its packages list.
+    treeshake: { moduleSideEffects: false },
+  })
+  const { output } = await build.write({ dir: folder, format: 'esm', comments: { jsdoc: false } })
+  await build.close()
+  const modules = output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []))
+  await writeFile(join(folder, 'NOTICES.txt'), await noticesOf(modules))
+}
+
+const sealBuilds: Readonly<Record<string, string>> = { 'node-seal': 'seal_throws', 'node-seal/allows': 'seal_allows' }
+
+/** The BFV library fetches its WebAssembly from beside itself. A bundled script, or one from a Blob, has nothing beside it. */
+export const sealInside: Plugin = {
+  name: 'seal-inside',
+  resolveId: (name) => (Object.hasOwn(sealBuilds, name) ? `\0${name}` : null),
+  async load(id) {
+    if (!id.startsWith('\0node-seal')) return null
+    const library = join(root, 'node_modules/node-seal/dist', sealBuilds[id.slice(1)]!)
+    const wasm = await readFile(`${library}.wasm`, 'base64')
+    return `import create from ${JSON.stringify(`${library}.js`)}
+      const wasmBinary = () => Uint8Array.from(atob('${wasm}'), (character) => character.charCodeAt(0))
+      export default () => create({ wasmBinary: wasmBinary(), locateFile: (path) => path })`
+  },
+  // A bundler would look for the file that the library names.
+  transform: (code, id) => (id.includes('node-seal') ? code.replaceAll('import.meta.url', '"file:///"') : null),
+}
+
+/** Libraries import these modules only under Node, but a bundler for browsers refuses their names. */
+export const withoutNode: Plugin = {
+  name: 'without-node',
+  resolveId(name, importer) {
+    if (name.startsWith('node:')) throw new Error(`${importer} imports ${name}, which browsers lack.`)
+    return name === 'module' || name === 'crypto' ? '\0nothing' : null
+  },
+  load: (id) => (id === '\0nothing' ? 'export {}' : null),
+}
