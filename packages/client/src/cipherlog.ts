@@ -18,6 +18,7 @@ import {
 import { type TrustPolicy } from '@cipherlog/format'
 import { type DefinedMachine, type MachineDefinition } from '@cipherlog/registry'
 import { defaultDial, environmentVariable, importClusterFolder } from '#runtime'
+import { decodeSecret } from './keys/client-secret.ts'
 import { Envelopes } from './keys/envelopes.ts'
 import { checkedIdentity, checkMayWrite, LiveIdentity, type Identity } from './keys/identity.ts'
 import { Keyring } from './keys/keyring.ts'
@@ -155,6 +156,9 @@ export interface OpenOptions extends Partial<Omit<ConnectOptions, 'trustPolicy' 
   readonly passphrase?: string | undefined
 }
 
+/** Options of {@link Cipherlog.fromSecret}. Each overrides the value from the secret. */
+export type SecretOptions = Omit<OpenOptions, 'passphrase'>
+
 /** The state of the log as the client knows it. */
 export interface LogStatus {
   readonly origin: string
@@ -290,6 +294,20 @@ export class Cipherlog {
     const found = await openFolder(folder ?? environmentVariable('CIPHERLOG_DIR') ?? '.cipherlog', passphrase)
     const { endpoints = found.endpoints, memory = found.memory, tls = found.tls } = others
     return Cipherlog.connect({ ...others, ...found, endpoints, memory, tls })
+  }
+
+  /**
+   * Connects with the line that `cipherlog clients add --secret` prints. It needs no file and no passphrase, and many
+   * processes can use one secret at the same time.
+   * @param secret - default: the environment variable `CIPHERLOG_SECRET`.
+   * @throws CipherlogError `ERR_SECRET` if it is missing or damaged; otherwise as {@link Cipherlog.connect}.
+   */
+  static async fromSecret(secret?: string, options: SecretOptions = {}): Promise<Cipherlog> {
+    if (secret !== undefined) checkArgument('the secret', secret, 'string')
+    checkOptions('fromSecret', options, optionKinds.fromSecret)
+    const found = decodeSecret(secret ?? environmentVariable('CIPHERLOG_SECRET'))
+    const { endpoints = found.endpoints, tls = found.tls, ...others } = options
+    return Cipherlog.connect({ ...others, ...found, endpoints, tls })
   }
 
   /**

@@ -1,5 +1,5 @@
 /** The SDK, for writing and reading a log whose servers cannot read it. Operators use `cipherlog/operator`. */
-export { Cipherlog, type ConnectOptions, type LogStatus, type OpenOptions } from './cipherlog.ts'
+export { Cipherlog, type ConnectOptions, type LogStatus, type OpenOptions, type SecretOptions } from './cipherlog.ts'
 export { type GetOptions, type Kv, type KvOptions, type PutOptions } from './values/kv.ts'
 export {
   type Machine,

@@ -75,6 +75,7 @@ export const optionKinds = {
   call,
   write,
   open: kindsOf<OpenOptions>({ ...connecting, passphrase: string }),
+  fromSecret: connecting,
   connect: kindsOf<ConnectOptions>({ ...connecting, trustPolicy: object, identity: object, keyring: object }),
   kv: kindsOf<KvOptions>({ partition: string }),
   put: kindsOf<PutOptions>({ ...write, ...condition, ...expiry }),

@@ -4,6 +4,7 @@ import { labels, sha256, type Label } from '@cipherlog/crypto/hash'
 import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
 import * as format from '@cipherlog/format'
 import * as joining from '@cipherlog/format/invitation'
+import { clientSecret } from '@cipherlog/format/client-secret'
 import * as batch from '@cipherlog/format/batch-record'
 import * as cell from '@cipherlog/format/cell'
 import * as bundle from '@cipherlog/format/command-bundle'
@@ -249,6 +250,15 @@ const namespaceDefinition: format.NamespaceDefinition = {
 
 const sealedName = { keyEpoch: 1, ephemeral: derived('ephemeral', 64), name: derived('cell name', 80) }
 
+const plainPolicy: format.TrustPolicy = {
+  version: 1,
+  cluster,
+  group: new Uint8Array(16),
+  generation: 0,
+  witnesses: [],
+  witnessesRequired: 0,
+}
+
 export const samples: readonly Sample[] = [
   sample(format.seen, world.seenAfterBundle),
   sample(format.cosignerMember, world.genesisValue.cosigners.members[0]!),
@@ -397,16 +407,16 @@ export const samples: readonly Sample[] = [
     client: clientId,
     name: 'example.com/ledger',
     endpoints: ['https://10.0.0.1:7443'],
-    trustPolicy: {
-      version: 1,
-      cluster,
-      group: new Uint8Array(16),
-      generation: 0,
-      witnesses: [],
-      witnessesRequired: 0,
-    },
+    trustPolicy: plainPolicy,
     nameKeys: [[1, derived('name key', 32)]],
     keysets: [{ keyset: keysetId, suite: format.suites.hpkeXwing, secrets: [[1, derived('reader secret', 32)]] }],
+  }),
+  sample(clientSecret, {
+    version: 1,
+    endpoints: ['https://10.0.0.1:7443'],
+    trustPolicy: plainPolicy,
+    keys: [{ type: 'client', cluster, client: clientId, secretKey: derived('client secret', 32) }],
+    ca: [],
   }),
 
   sample(format.keyEnvelope, world.envelopeValue),

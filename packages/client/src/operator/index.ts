@@ -2,6 +2,7 @@
 export { keyAges, keyUses, type KeyAge, type KeyUse } from '../verify/key-ages.ts'
 export { type ReplacedKey } from './key-life.ts'
 export { nextClientKey } from './client-key.ts'
+export { encodeSecret, type SecretParts } from '../keys/client-secret.ts'
 export { EventOutcomeUnknownError } from './event-outcome.ts'
 export { createGenesis, defaultLimits, type CreatedGenesis, type GenesisOptions } from './genesis.ts'
 export { type FollowingGroup } from '../verify/following.ts'

@@ -41,7 +41,10 @@ import { sealTogether, type Command } from './seal-bundle.ts'
 
 /** How long a signed opening is valid. It is applied at once or not at all. */
 const openingMsMax = 600_000
-/** Other processes and handles of the same client take numbers too, many at once if they start together. */
+/**
+ * Other processes and handles of the same client take numbers too, many at once if they start together. A client that has
+ * lost this many races for a number continues more slowly, until its deadline.
+ */
 const attemptsMax = 10
 /** A group syncs a key event within about a second. */
 const syncMs = 250
@@ -93,7 +96,11 @@ export class ClientSession {
    */
   static async open(options: SessionOptions): Promise<ClientSession> {
     const { view, replicas, identity, clock, random } = options
+    const deadline = clock.monotonic() + options.deadlineMs
     for (let attempt = 1; ; attempt++) {
+      // In a crowd, a number is outdated after any pause. So the pause comes before the question.
+      const isCrowded = attempt > attemptsMax
+      if (isCrowded) await sleep(clock, replicas.backoff(attempt))
       await checkMayWrite(identity, view)
       // A read soon gives up if no replica listens, but the first write must outlast a restart like any other.
       const ask = () => replicas.read((connection) => connection.session(identity.client))
@@ -101,7 +108,7 @@ export class ClientSession {
       // Clients that lost the race for a number retry at the same time. The log accepts only rising numbers, so each
       // client adds a random amount, and waits longer the higher its number is.
       const lot = attempt === 1 ? 0 : random.bytes(1)[0]!
-      if (lot > 0) await sleep(clock, (lot * attempt) / 4)
+      if (lot > 0 && !isCrowded) await sleep(clock, (lot * attempt) / 4)
       const number = numberAfter(highWaterMark, view.trusted.session) + lot
       await view.trusted.setSession(number)
       const signed = signOpening(number, options)
@@ -119,7 +126,9 @@ export class ClientSession {
         await view.refresh()
       } catch (error) {
         const code = errorCode(error)
-        if ((code !== 'ERR_SESSION_EXPIRED' && code !== 'ERR_SIGNATURE') || attempt >= attemptsMax) throw error
+        const hasLostRace = code === 'ERR_SESSION_EXPIRED'
+        if (!hasLostRace && code !== 'ERR_SIGNATURE') throw error
+        if (attempt >= attemptsMax && !(hasLostRace && clock.monotonic() < deadline)) throw error
         if (code === 'ERR_SIGNATURE') {
           // The client changed its key a moment ago, and a group may sync that later.
           await sleep(clock, syncMs)

@@ -1,17 +1,17 @@
 /**
  * `cipherlog clients add`: a client that makes its keys elsewhere and sends a request (`cipherlog join`), one whose
- * folder is made here, or one that sends its public key only.
+ * folder or secret is made here, or one that sends its public key only.
  */
 import { rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import type { Cipherlog } from '@cipherlog/client'
+import type { Cipherlog, Keyring } from '@cipherlog/client'
 import type { Invited, LackingKeyset, Operator } from '@cipherlog/client/operator'
 import { toHex } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import type { Command } from 'commander'
 import { hexBytes } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../cluster/layout.ts'
-import { formatProfile, readProfile } from '@cipherlog/client/profile'
+import { formatProfile, readProfile, tlsOf } from '@cipherlog/client/profile'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, requireAbsent, writeNew } from '../../files.ts'
@@ -26,6 +26,7 @@ interface AddOptions {
   readonly label?: string
   readonly grant: readonly Grant[]
   readonly out?: string
+  readonly secret?: boolean
   readonly newPassphraseFile?: string
   readonly publicKey?: string
   readonly possession?: string
@@ -43,6 +44,7 @@ interface AddedClient {
   readonly number?: number
   readonly leaf?: number
   readonly directory?: string
+  readonly secret?: string
   readonly invitation?: string
   /** Holds the invitation, if it is too long to paste. */
   readonly file?: string
@@ -54,6 +56,9 @@ const requestPrefix = 'cipherlog-request:'
 /** Longer lines go to a file: Linux passes no argument above 128 KiB. The secret of a key for vectors has 98 KB. */
 const lineLengthMax = 100_000
 
+/** AWS Lambda allows this much for all variables of a function together. */
+const environmentBytesMax = 4096
+
 const aboutAdding = `
 A colleague or service runs \`cipherlog join https://host:port\` on its own
 machine, and sends you the request that this prints. Pass the request to this
@@ -64,7 +69,7 @@ decrypt the invitation.
 export function addAddClient(clients: Command, io: Io): void {
   clients
     .command('add')
-    .description('add a client from its request, in a new folder (--out), or by its public key')
+    .description('add a client from its request, in a new folder (--out), as a secret (--secret), or by its public key')
     .argument('[name]', 'a public label for the client')
     .argument('[request...]', 'the line that `cipherlog join` printed for the client')
     .option('--read', 'let it decrypt existing and future values')
@@ -76,6 +81,7 @@ export function addAddClient(clients: Command, io: Io): void {
       [],
     )
     .option('--out <folder>', "create the client's keys and cluster directory in this folder")
+    .option('--secret', "create the client's keys and print them as one line, for CIPHERLOG_SECRET; needs --grant")
     .option(
       '--new-passphrase-file <file>',
       'read the passphrase of the new keyring from this file; default: $CIPHERLOG_NEW_PASSPHRASE, or a prompt',
@@ -110,9 +116,18 @@ function grantsOf(given: readonly Grant[], reads: boolean): Grant[] {
 async function addClient(
   context: Context,
   request: string | undefined,
-  { out, publicKey, possession, newPassphraseFile, read }: AddOptions,
+  { out, secret, grant, publicKey, possession, newPassphraseFile, read }: AddOptions,
   registration: Registration,
 ): Promise<AddedClient> {
+  if (secret === true) {
+    if ([request, out, publicKey, possession].some((given) => given !== undefined)) {
+      throw new UsageError(
+        '--secret makes keys of its own; leave out the request, --out, --public-key and --possession.',
+      )
+    }
+    if (grant.length === 0) throw new UsageError('Name the rights of the secret, such as --grant orders:put.')
+    return addClientWithSecret(context, registration)
+  }
   if (request !== undefined) {
     if (out !== undefined || publicKey !== undefined || possession !== undefined) {
       throw new UsageError('A request contains its own keys; leave out --out, --public-key and --possession.')
@@ -187,7 +202,9 @@ async function addLocalClient(
   return withOperator(context, async (operator, log) => {
     await makeSecretFolder(directory)
     try {
-      const added = await inviteHere(context, operator, log, { ...registration, path: file('keyring'), passphrase })
+      const { createKeyringFile } = await import('@cipherlog/client')
+      const keyring = await createKeyringFile(file('keyring'), { passphrase, label: registration.label ?? '' })
+      const added = await inviteHere(context, operator, log, keyring, registration)
       await writeFile(file('trustPolicy'), await readBytes(profile.trustPolicyFile))
       const own = {
         ...profile,
@@ -207,16 +224,35 @@ async function addLocalClient(
   })
 }
 
-/** Creates a local keyring, and has it join like a remote client. */
+async function addClientWithSecret(context: Context, registration: Registration): Promise<AddedClient> {
+  if (context.requestFile !== undefined) {
+    throw new UsageError(
+      '--secret cannot wait for the signatures of other operators; have the client run `cipherlog join`.',
+    )
+  }
+  const profile = await readProfile(context.directory)
+  const tls = await tlsOf(profile)
+  return withOperator(context, async (operator, log) => {
+    const { Keyring } = await import('@cipherlog/client')
+    const { encodeSecret } = await import('@cipherlog/client/operator')
+    const keyring = new Keyring()
+    const added = await inviteHere(context, operator, log, keyring, registration)
+    return {
+      ...added,
+      secret: encodeSecret({ endpoints: profile.endpoints, trustPolicy: log.trustPolicy, keyring, tls }),
+    }
+  })
+}
+
+/** Has a local keyring join like a remote client. */
 async function inviteHere(
   context: Context,
   operator: Operator,
   log: Cipherlog,
-  { path, passphrase, ...registration }: Registration & { readonly path: string; readonly passphrase: string },
+  keyring: Keyring,
+  registration: Registration,
 ): Promise<AddedClient> {
-  const { createKeyringFile } = await import('@cipherlog/client')
   const { acceptInvitation, requestToJoin } = await import('@cipherlog/client/operator')
-  const keyring = await createKeyringFile(path, { passphrase, label: registration.label ?? '' })
   const request = await requestToJoin(keyring, log.cluster, log.random)
   await keyring.save()
   const { invitation, ...added } = await invite(context, operator, log, request, registration)
@@ -225,8 +261,12 @@ async function inviteHere(
   return added
 }
 
-function describe({ client, leaf, directory, invitation, file }: AddedClient, { label, reads }: Registration): string {
+function describe(
+  { client, leaf, directory, secret, invitation, file }: AddedClient,
+  { label, reads }: Registration,
+): string {
   const who = label === undefined ? toHex(client) : `${label} (${toHex(client)})`
+  if (secret !== undefined) return secret
   if (file !== undefined) return shown(file)
   if (invitation !== undefined) return `cipherlog join ${invitation}`
   if (directory === undefined) return `Added client ${who} at leaf ${leaf}.`
@@ -242,7 +282,7 @@ const reasons: Readonly<Record<LackingKeyset['why'], string>> = {
 /** Hints beside the line that is to be sent. */
 function explain(
   { output }: Context,
-  { client, leaf, invitation, file, lacking = [] }: AddedClient,
+  { client, leaf, secret, invitation, file, lacking = [] }: AddedClient,
   { label, reads, grants }: Registration,
 ): void {
   if (invitation !== undefined) {
@@ -250,6 +290,16 @@ function explain(
     const what =
       file === undefined ? 'the line above' : 'the file above, which holds keys for vectors, for `cipherlog join FILE`'
     output.note(`${label ?? toHex(client)} ${done}. Send back ${what}; only the requester can open it.`)
+  }
+  if (secret !== undefined) {
+    output.note(
+      `Added client ${toHex(client)} at leaf ${leaf}. Store the line above as CIPHERLOG_SECRET: it is the only copy of its keys, and is not encrypted.`,
+    )
+    if (secret.length > environmentBytesMax) {
+      output.note(
+        `The secret has ${secret.length} bytes, which some platforms refuse in a variable. Pass it to Cipherlog.fromSecret() from a secret store.`,
+      )
+    }
   }
   for (const { keyset, why } of lacking) output.note(`It cannot open keyset ${toHex(keyset)}: ${reasons[why]}.`)
   if (!reads) return

@@ -1,0 +1,53 @@
+/**
+ * The one line from which a program without a folder connects (docs/reference/formats/client-secret.md).
+ *
+ * Invariant: no error repeats any part of the line.
+ */
+import { CipherlogError, decode, encode, fromBase64, toBase64 } from '@cipherlog/core'
+import { type TrustPolicy } from '@cipherlog/format'
+import { clientSecret, type ClientSecret } from '@cipherlog/format/client-secret'
+import type { TlsTrust } from '../node/http2-session.ts'
+import { Keyring, keyringBytesMax } from './keyring.ts'
+
+const prefix = 'cipherlog-secret:'
+
+/** The options of `Cipherlog.connect` that a secret holds. */
+export interface SecretParts {
+  readonly endpoints: readonly string[]
+  readonly trustPolicy: TrustPolicy
+  /** The keys of one client. The secret holds all of them, unencrypted. */
+  readonly keyring: Keyring
+  readonly tls?: TlsTrust | undefined
+}
+
+/** Returns the line for `Cipherlog.fromSecret`. Its holder can do everything that the keyring can. */
+export function encodeSecret({ endpoints, trustPolicy, keyring, tls }: SecretParts): string {
+  const ca = tls?.kind === 'ca' ? { ca: [tls.ca ?? []].flat() } : {}
+  const secret: ClientSecret = { version: 1, endpoints: [...endpoints], trustPolicy, keys: [...keyring.entries], ...ca }
+  return prefix + toBase64(encode(clientSecret, secret))
+}
+
+/** @throws CipherlogError `ERR_SECRET` */
+export function decodeSecret(line = ''): SecretParts {
+  const { endpoints, trustPolicy, keys, ca } = parse(line.trim())
+  // A new key that only this instance knows would lock out all others, and be lost when it ends.
+  const save = () => Promise.reject(unusable('cannot store new keys; use a client with a folder for this call'))
+  const tls: TlsTrust | undefined = ca && { kind: 'ca', ca: ca.length === 0 ? undefined : ca }
+  return { endpoints, trustPolicy, keyring: new Keyring(keys, { save }), tls }
+}
+
+function parse(line: string): ClientSecret {
+  if (line === '')
+    throw unusable('is missing; set CIPHERLOG_SECRET to the line that `cipherlog clients add --secret` prints')
+  if (!line.startsWith(prefix)) throw unusable(`does not begin with ${prefix} Copy the whole line, without quotes`)
+  try {
+    return decode(clientSecret, fromBase64(line.slice(prefix.length)), keyringBytesMax)
+  } catch (error) {
+    if (!(error instanceof CipherlogError)) throw error
+    throw unusable('is incomplete or was changed; copy the whole line')
+  }
+}
+
+function unusable(what: string): CipherlogError {
+  return new CipherlogError('ERR_SECRET', `The secret ${what}.`)
+}
