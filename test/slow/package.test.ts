@@ -4,49 +4,30 @@
  *
  * With `CIPHERLOG_TEST_NODE=/path/to/node` the application runs under another Node than the tests.
  */
-import { execFile } from 'node:child_process'
-import { cp, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { cp, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
 import { suites } from '@cipherlog/format'
 import { freePorts } from '@cipherlog/server'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { rolldown } from 'rolldown'
+import { beforeAll, expect, test } from 'vitest'
 import { publicEntries } from '../../scripts/pack/entries.ts'
+import { createApplication, type Application } from '../support/application.ts'
 import { codeBlocksOf, outputPattern } from '../support/manual.ts'
 
 const root = join(import.meta.dirname, '../..')
-const run = promisify(execFile)
 const { version } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) as { version: string }
 const readme = await readFile(join(root, 'README.md'), 'utf8')
 const installPage = await readFile(join(root, 'docs/coding/install.md'), 'utf8')
 
-let parent: string
 let app: string
-let env: NodeJS.ProcessEnv
+let shell: Application['shell']
+let pack: Application['pack']
 
 beforeAll(async () => {
-  parent = await mkdtemp(join(tmpdir(), 'cipherlog-package-'))
-  app = join(parent, 'app')
-  // As a shell of the user has it: of this run's npm and Node nothing is left.
-  const own = /^(?:npm_(?!config_)|NODE_(?:ENV|OPTIONS)$|CIPHERLOG_|VITEST|INIT_CWD)/
-  env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !own.test(name)))
-  const bin = join(parent, 'bin')
-  await run('mkdir', [app, bin])
-  await symlink(process.env['CIPHERLOG_TEST_NODE'] ?? process.execPath, join(bin, 'node'))
-  env['PATH'] = `${bin}:${env['PATH']!}`
+  const application = await createApplication()
+  ;({ app, shell, pack } = application)
+  return application.remove
 })
-afterAll(async () => {
-  // Whatever a test has left running.
-  await shell('npx cipherlog down').catch(() => undefined)
-  await rm(parent, { recursive: true, force: true })
-})
-
-/** Runs in the folder of the application. */
-async function shell(commands: string): Promise<string> {
-  const { stdout } = await run('sh', ['-ec', commands], { cwd: app, env })
-  return stdout
-}
 
 /** A block of shell commands that the page marks with this name. */
 function blockOf(page: string, name: string): string {
@@ -55,14 +36,9 @@ function blockOf(page: string, name: string): string {
 
 test('npm pack writes both packages, and leaves the checkout on its sources', async () => {
   const install = blockOf(installPage, 'install')
-  const destination = join(parent, 'cipherlog')
-  await run('mkdir', [destination])
   // The clone and its `npm ci` are there already: this checkout.
   expect(install).toMatch(/^git clone URL \.\.\/cipherlog\n\(cd \.\.\/cipherlog && npm ci && npm pack\)\n/)
-  await run('npm', ['pack', '--pack-destination', destination], {
-    cwd: root,
-    env: { ...env, PATH: process.env['PATH'] },
-  })
+  await pack()
   expect(await readFile(join(root, 'dist/index.js'), 'utf8')).toContain('packages/client/src/index.ts')
   await shell(install.split('\n').slice(2).join('\n'))
   const listed = JSON.parse(await shell('npm ls --json')) as { dependencies: Record<string, { version: string }> }
@@ -155,6 +131,17 @@ test('the SDK starts from the bundle, which shares its classes among the entries
   expect(notices).toMatch(/^zod \S+, MIT\n\nMIT License$/m)
   expect(notices).toMatch(/^mlkem \S+, MIT$/m)
   expect(notices).toContain('Copyright 2008 Google Inc.')
+})
+
+test('a bundler for browsers finds the build that needs no Node', async () => {
+  for (const name of ['cipherlog', 'cipherlog/verify']) {
+    const input = join(app, 'web.mjs')
+    await writeFile(input, `export * from '${name}'`)
+    await using build = await rolldown({ input, platform: 'browser' })
+    const [entry] = (await build.generate()).output
+    expect(entry.imports.filter((file) => !file.endsWith('.js'))).toEqual([])
+    expect((await build.watchFiles).join()).toContain('/dist/browser/')
+  }
 })
 
 test("the README's commands and example run in an application", async () => {

@@ -189,7 +189,7 @@ async function writeSomething({ endpoints, trustPolicy, operator: signer }: Test
 /** How Chromium names the key of a certificate. */
 async function keyHash(address: string): Promise<string> {
   const { hostname: host, port } = new URL(address)
-  const socket = connect({ host, port: Number(port), rejectUnauthorized: false })
+  const socket = connect({ host, port: Number(port), rejectUnauthorized: false, sigalgs: 'ecdsa_secp256r1_sha256' })
   await once(socket, 'secureConnect')
   const key = socket.getPeerX509Certificate()!.publicKey.export({ type: 'spki', format: 'der' })
   socket.destroy()

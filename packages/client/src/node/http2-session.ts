@@ -20,6 +20,8 @@ import { watchForSilence } from './silence.ts'
 
 const noPinnedKey =
   "it does not offer a replica's TLS key; behind a proxy that ends TLS, set `ca` in cipherlog.toml, or the option `tls`"
+/** Deno ignores `sigalgs`, so it gets the certificate that an operator has configured. */
+const noEd25519 = 'it shows no Ed25519 certificate; in Deno, set `ca` in cipherlog.toml, or the option `tls`'
 const connectMsMax = 5_000
 /** Flow control: bytes that a replica may send before they are read, on a stream and on the connection. */
 const windowBytes = 4_194_304
@@ -185,7 +187,7 @@ export class Http2Session {
     if (socket.alpnProtocol !== 'h2') return unavailable(this.authority, 'it speaks no HTTP/2')
     if (this.#trust.kind !== 'pinned') return undefined
     const key = ed25519KeyOf(socket)
-    if (key === undefined) return unavailable(this.authority, 'it shows no Ed25519 certificate')
+    if (key === undefined) return unavailable(this.authority, noEd25519)
     const problem = this.#checkPeerKey(key)
     if (problem === undefined) this.#peerKey = key
     return problem

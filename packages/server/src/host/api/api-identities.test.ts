@@ -49,3 +49,21 @@ for (const [kind, newKey] of [
     }
   })
 }
+
+test("without a certificate of the operator, every client with Ed25519 gets the replica's key, and a browser another", async () => {
+  const keys = generateNodeKeys()
+  const any = { host: '127.0.0.1', port: 0 }
+  const identities = await apiIdentities({ tls: undefined, listen: { api: any, peers: any } }, keys)
+  const server = createServer(apiTlsOptions(identities), (socket) => socket.on('error', () => undefined))
+  await once(server.listen(any), 'listening')
+  onTestFinished(() => void server.close())
+  const keyFor = async (sigalgs: string) => {
+    const socket = connect({ ...any, port: (server.address() as AddressInfo).port, sigalgs, rejectUnauthorized: false })
+    await once(socket, 'secureConnect')
+    const key = peerTlsKey(socket)
+    socket.destroy()
+    return key
+  }
+  expect(await keyFor('ecdsa_secp256r1_sha256:ed25519')).toEqual(pinnedTlsIdentity(keys.tls, 'node').publicKey)
+  expect(await keyFor('ecdsa_secp256r1_sha256')).toBeUndefined()
+})

@@ -22,7 +22,7 @@ export async function apiIdentities(
   }
   const named = advertise?.api === undefined ? [] : [hostOf(advertise.api)]
   const hosts = [...new Set([...named, listen.api.host, 'localhost'])]
-  return [pinned, browserTlsIdentity(hosts)]
+  return [pinned, { ...browserTlsIdentity(hosts), isLastResort: true }]
 }
 
 async function readIdentity({ certFile, keyFile }: NonNullable<NodeConfig['tls']>): Promise<TlsIdentity> {

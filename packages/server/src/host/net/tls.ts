@@ -16,6 +16,8 @@ export interface TlsIdentity {
   readonly certificate: string
   /** PEM, PKCS #8. A secret. */
   readonly privateKey: string
+  /** Nobody can verify this certificate, so it is only for clients without Ed25519. */
+  readonly isLastResort?: boolean
 }
 
 export interface PinnedTlsIdentity extends TlsIdentity {
@@ -63,21 +65,25 @@ export function browserTlsIdentity(hosts: readonly string[]): TlsIdentity {
   return { certificate, privateKey: privateKeyPem(privateKey) }
 }
 
-/** Ed25519 comes last, so that only a client that offers nothing else gets the replica's own certificate. */
-const apiSignatureAlgorithms = [
+const otherSignatureAlgorithms = [
   ...['ecdsa_secp256r1_sha256', 'ecdsa_secp384r1_sha384', 'ecdsa_secp521r1_sha512'],
   ...['rsa_pss_rsae', 'rsa_pss_pss', 'rsa_pkcs1'].flatMap((kind) =>
     [256, 384, 512].map((bits) => `${kind}_sha${bits}`),
   ),
-  ...['ed448', 'ed25519'],
+  'ed448',
 ]
 
-/** Options of the API's server. */
+/**
+ * Options of the API's server. Beside an operator's certificate, only a client that offers nothing but Ed25519 gets the
+ * replica's own. Otherwise every client with Ed25519 gets it, because Deno cannot restrict what it offers.
+ */
 export function apiTlsOptions(identities: readonly TlsIdentity[]) {
+  const prefersOwn = identities.some(({ isLastResort }) => isLastResort)
+  const algorithms = prefersOwn ? ['ed25519', ...otherSignatureAlgorithms] : [...otherSignatureAlgorithms, 'ed25519']
   return {
     cert: identities.map(({ certificate }) => certificate),
     key: identities.map(({ privateKey }) => privateKey),
-    sigalgs: apiSignatureAlgorithms.join(':'),
+    sigalgs: algorithms.join(':'),
     honorCipherOrder: true,
     minVersion: 'TLSv1.2' as const,
   }
