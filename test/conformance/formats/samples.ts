@@ -412,9 +412,7 @@ export const samples: readonly Sample[] = [
     keysets: [{ keyset: keysetId, suite: format.suites.hpkeXwing, secrets: [[1, derived('reader secret', 32)]] }],
   }),
   sample(clientSecret, {
-    version: 1,
-    endpoints: ['https://10.0.0.1:7443'],
-    trustPolicy: plainPolicy,
+    ...{ version: 1, endpoints: ['https://10.0.0.1:7443'], trustPolicy: plainPolicy },
     keys: [{ type: 'client', cluster, client: clientId, secretKey: derived('client secret', 32) }],
     ca: [],
   }),
@@ -671,10 +669,7 @@ export const samples: readonly Sample[] = [
     [otherAnswer],
   ]),
   sample(format.trustPolicy, {
-    version: 1,
-    cluster,
-    group: format.group0,
-    generation: 0,
+    ...plainPolicy,
     witnesses: [world.witnessVkey],
     witnessesRequired: 1,
     start: world.seenAfterBundle,

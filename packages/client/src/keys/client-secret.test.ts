@@ -18,7 +18,7 @@ let secret: string
 beforeAll(async () => {
   cluster = await startTestCluster({ nodes: byForm(1, 3) })
   const { endpoints, trustPolicy } = cluster
-  owner = await Cipherlog.connect({ endpoints, trustPolicy })
+  owner = await Cipherlog.connect({ endpoints, trustPolicy, keyring: new Keyring() })
   owner.keyring.addNameKey(owner.cluster)
   operator = new Operator(owner, { signers: [cluster.operator] })
   ;({ keyset } = await operator.createKeyset({ suite: 1, readers: [owner.keyring] }))
