@@ -12,6 +12,7 @@ import { describe, expect, test } from 'vitest'
 import { manifestEntries, publicEntries } from '../../scripts/pack/entries.ts'
 import { brokenReferences, type References } from './references.ts'
 import { mutants } from '../simulation/mutants.ts'
+import { unitMutants } from '../simulation/unit-mutants.ts'
 
 const root = join(import.meta.dirname, '../..')
 
@@ -410,7 +411,7 @@ describe('tidy', () => {
 
 /** Known bugs whose place in the source has moved: the simulators cannot be tried on them. */
 function misplacedMutants(): Violation[] {
-  return mutants.flatMap(({ name, patches }) =>
+  return [...mutants, ...unitMutants].flatMap(({ name, patches }) =>
     patches
       .filter(({ file, find }) => readText(file)?.split(find).length !== 2)
       .map(({ file, find }) => ({

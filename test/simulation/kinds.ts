@@ -48,7 +48,12 @@ export const manyLogsKinds: readonly string[] = [
   ...['transaction in one log', 'transaction across groups', 'transaction in a backup', 'backup announced'],
   ...['transactions shared a commit', 'transaction only read', 'bundle met a lock', 'lock outlived its client'],
   ...['decision aborted', 'decision overtaken', 'revoked teller stopped', 'key rotated'],
-  ...['teller dies before (decide)', 'teller dies after (prepare)', 'teller stalls (decide)'],
+  ...[
+    'teller dies before (decide)',
+    'teller dies after (prepare)',
+    'teller stalls (decide)',
+    'teller sends twice (decide)',
+  ],
   ...['get', 'confirmed get', 'page', 'confirmed page', 'history'].map((way) => `teller read (${way})`),
   ...['group split', 'groups merged', 'group moved'].map((order) => `${order} (ordered during locks)`),
   'backup asked for during locks',

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, it } from 'vitest'
 import { type RunReport } from './report.ts'
-import { sdkMutants } from './sdk-mutants.ts'
+import { unitMutants } from './unit-mutants.ts'
 import { applyPatches, type Mutant, mutants } from './mutants.ts'
 
 const core = mutants.filter(({ caughtBy }) => caughtBy === 'core')
@@ -16,7 +16,7 @@ const scripts = {
   placement: ['placement.ts'],
 }
 
-/** Runs a simulator from seed 1 on until one fails, in a process of its own, with `mutant` switched on if there is one. */
+/** Runs a simulator until a seed fails, in a process of its own, with `mutant` switched on if there is one. */
 async function simulate(caughtBy: Mutant['caughtBy'], seeds: number, mutant?: Mutant): Promise<RunReport> {
   const [script, ...options] = scripts[caughtBy]
   const hook = mutant === undefined ? [] : ['--import', join(import.meta.dirname, 'mutate.ts')]
@@ -24,8 +24,7 @@ async function simulate(caughtBy: Mutant['caughtBy'], seeds: number, mutant?: Mu
     ...hook,
     join(import.meta.dirname, script!),
     ...options,
-    '--seeds',
-    String(seeds),
+    ...['--first', String(mutant?.firstSeed ?? 1), '--seeds', String(seeds)],
     '--until-failure',
     '--json',
   ]
@@ -40,7 +39,8 @@ async function simulate(caughtBy: Mutant['caughtBy'], seeds: number, mutant?: Mu
 
 describe('known bugs', { timeout: 400_000 }, () => {
   it('each is named once, and at least ten are the core’s', () => {
-    expect(new Set(mutants.map(({ name }) => name)).size).toBe(mutants.length)
+    const names = [...mutants, ...unitMutants].map(({ name }) => name)
+    expect(new Set(names).size).toBe(names.length)
     expect(core.length).toBeGreaterThanOrEqual(10)
   })
 
@@ -64,8 +64,8 @@ describe('known bugs', { timeout: 400_000 }, () => {
   })
 })
 
-describe('known bugs of the SDK', { timeout: 400_000 }, () => {
-  it.concurrent.each(sdkMutants)('$name fails its test', async ({ name, test }) => {
+describe('known bugs that a unit test catches', { timeout: 400_000 }, () => {
+  it.concurrent.each(unitMutants)('$name fails its test', async ({ name, test }) => {
     const root = join(import.meta.dirname, '../..')
     const hook = `--import=${join(import.meta.dirname, 'mutate.ts')}`
     const env = { ...process.env, CIPHERLOG_MUTANT: name, NODE_OPTIONS: hook, NO_COLOR: '1' }

@@ -3,8 +3,8 @@
  * switches it on. mutants.test.ts runs the simulators over every one of them: a simulator that does not notice a bug
  * we know would not notice one that we do not.
  *
- * Those of the core are here, those of the whole system in system-mutants.ts and groups-mutants.ts, and those of the driver in
- * placement-mutants.ts. Run one by hand, with core.ts or run.ts:
+ * Those of the core are here, those of the whole system in system-mutants.ts, groups-mutants.ts and transaction-mutants.ts,
+ * and those of the driver in placement-mutants.ts. Run one by hand, with core.ts or run.ts:
  * `CIPHERLOG_MUTANT=<name> node --import ./test/simulation/mutate.ts test/simulation/core.ts --until-failure`.
  * When code moves, move its mutant: a patch that does not fit exactly once fails.
  */
@@ -33,7 +33,12 @@ export interface Mutant {
    * placement driver's.
    */
   readonly caughtBy: 'core' | 'system' | 'many logs' | 'placement'
-  /** It is noticed within this many seeds, counted from 1. */
+  /**
+   * The search begins with this seed; default: 1. A seed that shows the bug saves time. Changes of the sources change what a
+   * seed does, so `seeds` must still suffice from any start.
+   */
+  readonly firstSeed?: number
+  /** It is noticed within this many seeds. */
   readonly seeds: number
   /** The expected message of the checkers, so that the bug is caught for the right reason. */
   readonly says: RegExp

@@ -8,11 +8,11 @@ import { registerHooks } from 'node:module'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { applyPatches, mutants } from './mutants.ts'
-import { sdkMutants } from './sdk-mutants.ts'
+import { unitMutants } from './unit-mutants.ts'
 
 const root = join(import.meta.dirname, '../..')
 const name = process.env['CIPHERLOG_MUTANT']
-const mutant = [...mutants, ...sdkMutants].find((candidate) => candidate.name === name)
+const mutant = [...mutants, ...unitMutants].find((candidate) => candidate.name === name)
 if (mutant === undefined) throw new Error(`CIPHERLOG_MUTANT names no mutant of test/simulation/mutants.ts: ${name}`)
 
 const waiting = new Set(mutant.patches.map(({ file }) => pathToFileURL(join(root, file)).href))

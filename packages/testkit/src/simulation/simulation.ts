@@ -29,7 +29,7 @@ import { useEachGroup } from './checkers/service-check.ts'
 import { SimulatedNetwork } from './world/simulated-network.ts'
 import { addressOf } from './world/simulated-replica.ts'
 import { olderSoftware, presentSoftware, type Software } from './world/software.ts'
-import { Tellers } from './actors/tellers.ts'
+import { Tellers, type Mishap } from './actors/tellers.ts'
 import { type AppliedWrite } from './checkers/transaction-history.ts'
 import { Upgrade } from './actors/upgrade.ts'
 import { WireCheck } from './checkers/wire-check.ts'
@@ -75,6 +75,12 @@ const headStartMs = 400
 
 /** Conditions on many logs are too costly to check after every event. */
 const pollMs = 20
+
+/** The mishap of the last teller, by the seed modulo 8. Random draws seldom hit a decision. */
+const lastMishaps: readonly (Mishap | undefined)[] = [
+  ...(['dies before', 'dies before', 'sends twice', 'misses the deadline'] as const),
+  ...(['dies before', 'dies before', 'sends twice', undefined] as const),
+]
 
 /** How much longer the faults last in long runs. */
 const longer = 4
@@ -275,10 +281,11 @@ class SimulationWorld {
     await this.#finale()
   }
 
-  /** All locks end while no client works. In some runs a client has just left new ones. */
+  /** All locks end while no client works. In most runs a last client has just had a mishap. */
   async #endLocks(tellers: Tellers): Promise<void> {
-    if (this.#run.seed % 4 < 2) {
-      const client = tellers.abandonLocks()
+    const mishap = lastMishaps[this.#run.seed % 8]
+    if (mishap !== undefined) {
+      const client = tellers.startLast(mishap)
       await this.#expectations.expect(() => client.finished, 'end of the last teller')
     }
     await this.#expectations.expect(() => !this.#fleet.hasLocks, 'end of all locks', unlockMsMax)

@@ -1,14 +1,16 @@
 /** The root log's records that a group's leader brings in to end its locks. */
-import { decode } from '@cipherlog/core'
+import { decode, silentLogger, systemClock } from '@cipherlog/core'
 import { batchRecord, entryKinds, unsignedLeaf, verdicts, type KeyOperation } from '@cipherlog/format'
 import { decisionsLeaf } from '@cipherlog/format/decisions'
 import { transactionMsMax } from '@cipherlog/format/transaction'
 import { longTest } from '@cipherlog/testkit/long-form'
+import { setImmediate } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { appliedOf, idOf } from '../fixtures/cluster.fixture.ts'
 import { ManyLogs } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
 import { RootDecisions } from './root-decisions.ts'
+import { Unlocker, type UnlockerOptions } from './unlocker.ts'
 
 /** Locks a key, makes key events that the group's leader learns of together, and waits until the group has synced them. */
 async function lockDuring(
@@ -57,4 +59,21 @@ test('a leaf brings no record from beyond a backup that the group has yet to syn
   const { firstLeaf, leafCount, registryHead } = decode(batchRecord, leaf.rootBatchRecord)
   expect([firstLeaf + leafCount + 1, registryHead.number]).toEqual([root.ledger.backupPoint!.size, known + 1])
   expect(leaf.policyChain).toBeUndefined()
+})
+
+test('a leader looks once a tick at a root log whose replica has stopped', async () => {
+  const grown = vi.fn(() => Promise.resolve(false))
+  const ledger = { locks: { size: 1, all: [] } }
+  const unlocker = new Unlocker({
+    ...({ ledger: () => ledger, root: { decisions: { grown } } } as unknown as UnlockerOptions),
+    // A leader that never paused would block this test for good.
+    isLeader: () => grown.mock.calls.length < 100,
+    clock: systemClock,
+    logger: silentLogger,
+  })
+  for (const ticks of [1, 2]) {
+    unlocker.tick()
+    await setImmediate()
+    expect(grown).toHaveBeenCalledTimes(ticks)
+  }
 })

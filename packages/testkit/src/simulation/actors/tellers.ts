@@ -63,7 +63,13 @@ type Proposal = Parameters<Connection['propose']>[0]
 type TellersWorld = WorkloadWorld & { readonly fleet: Pick<Fleet, 'isSplit'> }
 /** Makes a client whose identity may transact. */
 type Spawn = (name: string, mayBeRevoked?: boolean) => SimulatedClient
-type Mishap = 'dies before' | 'dies after' | 'stalls' | 'loses the answer'
+export type Mishap =
+  | 'dies before'
+  | 'dies after'
+  | 'stalls'
+  | 'loses the answer'
+  | 'sends twice'
+  | 'misses the deadline'
 
 export class Tellers {
   readonly history = new TransactionHistory()
@@ -108,11 +114,12 @@ export class Tellers {
     }
   }
 
-  /** Starts a client that locks keys in the first and the last group, and dies before its decision. */
-  abandonLocks(): SimulatedClient {
+  /** Starts a client that locks keys in the first and the last group, and has this mishap at its first decision. */
+  startLast(mishap: Mishap): SimulatedClient {
+    const due = [mishap]
     const client = this.#spawn('last teller')
     client.start(async () => {
-      const log = await this.#connect(client, ({ kind }) => (kind === entryKinds.decide ? 'dies before' : undefined))
+      const log = await this.#connect(client, ({ kind }) => (kind === entryKinds.decide ? due.pop() : undefined))
       await this.#attempted(client, () => this.#transact(client, log!, [], outerKeys(0)))
     })
     return client
@@ -182,8 +189,10 @@ export class Tellers {
         counts.add(`teller ${mishap} (${step})`)
         if (mishap === 'dies before') return die()
         if (mishap === 'stalls') await client.sleep(this.#prng.float() * stallMsMax)
+        if (mishap === 'misses the deadline') await client.sleep(stallMsMax)
         const answer = await connection.propose(proposal)
-        if (mishap === 'stalls') return answer
+        if (mishap === 'stalls' || mishap === 'misses the deadline') return answer
+        if (mishap === 'sends twice') return connection.propose(proposal)
         if (mishap === 'dies after') return die()
         await client.sleep(this.#prng.float() * stallMsMax)
         throw new ProposalOutcomeUnknownError()

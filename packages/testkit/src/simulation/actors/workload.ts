@@ -38,6 +38,8 @@ const unavailable: ReadonlySet<string> = new Set([
   'ERR_POLICY_ROLLED_BACK',
   // A group takes no key event while it has locks, and faults can make those outlast a write that names the event.
   'ERR_REGISTRY_AHEAD',
+  // The time for a write has run out while all hosts slept, and its group has not heard from the root log since.
+  'ERR_GROUP_STALE',
 ])
 /**
  * While the command was under way, a key was rotated twice, the command was quarantined, or the client slept for long.

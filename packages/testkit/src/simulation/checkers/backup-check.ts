@@ -68,6 +68,12 @@ export async function checkBackup(
     problems: report.problems.slice(0, 3),
     findings: report.findings.slice(0, 3),
   })
+  const partial = report.findings.find(({ code }) =>
+    ['transactions not checked', 'transaction not whole'].includes(code),
+  )
+  invariant(partial === undefined, 'A backup has a commit without all its parts, or a part without its commit.', {
+    partial,
+  })
   await restore(rebuilt, blueprint)
   counts.add('backup restored')
 }

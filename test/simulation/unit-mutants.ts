@@ -1,0 +1,176 @@
+/**
+ * Known bugs of transactions: each takes one rule out. They show only with a dishonest party, at a limit or at an exact moment,
+ * so a unit test catches them.
+ */
+import { type Patch } from './mutants.ts'
+
+export interface UnitMutant {
+  readonly name: string
+  readonly patches: readonly Patch[]
+  /** The test that must fail: its file, and a part of its title. */
+  readonly test: { readonly file: string; readonly title: string }
+}
+
+type Change = readonly [file: string, find: string, replace: string]
+
+/** Makes the mutants of a package. Files are named from its `src`, without an extension. */
+function mutantsOf(folder: string): (name: string, change: Change, test: string, title: string) => UnitMutant {
+  const source = (name: string): string => `packages/${folder}/src/${name}.ts`
+  return (name, [file, find, replace], test, title) => ({
+    name,
+    patches: [{ file: source(file), find, replace }],
+    test: { file: source(`${test}.test`), title },
+  })
+}
+
+const [sdk, ledger, server] = [mutantsOf('client'), mutantsOf('machine'), mutantsOf('server')]
+
+const [oneLog, twoPhase] = ['transactions/one-log', 'transactions/two-phase']
+
+const sdkMutants: readonly UnitMutant[] = [
+  sdk(
+    'reads-are-not-checked',
+    ['transactions/attempt', 'Promise.all([...writes, ...checks])', 'Promise.all(writes)'],
+    oneLog,
+    'only read was changed',
+  ),
+  sdk(
+    'absent-names-are-read-twice',
+    ['transactions/attempt', 'if (absent.length > 1) return undefined', ''],
+    oneLog,
+    'comes and goes',
+  ),
+  sdk(
+    'conflict-without-receipt',
+    ['transactions/commit', 'if (writeCount > 0) {', 'if (writeCount < 0) {'],
+    oneLog,
+    'reports a conflict for a commit',
+  ),
+  sdk(
+    'prepare-without-receipt',
+    ['transactions/two-phase', '      await receipt()\n', ''],
+    twoPhase,
+    'only claims to have prepared',
+  ),
+  sdk(
+    'abort-without-receipt',
+    ['transactions/decisions', 'await provenReceipt(done, outcome, signal)', '{ leafRecord: { logTime: answeredAt } }'],
+    twoPhase,
+    'reports an abort for its commit',
+  ),
+  sdk('lock-without-receipt', ['write/bundler', 'prove(rejected).catch(fail), ', ''], twoPhase, 'only claims the lock'),
+  sdk(
+    'locked-write-is-overtaken',
+    ['write/locked-writes', '!keys.some((key) => waiting.has(key))', 'true'],
+    twoPhase,
+    'before later writes of its name',
+  ),
+  sdk(
+    'locked-key-fails-its-request',
+    ['read/value-batches', "error.code === 'ERR_KEYS_LOCKED' && rest.length > 1", 'false'],
+    'read/value-batches',
+    'hold up no read',
+  ),
+  sdk(
+    'own-commit-is-forgotten',
+    ['transactions/two-phase', "if (place.op !== 'check') sealed", 'if (false) sealed'],
+    twoPhase,
+    'changed name of its own commit',
+  ),
+  sdk(
+    'own-new-name-is-absent',
+    ['read/reader', '(put) => put ?? again()', '(put) => put'],
+    twoPhase,
+    'new name of its own commit',
+  ),
+  sdk(
+    'first-leaves-are-entries',
+    ['watch/log-entry', 'stored.record.verdicts![0] !== verdicts.applied) return []', 'false) return []'],
+    twoPhase,
+    'each write appears once',
+  ),
+]
+
+const [locks, prepare, decide] = ['transactions/locks', 'transactions/prepare', 'transactions/decide']
+const [decisions, secondLeaf] = ['transactions/decisions', 'transactions/second-leaf']
+
+const nodeMutants: readonly UnitMutant[] = [
+  ledger(
+    'checks-starve-a-write',
+    [locks, ' && !(isPrepared && this.#isWanted(key, logTime))', ''],
+    locks,
+    'keeps new check locks off',
+  ),
+  ledger(
+    'lock-without-grant',
+    ['plan/bundle', 'isPart && !route.mayLock', 'false'],
+    prepare,
+    'locking takes the grant',
+  ),
+  ledger('locks-cost-no-quota', ['plan/bundle', 'isPart ? lockQuotaBytes : 0', '0'], prepare, 'against the quota'),
+  ledger(
+    'lock-under-old-key-event',
+    [prepare, 'descriptor.registry !== registry.head.number', 'false'],
+    prepare,
+    'the newest key event',
+  ),
+  ledger(
+    'lock-with-far-deadline',
+    [prepare, 'descriptor.deadline > logTime + transactionMsMax || ', ''],
+    prepare,
+    'a deadline within ten seconds',
+  ),
+  ledger(
+    'erasure-with-locks',
+    [prepare, 'return locks.admitErasure(logTime)', 'return true'],
+    locks,
+    'the erasure of a subject waits',
+  ),
+  ledger(
+    'key-event-with-locks',
+    ['plan/root-sync', "checkNoLocks(context, 'Key events')", ';'],
+    locks,
+    'a key event waits for all locks',
+  ),
+  ledger('second-decision', [decide, 'if (isDecided || ', 'if ('], decide, 'gets one verdict'),
+  ledger(
+    'lock-ends-over-a-gap',
+    [decisions, '!leavesNoGap(leaf, lock)', 'false'],
+    decisions,
+    'begin after a commit end no lock',
+  ),
+  ledger(
+    'decisions-renew-rights',
+    [
+      decisions,
+      'const { before, links } = leaf',
+      'const { before, links } = leaf\nlog.sync({ events: [], entries: [], treeSize, heardAt: record.logTime })',
+    ],
+    decisions,
+    'nor renews the attestation',
+  ),
+  server(
+    'record-beyond-a-backup',
+    ['pipeline/transactions/root-decisions', 'backupPoint.event <= known', 'true'],
+    'pipeline/transactions/unlocker',
+    'from beyond a backup',
+  ),
+  server(
+    'announcement-is-ignored',
+    ['pipeline/root/root-sync', 'if (announcedBackup !== undefined)', 'if (false)'],
+    'pipeline/root/backup-attestation',
+    'keeps a later write out',
+  ),
+  ledger(
+    'stale-group-keeps-locks',
+    [
+      'plan/bundle',
+      'checkKnowsTransactions(context)',
+      'checkKnowsTransactions(context)\ncontext.log.checkAttestationAge(logTime)',
+    ],
+    secondLeaf,
+    'in a stale group',
+  ),
+]
+
+export const unitMutants: readonly UnitMutant[] = [...sdkMutants, ...nodeMutants]
