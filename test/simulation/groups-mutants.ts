@@ -21,7 +21,8 @@ export const groupsMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
-    seeds: 3,
+    firstSeed: 5,
+    seeds: 10,
     // A client may notice first that its writes are not in the successor.
     says: /accepted a bundle after its successors had begun|answered a read after its successors|Not linearizable/,
   },
@@ -37,7 +38,8 @@ export const groupsMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
-    seeds: 3,
+    firstSeed: 5,
+    seeds: 10,
     // The root log does not record an end that further leaves follow, so the successors never serve.
     says: /Liveness|answered a read after its successors had begun|Not linearizable/,
   },
@@ -53,7 +55,8 @@ export const groupsMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
-    seeds: 5,
+    firstSeed: 5,
+    seeds: 10,
     says: /answered a read after its successors had begun|Not linearizable/,
   },
   {
@@ -68,7 +71,8 @@ export const groupsMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
-    seeds: 5,
+    firstSeed: 7,
+    seeds: 15,
     says: /Liveness/,
   },
   {
@@ -94,7 +98,8 @@ export const groupsMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
-    seeds: 5,
+    firstSeed: 7,
+    seeds: 15,
     says: /Liveness/,
   },
   {
@@ -109,7 +114,8 @@ export const groupsMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
-    seeds: 30,
+    firstSeed: 56,
+    seeds: 90,
     says: /believed a node that had left the group/,
   },
   {
@@ -124,7 +130,8 @@ export const groupsMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
-    seeds: 5,
+    firstSeed: 23,
+    seeds: 20,
     says: /begins a group again that it has left/,
   },
   {
@@ -146,6 +153,7 @@ export const groupsMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
+    firstSeed: 32,
     seeds: 30,
     says: /applied twice|said never to be applied/,
   },

@@ -51,7 +51,7 @@ export const manyLogsKinds: readonly string[] = [
   ...[
     'teller dies before (decide)',
     'teller dies after (prepare)',
-    'teller stalls (decide)',
+    'teller misses the deadline (decide)',
     'teller sends twice (decide)',
   ],
   ...['get', 'confirmed get', 'page', 'confirmed page', 'history'].map((way) => `teller read (${way})`),

@@ -275,10 +275,14 @@ class SimulationWorld {
     if (sleeps) await this.#sleepEverywhere()
     this.#busy = false
     await afterFaults?.(sleeps)
-    await this.#expectations.expect(() => this.#clients.every(({ finished }) => finished), 'clients finish')
+    await this.#clientsFinish()
     if (this.#tellers !== undefined) await this.#endLocks(this.#tellers)
     await this.#settle()
     await this.#finale()
+  }
+
+  #clientsFinish(): Promise<void> {
+    return this.#expectations.expect(() => this.#clients.every(({ finished }) => finished), 'clients finish')
   }
 
   /** All locks end while no client works. In most runs a last client has just had a mishap. */
@@ -335,8 +339,20 @@ class SimulationWorld {
       await this.#serveWithAMajority()
       await this.#expectations.expect(() => sleeper.finished || laptop.isAsleep, 'answer for the laptop')
       laptop.wake()
-      if (hasSlept) this.#client('deceived', 0).start((each) => former.lieTo(each))
+      if (hasSlept && this.#fleet.living.length > 3) await this.#deceive(former, manyLogs)
     }
+  }
+
+  /** Few moves are completed under faults. So another one makes a former member, whose directory then grows old. */
+  async #deceive(former: FormerMember, manyLogs: ManyLogs): Promise<void> {
+    await this.#clientsFinish()
+    const client = this.#client('deceived', 0)
+    client.start((each) => former.keepDirectory(each))
+    await this.#clientsFinish()
+    manyLogs.startMove()
+    await this.#clientsFinish()
+    await this.#sleepEverywhere()
+    client.start((each) => former.lieTo(each))
   }
 
   /** All groups serve soon after the faults, in most runs without the node whose disk or clock may be at fault. */

@@ -54,16 +54,20 @@ export class FormerMember {
 
   /** Collects the directories that nodes serve, until the workload ends. */
   async keepDirectories(client: SimulatedClient): Promise<void> {
-    const dial = simulatedDial(this.#world, client.process)
     for (let turn = 0; this.#world.busy(); turn++) {
       await client.sleep(pauseMs)
-      const { living, directory } = this.#fleet
-      if (directory.entries.length === 0) continue
-      try {
-        this.#kept.push(await dial(living[turn % living.length]!.address, () => undefined).groups!())
-      } catch (error) {
-        client.expected(error)
-      }
+      if (this.#fleet.directory.entries.length > 0) await this.keepDirectory(client, turn)
+    }
+  }
+
+  /** @param turn - chooses the node that is asked. */
+  async keepDirectory(client: SimulatedClient, turn = 0): Promise<void> {
+    const { living } = this.#fleet
+    const dial = simulatedDial(this.#world, client.process)
+    try {
+      this.#kept.push(await dial(living[turn % living.length]!.address, () => undefined).groups!())
+    } catch (error) {
+      client.expected(error)
     }
   }
 

@@ -10,6 +10,7 @@ import { Operator } from '@cipherlog/client/operator'
 import { type GroupEntry, type KeyOperation } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { type NodeGroups } from '@cipherlog/server/pipeline'
+import { nameIn } from '../checkers/service-check.ts'
 import { namespaces } from '../world/blueprint.ts'
 import { type SimulatedClient, type OperatorWorld } from './workload.ts'
 
@@ -52,9 +53,19 @@ export class ManyLogs {
     await this.#switchOn()
     while (this.#world.fleet.directory.entries.length === 0) await this.#client.sleep(pollMs)
     // A group that lacks a node can exchange members, and costs less.
-    const move = this.#move(this.#serving[0]!)
-    if (move !== undefined) await this.#carryOut(move)
+    await this.#moveOnce(this.#serving[0]!)
     await this.#carryOut(this.#split(this.#serving[0]!)!)
+  }
+
+  /** Changes the members of a group that holds names, if there are enough nodes. No other order may be open. */
+  startMove(): void {
+    const entry = this.#serving.find((each) => nameIn(each, this.#world.blueprint) !== undefined)
+    if (entry !== undefined) this.#client.start(() => this.#moveOnce(entry))
+  }
+
+  async #moveOnce(entry: GroupEntry): Promise<void> {
+    const move = this.#move(entry)
+    if (move !== undefined) await this.#carryOut(move)
   }
 
   /**
