@@ -29,6 +29,8 @@ export class KeptTrail implements GroupEndpoint {
   readonly #exchange: TrailExchange
   readonly #backfill: Backfill
   #store: TrailStore | undefined
+  /** The shorter trail that is being replaced. Those who still hold {@link trail} find it closed, and try again later. */
+  #closed: TrailStore | undefined
   #beginning: Promise<void> | undefined
   #stopped = false
   /** Missing leaves are fetched as they are read. */
@@ -50,7 +52,7 @@ export class KeptTrail implements GroupEndpoint {
       trailFromOf: (peer) => answers().get(peer)?.trailFrom,
       source: (peer) => this.#exchange.source(peer),
     }
-    this.trail = fetchedTrail(() => this.#store!, holders)
+    this.trail = fetchedTrail(() => this.#store ?? this.#closed!, holders)
     this.#backfill = new Backfill({
       ...holders,
       trail: () => this.#store!,
@@ -92,6 +94,7 @@ export class KeptTrail implements GroupEndpoint {
       if (treeSize < tree.treeSize || this.#stopped) continue
       // A shorter trail of this log uses the same files.
       const earlier = this.#store
+      this.#closed = earlier ?? this.#closed
       this.#store = undefined
       await earlier?.close()
       try {
