@@ -6,7 +6,6 @@ import { type Mutant } from './mutants.ts'
 
 const ledger = (name: string): string => `packages/machine/src/${name}.ts`
 const pipeline = (name: string): string => `packages/server/src/pipeline/${name}.ts`
-const section = (heading: string): string => `docs/internals/transactions.md "${heading}"`
 
 const partIsLost = /A group has not applied its part of a commit/
 
@@ -14,7 +13,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'locks-are-ignored',
     about: 'a command uses a key that a transaction has locked',
-    source: section('Locks'),
+    source: 'docs/internals/transactions.md "Locks"',
     patches: [
       {
         file: ledger('transactions/prepare'),
@@ -30,7 +29,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'hand-over-with-locks',
     about: 'a group is split or merged while it holds locks',
-    source: section('Locks'),
+    source: 'docs/internals/transactions.md "Locks"',
     patches: [
       { file: ledger('plan/order-answer'), find: "checkNoLocks(context, 'The hand-over')", replace: ';' },
       { file: pipeline('root/root-sync'), find: "=== 'move' || locks.size === 0)", replace: "=== 'move' || true)" },
@@ -43,7 +42,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'commit-after-key-event',
     about: 'the root log commits a transaction whose locks a key event has ended',
-    source: section('Deciding'),
+    source: 'docs/internals/transactions.md "Deciding"',
     patches: [
       {
         file: ledger('transactions/decide'),
@@ -59,7 +58,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'commit-after-deadline',
     about: 'the root log commits a transaction whose locks have ended at its deadline',
-    source: section('Deciding'),
+    source: 'docs/internals/transactions.md "Deciding"',
     patches: [
       {
         file: ledger('transactions/decide'),
@@ -75,7 +74,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'decisions-are-forgotten',
     about: 'the root log decides a transaction again if its request is sent again',
-    source: section('Deciding'),
+    source: 'docs/internals/transactions.md "Deciding"',
     patches: [
       {
         file: ledger('transactions/decide'),
@@ -91,7 +90,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'idle-root-keeps-locks',
     about: 'a group does not make an idle root log grow, so the locks of a dead client stay',
-    source: section('Learning'),
+    source: 'docs/internals/transactions.md "Learning"',
     patches: [
       {
         file: pipeline('transactions/unlocker'),
@@ -107,7 +106,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'second-leaf-uses-session',
     about: 'a committed bundle passes the session check again, and counts as a repeat',
-    source: section('Applying'),
+    source: 'docs/internals/transactions.md "Applying"',
     patches: [
       {
         file: ledger('plan/bundle'),
@@ -125,7 +124,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'locks-wait-for-a-batch',
     about: 'a leader looks at its locks only when a batch closes, so an idle group keeps them',
-    source: section('Applying'),
+    source: 'docs/internals/transactions.md "Applying"',
     patches: [
       {
         file: pipeline('group-member'),
@@ -141,7 +140,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'reads-ignore-locks',
     about: 'a read of a key does not wait for a commit that has been acknowledged',
-    source: section('Reading'),
+    source: 'docs/internals/transactions.md "Reading"',
     patches: [
       {
         file: pipeline('transactions/lock-waits'),
@@ -156,7 +155,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'pages-ignore-locks',
     about: 'a page does not wait for the locks in its range',
-    source: section('Reading'),
+    source: 'docs/internals/transactions.md "Reading"',
     patches: [
       {
         file: pipeline('transactions/lock-waits'),
