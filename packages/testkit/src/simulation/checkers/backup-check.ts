@@ -64,6 +64,10 @@ export async function checkBackup(
   // The backup point lies between an entry and its quarantine. `cipherlog backup` then sets a new one.
   const isTooEarly = report.findings.some(({ code }) => code === 'quarantine not covered yet')
   if (isTooEarly && report.valid && rebuilt.state === undefined) return counts.add('backup before a quarantine')
+  // A node that has joined since lacks the checkpoint of the backup point, and gives its groups a later one. The same remedy applies.
+  const hasLateNode = replicas.some(({ running }) => running!.member.replica.backupPointNote() === undefined)
+  const isTooLate = report.problems.length > 0 && report.problems.every(({ code }) => code === 'ERR_AUDIT_ROLLED_BACK')
+  if (hasLateNode && isTooLate) return counts.add('backup before a node joined')
   invariant(rebuilt.state !== undefined, 'A backup cannot be restored.', {
     problems: report.problems.slice(0, 3),
     findings: report.findings.slice(0, 3),
