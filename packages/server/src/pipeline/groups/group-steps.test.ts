@@ -3,7 +3,7 @@ import { successorStart, type GroupEntry } from '@cipherlog/format'
 import { type Successor } from '@cipherlog/machine'
 import { cosignerSetOf, idOf } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, it } from 'vitest'
-import { nextStep, type NodeView, type RunningLog } from './group-steps.ts'
+import { electsWithout, nextStep, type NodeView, type RunningLog } from './group-steps.ts'
 
 const idOfGroup = (number: number): Uint8Array => new Uint8Array(16).fill(number)
 const nameOf = (number: number): string => toHex(idOfGroup(number))
@@ -117,4 +117,11 @@ describe('the next step of a node', () => {
     expect(stepWith(entry(1, others, move(6, 'r4')))).toBe('none')
     expect(stepWith(entry(1, others, move(6, 'r1')))).toBe('take 1')
   })
+})
+
+it('a removed node is needed until a majority of a serving group has applied its removal', () => {
+  const members = ['r2', 'r3', 'r4']
+  expect([0, 1, 2].map((reports) => electsWithout(entry(1, members), reports))).toEqual([false, false, true])
+  expect(electsWithout(entry(1, [...members, 'r5']), 2)).toBe(false)
+  expect(electsWithout(entry(1, members, { successors: [idOfGroup(2)] }), 0)).toBe(true)
 })

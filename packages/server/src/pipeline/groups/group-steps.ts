@@ -122,6 +122,16 @@ export function isExchanged(view: Pick<NodeView, 'entries' | 'selfId'>, group: U
   return entry !== undefined && !takesPart(view, entry)
 }
 
+/**
+ * Whether a group can elect a leader without a node that it has removed, even after the loss of a member. A member that has not
+ * applied the removal is still in the joint configuration, and needs a majority of the old members too.
+ * @param reports - the number of members that have applied the removal.
+ */
+export function electsWithout({ members, successors }: GroupEntry, reports: number): boolean {
+  // A group ends only outside a joint configuration, and its members may have left it since.
+  return successors !== undefined || 2 * reports > members.members.length
+}
+
 const takesPart = (view: Pick<NodeView, 'selfId'>, entry: GroupEntry): boolean =>
   isMember(view, entry) || isComing(view, entry)
 

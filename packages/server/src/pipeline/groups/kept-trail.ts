@@ -52,10 +52,11 @@ export class KeptTrail implements GroupEndpoint {
       trailFromOf: (peer) => answers().get(peer)?.trailFrom,
       source: (peer) => this.#exchange.source(peer),
     }
-    this.trail = fetchedTrail(() => this.#store ?? this.#closed!, holders)
+    const store = (): TrailStore => this.#store ?? this.#closed!
+    this.trail = fetchedTrail(store, holders)
     this.#backfill = new Backfill({
       ...holders,
-      trail: () => this.#store!,
+      trail: store,
       olderTrails: undefined,
       olderTrees: () => [],
       logger,

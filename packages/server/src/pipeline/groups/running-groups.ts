@@ -13,7 +13,7 @@ import { type GroupMember } from '../group-member.ts'
 import { type GroupStores } from './group-stores.ts'
 import { GroupQuestions, type GroupAnswer, type GroupQuestion } from './group-questions.ts'
 import { type GroupRouter } from './group-router.ts'
-import { isExchanged, isToCome, mayBegin, nextStep, type NodeView } from './group-steps.ts'
+import { electsWithout, isExchanged, isToCome, mayBegin, nextStep, type NodeView } from './group-steps.ts'
 import { NodeTrails } from './node-trails.ts'
 import { type TrailStore, type Wal } from '@cipherlog/storage'
 import { type TrailPiece, type TrailRequest } from '../repair/trail-exchange.ts'
@@ -329,14 +329,16 @@ export class RunningGroups {
    * While the configuration is joint, the group may still need this replica. The members report when it is removed. A
    * recovering replica first finds out how it may have voted.
    */
-  #isRemoved(member: GroupMember, { group, members }: GroupEntry): boolean {
+  #isRemoved(member: GroupMember, entry: GroupEntry): boolean {
+    const { group, members } = entry
     const peers = members.members.map(({ peerId }) => toHex(peerId))
     const removals = [...this.#questions.ask(group, peers).values()].flatMap(({ removedAt }) => removedAt ?? [])
     for (const removedAt of removals) member.notMember(removedAt)
     const { membership, replicator } = member
     // A replica that was started again after its removal does not know that it ever was a member.
-    const wasRemoved = membership === 'joining' && removals.some((index) => index >= replicator.status().commitIndex)
-    return (membership === 'removed' || wasRemoved) && !replicator.isRecovering
+    const reports = removals.filter((index) => index >= replicator.status().commitIndex).length
+    const wasRemoved = membership === 'joining' && reports > 0
+    return (membership === 'removed' || wasRemoved) && electsWithout(entry, reports) && !replicator.isRecovering
   }
 
   async #leave(group: Uint8Array, member: GroupMember | JoiningMember): Promise<void> {
