@@ -32,7 +32,10 @@ export const agent: Bench = {
     const value = systemRandom.bytes(valueBytes)
     const connections = new Agent({ keepAlive: true })
     async function viaAgent(method: 'PUT' | 'GET', name: string): Promise<unknown> {
-      const [path, headers] = [`/v1/kv/${namespace}/${name}`, { 'content-type': 'application/octet-stream' }]
+      const [path, headers] = [
+        `/v1/kv/${encodeURIComponent(namespace)}/${name}`,
+        { 'content-type': 'application/octet-stream' },
+      ]
       const sending = request({ socketPath, agent: connections, method, path, headers })
       const [response] = (await once(sending.end(method === 'PUT' ? value : undefined), 'response')) as [
         IncomingMessage,

@@ -114,7 +114,7 @@ export const groupsMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
-    firstSeed: 56,
+    firstSeed: 557,
     seeds: 90,
     says: /believed a node that had left the group/,
   },

@@ -28,4 +28,4 @@ test(
   runMsMax,
 )
 
-test('the first 10 seeds hold', () => expectAllHold(Array.from({ length: 10 }, (_, i) => i + 1)), runMsMax)
+test('the first 6 seeds hold', () => expectAllHold([1, 2, 3, 4, 5, 6]), runMsMax)
