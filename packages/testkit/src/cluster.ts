@@ -48,7 +48,7 @@ export interface TestClusterOptions {
   readonly limits?: Partial<Limits>
   /** Rules that the log begins with; default: the newest. */
   readonly rulesVersion?: number
-  /** The origins of web pages that may write; default: none. */
+  /** The origins of web pages that may write; default: all. */
   readonly allowedOrigins?: readonly string[]
   /** Options for each replica, such as an application's state machines. */
   readonly nodeOptions?: ReplicaOptions

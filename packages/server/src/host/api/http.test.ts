@@ -396,7 +396,7 @@ describe('API server', () => {
   })
 
   it('takes proposals only from pages of the allowed origins, and from programs', async () => {
-    let allowed: string[] | undefined
+    let allowed: string[] | undefined = []
     const { client, node } = await start({ allowedOrigins: () => allowed })
     const propose = vi.spyOn(node, 'propose')
     const proposal = { kind: 3, signed: Uint8Array.of(1) }
@@ -415,7 +415,10 @@ describe('API server', () => {
     await client.propose(proposal)
     allowed = ['*']
     await client.propose(proposal, from('https://b.example'))
-    expect(propose).toHaveBeenCalledTimes(3)
+    // Pages could write to earlier versions, which have no such setting.
+    allowed = undefined
+    await client.propose(proposal, from('https://b.example'))
+    expect(propose).toHaveBeenCalledTimes(4)
   })
 
   it('serves the trail with ranges, over HTTP/1.1', async () => {

@@ -78,7 +78,7 @@ export interface RoutesOptions {
   readonly ceremonies?: CeremonyFiles
   /** The settings that `/findings` reports. */
   readonly settings?: Readonly<Record<string, number>>
-  /** The origins of web pages that may propose. A reload can change them. Default: none. */
+  /** The origins of web pages that may propose. A reload can change them. Default: all. */
   readonly allowedOrigins?: () => readonly string[] | undefined
   readonly metrics: Metrics
   readonly logger: Logger
@@ -118,8 +118,11 @@ export class Routes {
     if (request.method === 'OPTIONS') return answerPreflight(response)
     const { origin } = request.headers
     if (origin !== undefined && proposalPaths.has(path)) {
-      const allowed = this.#options.allowedOrigins?.() ?? []
-      if (!allowed.includes(origin) && !allowed.includes('*')) return refuseOrigin(origin, request, response)
+      const allowed = this.#options.allowedOrigins?.() ?? ['*']
+      if (!allowed.includes(origin) && !allowed.includes('*')) {
+        this.#options.metrics.proposalsRefused.inc({ code: 'ERR_ORIGIN' })
+        return refuseOrigin(origin, request, response)
+      }
     }
     if ('stream' in request && isPlainCall(request)) {
       if (path === proposeStreamPath) return this.#handleProposals(request, response)

@@ -202,7 +202,7 @@ export interface NodeConfig {
   readonly advertise?: { readonly api?: string | undefined; readonly peers?: Address | undefined } | undefined
   /** PEM files for the API instead of the node's own certificates. */
   readonly tls: { readonly certFile: string; readonly keyFile: string } | undefined
-  /** The origins of web pages that may write, or `*` for all. Default: none. */
+  /** The origins of web pages that may write, or `*` for all. Default: all. */
   readonly allowedOrigins?: readonly string[] | undefined
   readonly peers: readonly {
     /** Lowercase hex. */
@@ -290,7 +290,7 @@ export const configKeys: readonly ConfigKey[] = [
   key('advertise.peers', 'text', '<host:port>', 'where the other replicas reach it; default: where it listens'),
   key('tls.cert_file', 'path', '<file>', 'certificate chain of the API (PEM); its own if absent'),
   key('tls.key_file', 'path', '<file>', 'private key of that certificate (PEM)'),
-  key('allowed_origins', 'json', '<json>', 'web pages that may write: ["https://app.example.org", …]; default: none'),
+  key('allowed_origins', 'json', '<json>', 'web pages that may write: ["https://app.example.org", …]; default: all'),
   key('peers', 'json', '<json>', 'the other replicas: [{"id", "address", "api"}, …]'),
   key('witnesses', 'json', '<json>', 'outside witnesses that sign checkpoints: [{"vkey", "url"}, …]'),
   key('witnesses_required', 'integer', '<n>', 'how many of them must sign one; default: a majority'),
