@@ -19,7 +19,9 @@ export interface NatsServer {
 /** It ends with the test. @param settings - more lines for its configuration file. */
 export async function startNats(settings = ''): Promise<NatsServer> {
   if (spawnSync('nats-server', ['--version']).error !== undefined) {
-    throw new Error('This test needs nats-server in PATH: run `apt-get install nats-server`, which puts it in /usr/sbin.')
+    throw new Error(
+      'This test needs nats-server in PATH: run `apt-get install nats-server`, which puts it in /usr/sbin.',
+    )
   }
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-nats-'))
   const [store, config] = [join(folder, 'store'), join(folder, 'nats.conf')]

@@ -109,7 +109,9 @@ async function keepRunning(
       while (!signal.aborted) {
         try {
           // The files are read again, so that renewed credentials need no restart.
-          return await withBroker(await connectionOptions(server, context.env), (broker) => attempt(log, broker, signal))
+          return await withBroker(await connectionOptions(server, context.env), (broker) =>
+            attempt(log, broker, signal),
+          )
         } catch (error) {
           const isDown = exitCodeOf(error) === exitCodes.unavailable || errorCode(error) === 'ERR_KEY_UNPROVEN'
           if (signal.aborted && (isDown || errorCode(error) === 'ERR_ABORTED')) return

@@ -67,7 +67,9 @@ const sequences = async (): Promise<number[]> => (await sealed()).map(({ sequenc
 test('each message is sealed once and in order, although the answer to a write is lost', async () => {
   stream.add(9, { headers: Object.fromEntries([['__proto__', ['a', 'b']]]) })
   const atomic = log.atomic.bind(log)
-  vi.spyOn(log, 'atomic').mockImplementationOnce((...args) => atomic(...args).then(() => Promise.reject(new Error('died'))))
+  vi.spyOn(log, 'atomic').mockImplementationOnce((...args) =>
+    atomic(...args).then(() => Promise.reject(new Error('died'))),
+  )
   await expect(seal()).rejects.toThrow('died')
   expect(await sequences()).toEqual([1, 2, 3, 4])
   await seal()

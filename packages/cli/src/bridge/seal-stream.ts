@@ -142,7 +142,8 @@ class Sealer {
       await this.#write(messages, first.sequence - expected)
     } catch (error) {
       if (!(error instanceof RangeError)) throw error
-      if (messages.length === 1) throw this.#unsealable(first, `its ${first.data.length} bytes do not fit into a bundle`)
+      if (messages.length === 1)
+        throw this.#unsealable(first, `its ${first.data.length} bytes do not fit into a bundle`)
       return this.#sealInTwo(messages, messages.length >> 1, pending)
     }
     if (first.sequence > expected) this.#options.onGap({ first: expected, last: first.sequence - 1 })
