@@ -228,19 +228,27 @@ export class ManyLogs {
   }
 
   /** Gives the order until the directory has it, and waits until the groups have answered. */
-  async #carryOut({ what, entries: [entry], comes, give }: Order): Promise<void> {
-    const { counts, fleet } = this.#world
+  async #carryOut({ what, entries, comes, give }: Order): Promise<void> {
+    const { counts, fleet, busy } = this.#world
+    const [entry] = entries
     const present = (): GroupEntry => fleet.directory.entries[entry.number]!
     const isDone = ({ successors, members }: GroupEntry): boolean =>
       successors !== undefined || idsOf(members) !== idsOf(entry.members)
     while (present().order === undefined && !isDone(present())) {
-      if (fleet.isReplaced(comes)) return
+      if (fleet.isReplaced(comes) || (!busy() && entries.some((each) => this.#awaitsWipedNode(each!)))) return
       this.#give(give)
       await this.#client.sleep(pauseMs)
     }
     // An ended group keeps its order.
     while (present().order !== undefined && !isDone(present())) await this.#client.sleep(pauseMs)
     counts.add(isDone(present()) ? what : 'order declined')
+  }
+
+  /** A group refuses such a move only after ten minutes, and takes no other order until then. */
+  #awaitsWipedNode({ number }: GroupEntry): boolean {
+    const { fleet } = this.#world
+    const change = fleet.directory.entries[number]!.order?.change
+    return change?.type === 'move' && fleet.isReplaced(change.comes)
   }
 
   #give(give: Order['give']): void {
