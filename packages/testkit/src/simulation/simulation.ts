@@ -478,6 +478,8 @@ class SimulationWorld {
         }
       }
     })
+    // A host reports a lost connection within seconds. Nothing else wakes an ended group that sleeps under a dead leader.
+    if (this.#workload.manyLogs) this.#scheduler.after(60_000, undefined, 'links end', () => this.#fleet.reportLost())
     await this.#expectations.expect(() => this.#fleet.agrees, 'one leader and equal replicas')
     settled = true
     await this.#expectations.expect(() => client.finished && this.#fleet.agrees, 'one leader and equal replicas')

@@ -191,7 +191,9 @@ export class SimulatedClient {
       unavailable.has(code) ||
       overtaken.has(code) ||
       this.isRevokedBy(error) ||
-      (damaged() && code.startsWith('ERR_VERIFY_'))
+      (damaged() && code.startsWith('ERR_VERIFY_')) ||
+      // A client discards the answers of a new member until the directory lists it. The sleep may use up its time for that.
+      (code === 'ERR_VERIFY_APPLIED' && this.#world.manyLogs && counts.has('all hosts slept'))
     if (explained) {
       counts.add(`client saw ${code}`)
       return

@@ -6,6 +6,10 @@ export class Counts {
     this.#counts.set(what, (this.#counts.get(what) ?? 0) + times)
   }
 
+  has(what: string): boolean {
+    return this.#counts.has(what)
+  }
+
   /** In alphabetical order. */
   toJson(): Record<string, number> {
     return Object.fromEntries([...this.#counts].sort(([a], [b]) => (a < b ? -1 : 1)))

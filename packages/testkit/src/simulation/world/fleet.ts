@@ -98,6 +98,14 @@ export class Fleet {
     return this.living.filter(({ id }) => ids.includes(id))
   }
 
+  /** Tells every running replica that its connections to the lost ones have ended. */
+  reportLost(): void {
+    const lost = this.replicas.filter((replica) => replica.lost)
+    for (const { process, router } of this.living.flatMap(({ running }) => running ?? [])) {
+      for (const { id } of lost) this.#world.scheduler.as(process, () => router.peerStateChanged(id, false))
+    }
+  }
+
   /** Whether another replica has replaced this one. */
   isReplaced(peerId: Uint8Array | undefined): boolean {
     return peerId !== undefined && this.#replaced.has(toHex(peerId))
