@@ -120,8 +120,7 @@ export class Routes {
     if (origin !== undefined && proposalPaths.has(path)) {
       const allowed = this.#options.allowedOrigins?.() ?? ['*']
       if (!allowed.includes(origin) && !allowed.includes('*')) {
-        this.#options.metrics.proposalsRefused.inc({ code: 'ERR_ORIGIN' })
-        return refuseOrigin(origin, request, response)
+        return refuseOrigin(origin, request, response, this.#options.metrics)
       }
     }
     if ('stream' in request && isPlainCall(request)) {
@@ -288,9 +287,11 @@ export class Routes {
 }
 
 /** The node refuses the request itself, and not its preflight, because a page cannot learn why a preflight has failed. */
-function refuseOrigin(origin: string, request: Request, response: Response): void {
+function refuseOrigin(origin: string, request: Request, response: Response, metrics: Metrics): void {
   const message = `Pages of ${origin.slice(0, 200)} may not write to this node; add the origin to allowed_origins in its configuration.`
-  const error = toConnectError(new RefusedError('ERR_ORIGIN', message))
+  const refused = new RefusedError('ERR_ORIGIN', message)
+  metrics.proposalsRefused.inc({ code: refused.code })
+  const error = toConnectError(refused)
   reply(request, response, 403, 'application/json', JSON.stringify(errorToJson(error, undefined)))
 }
 
