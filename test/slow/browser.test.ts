@@ -26,7 +26,7 @@ import { codeBlocksOf } from '../support/manual.ts'
 declare const log: Cipherlog
 declare const openBrowserStore: typeof sdk.openBrowserStore
 
-/** Long enough to vote on a busy machine. The other tests run meanwhile. */
+/** The poll stays open this long, so that a busy machine has time to vote. The other tests run meanwhile. */
 const pollSeconds = 20
 
 describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
