@@ -6,6 +6,8 @@ import { type DiskDamage } from './health/disk-damage.ts'
 import { type DiskSpaceMonitor } from './health/disk-space.ts'
 import { type DiskLatency } from './health/disk-latency.ts'
 import { type Findings } from './health/findings.ts'
+import { type History } from './statistics/history.ts'
+import { type NamespaceCounts } from './statistics/namespace-counts.ts'
 import { type NodeLogger } from './telemetry/logging.ts'
 import { type NodeLoad } from '../pipeline/placement/node-load.ts'
 import { type Metrics } from './telemetry/metrics.ts'
@@ -27,6 +29,8 @@ export interface NodeContext {
   readonly metrics: Metrics
   /** The processor time that each group costs this node. */
   readonly load: NodeLoad
+  readonly history: History
+  readonly namespaces: NamespaceCounts
   readonly traces: PeerTraces
   readonly listeners?: NodeListeners
   readonly findings: Findings

@@ -46,6 +46,9 @@ import { createPeerTransport, type PeerTransport } from './peers/peers.ts'
 import { changedSettings, commonSettings, reloaded, type SettingsChange } from './config/reload.ts'
 import { mirroringOf } from './data/mirroring.ts'
 import { scrubbingOf } from './data/scrubbing.ts'
+import { History } from './statistics/history.ts'
+import { NamespaceCounts } from './statistics/namespace-counts.ts'
+import { trailsOfNode } from './statistics/trails-of-node.ts'
 import { trailArchiver } from './data/trail-archiver.ts'
 import { trailOfGroup, trailOfLog } from './api/trail-of-log.ts'
 import { openKeysUsedMarker } from './data/keys-used-marker.ts'
@@ -202,6 +205,8 @@ async function createContext(config: NodeConfig, options: NodeOptions) {
     diskSpace,
     diskTimes: new DiskLatency({ selfId, clock, registry: metrics.registry }),
     diskDamage: new DiskDamage(selfId, clock),
+    history: new History({ metrics, clock, disk: () => diskSpace.status() }),
+    namespaces: new NamespaceCounts({ clock, logger }),
     traces: new PeerTraces(),
     listeners: options,
   }
@@ -282,7 +287,7 @@ function monitorHost({ selfId, clock, config, findings }: NodeContext): void {
 
 /** Starts the API server. @throws CipherlogError `ERR_LISTEN_*` */
 async function serveClients(context: NodeContext, pipeline: NodePipeline, expiries: Expiries, opened: Disposables) {
-  const { config, keys, logger, metrics, findings, load } = context
+  const { config, keys, logger, metrics, findings, load, history, namespaces } = context
   const { root: member, groups } = pipeline
   const trailOfRoot = trailOfLog(member, member.olderTrails)
   const ceremonies = new CeremonyFiles({
@@ -295,6 +300,7 @@ async function serveClients(context: NodeContext, pipeline: NodePipeline, expiri
     logger,
   })
   opened.defer(ceremonies.keepComplete())
+  opened.defer(() => namespaces.stop())
   const http = createApiServer({
     node: findings.watched(pipeline.api),
     nodeOfGroup: (group) => {
@@ -306,6 +312,10 @@ async function serveClients(context: NodeContext, pipeline: NodePipeline, expiri
       groups.members.map((other) => trailOfLog(other, new Map())(log)).find((trail) => trail) ??
       trailOfGroup(groups, log),
     ceremonies,
+    statistics: new Map<string, () => object>([
+      ['/history', () => history.answer()],
+      ['/namespaces', () => namespaces.answer(trailsOfNode(groups))],
+    ]),
     settings: commonSettings(config),
     allowedOrigins: () => context.config.allowedOrigins,
     metrics,
@@ -340,7 +350,7 @@ function startTicks(
   peers: ConnectedPeers,
   copiers: readonly { tick(): void }[],
 ): () => Promise<void> {
-  const { config, metrics, findings, diskSpace } = context
+  const { config, metrics, findings, diskSpace, history } = context
   const { root: member } = groups
   const scrubbing = readOnly ? undefined : scrubbingOf(wal, context)
   const ticks = setInterval(() => {
@@ -348,6 +358,7 @@ function startTicks(
     peers.tick()
     diskSpace.tick()
     findings.tick()
+    history.tick()
     for (const copier of copiers) copier.tick()
     scrubbing?.tick().catch((error: unknown) => member.fail(error))
     metrics.damagedEntries.set(wal.holes(group0).length)

@@ -82,7 +82,9 @@ export function memberOptions(
       applied(entry) {
         counted.applied(entry)
         context.traces.applied(entry)
-        const group = toHex(member().ledger.group)
+        const { ledger } = member()
+        const group = toHex(ledger.group)
+        context.namespaces.applied(ledger.origin, entry)
         context.load.applied(group, entry.verdicts.length, entry.verifyMs)
         notify(context.listeners?.onApplied, () => ({
           group,

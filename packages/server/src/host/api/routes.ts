@@ -1,6 +1,6 @@
 /**
  * The routes of the port for clients: the Connect API (Connect, gRPC, gRPC-Web) with gRPC's health service, `/trail/`,
- * `/ceremony/`, `/healthz`, `/readyz`, `/findings`, `/metrics`, and the web page at `/`.
+ * `/ceremony/`, `/healthz`, `/readyz`, `/findings`, `/metrics`, `/history`, `/namespaces`, and the web page at `/`.
  *
  * Every request is bounded in size before it is read. Web pages of any origin may read
  * (`Access-Control-Allow-Origin: *`), because no request carries credentials that a browser adds by itself. Only pages of
@@ -40,7 +40,7 @@ import { isPageFile, pageResponse } from './page.ts'
 import { proposalsCall } from './propose-stream.ts'
 import { RequestBudget, UndecodedBytes, undecodedBytesKey } from './request-budget.ts'
 import { routeToGroup, witnessedNode, type NodeOfGroup } from './route-group.ts'
-import { trailResponse } from './trail-http.ts'
+import { jsonResponse, trailResponse } from './trail-http.ts'
 import { type TrailOfLog } from './trail-of-log.ts'
 import { valuesCall, valuesRequestBytesMax } from './values-stream.ts'
 
@@ -76,6 +76,8 @@ export interface RoutesOptions {
   /** Without it, only the current log has URLs. */
   readonly trailOfLog?: TrailOfLog
   readonly ceremonies?: CeremonyFiles
+  /** The JSON answers of `/history` and `/namespaces`, by path. */
+  readonly statistics?: ReadonlyMap<string, () => object>
   /** The settings that `/findings` reports. */
   readonly settings?: Readonly<Record<string, number>>
   /** The origins of web pages that may propose. A reload can change them. Default: all. */
@@ -132,7 +134,8 @@ export class Routes {
     const ceremony = this.#options.ceremonies?.answer(request.method, path, request)
     if (ceremony !== undefined) return sendFile(this.#answers, await ceremony, request, response)
     const isTrail = path.startsWith('/trail/')
-    if (!isTrail && !monitoringPaths.has(path) && !isPageFile(path)) {
+    const statistics = this.#options.statistics?.get(path)
+    if (!isTrail && statistics === undefined && !monitoringPaths.has(path) && !isPageFile(path)) {
       // gRPC and Connect take 404, and no other status, for a call that is not implemented.
       reply(request, response, 404, 'text/plain', 'not found; the API is cipherlog.v1.CipherlogService\n')
       return
@@ -143,6 +146,7 @@ export class Routes {
       return
     }
     if (isTrail) return this.#handleTrail(path.slice('/trail/'.length), request, response)
+    if (statistics !== undefined) return sendFile(this.#answers, jsonResponse(statistics()), request, response)
     if (isPageFile(path))
       return sendFile(this.#answers, await pageResponse(path, request.headers['if-none-match']), request, response)
     return this.#handleMonitoring(path, request, response)

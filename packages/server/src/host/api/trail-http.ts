@@ -102,6 +102,16 @@ export async function* bodyOf(bytes: Uint8Array): AsyncIterable<Uint8Array> {
   for (let at = 0; at < bytes.length; at += chunkBytes) yield bytes.subarray(at, at + chunkBytes)
 }
 
+export function jsonResponse(value: object): TrailResponse {
+  const bytes = utf8(JSON.stringify(value))
+  const headers = {
+    'content-type': 'application/json',
+    'content-length': String(bytes.length),
+    'cache-control': 'no-cache',
+  }
+  return { status: 200, headers, body: bodyOf(bytes) }
+}
+
 /** A response with one line of text, or without a body. */
 export function textResponse(status: number, line?: string): TrailResponse {
   const headers = { 'content-type': 'text/plain', 'cache-control': 'no-cache' }

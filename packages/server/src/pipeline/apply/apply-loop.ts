@@ -8,7 +8,15 @@
  */
 import { CipherlogError, errorCode, invariant, toHex, sleep, type Logger, type TimedClock } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { decodeMembershipChange, entryKinds, mark, markReasons, verdicts, type NamedAddress } from '@cipherlog/format'
+import {
+  decodeMembershipChange,
+  entryKinds,
+  mark,
+  markReasons,
+  verdicts,
+  type CommandHead,
+  type NamedAddress,
+} from '@cipherlog/format'
 import { type ClosedBatch, type EntryStamp, type Leaf, type Ledger, type Plan } from '@cipherlog/machine'
 import { type ProofVerifier } from '@cipherlog/proof'
 import { batchLeavesMax, snapshotsByBytesSince } from '@cipherlog/registry'
@@ -51,6 +59,10 @@ const piecesBytesMax = 4 * 1024 * 1024
 export interface AppliedEntry {
   /** SHA-256 of the entry's signed bytes. */
   readonly digest: Uint8Array
+  readonly leafIndex: number
+  readonly logTime: number
+  /** Undefined unless the entry is a command bundle. */
+  readonly heads: readonly CommandHead[] | undefined
   readonly verdicts: readonly number[]
   readonly durationMs: number
   /** The part of `durationMs` in which proofs were checked. */
@@ -334,6 +346,9 @@ export class ApplyLoop {
     const { leafIndex, digest } = leaf
     onApplied({
       digest,
+      leafIndex,
+      logTime: stamp.logTime,
+      heads: plan.opened?.bundle.heads,
       verdicts: leaf.verdicts.length === 0 ? [verdicts.applied] : leaf.verdicts,
       durationMs: clock.monotonic() - startedAt,
       verifyMs,
