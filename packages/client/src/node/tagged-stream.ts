@@ -4,7 +4,7 @@
  */
 import { type ClientHttp2Stream } from 'node:http2'
 import { envelopeContentType, EnvelopeReader } from '@cipherlog/api'
-import { CipherlogError, systemClock } from '@cipherlog/core'
+import { CipherlogError, systemClock, TransientMap } from '@cipherlog/core'
 import { type Http2Session } from './http2-session.ts'
 
 export interface TaggedStreamOptions<Response> {
@@ -26,7 +26,7 @@ interface Waiter<Response> {
 
 export class TaggedStream<Response extends { readonly tag: bigint }> {
   readonly #options: TaggedStreamOptions<Response>
-  readonly #waiters = new Map<bigint, Waiter<Response>>()
+  readonly #waiters = new TransientMap<bigint, Waiter<Response>>()
   readonly #reader: EnvelopeReader
   #stream: ClientHttp2Stream | undefined
   /** Requests that wait for the stream to open. */
@@ -73,7 +73,7 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
     if (this.#ended) return
     this.#ended = true
     this.#stream?.end()
-    for (const tag of [...this.#waiters.keys()]) this.#settle(tag, 'lost')
+    for (const [tag] of this.#waiters.entries()) this.#settle(tag, 'lost')
   }
 
   /** As {@link TaggedStream.close}, without waiting for the replica. */
@@ -111,9 +111,8 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
   }
 
   #settle(tag: bigint, response: Response | 'late' | 'lost'): void {
-    const waiter = this.#waiters.get(tag)
+    const waiter = this.#waiters.take(tag)
     if (waiter === undefined) return
-    this.#waiters.delete(tag)
     waiter.cancelTimer()
     waiter.settle(response)
   }

@@ -2,7 +2,7 @@
  * The proposals of this replica that the core has not decided yet, each with its payload, its caller and its index in
  * the log. Proposals of one tick of the event loop go to the core, to the disk and to each peer together.
  */
-import { type TimedClock } from '@cipherlog/core'
+import { TransientMap, type TimedClock } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { type Proposal } from '@cipherlog/raft'
 import { type ChangeOutcome } from '../../replicator.ts'
@@ -17,7 +17,7 @@ interface Waiting {
 export class OwnProposals {
   readonly #propose: (proposals: readonly Proposal[]) => void
   readonly #clock: TimedClock
-  readonly #waiting = new Map<number, Waiting>()
+  readonly #waiting = new TransientMap<number, Waiting>()
   /** Ids by the index that they were appended at, ascending. */
   readonly #idAt = new Map<number, number>()
   #gathered: Proposal[] = []
@@ -78,15 +78,13 @@ export class OwnProposals {
   }
 
   settle(id: number, outcome: ChangeOutcome): void {
-    this.#waiting.get(id)?.settle(outcome)
-    this.#waiting.delete(id)
+    this.#waiting.take(id)?.settle(outcome)
   }
 
   /** Settles all waiting proposals with an unknown outcome. */
   abortAll(): void {
-    for (const { settle } of this.#waiting.values()) settle({ outcome: 'unknown' })
+    for (const [id] of this.#waiting.entries()) this.settle(id, { outcome: 'unknown' })
     this.#gathered = []
-    this.#waiting.clear()
     this.#idAt.clear()
   }
 }

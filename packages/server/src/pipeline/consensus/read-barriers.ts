@@ -2,7 +2,7 @@
  * Linearizable reads that wait for the position that they must have applied. One round of heartbeats serves all waiting
  * reads.
  */
-import { CipherlogError, NotLeaderError, type TimedClock } from '@cipherlog/core'
+import { CipherlogError, NotLeaderError, TransientMap, type TimedClock } from '@cipherlog/core'
 
 /** Longest time a read waits for a quorum. */
 const waitMsMax = 5_000
@@ -20,7 +20,7 @@ export class ReadBarriers {
   readonly #ask: (context: number, lease: boolean) => void
   readonly #repeatTicks: number
   readonly #clock: TimedClock
-  readonly #reads = new Map<number, WaitingRead>()
+  readonly #reads = new TransientMap<number, WaitingRead>()
   #nextContext = 1
 
   /**
@@ -40,7 +40,7 @@ export class ReadBarriers {
     return new Promise((resolve, reject) => {
       const context = this.#nextContext++
       const cancel = this.#clock.after(waitMsMax, () => {
-        if (!this.#reads.delete(context)) return
+        if (this.#reads.take(context) === undefined) return
         reject(new CipherlogError('ERR_UNAVAILABLE', 'No quorum confirmed the leader in time; try again.'))
       })
       const done =
@@ -56,22 +56,20 @@ export class ReadBarriers {
 
   /** Asks again: a follower's question or its answer may be lost. */
   tick(): void {
-    for (const [context, read] of this.#reads) {
+    for (const [context, read] of this.#reads.entries()) {
       if (++read.ticks % this.#repeatTicks === 0) this.#ask(context, read.lease)
     }
   }
 
   ready(context: number, index: number): void {
-    this.#reads.get(context)?.resolve(index)
-    this.#reads.delete(context)
+    this.#reads.take(context)?.resolve(index)
   }
 
   failed(context: number, leaderId: string | undefined): void {
-    this.#reads.get(context)?.reject(new NotLeaderError(leaderId))
-    this.#reads.delete(context)
+    this.#reads.take(context)?.reject(new NotLeaderError(leaderId))
   }
 
   abortAll(): void {
-    for (const context of [...this.#reads.keys()]) this.failed(context, undefined)
+    for (const [context] of this.#reads.entries()) this.failed(context, undefined)
   }
 }

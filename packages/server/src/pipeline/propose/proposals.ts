@@ -5,7 +5,7 @@
  * The log may contain several copies of the same bytes. The first copy that takes effect decides the outcome. A refusal
  * is not final, since a later copy may still take effect. It therefore counts only for the copy that was proposed here.
  */
-import { ProposalOutcomeUnknownError, toHex, type CipherlogError, type TimedClock } from '@cipherlog/core'
+import { ProposalOutcomeUnknownError, toHex, TransientMap, type CipherlogError, type TimedClock } from '@cipherlog/core'
 import { type StoredAnswer } from '@cipherlog/machine'
 
 /** The result of applying an entry. */
@@ -28,7 +28,7 @@ export interface PendingProposal {
 
 export class PendingProposals {
   readonly #clock: Pick<TimedClock, 'after'>
-  readonly #pending = new Map<string, PendingProposal>()
+  readonly #pending = new TransientMap<string, PendingProposal>()
   #size = 0
 
   constructor(clock: Pick<TimedClock, 'after'>) {
@@ -95,10 +95,10 @@ export class PendingProposals {
   }
 
   failAll(error: CipherlogError): void {
-    for (const pending of [...this.#pending.values()]) this.fail(pending, error)
+    for (const [, pending] of this.#pending.entries()) this.fail(pending, error)
   }
 
   #forget(pending: PendingProposal): void {
-    if (this.#pending.get(pending.name) === pending) this.#pending.delete(pending.name)
+    if (this.#pending.get(pending.name) === pending) this.#pending.take(pending.name)
   }
 }
