@@ -16,7 +16,9 @@ export async function buildPage(): Promise<void> {
     'index.html': await readFile(join(folder, 'page/index.html'), 'utf8'),
     'icon.svg': await readFile(join(folder, 'page/icon.svg'), 'utf8'),
     'page.css': (
-      await Promise.all(['page', 'polls', 'audit'].map((name) => readFile(join(folder, `page/${name}.css`), 'utf8')))
+      await Promise.all(
+        ['page', 'polls', 'audit', 'console'].map((name) => readFile(join(folder, `page/${name}.css`), 'utf8')),
+      )
     ).join('\n'),
     'page.js': await bundle('src/main.ts'),
     // The page starts it from a Blob, because a browser starts no worker from a file on a disk.

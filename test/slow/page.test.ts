@@ -79,10 +79,12 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     await press(page, 'Commands')
     await page.getByText('The value did not match its condition').waitFor()
     expect(await page.locator('.rejected li').first().textContent()).toContain('put in orders')
-    await press(page, 'Keys')
-    await page.getByRole('heading', { name: 'Keys and rotation' }).waitFor()
+    await press(page, 'Namespaces')
+    await page.getByRole('heading', { name: 'Namespaces' }).waitFor()
     expect(await page.getByRole('rowheader', { name: 'orders', exact: true }).count()).toBe(1)
-    for (const tab of ['cluster', 'commands', 'keys', 'polls', 'audit']) {
+    await press(page, 'Keys and clients')
+    await page.getByRole('heading', { name: 'Keys and rotation' }).waitFor()
+    for (const tab of ['cluster', 'log', 'commands', 'namespaces', 'keys', 'polls', 'audit']) {
       await page.evaluate(`location.hash = '${tab}'`)
       const width = await page.evaluate('document.documentElement.scrollWidth')
       expect(width, tab).toBe(360)

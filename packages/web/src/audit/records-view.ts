@@ -187,8 +187,8 @@ export class RecordsView {
 const valueOf = (event: Event): string => (event.target as HTMLInputElement | HTMLSelectElement).value
 
 type RowVerdict = Pick<RecordRow, 'applied' | 'prepared' | 'reason'>
-const classOf = ({ applied, prepared }: RowVerdict): string => (applied || prepared ? 'verdict' : 'verdict bad')
-const wordsOf = ({ applied, prepared, reason }: RowVerdict): string =>
+export const classOf = ({ applied, prepared }: RowVerdict): string => (applied || prepared ? 'verdict' : 'verdict bad')
+export const wordsOf = ({ applied, prepared, reason }: RowVerdict): string =>
   applied ? 'applied' : prepared ? 'prepared' : `rejected: ${reason}`
 const sentenceOf = ({ applied, prepared, reason }: RowVerdict): string =>
   applied ? 'Applied' : `${prepared ? 'Prepared' : 'Rejected'}. ${reason}.`

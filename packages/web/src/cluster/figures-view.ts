@@ -1,6 +1,6 @@
 /** The headline figures of a cluster. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
-import { countOfText, countText, durationText, spanText } from '../shell/text.ts'
+import { countOfText, countText, durationText, rateText, spanText } from '../shell/text.ts'
 import { type ClusterWatch } from '../watch/cluster-watch.ts'
 import { type Rate } from '../watch/load.ts'
 
@@ -23,7 +23,7 @@ export function figuresView(watch: ClusterWatch, now: number): TemplateResult | 
     </div>
     <div>
       <dt>Commands</dt>
-      <dd>${rateText(rates)}</dd>
+      <dd>${recentRateText(rates)}</dd>
       <dd class="about">${curve(rates)}</dd>
     </div>
     <div>
@@ -43,11 +43,11 @@ export function figuresView(watch: ClusterWatch, now: number): TemplateResult | 
 
 const agoText = (ms: number): string => (ms < 3_000 ? 'now' : `${spanText(ms)} ago`)
 
-function rateText(rates: readonly Rate[]): string {
+function recentRateText(rates: readonly Rate[]): string {
   if (rates.length === 0) return '–'
   const recent = rates.slice(-recentSamples)
   const mean = recent.reduce((sum, { perSecond }) => sum + perSecond, 0) / recent.length
-  return `${mean >= 10 || mean === 0 ? countText(Math.round(mean)) : mean.toFixed(1)}/s`
+  return rateText(mean)
 }
 
 /** A sparkline of the last minutes. Screen readers skip it, because the figure beside it gives the rate. */

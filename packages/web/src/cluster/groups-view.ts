@@ -1,10 +1,14 @@
-/** The table of groups, for a cluster with many logs. */
+/** The map and the table of groups, for a cluster with many logs. */
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { toHex, utf8ToString } from '@cipherlog/core'
-import { tableView } from '../shell/table.ts'
+import { fragmentOf } from '../log/filter.ts'
+import { barView, tableView } from '../shell/table.ts'
 import { countText, nodeNames } from '../shell/text.ts'
 import { type ClusterWatch } from '../watch/cluster-watch.ts'
 import { type WatchedGroup } from '../watch/groups.ts'
+import { folderOf } from '../watch/known-logs.ts'
+import { groupsMap, replicasByNode, type MapNode } from './groups-map.ts'
+import { stateText } from './nodes-picture.ts'
 
 export function groupsView({ groups, nodes, proof }: ClusterWatch): TemplateResult | typeof nothing {
   if (groups.length === 0) return nothing
@@ -15,19 +19,30 @@ export function groupsView({ groups, nodes, proof }: ClusterWatch): TemplateResu
   }
   const isOrdered = (name: string): boolean => proof?.proven?.registry.namespace(name)?.ordered === true
   const largest = Math.max(1, ...groups.map(({ checkpoint }) => checkpoint?.size ?? 0))
+  const replicas = replicasByNode(groups)
+  const zones = new Map(proof?.proven?.registry.nodes().map(({ member, zone }) => [toHex(member.peerId), zone]))
+  const peerIds = new Set([...nodes.flatMap(({ status }) => status?.peerId ?? []), ...replicas.keys()])
+  const mapNodes = [...peerIds].map((peerId): MapNode => {
+    const node = nodes.find(({ status }) => status?.peerId === peerId)
+    const state = node === undefined ? 'unreachable here' : node.answer === 'here' ? '' : stateText(node, nodes)
+    return { peerId, name: nameOf(peerId), zone: zones.get(peerId) ?? '', state }
+  })
+  const rangeOf = ({ entry }: WatchedGroup): string => rangeStartText(entry.from, isOrdered)
   return html`<section aria-labelledby="groups-title">
     <h2 id="groups-title">Groups</h2>
     <p class="about">
-      Each group has its own log and leader, and serves one key range. The root log holds the key events.
+      Each group has its own log and leader, and serves one key range. The root log holds the key events. Members are
+      verified in this browser. A star marks the leader that they report.
     </p>
+    ${groupsMap(mapNodes, replicas, rangeOf)}
     ${tableView(
       ['Range start', 'Leader', 'Nodes', 'Records', 'Group'],
       groups.map((group) => [
-        rangeStartText(group.entry.from, isOrdered),
+        rangeOf(group),
         leaderText(group, nameOf),
         membersText(group, nodes.length, nameOf),
         recordsView(group, largest),
-        html`<code title=${group.id}>${group.id.slice(0, 8)}</code>`,
+        idView(group),
       ]),
     )}
   </section>`
@@ -40,11 +55,12 @@ function membersText({ entry }: WatchedGroup, nodes: number, nameOf: (peerId: st
 
 function recordsView({ checkpoint }: WatchedGroup, largest: number): unknown {
   if (checkpoint === undefined) return ''
-  const width = Math.round((checkpoint.size / largest) * 100)
-  return html`${countText(checkpoint.size)}
-    <svg class="bar" viewBox="0 0 100 6" preserveAspectRatio="none" aria-hidden="true">
-      <rect width=${width} height="6" />
-    </svg>`
+  return html`${countText(checkpoint.size)} ${barView(checkpoint.size, largest)}`
+}
+
+function idView({ id, checkpoint }: WatchedGroup): TemplateResult {
+  const code = html`<code title=${id}>${id.slice(0, 8)}</code>`
+  return checkpoint === undefined ? code : html`<a href=${fragmentOf({ log: folderOf(checkpoint.origin) })}>${code}</a>`
 }
 
 function leaderText({ leaderId, checkpoint, problems }: WatchedGroup, nameOf: (peerId: string) => string): unknown {

@@ -1,5 +1,6 @@
 /** The Cluster tab: the health of the cluster, and what to do about any problem. */
 import { html, render } from 'lit-html'
+import { HistoryView } from '../history/index.ts'
 import type { Shell } from '../shell/shell.ts'
 import { figuresView } from './figures-view.ts'
 import { findingsView } from './findings-view.ts'
@@ -17,6 +18,7 @@ export function mountCluster(element: HTMLElement, shell: Shell): void {
     return
   }
   const remedies = { 'page-other-cluster': { name: 'Trust this cluster from now on', act: () => shell.trustCurrent() } }
+  const history = new HistoryView(() => draw())
   const draw = (): void => {
     // A hidden tab must not replace what the visible one announces to screen readers.
     if (element.hidden) return
@@ -39,7 +41,7 @@ export function mountCluster(element: HTMLElement, shell: Shell): void {
           </section>
           ${recordsView(watch)}
         </div>
-        ${groupsView(watch)} ${trustView(shell)}`,
+        ${history.view(watch)} ${groupsView(watch)} ${trustView(shell)}`,
       element,
     )
   }

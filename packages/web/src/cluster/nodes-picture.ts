@@ -1,12 +1,12 @@
 /** A diagram of the nodes: the leader, the connections between nodes, and the lag of each. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
-import { countText, nodeNames } from '../shell/text.ts'
+import { countOfText, countText, nodeNames } from '../shell/text.ts'
 import { peerOf, type WatchedNode } from '../watch/cluster-watch.ts'
 import { isUnseen, lagMax, lagOf, leaderOf } from './summary.ts'
 
 /** Larger clusters are shown only as a list. */
 const drawnMax = 12
-const [width, height, radius] = [360, 300, 26]
+const [width, height, radius] = [360, 260, 26]
 
 interface Point {
   readonly x: number
@@ -19,35 +19,31 @@ export function nodesPicture(nodes: readonly WatchedNode[]): TemplateResult | ty
   const names = nodeNames(nodes.map(({ client }) => client.address))
   const leader = leaderOf(nodes)
   const links = nodes.flatMap((from, i) =>
-    nodes.slice(i + 1).flatMap((to, j) => {
-      const state = linkBetween(from, to)
-      return state === undefined ? [] : [svg`<path class="link ${state}" d=${line(points[i]!, points[i + 1 + j]!)} />`]
-    }),
+    nodes.slice(i + 1).map((to, j) => ({ state: linkBetween(from, to), path: line(points[i]!, points[i + 1 + j]!) })),
   )
-  return html`<svg
-    class="picture"
-    viewBox="0 0 ${width} ${height}"
-    role="img"
-    aria-label=${describe(nodes, names, leader)}
-  >
-    ${links}
-    ${nodes.map((node, i) => {
-      const { x, y } = points[i]!
-      const lag = lagOf(node, nodes)
-      const state =
-        node.answer === 'here' ? (lag > lagMax ? 'behind' : 'good') : isUnseen(node, nodes) ? 'unseen' : 'silent'
-      const leads = leader !== undefined && node.status?.peerId === leader
-      // The labels go on the side where no link is drawn.
-      const isUpper = y < height / 2 - 12
-      return svg`<g class="node ${state} ${leads ? 'leads' : ''}" transform="translate(${x} ${y})">
+  const open = links.filter(({ state }) => state === 'open').length
+  return html`<section class="connections" aria-labelledby="connections-title">
+    <h2 id="connections-title">Connections</h2>
+    <p class="about">The nodes report ${open} of ${countOfText(links.length, 'link')} between them as open.</p>
+    <svg class="picture" viewBox="0 0 ${width} ${height}" role="img" aria-label=${describe(nodes, names, leader)}>
+      ${links.map(({ state, path }) => (state === undefined ? nothing : svg`<path class="link ${state}" d=${path} />`))}
+      ${nodes.map((node, i) => {
+        const { x, y } = points[i]!
+        const lag = lagOf(node, nodes)
+        const state =
+          node.answer === 'here' ? (lag > lagMax ? 'behind' : 'good') : isUnseen(node, nodes) ? 'unseen' : 'silent'
+        const leads = leader !== undefined && node.status?.peerId === leader
+        // The labels go on the side where no link is drawn.
+        const isUpper = y < height / 2 - 12
+        return svg`<g class="node ${state} ${leads ? 'leads' : ''}" transform="translate(${x} ${y})">
         <circle class="back" r=${radius} />
         <circle class="progress" r=${radius} pathLength="100" stroke-dasharray="${shareOf(node, nodes) * 100} 100" />
         ${leads ? svg`<path class="star" d="M0-11 3.2-3.6 11-3 5 2.2 7 10 0 5.8-7 10-5 2.2-11-3-3.2-3.6Z" />` : nothing}
-        <text y=${isUpper ? -radius - 26 : radius + 20}>${names.get(node.client.address)}</text>
-        <text class="quiet" y=${isUpper ? -radius - 10 : radius + 36}>${stateText(node, nodes)}</text>
+        <text y=${isUpper ? -radius - 12 : radius + 22}>${names.get(node.client.address)}</text>
       </g>`
-    })}
-  </svg>`
+      })}
+    </svg>
+  </section>`
 }
 
 /** The first node is at the top. */

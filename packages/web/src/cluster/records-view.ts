@@ -2,20 +2,25 @@
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { verdicts } from '@cipherlog/format'
 import { clientName } from '../shell/client-name.ts'
-import { clockText, countText } from '../shell/text.ts'
+import { clockText, countOfText, countText } from '../shell/text.ts'
 import { type ClusterWatch } from '../watch/cluster-watch.ts'
 import { type ShownBundle } from '../watch/log-ends.ts'
 
 export function recordsView({ ends, proof }: ClusterWatch): TemplateResult | typeof nothing {
-  if (ends.newest.length === 0) return nothing
+  if (proof?.proven === undefined) return nothing
+  const none = ends.leaves === 0 ? 'Loading …' : `The newest ${countOfText(ends.leaves, 'record')} hold no commands.`
   return html`<section aria-labelledby="newest-title">
-    <h2 id="newest-title">Newest records</h2>
-    <ol class="newest card">
+    <div class="heading">
+      <h2 id="newest-title">Newest records</h2>
+      <a href="#log">Browse the log</a>
+    </div>
+    ${ends.newest.length === 0 ? html`<p class="about">${ends.problem ?? none}</p>` : nothing}
+    <ol class="newest card" ?hidden=${ends.newest.length === 0}>
       ${ends.newest.map(
         (bundle) =>
           html`<li>
             <time>${clockText(bundle.logTime)}</time>
-            <span>${clientName(proof?.proven?.registry, bundle.client)}</span>
+            <span>${clientName(proof.proven?.registry, bundle.client)}</span>
             <span>${whatText(bundle)}</span>
             ${rejectedText(bundle)}
           </li>`,

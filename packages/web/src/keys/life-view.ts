@@ -42,14 +42,15 @@ const endOf = (endsAt: number | undefined): string =>
 
 function lifePicture({ activeSince, dueAt, endsAt }: KeyLife, now: number): TemplateResult | typeof nothing {
   if (activeSince === undefined) return nothing
+  // A bar without an end would measure nothing.
+  if ((endsAt ?? dueAt) === undefined) return html`<p class="life-ends">Active since ${dateText(activeSince)}</p>`
   const last = Math.max(endsAt ?? dueAt ?? 0, now + drawnMsMin / 2, activeSince + drawnMsMin)
   const x = (time: number): number => Math.round(((time - activeSince) / (last - activeSince)) * 600)
   const today = x(Math.max(now, activeSince))
-  return html`<svg class="life" viewBox="-9 0 618 20" aria-hidden="true">
+  return html`<svg class="life" viewBox="0 0 600 20" aria-hidden="true">
       <path class="track" d="M0 10H600" />
       ${dueAt === undefined ? nothing : svg`<path class="due" d="M${x(dueAt)} 10H${x(endsAt ?? last)}" />`}
       <path class="used" d="M0 10H${today}" />
-      <path class="today" d="M${today} 2V18" />
     </svg>
     <p class="life-ends">
       <span>since ${dateText(activeSince)}</span>

@@ -6,9 +6,7 @@
 import { decode, VerificationError } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import {
-  batchRecord,
   commandBundle,
-  leafKinds,
   leafRecord,
   signedCommandBundle,
   splitBodies,
@@ -18,6 +16,7 @@ import {
 } from '@cipherlog/format'
 import { hasSigned, verifyReceipt, type Registry } from '@cipherlog/registry'
 import { PollReplay, type PollCommand, type ReplayedPoll } from '@cipherlog/registry/poll-replay'
+import { timeOfRecord } from '../watch/log-ends.ts'
 import { type LeafOfNode, type LogOfNode, type NodeClient } from '../watch/node-client.ts'
 
 export interface PollQuestion {
@@ -87,14 +86,10 @@ async function firstLeafFrom(node: PollQuestion['node'], log: LogOfNode, logTime
   while (low < high) {
     const middle = low + Math.floor((high - low) / 2)
     const found = await firstOf(middle, middle)
-    if (found !== undefined && timeOf(found.record) < logTime) low = middle + 1
+    if (found !== undefined && timeOfRecord(found.record) < logTime) low = middle + 1
     else high = middle
   }
   return low
-}
-
-function timeOf(record: Uint8Array): number {
-  return (record[2] === leafKinds.batchRecord ? decode(batchRecord, record) : decode(leafRecord, record)).logTime
 }
 
 function invalid({ leaf }: LeafOfNode, what: string): VerificationError {

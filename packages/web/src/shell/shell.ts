@@ -8,6 +8,8 @@ import { mountAudit } from '../audit/index.ts'
 import { mountCluster } from '../cluster/index.ts'
 import { mountCommands } from '../commands/index.ts'
 import { mountKeys } from '../keys/index.ts'
+import { mountLog } from '../log/index.ts'
+import { mountNamespaces } from '../namespaces/index.ts'
 import { mountPolls } from '../polls/index.ts'
 import { ClusterWatch } from '../watch/cluster-watch.ts'
 import { originOf } from '../watch/node-client.ts'
@@ -25,8 +27,10 @@ interface Tab {
 
 const tabs: readonly Tab[] = [
   { id: 'cluster', name: 'Cluster', mount: mountCluster },
+  { id: 'log', name: 'Log', mount: mountLog },
   { id: 'commands', name: 'Commands', mount: mountCommands },
-  { id: 'keys', name: 'Keys', mount: mountKeys },
+  { id: 'namespaces', name: 'Namespaces', mount: mountNamespaces },
+  { id: 'keys', name: 'Keys and clients', mount: mountKeys },
   { id: 'polls', name: 'Polls', mount: mountPolls },
   { id: 'audit', name: 'Audit', mount: mountAudit },
 ]

@@ -23,3 +23,10 @@ export function tableView(heads: readonly string[], rows: readonly (readonly Cel
     </tbody>
   </table>`
 }
+
+/** A bar below a figure, which compares it with the largest one of its column. */
+export function barView(value: number, largest: number): TemplateResult {
+  return html`<svg class="bar" viewBox="0 0 100 6" preserveAspectRatio="none" aria-hidden="true">
+    <rect width=${Math.round((value / Math.max(1, largest)) * 100)} height="6" />
+  </svg>`
+}

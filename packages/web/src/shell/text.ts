@@ -42,11 +42,21 @@ export function durationText(seconds: number): string {
 const digits = (value: number): string =>
   value >= 10 ? String(Math.round(value)) : value >= 1 ? value.toFixed(1) : value.toFixed(2)
 
+const byteUnits = [
+  ['TB', 1e12],
+  ['GB', 1e9],
+  ['MB', 1e6],
+  ['kB', 1e3],
+] as const
+
 export function bytesText(bytes: number): string {
-  const [name, size] =
-    bytes >= 1e12 ? (['TB', 1e12] as const) : bytes >= 1e9 ? (['GB', 1e9] as const) : (['MB', 1e6] as const)
-  return `${digits(bytes / size)} ${name}`
+  const unit = byteUnits.find(([, size]) => bytes >= size)
+  return unit === undefined ? `${Math.round(bytes)} B` : `${digits(bytes / unit[1])} ${unit[0]}`
 }
+
+/** Such as `1,200/s`, `2.5/s` or `0.02/s`. */
+export const rateText = (perSecond: number): string =>
+  `${perSecond >= 10 || perSecond === 0 ? countText(Math.round(perSecond)) : digits(perSecond)}/s`
 
 /**
  * Shortens addresses to the part in which they differ.

@@ -5,6 +5,7 @@ import { CipherlogError, toHex } from '@cipherlog/core'
 import { type Peer, type StatusResponse } from '@cipherlog/api'
 import { type VerifiedCheckpoint } from '@cipherlog/registry'
 import { hasGroups, pollGroup, readGroups, unaskedGroup, type ReadGroups, type WatchedGroup } from './groups.ts'
+import { knownLogs, type KnownLog } from './known-logs.ts'
 import { Load } from './load.ts'
 import { LogEndReader, type LogEnds, type LogSource } from './log-ends.ts'
 import { NodeClient, originOf, type Finding } from './node-client.ts'
@@ -141,6 +142,13 @@ export class ClusterWatch {
   /** In order of their ranges; none in a cluster with one log. */
   get groups(): readonly WatchedGroup[] {
     return this.#groups
+  }
+
+  /** All logs, including those that have ended; undefined until they are verified. */
+  get logs(): readonly KnownLog[] | undefined {
+    const proven = this.#proof?.proven
+    if (proven === undefined || (hasGroups(proven.batchRecord) && this.#list === undefined)) return undefined
+    return knownLogs(proven, this.#list?.entries ?? [], this.#groups)
   }
 
   start(): void {
@@ -287,7 +295,7 @@ export class ClusterWatch {
     for (;;) {
       const proven = this.#proof?.proven
       if (proven !== undefined && hasGroups(proven.batchRecord)) await this.#pollGroups()
-      await pause(proven === undefined ? pollMs : groupsMs)
+      await pause(proven === undefined ? soonMs : groupsMs)
     }
   }
 

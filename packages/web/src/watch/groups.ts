@@ -35,6 +35,8 @@ export interface WatchedGroup {
 }
 
 export interface ReadGroups {
+  /** All groups, including those that have ended. */
+  readonly entries: readonly GroupEntry[]
   /** The groups that serve data, in order of their ranges. */
   readonly serving: readonly GroupEntry[]
   /** API addresses by peer id in hex. They are not verified. */
@@ -62,11 +64,12 @@ export async function readGroups(node: Pick<NodeClient, 'groups'>, policy: Polic
   if (!hasGroups(record) || !equalBytes(range.root(), record.stateRoot![1])) {
     throw new VerificationError('ERR_VERIFY_GROUP', 'The list of groups does not match the root log.')
   }
-  const serving = encoded.map((entry) => decode(groupEntry, entry)).filter(({ successors }) => successors === undefined)
+  const entries = encoded.map((entry) => decode(groupEntry, entry))
+  const serving = entries.filter(({ successors }) => successors === undefined)
   return {
     serving: serving.toSorted((a, b) => compareHex(a.from, b.from)),
     addresses: new Map(nodes.map(({ peerId, apiAddress }) => [peerId, apiAddress])),
-    ...{ checkpoint, note },
+    ...{ entries, checkpoint, note },
   }
 }
 

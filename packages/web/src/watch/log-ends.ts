@@ -4,7 +4,15 @@
  */
 import { CipherlogError, concatBytes, decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { commandBundle, leafKinds, leafRecord, signedCommandBundle, verdicts, type LeafRecord } from '@cipherlog/format'
+import {
+  batchRecord,
+  commandBundle,
+  leafKinds,
+  leafRecord,
+  signedCommandBundle,
+  verdicts,
+  type LeafRecord,
+} from '@cipherlog/format'
 import { inclusionProof } from '@cipherlog/merkle/tree'
 import {
   emptyRoot,
@@ -23,12 +31,18 @@ const filesMax = 2
 const newestMax = 8
 const rejectingMax = 50
 
-/** The node from which a log is read. */
-export interface LogSource {
-  readonly node: Pick<NodeClient, 'trailFile' | 'leaf'>
-  readonly checkpoint: VerifiedCheckpoint
+/** A verified tree, and the node from which its tiles are read. */
+interface TreeSource {
+  readonly node: Pick<NodeClient, 'trailFile'>
+  readonly checkpoint: Pick<VerifiedCheckpoint, 'size' | 'rootHash'>
   /** Default: the root log. */
   readonly group?: string | undefined
+}
+
+/** The node from which a log is read. */
+export interface LogSource extends TreeSource {
+  readonly node: Pick<NodeClient, 'trailFile' | 'leaf'>
+  readonly checkpoint: VerifiedCheckpoint
 }
 
 export interface ShownBundle {
@@ -83,9 +97,7 @@ export class LogEndReader {
     let first = size
     for (let file = last; file > last - filesMax && file >= 0; file--) {
       first = file * tileWidthMax
-      const width = Math.min(tileWidthMax, size - first)
-      const records = parseEntryBundle(await fileOf(source, (w) => entriesPath(file, w), width)).slice(0, width)
-      await checkRecords(source, first, records)
+      const records = await provenRecords(source, file)
       for (const [i, bytes] of [...records.entries()].toReversed()) {
         // Batch records have a format of their own, which begins with the same kind.
         if (kindOf(bytes) !== leafKinds.commandBundle) continue
@@ -118,23 +130,30 @@ function joined(ends: readonly LogEnds[]): LogEnds {
 }
 
 /** Both formats are maps whose first key, 1, has the kind, a number below 24. */
-const kindOf = (bytes: Uint8Array): number | undefined => (bytes[1] === 1 ? bytes[2] : undefined)
+export const kindOf = (bytes: Uint8Array): number | undefined => (bytes[1] === 1 ? bytes[2] : undefined)
+
+/** The log time of a leaf of any kind. @throws DecodeError */
+export function timeOfRecord(bytes: Uint8Array): number {
+  return (kindOf(bytes) === leafKinds.batchRecord ? decode(batchRecord, bytes) : decode(leafRecord, bytes)).logTime
+}
 
 /**
- * Verifies all records of a tile, including those that are not shown, so that a node cannot hide a rejected command.
- * @param first - leaf of the first record, at which a tile begins. The records are all that the tile has.
+ * Reads and verifies all records of a tile, including those that are not shown, so that a node cannot hide a rejected
+ * command.
  * @throws VerificationError if these are not the records of the checkpoint.
  */
-async function checkRecords(source: LogSource, first: number, records: readonly Uint8Array[]): Promise<void> {
+export async function provenRecords(source: TreeSource, tile: number): Promise<Uint8Array[]> {
   const { size: treeSize, rootHash } = source.checkpoint
+  const first = tile * tileWidthMax
+  const count = Math.min(tileWidthMax, treeSize - first)
+  const records = parseEntryBundle(await fileOf(source, (w) => entriesPath(tile, w), count)).slice(0, count)
   const hashes = records.map(leafHash)
   // The proof of one leaf holds the hashes of all others in its tile, which are taken from the records here.
   const proof = await inclusionProof(first, treeSize, (level, index, width) =>
-    level === 0 && index === first / tileWidthMax
-      ? concatBytes(...hashes)
-      : fileOf(source, (w) => tilePath(level, index, w), width),
+    level === 0 && index === tile ? concatBytes(...hashes) : fileOf(source, (w) => tilePath(level, index, w), width),
   )
   verifyInclusion({ leafIndex: first, treeSize, rootHash, leafHash: hashes[0] ?? emptyRoot, proof })
+  return records
 }
 
 interface FoundLeaf {
@@ -160,7 +179,7 @@ async function openBundle({ node, group }: LogSource, { leaf, record, position }
 
 /** A file that was partial may be full now. */
 async function fileOf(
-  { node, group }: LogSource,
+  { node, group }: TreeSource,
   pathOf: (width: number) => string,
   width: number,
 ): Promise<Uint8Array> {

@@ -146,11 +146,24 @@ export class NodeClient {
     return response.status === 404 ? undefined : new Uint8Array(await bodyOf(response))
   }
 
+  /** Part of a file of the trail. @param length - at least 1. */
+  async trailRange(path: string, start: number, length: number): Promise<Uint8Array> {
+    const response = await this.#get(`/trail/${path}`, undefined, { range: `bytes=${start}-${start + length - 1}` })
+    const bytes = new Uint8Array(await bodyOf(response))
+    // A proxy may ignore the range.
+    return response.status === 206 ? bytes : bytes.slice(start, start + length)
+  }
+
   /** Undefined if the version of the node has no findings. */
   async findings(): Promise<readonly Finding[] | undefined> {
-    const response = await this.#get('/findings')
-    if (response.status === 404) return undefined
-    return readFindings(JSON.parse(new TextDecoder().decode(await bodyOf(response))))
+    const answer = await this.json('/findings')
+    return answer === undefined ? undefined : readFindings(answer)
+  }
+
+  /** Undefined if the version of the node lacks the route. */
+  async json(path: string): Promise<unknown> {
+    const response = await this.#get(path)
+    return response.status === 404 ? undefined : JSON.parse(new TextDecoder().decode(await bodyOf(response)))
   }
 
   /** In the text format of Prometheus. */
@@ -158,9 +171,9 @@ export class NodeClient {
     return new TextDecoder().decode(await bodyOf(await this.#get('/metrics')))
   }
 
-  async #get(path: string, group?: string): Promise<Response> {
+  async #get(path: string, group?: string, headers: Record<string, string> = {}): Promise<Response> {
     return fetch(`${this.address}${path}`, {
-      headers: headersFor(group),
+      headers: { ...headersFor(group), ...headers },
       signal: AbortSignal.timeout(answerMsMax),
       cache: 'no-store',
     })
