@@ -64,6 +64,9 @@ testUnless(needs('Chromium', hasBrowser))('the page shows what was written', asy
       return [countOf(all, 'put in orders'), countOf(all, 'rejected'), countOf(all, 'in notes')]
     })
     .toEqual([61, 1, 0])
+  // Values are padded, so the length of a ciphertext comes from the verified record of a put.
+  const put = page.locator('.found li', { hasText: 'put in orders' }).last()
+  const bytes = Number(/([\d,]+) bytes, SHA/.exec((await put.textContent())!)![1]!.replace(',', ''))
   await page.locator('select[name=verdict]').selectOption('rejected')
   await expect.poll(shown).toEqual([expect.stringContaining('The value did not match its condition')])
   expect(new URL(page.url()).hash).toBe('#log/namespace=orders&verdict=rejected')
@@ -99,12 +102,13 @@ testUnless(needs('Chromium', hasBrowser))('the page shows what was written', asy
     return Math.max(...rates)
   }
   await expect.poll(peak).toBeGreaterThan(0.5)
-  expect(await peak()).toBeLessThan(8)
+  // A sample spans ten seconds. The 60 puts, key events and entries of groups count once, and not once for each replica.
+  expect(await peak()).toBeLessThan(12)
 
   // After a restart the nodes count their trails again.
   await go('namespaces')
   const cell = (head: string) => page.getByRole('row', { name: /^orders/ }).locator(`[data-head=${head}]`)
-  await expect.poll(() => cell('Size').innerText()).toMatch(/^60\d kB/)
+  await expect.poll(() => cell('Size').innerText()).toBe(`${Math.round((60 * bytes) / 1000)} kB`)
   expect(parseFloat(await cell('Rate').innerText())).toBeGreaterThan(0)
   const commands = await cell('Commands').innerText()
   await cluster.stopNodes()
