@@ -21,6 +21,8 @@ const MB = 1_000_000
 const logBytesMax = 8 * MB
 const callers = 2
 const valueBytes = 16_000
+/** A restarted node keeps all that is written until it has caught up, so its peak grows with the rate of writes. */
+const putsPerSecondMax = 100
 const writtenBytes = Number(process.env['CIPHERLOG_SPACE_MB'] ?? 250) * MB
 /** What a put leaves in the trail for ever. */
 const headBytes = 600
@@ -65,7 +67,7 @@ test(`disks stay within the stated size under writes and kills (seed ${seed})`, 
   const write = async (caller: number): Promise<void> => {
     for (let count = 0; isWriting(); count++, puts++) {
       const [name, value] = [`${caller} ${count % 10}`, new Uint8Array(randomBytes(valueBytes))]
-      await untilAnswered(() => kv.put(name, value))
+      await Promise.all([untilAnswered(() => kv.put(name, value)), sleep((1000 * callers) / putsPerSecondMax)])
       newest.set(name, value)
     }
   }

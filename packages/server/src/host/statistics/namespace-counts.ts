@@ -82,7 +82,10 @@ export class NamespaceCounts {
       const tally = this.#tallyAt(origin, trail.size)
       const all = tally.figures(clock.now()).sort((a, b) => b.bytes - a.bytes)
       return {
-        ...{ origin, leaves: trail.size, uncountedLeaves: tally.from, isCounting: hasLeafBefore(tally, trail) },
+        origin,
+        leaves: trail.size,
+        uncountedLeaves: tally.from,
+        isCounting: hasLeafBefore(tally, trail),
         namespaces: all.slice(0, namespacesMax),
         omittedNamespaces: Math.max(0, all.length - namespacesMax),
       }

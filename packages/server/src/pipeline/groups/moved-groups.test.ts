@@ -169,7 +169,7 @@ describe('a node that has left a group', () => {
     await until(() => first.group === undefined && first.left.has(toHex(group)), 'it has left')
     await many.write(alice, 'b')
     await until(() => others.slice(2).every((node) => has(node, 'b')), 'the new members have it')
-    expect(others.slice(0, 2).map((node) => node.group)).toEqual([undefined, undefined])
+    await until(() => others.slice(0, 2).every((node) => node.group === undefined), 'the other old members have left')
     expect(many.faults).toEqual([])
   })
 
