@@ -84,3 +84,9 @@ test('Prometheus asks as often as the rates of the dashboard need it', () => {
   // Grafana takes 15 s for granted, and so asks for the rate of a minute. A rate needs two values.
   expect(jobs.map((job) => job.scrape_interval)).toEqual(['15s'])
 })
+
+test('the Helm chart has the same alert rules as Prometheus', () => {
+  // Helm reads no file outside a chart, and npm packs no symbolic link.
+  const read = (path: string): string => readFileSync(new URL(`../../deploy/${path}`, import.meta.url), 'utf8')
+  expect(read('helm/cipherlog/alerts.yaml')).toBe(read('prometheus-alerts.yaml'))
+})

@@ -45,7 +45,7 @@ const unavailable: ReadonlySet<string> = new Set([
 const config: ReadonlySet<string> = new Set([
   ...['ERR_CONFIG', 'ERR_DIRECTORY', 'ERR_FILE', 'ERR_LISTEN_ADDRESS_IN_USE', 'ERR_PROOF_ARTIFACT', 'ERR_KEYS_FILE'],
   ...['ERR_PASSPHRASE', 'ERR_ALREADY_RUNNING', 'ERR_KEY_MISSING', 'ERR_IDENTITY_MISSING', 'ERR_TOKEN'],
-  'ERR_BROKER',
+  ...['ERR_BROKER', 'ERR_KUBERNETES'],
 ])
 
 /** The exit code for an error of a command. */

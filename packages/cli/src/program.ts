@@ -18,6 +18,7 @@ import { addImport } from './commands/data/import.ts'
 import { addInit } from './commands/cluster/init.ts'
 import { addJoin } from './commands/clients/join.ts'
 import { addKeys } from './commands/keys/keys.ts'
+import { addKubernetes } from './kubernetes/kubernetes.ts'
 import { addNode } from './commands/cluster/node.ts'
 import { addOperators } from './commands/keys/operators.ts'
 import { addNamespaces } from './commands/data/namespaces.ts'
@@ -54,7 +55,18 @@ const dataCommands = [
   addAgent,
   addBridge,
 ]
-const clusterCommands = [addUp, addDown, addStatus, addDoctor, addInit, addCluster, addNode, addBackup, addRestore]
+const clusterCommands = [
+  addUp,
+  addDown,
+  addStatus,
+  addDoctor,
+  addInit,
+  addCluster,
+  addKubernetes,
+  addNode,
+  addBackup,
+  addRestore,
+]
 const accessCommands = [addClients, addJoin, addKeys, addOperators, addCeremony]
 const pollCommands = [addTrustees, addPolls]
 const otherCommands = [addReceipt, addAudit, addWitness, addDemo, addCompletion, addRulesAliases]

@@ -140,6 +140,7 @@ export {
   endorseSignature,
   keyVersionDigest,
   possessionOf,
+  provesPossession,
   readySignature,
   saysReady,
   type KeyVersionClaim,

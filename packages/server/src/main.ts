@@ -1,13 +1,13 @@
 /** The `cipherlog-node` command. It runs one replica, or creates its keys. docs/ERRORS.md lists the exit codes. */
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import { openToken } from '@cipherlog/crypto/signature/token'
 import { openGenesis } from '@cipherlog/registry'
-import { Command } from 'commander'
+import { Command, InvalidArgumentError, Option } from 'commander'
 import { addConfigCommand } from './config-command.ts'
 import { addConfigFlags, loadConfig } from './host/config/config.ts'
 import { exitCodeOf, withSetting } from './host/exit-codes.ts'
 import { readGenesis } from './host/config/genesis-file.ts'
-import { describeMember, generateNodeKeys, readNodeKeys, writeNodeKeys } from './host/config/keys.ts'
+import { describeKeys, describeMember, generateNodeKeys, readNodeKeys, writeNodeKeys } from './host/config/keys.ts'
 import { createLogger, type NodeLogger } from './host/telemetry/logging.ts'
 import { nodeVersion, startNode, type RunningNode } from './host/node.ts'
 import { tellServiceManager } from './host/service-manager.ts'
@@ -114,11 +114,22 @@ program
   .command('member')
   .description('print what an operator needs to add a replica to a running cluster; none of it is secret')
   .requiredOption('--keys <file>', 'keys of the replica')
-  .requiredOption('--genesis <file>', 'signed genesis of the cluster')
-  .action(async ({ keys, genesis }: { keys: string; genesis: string }) => {
-    const { cluster } = openGenesis(await readGenesis(genesis))
-    console.log(JSON.stringify(describeMember(await readNodeKeys(keys), cluster)))
+  .option(
+    '--genesis <file>',
+    'signed genesis of the cluster; without it or --cluster, only the public keys are printed',
+  )
+  .addOption(new Option('--cluster <id>', 'id of the cluster, in hex').argParser(clusterId).conflicts('genesis'))
+  .action(async (options: { keys: string; genesis?: string; cluster?: Uint8Array }) => {
+    const { genesis } = options
+    const { cluster } = genesis === undefined ? options : openGenesis(await readGenesis(genesis))
+    const keys = await readNodeKeys(options.keys)
+    console.log(JSON.stringify(cluster === undefined ? describeKeys(keys) : describeMember(keys, cluster)))
   })
+
+function clusterId(text: string): Uint8Array {
+  if (/^[0-9a-f]{64}$/.test(text)) return fromHex(text)
+  throw new InvalidArgumentError('The id of a cluster has 64 lowercase hex digits.')
+}
 
 try {
   await program.parseAsync()

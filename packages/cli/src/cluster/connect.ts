@@ -1,8 +1,18 @@
 /** Connects the SDK to the cluster of a directory. */
-import { Cipherlog, fileMemory, inMemory, Keyring, type ClientMemory, type ConnectOptions } from '@cipherlog/client'
+import {
+  Cipherlog,
+  fileMemory,
+  inMemory,
+  Keyring,
+  type ClientMemory,
+  type ConnectOptions,
+  type TlsTrust,
+} from '@cipherlog/client'
 import { openProfile } from '@cipherlog/client/cluster-folder'
+import { nodeDial } from '@cipherlog/client/dial'
 import { tlsOf, type Profile } from '@cipherlog/client/profile'
 import { readTrustPolicy } from '../files.ts'
+import { tunnelOf } from '../kubernetes/tunnel.ts'
 
 export interface ConnectAsOptions {
   /** Default: those of the profile. */
@@ -33,7 +43,17 @@ export async function connectAs(
   // One command at a time writes it, so one temporary name is enough, and a killed command leaves nothing that stays.
   const kept = options.memory ?? fileMemory(profile.memoryFile, `${profile.memoryFile}.new`)
   const memory = readOnly ? { load: (origin: string) => kept.load(origin), save: () => Promise.resolve() } : kept
-  return Cipherlog.connect({ endpoints, trustPolicy, identity, keyring, memory, registryMaxAgeMs, proofThreads, tls })
+  const route = await routeOf(profile, tls, trustPolicy)
+  return Cipherlog.connect({
+    endpoints,
+    trustPolicy,
+    identity,
+    keyring,
+    memory,
+    registryMaxAgeMs,
+    proofThreads,
+    ...route,
+  })
 }
 
 /** Options of the SDK: the largest age of a checkpoint, and the time to look for one. */
@@ -52,8 +72,18 @@ export async function connectAsGuest(profile: Profile, options: GuestOptions = {
     endpoints: profile.endpoints,
     trustPolicy,
     memory: inMemory(),
-    tls: await tlsOf(profile),
+    ...(await routeOf(profile, await tlsOf(profile), trustPolicy)),
   })
+}
+
+/** The nodes of a Helm release are reached through kubectl, and all others directly. */
+async function routeOf(
+  { directory }: Profile,
+  tls: TlsTrust,
+  { witnessesRequired }: ConnectOptions['trustPolicy'],
+): Promise<Pick<ConnectOptions, 'tls' | 'dial'>> {
+  const tunnel = await tunnelOf(directory)
+  return tunnel === undefined ? { tls } : { dial: nodeDial(tls, { witnessed: witnessesRequired > 0 }, tunnel) }
 }
 
 /** A copy that still learns what other processes add to the file, so that a long `watch` keeps reading after a rotation. */

@@ -7,7 +7,7 @@ import { basename, dirname, join, resolve } from 'node:path'
 import { createKeyringFile } from '@cipherlog/client'
 import { createGenesis, readerOf } from '@cipherlog/client/operator'
 import { CipherlogError, systemRandom, toHex, type Random } from '@cipherlog/core'
-import { cosignersMax, type modes, roles, type Circuit } from '@cipherlog/format'
+import { cosignersMax, type modes, roles, type Circuit, type CosignerMember, type NodeKeys } from '@cipherlog/format'
 import { encodeTrustPolicy, possessionOf } from '@cipherlog/registry'
 import { cosignerMemberOf, freePorts, generateNodeKeys, portProblem } from '@cipherlog/server'
 import type { Host } from '../arguments/hosts.ts'
@@ -17,6 +17,13 @@ import { clusterFiles, hostDirectory } from './layout.ts'
 import { apiUrl, peersAddress, writeHostFolder, writeNodeFiles } from './node-files.ts'
 import { formatProfile, readProfile, type Profile } from '@cipherlog/client/profile'
 import { unlessMissing } from '../files.ts'
+
+/** A replica whose keys were made on its host, and stay there. */
+export interface Founder {
+  readonly member: CosignerMember
+  /** Asks the host for the proof of possession of its answer key. */
+  readonly possession: (cluster: Uint8Array) => Promise<Uint8Array>
+}
 
 export interface NewCluster {
   /** `[a-z0-9.-]+(/[a-z0-9.-]+)*`, at most 128 bytes. It is public and never changes. */
@@ -30,6 +37,8 @@ export interface NewCluster {
    * the same on all hosts; default 7101.
    */
   readonly hosts?: readonly Host[]
+  /** One for each of `hosts`, whose folders then get no keys. */
+  readonly founders?: readonly Founder[] | undefined
   /** Opens the keyring. */
   readonly passphrase: string
   /** Cost of the keyring's passphrase, as `logN` of `createKeyringFile`. With 14, the lowest, tests open it sooner. */
@@ -70,7 +79,10 @@ export async function createCluster(directory: string, options: NewCluster): Pro
   const draft = await mkdtemp(join(dirname(resolve(directory)), `.${basename(directory)}-`))
   try {
     await ignoreInGit(draft)
-    const plans = ports.map((endpoint, i) => ({ number: i + 1, keys: generateNodeKeys(random), ...endpoint }))
+    const plans = ports.map((endpoint, i) => {
+      const founder: Founder & { readonly keys?: NodeKeys } = options.founders?.[i] ?? founderHere(random)
+      return { number: i + 1, ...founder, ...endpoint }
+    })
     const keyring = await createKeyringFile(join(draft, clusterFiles.keyring), {
       passphrase,
       logN: options.logN,
@@ -83,8 +95,8 @@ export async function createCluster(directory: string, options: NewCluster): Pro
       name,
       mode,
       ...(rulesVersion === undefined ? {} : { rulesVersion }),
-      members: plans.map(({ keys }) => cosignerMemberOf(keys)),
-      answerPossession: ({ cluster, index }) => possessionOf(plans[index]!.keys.answer, roles.answer, cluster),
+      members: plans.map(({ member }) => member),
+      answerPossession: ({ cluster, index }) => plans[index]!.possession(cluster),
       operators: { threshold: 1, secretKeys: [operator] },
       circuits: await circuitsFor(mode),
     })
@@ -100,19 +112,19 @@ export async function createCluster(directory: string, options: NewCluster): Pro
     for (const plan of plans) {
       const others = plans
         .filter((other) => other !== plan)
-        .map(({ keys, api, peers, host }) => ({
-          peerId: toHex(keys.peerId),
+        .map(({ member, api, peers, host }) => ({
+          peerId: toHex(member.peerId),
           peers: peersAddress(peers, host),
           api: apiUrl(api, host),
         }))
       const isForwarded = hosts?.[plan.number - 1]!.address !== undefined
       const node = { ...plan, others, isForwarded, join: false }
-      if (hosts === undefined) await writeNodeFiles(draft, plan.number, node)
+      if (hosts === undefined) await writeNodeFiles(draft, plan.number, { ...node, keys: plan.keys! })
       else await writeHostFolder(hostDirectory(draft, plan.number), node, genesis.signedGenesis)
     }
-    const zones = plans.flatMap(({ keys }, i) => {
+    const zones = plans.flatMap(({ member }, i) => {
       const zone = hosts?.[i]!.zone
-      return zone === undefined ? [] : [[toHex(keys.peerId), zone] as const]
+      return zone === undefined ? [] : [[toHex(member.peerId), zone] as const]
     })
     if (zones.length > 0) await writeFile(join(draft, clusterFiles.zones), JSON.stringify(Object.fromEntries(zones)))
     const profile = formatProfile({
@@ -132,6 +144,12 @@ export async function createCluster(directory: string, options: NewCluster): Pro
     throw error
   }
   return readProfile(directory)
+}
+
+function founderHere(random: Random): Founder & { readonly keys: NodeKeys } {
+  const keys = generateNodeKeys(random)
+  const possession = (cluster: Uint8Array) => Promise.resolve(possessionOf(keys.answer, roles.answer, cluster))
+  return { keys, member: cosignerMemberOf(keys), possession }
 }
 
 /** The host and ports of a replica. */
@@ -170,7 +188,7 @@ async function circuitsFor(mode: keyof typeof modes): Promise<Circuit[]> {
   return mode === 'production' ? circuits.filter((circuit) => !isDevelopment(circuit)) : circuits
 }
 
-async function requireEmpty(directory: string): Promise<void> {
+export async function requireEmpty(directory: string): Promise<void> {
   const names = (await unlessMissing(readdir(directory))) ?? []
   if (names.length > 0) {
     throw new CipherlogError('ERR_DIRECTORY', `${directory} is not empty; choose another folder with --dir.`)

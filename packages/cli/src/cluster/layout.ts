@@ -7,6 +7,7 @@
  *     me.keyring            operator, writer and reader keys, sealed with the passphrase
  *     me.memory             checkpoints that this client has seen, so that it refuses an older log
  *     zones.json            zones of new replicas by peer id, until the first `up` has put them on the log
+ *     kubernetes.json       for a cluster from the Helm chart: context, namespace and name of the release
  *     nodes/<n>/            node.toml, node.keys, data/, node.log, node.pid
  *     nodes/<replica id>/   files of a removed replica: evidence, never started again
  *     hosts/<n>/            for a cluster on several hosts: node.toml, node.keys, genesis.cbor, to be moved to host n
@@ -25,6 +26,7 @@ export const clusterFiles = {
   keyring: 'me.keyring',
   memory: 'me.memory',
   zones: 'zones.json',
+  release: 'kubernetes.json',
 } as const
 
 export interface NodeFiles {

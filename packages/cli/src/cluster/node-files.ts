@@ -48,14 +48,17 @@ export async function writeNodeFiles(directory: string, number: number, plan: No
   return files
 }
 
+/** Without `keys`, the host has made its own. */
+type HostPlan = Omit<NodePlan, 'keys'> & { readonly keys?: NodeKeys | undefined }
+
 /**
  * Writes the folder for one node on another host. No command starts the node here.
  * @param genesis - signed.
  * @returns the folder.
  */
-export async function writeHostFolder(directory: string, plan: NodePlan, genesis: Uint8Array): Promise<string> {
+export async function writeHostFolder(directory: string, plan: HostPlan, genesis: Uint8Array): Promise<string> {
   await makeSecretFolder(directory)
-  await writeNodeKeys(join(directory, 'node.keys'), plan.keys)
+  if (plan.keys !== undefined) await writeNodeKeys(join(directory, 'node.keys'), plan.keys)
   await writeFile(join(directory, clusterFiles.genesis), genesis)
   const witnesses = await witnessesIn(join(directory, '../..'))
   await writeFile(join(directory, 'node.toml'), formatConfig(plan, witnesses, clusterFiles.genesis))
@@ -63,7 +66,7 @@ export async function writeHostFolder(directory: string, plan: NodePlan, genesis
 }
 
 function formatConfig(
-  plan: NodePlan,
+  plan: HostPlan,
   witnesses: Partial<WitnessSettings>,
   genesisFile = `../../${clusterFiles.genesis}`,
 ): string {

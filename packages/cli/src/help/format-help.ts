@@ -13,7 +13,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, readonly string[]>
     'Read and write': ['put', 'get', 'list', 'history', 'delete', 'append', 'add', 'read', 'log', 'watch'],
     'Manage data': ['namespaces', 'circuits', 'import', 'export', 'erase', 'resume'],
     'Connect other programs': ['agent', 'bridge'],
-    'Run a cluster': ['up', 'down', 'status', 'doctor', 'init', 'cluster', 'node', 'backup', 'restore'],
+    'Run a cluster': ['up', 'down', 'status', 'doctor', 'init', 'cluster', 'kubernetes', 'node', 'backup', 'restore'],
     'Manage access and keys': ['clients', 'join', 'keys', 'operators', 'ceremony'],
     'Hold polls': ['trustees', 'polls'],
     Verify: ['receipt', 'audit', 'witness', 'demo'],

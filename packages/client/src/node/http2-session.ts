@@ -13,7 +13,7 @@ import {
   type ClientHttp2Stream,
   type OutgoingHttpHeaders,
 } from 'node:http2'
-import { isIP } from 'node:net'
+import { isIP, type Socket } from 'node:net'
 import { connect as connectTls, type ConnectionOptions, type TLSSocket } from 'node:tls'
 import { CipherlogError } from '@cipherlog/core'
 import { watchForSilence } from './silence.ts'
@@ -36,19 +36,29 @@ export type TlsTrust =
 /** `any` is for answers that are verified in another way. It accepts every certificate, also that of a proxy. */
 export type SessionTrust = TlsTrust | { readonly kind: 'any' }
 
+/** Opens the connection to a host that this machine cannot reach directly. TLS still ends at the replica. */
+export type Tunnel = (host: string, port: number) => Promise<Socket>
+
 export class Http2Session {
   /** `https://host:port`, in the form that the Connect transport compares. */
   readonly authority: string
   readonly #url: URL
   readonly #trust: SessionTrust
   readonly #checkPeerKey: (key: Uint8Array) => CipherlogError | undefined
+  readonly #tunnel: Tunnel | undefined
   #session: Promise<ClientHttp2Session> | undefined
   /** The last attempt to connect that has succeeded. */
   #established: Promise<ClientHttp2Session> | undefined
   #peerKey: Uint8Array | undefined
   #closed = false
 
-  constructor(address: string, trust: SessionTrust, checkPeerKey: (key: Uint8Array) => CipherlogError | undefined) {
+  constructor(
+    address: string,
+    trust: SessionTrust,
+    checkPeerKey: (key: Uint8Array) => CipherlogError | undefined,
+    tunnel?: Tunnel,
+  ) {
+    this.#tunnel = tunnel
     this.#url = new URL(address)
     this.authority = this.#url.origin
     this.#trust = trust
@@ -149,12 +159,14 @@ export class Http2Session {
     return session
   }
 
-  #handshake(): Promise<TLSSocket> {
-    const { hostname, port } = this.#url
+  async #handshake(): Promise<TLSSocket> {
+    const { hostname } = this.#url
+    const port = this.#url.port === '' ? 443 : Number(this.#url.port)
     const host = hostname.replace(/^\[|\]$/g, '')
     const common: ConnectionOptions = {
       host,
-      port: port === '' ? 443 : Number(port),
+      port,
+      ...(this.#tunnel && { socket: await this.#tunnel(host, port) }),
       ALPNProtocols: ['h2'],
       ...(isIP(host) === 0 ? { servername: host } : {}),
     }

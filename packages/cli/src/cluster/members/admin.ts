@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { GetPlacementResponse, StatusResponse } from '@cipherlog/api'
 import { CipherlogError, errorCode, pollUntil, systemClock } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
-import { connectCluster, parseAddress, type ClusterClient } from '@cipherlog/server'
+import { connectCluster, parseAddress, type ClusterClient, type ClusterClientOptions } from '@cipherlog/server'
 
 /** Time to wait for a leader: longer than an election. */
 const leaderMsMax = 30_000
@@ -72,6 +72,7 @@ export interface ClusterAdminOptions {
   readonly addresses: readonly string[]
   /** TLS keys of the present replicas, 32 bytes each. There are no connections to others. */
   readonly accept: () => readonly Uint8Array[]
+  readonly tunnel?: ClusterClientOptions['tunnel']
 }
 
 interface Answer {
@@ -130,6 +131,11 @@ export class ClusterAdmin {
   async statusAt(address: string): Promise<ClusterStatus | undefined> {
     const [answer] = await this.#answers([address])
     return answer === undefined ? undefined : statusOf(answer.status)
+  }
+
+  /** The connection to a replica; undefined if it does not answer. It is closed with this object. */
+  async replicaAt(address: string): Promise<ClusterClient | undefined> {
+    return (await this.#answers([address]))[0]?.client
   }
 
   /** @throws CipherlogError `ERR_MEMBERSHIP_*` with the reason, `ERR_UNAVAILABLE` */
@@ -253,7 +259,7 @@ export class ClusterAdmin {
     const address = parseAddress(text)
     if (address === undefined) throw new RangeError(`${text} is not host:port`)
     const keys = this.#keys[(this.#failures.get(text) ?? 0) % this.#keys.length]!
-    const client = connectCluster({ address, keys, accept: this.#options.accept() })
+    const client = connectCluster({ address, keys, accept: this.#options.accept(), tunnel: this.#options.tunnel })
     this.#clients.set(text, client)
     return client
   }

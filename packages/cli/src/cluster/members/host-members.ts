@@ -8,7 +8,13 @@ import { rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, fromHex, systemRandom, toHex } from '@cipherlog/core'
-import { connectCluster, describeMember, generateNodeKeys, parseAddress } from '@cipherlog/server'
+import {
+  connectCluster,
+  describeMember,
+  generateNodeKeys,
+  parseAddress,
+  type ClusterClientOptions,
+} from '@cipherlog/server'
 import { readBytes } from '../../files.ts'
 import type { ClusterAdmin } from './admin.ts'
 import { isEarlier, requireReplaceable, type NewMember, type Progress } from './change-members.ts'
@@ -92,13 +98,22 @@ function portOf({ replicas }: Cipherlog): number {
   return port === '' ? 443 : Number(port)
 }
 
-/** Once a replica is listed, new checkpoints may need it. So it must run before. */
-async function requireRunning({ member }: Pick<NewMember, 'member'>, peers: string, folder: string): Promise<void> {
+/** Resolves if a replica runs at `peers` and has this TLS key. Throws as `connectCluster`. */
+export async function greet(
+  { tlsKey }: NewMember['member'],
+  peers: string,
+  tunnel?: ClusterClientOptions['tunnel'],
+): Promise<void> {
   // The replica does not know these keys, but it presents its own before it checks them.
   const keys = { peerId: systemRandom.bytes(16), tls: systemRandom.bytes(32) }
+  const client = await connectCluster({ address: parseAddress(peers)!, keys, accept: [tlsKey], tunnel })
+  client.close()
+}
+
+/** Once a replica is listed, new checkpoints may need it. So it must run before. */
+async function requireRunning({ member }: Pick<NewMember, 'member'>, peers: string, folder: string): Promise<void> {
   try {
-    const client = await connectCluster({ address: parseAddress(peers)!, keys, accept: [member.tlsKey] })
-    client.close()
+    await greet(member, peers)
   } catch (cause) {
     if (!(cause instanceof CipherlogError)) throw cause
     const moved = existsSync(folder) ? `move ${folder} to its host, start it there` : 'start it on its host'

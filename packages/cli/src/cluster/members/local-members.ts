@@ -21,6 +21,7 @@ import {
   parseAddress,
   readNodeKeys,
 } from '@cipherlog/server'
+import { tunnelOf } from '../../kubernetes/tunnel.ts'
 import { ClusterAdmin, type PeerStatus } from './admin.ts'
 import {
   bringIn,
@@ -121,6 +122,7 @@ export async function openAdmin(directory: string, log: Cipherlog): Promise<Clus
     keys,
     addresses,
     accept: () => listedMembers(view.current.registry).map(({ tlsKey }) => tlsKey),
+    tunnel: await tunnelOf(directory),
   })
 }
 
@@ -349,7 +351,7 @@ export async function beginFrom(
   backup: string | undefined,
   { view }: Cipherlog,
   { directory }: Pick<NodeFiles, 'directory'>,
-  { peerId }: NodeKeys,
+  { peerId }: Pick<NodeKeys, 'peerId'>,
 ): Promise<void> {
   const start = view.current.policy.groupStarts.at(-1)
   const dataDir = join(directory, 'data')

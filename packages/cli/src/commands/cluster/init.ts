@@ -4,6 +4,7 @@ import { isIP } from 'node:net'
 import { modes } from '@cipherlog/format'
 import { Option } from 'commander'
 import { integer, oneOf } from '../../arguments/arguments.ts'
+import type { Founder } from '../../cluster/create-cluster.ts'
 import { hostDirectory } from '../../cluster/layout.ts'
 import type { Profile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
@@ -22,6 +23,8 @@ export interface InitOptions {
   readonly rules?: number
   /** File with outside witnesses. */
   readonly witnesses?: string
+  /** The replicas, if their hosts have made their keys. */
+  readonly founders?: readonly Founder[]
 }
 
 interface InitArguments extends InitOptions {
@@ -29,7 +32,7 @@ interface InitArguments extends InitOptions {
   readonly hosts?: string
 }
 
-const modeNames = Object.keys(modes) as (keyof typeof modes)[]
+export const modeNames = Object.keys(modes) as (keyof typeof modes)[]
 
 export const initDefaults: InitOptions = { name: 'example.test/dev', nodes: 3, basePort: 7101, mode: 'development' }
 
@@ -155,6 +158,7 @@ export async function initCluster(context: Context, options: InitOptions, hosts?
     mode,
     basePort,
     token: options.token,
+    founders: options.founders,
     ...(rules === undefined ? {} : { rulesVersion: rules }),
     ...(hosts === undefined ? {} : { hosts }),
   })

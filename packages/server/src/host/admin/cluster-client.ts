@@ -5,6 +5,7 @@
  * caller accepts.
  */
 import { connect as connectHttp2, type ClientHttp2Session } from 'node:http2'
+import { type Socket } from 'node:net'
 import { PassThrough, pipeline } from 'node:stream'
 import { connect as connectTls, type TLSSocket } from 'node:tls'
 import { createClient } from '@connectrpc/connect'
@@ -36,6 +37,8 @@ export interface ClusterClientOptions {
   readonly keys: Pick<NodeKeys, 'peerId' | 'tls'>
   /** TLS keys, 32 bytes each, that the other side may show: those of the cosigner sets. */
   readonly accept: readonly Uint8Array[]
+  /** Opens the connection if this machine cannot reach the address directly. TLS still ends at the replica. */
+  readonly tunnel?: ((host: string, port: number) => Promise<Socket>) | undefined
 }
 
 /** Peer ids, 16 bytes each. */
@@ -92,8 +95,8 @@ export interface BackupAnswer {
  * its status names the leader with its address.
  * @throws CipherlogError `ERR_UNAVAILABLE`, `ERR_PEER_KEY`: nothing was sent.
  */
-export async function connectCluster({ address, keys, accept }: ClusterClientOptions): Promise<ClusterClient> {
-  const socket = await handshake(address, keys, accept)
+export async function connectCluster(options: ClusterClientOptions): Promise<ClusterClient> {
+  const socket = await handshake(options)
   const session = connectHttp2('https://replica', {
     createConnection: () => socket,
     settings: { initialWindowSize: windowBytes },
@@ -204,14 +207,11 @@ function managerOf(session: ClientHttp2Session) {
   }
 }
 
-function handshake(
-  { host, port }: Address,
-  keys: ClusterClientOptions['keys'],
-  accept: readonly Uint8Array[],
-): Promise<TLSSocket> {
+async function handshake({ address: { host, port }, keys, accept, tunnel }: ClusterClientOptions): Promise<TLSSocket> {
+  const tunnelled = tunnel && { socket: await tunnel(host, port) }
   const identity = pinnedTlsIdentity(keys.tls, `cipherlog-admin-${toHex(keys.peerId)}`)
   return new Promise((resolve, reject) => {
-    const socket = connectTls({ ...peerTlsOptions(identity), ALPNProtocols: ['h2'], host, port })
+    const socket = connectTls({ ...peerTlsOptions(identity), ALPNProtocols: ['h2'], host, port, ...tunnelled })
     const fail = (error: CipherlogError): void => {
       clearTimeout(timer)
       socket.destroy()

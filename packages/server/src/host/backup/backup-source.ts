@@ -6,6 +6,7 @@
  * | --- | --- |
  * | `GET /backup` | {@link BackupPlan} as JSON |
  * | `GET /backup/barrier` | a JSON number: the index in the root log that covers every acknowledged entry |
+ * | `GET /backup/held` | {@link HeldGroups} as JSON |
  * | `GET /backup/FOLDER/PATH` | a file of a trail. The `etag` of bodies changes when some of them are erased |
  * | `GET /backup/envelopes/GROUP/LEAF` | the wrapped keys of a log, of envelopes from that leaf on: lengths and `backed-up-envelopes` |
  * | `POST /backup/MILLISECONDS` | records that a backup of that time is complete |
@@ -48,6 +49,13 @@ export interface BackupPlan {
   readonly missing: readonly string[]
 }
 
+/** The groups that serve data on a node, by their ids in hex. */
+interface HeldGroups {
+  readonly serving: readonly string[]
+  /** Those whose trail is complete here, with the trails of all their predecessors. A new member fetches them late. */
+  readonly whole: readonly string[]
+}
+
 export interface BackupSourceOptions {
   readonly dataDir: string
   readonly replica: string
@@ -77,11 +85,21 @@ export class BackupSource {
     }
     if (method !== 'GET') return notFound
     if (path === undefined) return asJson(this.#plan())
+    if (path === 'held') return asJson(Promise.resolve(this.#held()))
     if (path === 'barrier') return asJson(this.#options.groups.root.replicator.readBarrier())
     const [, group, from] = /^envelopes\/([0-9a-f]{32})\/(0|[1-9]\d{0,14})$/.exec(path) ?? []
     if (group !== undefined) return this.#envelopes(group, Number(from))
     const [, folder, name] = /^(trail(?:-\d{1,15})?|groups\/[0-9a-f]{32}\/trail)\/(.*)$/s.exec(path) ?? []
     return folder === undefined || !isTrailPath(name!) ? notFound : this.#file(folder, name!, tag)
+  }
+
+  #held(): HeldGroups {
+    const serving = this.#options.groups.members.slice(1).filter(({ ledger }) => ledger.range)
+    const whole = serving.filter(
+      ({ trail, olderTrails }) => trail.trailFrom === 0 && olderTrails.areWhole?.() !== false,
+    )
+    const idOf = ({ ledger }: GroupMember): string => toHex(ledger.group)
+    return { serving: serving.map(idOf), whole: whole.map(idOf) }
   }
 
   async #plan(): Promise<BackupPlan> {
@@ -98,7 +116,7 @@ export class BackupSource {
       add('trail', await publishedOf(join(dataDir, 'trail')), toHex(group0))
       return { replica, logs, missing: [], serving: [toHex(group0)] }
     }
-    const serving = groups.members.slice(1).flatMap(({ ledger }) => (ledger.range ? [toHex(ledger.group)] : []))
+    const { serving } = this.#held()
     const cut = readBackupPoint(root.state)
     const ofRoot = cut && cut.size > 0 ? await publicationAt(dataDir, cut.size) : undefined
     if (cut === undefined || ofRoot === undefined) return { replica, logs: [], event: 0, missing: [], serving }

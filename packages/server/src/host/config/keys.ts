@@ -42,6 +42,11 @@ export interface MemberDescription extends Readonly<Record<keyof CosignerMember,
 }
 
 export function describeMember(keys: NodeKeys, cluster: Uint8Array): MemberDescription {
+  return { ...describeKeys(keys), answerPossession: toHex(possessionOf(keys.answer, roles.answer, cluster)) }
+}
+
+/** The id and the public keys, in hex. A genesis lists them before its cluster has an id. */
+export function describeKeys(keys: NodeKeys): Readonly<Record<keyof CosignerMember, string>> {
   const { peerId, tlsKey, logKey, cosignerKey, answerKey } = cosignerMemberOf(keys)
   return {
     peerId: toHex(peerId),
@@ -49,7 +54,6 @@ export function describeMember(keys: NodeKeys, cluster: Uint8Array): MemberDescr
     logKey: toHex(logKey),
     cosignerKey: toHex(cosignerKey),
     answerKey: toHex(answerKey),
-    answerPossession: toHex(possessionOf(keys.answer, roles.answer, cluster)),
   }
 }
 

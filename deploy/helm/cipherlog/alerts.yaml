@@ -1,0 +1,131 @@
+# Alert rules for Prometheus. Name the scrape job of the nodes `cipherlog`.
+# docs/operating/monitoring.md explains them, and the findings (`cipherlog_finding`) that some of them use. Nodes of the first release
+# have neither findings nor `cipherlog_node_info`, so during an upgrade the rules fall back on other series.
+groups:
+  - name: cipherlog
+    rules:
+      - alert: CipherlogNodeDown
+        expr: up{job="cipherlog"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Node {{ $labels.instance }} does not answer.'
+          action: 'Start it. If its disk is lost: `cipherlog cluster replace`.'
+
+      - alert: CipherlogNoQuorum
+        expr: max by (job) (cipherlog_has_leader) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: 'No replica has a leader, so nothing can be written.'
+          action: 'Start the replicas that are down, or repair the network between them. `cipherlog cluster status` shows which replicas answer.'
+
+      - alert: CipherlogSlowDisk
+        expr: |
+          cipherlog_finding{code="disk-slow"} or (
+            rate(cipherlog_wal_append_duration_seconds_sum[2m]) / rate(cipherlog_wal_append_duration_seconds_count[2m]) > 0.1
+            unless on (job, instance) cipherlog_node_info
+          )
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} is slow, or a write to it hangs.'
+          action: 'Check for other programs that use the disk. Meanwhile, make another replica the leader: `cipherlog cluster transfer`.'
+
+      - alert: CipherlogDiskNearlyFull
+        expr: cipherlog_finding{code=~"disk-full|disk-full-soon"}
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} is nearly full, or will be within two weeks.'
+          action: 'Free some space or give the node a larger disk. A leader with a full disk refuses commands.'
+
+      - alert: CipherlogWrongClock
+        expr: abs(cipherlog_clock_offset_seconds) > 10
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off.'
+          action: 'Correct the clock and run NTP. At an offset of 40 s or more, clients may not accept the signatures of this replica.'
+
+      - alert: CipherlogLinkCut
+        # The peer itself is running, because its own series exist.
+        expr: cipherlog_peer_connected == 0 and on (peer) cipherlog_node_info
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Node {{ $labels.instance }} cannot reach replica {{ $labels.peer }}, which is running.'
+          action: 'Check the network and firewalls between them, and the `address` of the peer in node.toml.'
+
+      - alert: CipherlogFollowerBehind
+        expr: |
+          cipherlog_log_applied_index < on (job) group_left max by (job) (cipherlog_log_commit_index offset 1m) or (
+            cipherlog_tree_size < on (job) group_left max by (job) (cipherlog_tree_size offset 1m)
+            unless on (job, instance) cipherlog_node_info
+          )
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Replica {{ $labels.instance }} is more than a minute behind the others.'
+          action: 'Check its disk, its CPU load and its network connection.'
+
+      - alert: CipherlogDamagedFile
+        expr: |
+          cipherlog_finding{code=~"log-damaged|disk-decays"} or (
+            cipherlog_log_damaged_entries > 0 unless on (job, instance) cipherlog_node_info
+          )
+        labels: { severity: warning }
+        annotations:
+          summary: 'A file of {{ $labels.instance }} is damaged.'
+          action: 'The node repairs it from its peers. If the damage recurs, replace the disk.'
+
+      - alert: CipherlogPublishingStalled
+        # The finding needs a minute without a checkpoint.
+        expr: |
+          cipherlog_finding{code="publishing-stalled"} or (
+            cipherlog_published_size < cipherlog_tree_size offset 1m unless on (job, instance) cipherlog_node_info
+          )
+        labels: { severity: critical }
+        annotations:
+          summary: 'Replica {{ $labels.instance }} publishes no checkpoints, so clients get no receipts.'
+          action: 'A quorum must sign each checkpoint. Check for replicas that are down, behind, or have a wrong clock.'
+
+      - alert: CipherlogOtherRoot
+        expr: max by (job, subject) (cipherlog_finding{code=~"other-root|witness-differs"})
+        labels: { severity: critical }
+        annotations:
+          summary: 'In the log of {{ $labels.job }}, {{ $labels.subject }} signed a different root from the one that others computed.'
+          action: 'Save the evidence from /findings of the other nodes, and the disks of all nodes. Then replace the faulty replica.'
+
+      - alert: CipherlogWitnessSilent
+        expr: max by (job, subject) (cipherlog_finding{code="witness-silent"})
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The outside {{ $labels.subject }} signs no checkpoints, so clients that require it will stop.'
+          action: 'Contact its operator. Meanwhile, configure another witness: `witnesses` in node.toml.'
+
+      - alert: CipherlogNodeInTrouble
+        expr: cipherlog_finding{code=~"applying-behind|applying-paused|archive-fails|in-doubt|isolated|mirror-fails|removed|stopped|token-fails"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Node {{ $labels.instance }} is not working normally: {{ $labels.code }}.'
+          action: 'https://{{ $labels.instance }}/findings says what to do.'
+
+      - alert: CipherlogEndsSoon
+        expr: max by (job, code, subject) (cipherlog_finding{code=~"certificate-ends|key-due"})
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: 'A key or certificate has to be replaced: {{ $labels.subject }}.'
+          action: '`cipherlog status` shows the deadline and the remedy.'
+
+      - alert: CipherlogBackupLate
+        # A node that was down may not know of the newest backup. The finding needs a day without one.
+        expr: |
+          count by (job) (cipherlog_finding{code="backup-late"}) == count by (job) (cipherlog_backup_timestamp_seconds > 0)
+        labels: { severity: warning }
+        annotations:
+          summary: 'The regular backups of {{ $labels.job }} have stopped.'
+          action: 'Check the log of the job that runs `cipherlog backup`: `journalctl -u cipherlog-backup`.'

@@ -1,0 +1,46 @@
+{{/* Usage: include "cipherlog.labels" (list . "node") */}}
+{{- define "cipherlog.labels" -}}
+app.kubernetes.io/name: cipherlog
+app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
+app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{/* The domain of the pods. `cipherlog kubernetes` derives the same names from the release. */}}
+{{- define "cipherlog.domain" -}}
+{{ .Release.Name }}.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{- define "cipherlog.pod" -}}
+automountServiceAccountToken: false
+# The variables of a service named cipherlog-… would look like settings of a node.
+enableServiceLinks: false
+imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  # Otherwise every start would let the group read and write the files with the keys.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+{{- end }}
+
+{{- define "cipherlog.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+{{- end }}
+
+{{/* Takes `storage` or `backup` of the values. */}}
+{{- define "cipherlog.claim" -}}
+accessModes: [ReadWriteOnce]
+resources: { requests: { storage: {{ .size }} } }
+{{- with .className }}
+storageClassName: {{ quote . }}
+{{- end }}
+{{- end }}

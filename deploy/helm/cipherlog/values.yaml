@@ -1,0 +1,48 @@
+# The number of pods. After you raise it, run `cipherlog kubernetes approve`. Before you lower it, run
+# `cipherlog kubernetes shrink`.
+nodes: 3
+
+# No registry has the image. Build it from deploy/Containerfile.
+image:
+  repository: cipherlog
+  # Default: the version of the chart's application.
+  tag: ''
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The volume of each node. Kubernetes does not allow a change of these values after the installation.
+storage:
+  size: 50Gi
+  # Default: the default storage class.
+  className: ''
+
+resources:
+  requests: { cpu: 500m, memory: 1Gi }
+  limits: { memory: 4Gi }
+
+# Settings of the nodes, as variables of a container: [{ name: CIPHERLOG_LOG_LEVEL, value: debug }]
+env: []
+nodeSelector: {}
+tolerations: []
+
+backup:
+  enabled: true
+  schedule: '17 3 * * *'
+  keep: 14
+  # Public keys of age. Each backup is encrypted to them.
+  encryptTo: []
+  size: 100Gi
+  className: ''
+  # A claim to use instead of a new one. It must be mountable on the machine of the first pod.
+  existingClaim: ''
+  # Runs the pod RELEASE-backups, from which you can copy the backups.
+  reader: false
+  resources:
+    requests: { cpu: 100m, memory: 512Mi }
+
+# A PodMonitor and a PrometheusRule for the Prometheus Operator.
+monitoring:
+  # true, false, or auto: if Kubernetes knows these kinds.
+  enabled: auto
+  # Labels by which your Prometheus selects them.
+  labels: {}
