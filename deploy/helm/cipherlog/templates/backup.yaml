@@ -39,7 +39,8 @@ spec:
           containers:
             - name: backup
               {{- include "cipherlog.container" . | nindent 14 }}
-              workingDir: /tmp
+              workingDir: /scratch
+              env: [{ name: TMPDIR, value: /scratch }]
               command: [sh, -ec]
               # The node listens on all addresses, which `--node` would take for this pod's own.
               args:
@@ -53,11 +54,11 @@ spec:
               volumeMounts:
                 - { name: data, mountPath: /data, readOnly: true }
                 - { name: backups, mountPath: /backups }
-                - { name: tmp, mountPath: /tmp }
+                - { name: scratch, mountPath: /scratch }
           volumes:
             - { name: data, persistentVolumeClaim: { claimName: data-{{ .Release.Name }}-0 } }
             - { name: backups, persistentVolumeClaim: { claimName: {{ $claim }} } }
-            - { name: tmp, emptyDir: {} }
+            - { name: scratch, emptyDir: {} }
 {{- end }}
 {{- if .Values.backup.reader }}
 ---
