@@ -53,17 +53,18 @@ testUnless(needs('Chromium', hasBrowser))('the page shows what was written', asy
   const countOf = (texts: readonly string[], what: string): number => texts.filter((text) => text.includes(what)).length
 
   await page.goto(`${address!}/#log/namespace=orders`)
-  await expect
-    .poll(async () => {
-      await button('Refresh').click()
-      await page.getByText('Matches 1 to 50.').first().waitFor()
-      const first = await shown()
+  // A search ends at the checkpoints that were verified when it began, so it is repeated until it has all writes.
+  const countAndRefresh = async (): Promise<number[]> => {
+    const all = await shown()
+    if (all.length === 50) {
       await button('Older').click()
       await page.getByText('the last ones').first().waitFor()
-      const all = [...first, ...(await shown())]
-      return [countOf(all, 'put in orders'), countOf(all, 'rejected'), countOf(all, 'in notes')]
-    })
-    .toEqual([61, 1, 0])
+      all.push(...(await shown()))
+    }
+    await button('Refresh').click()
+    return [countOf(all, 'put in orders'), countOf(all, 'rejected'), countOf(all, 'in notes')]
+  }
+  await expect.poll(countAndRefresh, { interval: 2000 }).toEqual([61, 1, 0])
   // Values are padded, so the length of a ciphertext comes from the verified record of a put.
   const put = page.locator('.found li', { hasText: 'put in orders' }).last()
   const bytes = Number(/([\d,]+) bytes, SHA/.exec((await put.textContent())!)![1]!.replace(',', ''))
