@@ -26,7 +26,7 @@ import { codeBlocksOf } from '../support/manual.ts'
 declare const log: Cipherlog
 declare const openBrowserStore: typeof sdk.openBrowserStore
 
-/** The poll stays open this long, so that a busy machine has time to vote. The other tests run meanwhile. */
+/** The duration of the poll. It leaves enough time to vote under load, and the other tests run while it is open. */
 const pollSeconds = 20
 
 describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {

@@ -21,7 +21,7 @@ export interface Sample {
   readonly diskFreeBytes: number | undefined
 }
 
-/** The figures of one step. They are undefined where no node has any. */
+/** The figures of one step. A figure is undefined if no node has reported it for this step. */
 export interface Point {
   /** The start of the step, in milliseconds. */
   readonly at: number

@@ -1,6 +1,6 @@
 /**
  * The last hour of a node, for `GET /history` (docs/operating/monitoring.md "History"). The samples are differences of
- * series that `/metrics` has anyway, so they cost a write nothing.
+ * existing series of `/metrics`, so they add no work to a write.
  */
 import { type Clock } from '@cipherlog/core'
 import { type DiskSpace } from '../health/disk-space.ts'
