@@ -86,3 +86,17 @@ test('verifyAnswer() accepts only the right key, label and bytes, before and aft
     expect(verifyAnswer(publicKey, answer, signLabelled(secretKey, labels.bundle, answer))).toBe(false)
   }
 })
+
+test('verifyAnswer() accepts the last valid signature again only if every byte is the same', () => {
+  const root = nextMessage()
+  const [key, signature] = [publicKey.slice(), signLabelled(secretKey, labels.sharedApplied, root)]
+  const isValid = () => verifyAnswer(key, root, signature, labels.sharedApplied)
+  expect([isValid(), isValid()]).toEqual([true, true])
+  expect(verifyAnswer(key, root, signature, labels.applied)).toBe(false)
+  for (const part of [key, root, signature]) {
+    part[part.length - 1] ^= 1
+    expect([isValid(), isValid()]).toEqual([false, false])
+    part[part.length - 1] ^= 1
+    expect(isValid()).toBe(true)
+  }
+})
