@@ -92,9 +92,15 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
   }
 
   #write(message: Uint8Array): void {
-    if (this.#stream === undefined) this.#outbox.push(message)
-    else if (this.#stream.writable) this.#stream.write(message)
-    else this.close()
+    const stream = this.#stream
+    if (stream === undefined) return void this.#outbox.push(message)
+    if (!stream.writable) return this.close()
+    // An idle stream would send the first request of a tick alone, and the replicas would spend a synced write on it.
+    if (stream.writableCorked === 0) {
+      stream.cork()
+      process.nextTick(() => stream.uncork())
+    }
+    stream.write(message)
   }
 
   #read(piece: Uint8Array): void {
