@@ -228,6 +228,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
         { ...entries(2, 3, 3), truncateFrom: 4 },
         { ...entries(2, 3, 3), truncateFrom: 0 },
         { group, entries: [{ ...entry(3, 2), payload: utf8('2/4') }], fencingTerm: 2 },
+        { group, entries: [{ ...entry(3, 2), payload: utf8('2/33') }], areHashed: true, fencingTerm: 2 },
         { group, entries: [], hardState: { term: 2, votedFor: undefined, commit: 3 }, fencingTerm: 2 },
       ]
       for (const append of wrong) expect(await codeOf(wal.append(append))).toBe('ERR_INVARIANT')

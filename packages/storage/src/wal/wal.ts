@@ -127,6 +127,8 @@ export interface WalAppend {
   readonly truncateFrom?: number | undefined
   /** Entries in order and without gaps. They follow the last remaining entry. Payloads must not change afterwards. */
   readonly entries: readonly WalEntry[]
+  /** The caller has just hashed every payload, and found the digest of its entry. Otherwise the log checks that. */
+  readonly areHashed?: boolean
   /** The replica's term. It never decreases, and no term in this append is later. Below 2^32. */
   readonly fencingTerm: number
 }
