@@ -115,12 +115,15 @@ describe('strings, arrays, booleans', () => {
     expect(refusal('7affffffff61', (reader) => reader.text(Number.MAX_SAFE_INTEGER))).toBe('ERR_DECODE_TRUNCATED')
   })
 
-  it('byte strings are views of the plain class, also when the input is a Buffer', () => {
-    const input = Buffer.from('43010203', 'hex')
-    const view = new CborReader(input).bytes(0, 3)
-    expect(view.constructor).toBe(Uint8Array)
+  it.each([
+    { length: 64, isView: false },
+    { length: 65, isView: true },
+  ])('byte strings are of the plain class, and views only of a long input: %o', ({ length, isView }) => {
+    const input = Buffer.from('43010203'.padEnd(2 * length, '0'), 'hex')
+    const bytes = new CborReader(input).bytes(0, 3)
+    expect(bytes.constructor).toBe(Uint8Array)
     input[1] = 9
-    expect(view[0]).toBe(9)
+    expect([...bytes]).toEqual([isView ? 9 : 1, 2, 3])
   })
 
   it.each(['', 'a', 'IETF', '"\\', 'ü', '水', '𐅑', '\ufeffx', 'plain, then ü'])('text %j round-trips', (value) => {

@@ -64,12 +64,12 @@ export class VersionUses {
   }
 
   #add(keyset: Uint8Array, keyEpoch: number, { entries, bytes }: VersionUse): void {
-    const use = this.#of(keyset, keyEpoch)
+    const id = idOf(keyset, keyEpoch)
+    const use = this.#uses.get(id) ?? unused
     const { setBy } = this.#registry.keyset(keyset)?.rules ?? {}
     const before = setBy === undefined ? use.before : { ...writtenBefore(use, setBy), setBy }
-    const id = idOf(keyset, keyEpoch)
-    this.#uses.set(id, { entries: use.entries + entries, bytes: use.bytes + bytes, ...(before && { before }) })
-    this.#changed.set(id, stateKeys.versionUse(keyset, keyEpoch))
+    this.#uses.set(id, { entries: use.entries + entries, bytes: use.bytes + bytes, before })
+    if (!this.#changed.has(id)) this.#changed.set(id, stateKeys.versionUse(keyset, keyEpoch))
   }
 
   #of(keyset: Uint8Array, keyEpoch: number): StoredVersionUse {
