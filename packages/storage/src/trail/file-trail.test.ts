@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { byForm } from '@cipherlog/testkit/long-form'
-import { beforeAll, describe, expect, it } from 'vitest'
+import { beforeAll, describe, expect, it, vi } from 'vitest'
 import { concatBytes, equalBytes, utf8, utf8ToString, writeU32 } from '@cipherlog/core'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import {
@@ -546,4 +546,25 @@ it('a trail finds bytes in the signed part of leaves that are written, and of th
   }
   await expect(trail.searchSigned(3, utf8('x'))).rejects.toThrow(RangeError)
   await trail.close()
+})
+
+it('serves a pack with its own table while a flush writes the next pack', async () => {
+  const disk = createMemoryDisk()
+  const trail = await openMemoryTrail(0, disk)
+  appendTo(trail, 200)
+  await trail.flush({ sync: true })
+  appendTo(trail, 300)
+  const seen: Uint8Array[] = []
+  const open = disk.open.bind(disk)
+  vi.spyOn(disk, 'open').mockImplementation(async (name, options) => {
+    if (name === bundlePath(1) || name === bodyPath(1)) {
+      const file = (await trail.file(bundlePath(0)))!
+      seen.push(await file.read(0, file.size))
+    }
+    return open(name, options)
+  })
+  await trail.flush({ sync: true })
+  const whole = filesOf(300, []).get(bundlePath(0))
+  expect(seen).not.toEqual([])
+  for (const bytes of seen) expect(bytes).toEqual(whole)
 })

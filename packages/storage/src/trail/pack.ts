@@ -71,6 +71,8 @@ export class Packs {
   readonly #kind: PackKind
   /** Table of the newest pack, up to the last written leaf. */
   #table: PackTable
+  /** The last pack that this object has begun. All packs before it are complete on disk. */
+  #begun = 0
 
   constructor(disk: Disk, kind: PackKind, table: PackTable) {
     this.#disk = disk
@@ -92,7 +94,10 @@ export class Packs {
       const first = leaves[at]!.index
       const index = Math.floor(first / packSlots)
       const run = leaves.slice(at, at + (index + 1) * packSlots - first)
-      if (first % packSlots === 0) this.#table = new PackTable()
+      if (first % packSlots === 0) {
+        this.#table = new PackTable()
+        this.#begun = index
+      }
       const next = new PackTable(this.#table.bytes.slice(), this.#table.end)
       for (const leaf of run) next.append(leaf.index % packSlots, partOf(leaf).length)
       const parts = run.length === 1 ? partOf(run[0]!) : concatBytes(...run.map(partOf))
@@ -115,10 +120,11 @@ export class Packs {
 
   /**
    * The current state of a pack.
-   * @param isGrowing - it is the newest one. Its table is copied, so that it never names data beyond `size`.
+   * @param isGrowing - it was the newest one after the last whole flush. Unless a running flush has completed it, its table
+   *   is copied, so that it never names data beyond `size`.
    */
   async file(index: number, isGrowing: boolean): Promise<Pick<TrailFile, 'size' | 'read'>> {
-    const table = isGrowing ? this.#table : undefined
+    const table = isGrowing && index >= this.#begun ? this.#table : undefined
     const path = this.#kind.pathOf(index)
     return {
       size: table?.end ?? (await withFile(this.#disk, path, (file) => file.size())),
