@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs'
 import { toHex } from '@cipherlog/core'
 import { describeUnless, needs } from '@cipherlog/testkit/skipping'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { loadNativeSha256 } from './sha256-node.ts'
+import * as nodeTwin from './sha256-node.ts'
 
-const native = loadNativeSha256()
+const native = nodeTwin.loadNativeSha256()
 
 test('there is a binary for Linux on x64, built from the source as it is', () => {
   // On failure: npm run native.
@@ -15,9 +15,9 @@ test('there is a binary for Linux on x64, built from the source as it is', () =>
 })
 
 test('digests are those of node:crypto before and after the binary is loaded, at every length around its limit', async () => {
-  // Other tests in this process may have hashed already.
-  vi.resetModules()
-  const { digestsBeforeLoading, sha256, sha256Into } = await import('./sha256-node.ts')
+  // The query gives a new instance of the module, because other tests in this process may have hashed already.
+  const fresh = new URL('./sha256-node.ts?fresh', import.meta.url)
+  const { digestsBeforeLoading, sha256, sha256Into } = (await import(fresh.href)) as typeof nodeTwin
   const dlopen = vi.spyOn(process, 'dlopen')
   onTestFinished(() => dlopen.mockRestore())
   const bytes = Uint8Array.from({ length: 4200 }, (_, i) => (i * 7 + (i >> 8)) & 255)

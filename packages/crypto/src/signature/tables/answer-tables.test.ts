@@ -94,9 +94,9 @@ test('verifyAnswer() accepts the last valid signature again only if every byte i
   expect([isValid(), isValid()]).toEqual([true, true])
   expect(verifyAnswer(key, root, signature, labels.applied)).toBe(false)
   for (const part of [key, root, signature]) {
-    part[part.length - 1] ^= 1
+    part[part.length - 1]! ^= 1
     expect([isValid(), isValid()]).toEqual([false, false])
-    part[part.length - 1] ^= 1
+    part[part.length - 1]! ^= 1
     expect(isValid()).toBe(true)
   }
 })
