@@ -11,7 +11,7 @@ export interface NativeSha256 {
 }
 
 /** The binary is loaded after so many digests, so that a short process does not pay for it. */
-export const digestsBeforeLoading = 2000
+export const digestsBeforeLoading = 500
 
 let digests = 0
 let digestInPlace: NativeSha256['digestInPlace'] | undefined
