@@ -283,7 +283,7 @@ export class Replay {
       recorded === undefined || ledger.batchDue
         ? { logIndex: ledger.appliedIndex, logTime: ledger.logTime }
         : await byTheRules(() => stampOf(ledger, recorded))
-    const closed = await ledger.close(stamp, this.trustsVerdicts ? recorded : undefined)
+    const closed = await ledger.close(stamp, { onTrust: this.trustsVerdicts ? recorded : undefined })
     if (closed === undefined) throw new LeafProblem('The batch record closes a batch without leaves.')
     this.#recordRoot(closed)
     // Expired values are removed, because a long trail may have any number of them.

@@ -19,7 +19,6 @@ import {
   storedGroupStart,
   storedLedger,
   unsignedLeaf,
-  type BatchRecord,
   type SnapshotManifest,
 } from '@cipherlog/format'
 import { type StoredCut } from '@cipherlog/format/group-state'
@@ -33,6 +32,7 @@ import { resetBackupPoint, readBackupPoint, writeBackupPoint } from './logs/back
 import { EnvelopeOwners } from './state/envelopes.ts'
 import {
   type ClosedBatch,
+  type CloseOptions,
   type EntryStamp,
   type Leaf,
   type LeafContent,
@@ -441,9 +441,8 @@ export class Ledger {
   /**
    * Closes the open batch with its record. Returns undefined if there are no new leaves, but records the entry. Waits
    * for the sums of all cells. Nothing may be applied meanwhile; reads and {@link plan} may continue.
-   * @param onTrust - the cosigned batch record, for an auditor who has taken verdicts on trust and so has no sums.
    */
-  async close(stamp: EntryStamp, onTrust?: Pick<BatchRecord, 'stateRoot'>): Promise<ClosedBatch | undefined> {
+  async close(stamp: EntryStamp, { onTrust, onClosed }: CloseOptions = {}): Promise<ClosedBatch | undefined> {
     this.#advance(stamp)
     const { batch } = this.#tree
     if (batch.length === 0) return undefined
@@ -492,7 +491,9 @@ export class Ledger {
     if (log.kept === undefined) cells.clear()
     const ended = this.#tree.endBatch(this.#snapshotLimits)
     this.#save()
-    return { leaf, ...ends, ...ended, transition: transition || isBackupPoint }
+    const closed = { leaf, ...ends, ...ended, transition: transition || isBackupPoint }
+    onClosed?.(closed)
+    return closed
   }
 
   #advance(stamp: EntryStamp): void {

@@ -1,5 +1,6 @@
 /** Log entries as the ledger gets them, and its answers. */
 import { type CipherlogError } from '@cipherlog/core'
+import { type BatchRecord } from '@cipherlog/format'
 import { type ProofCheck } from '@cipherlog/proof'
 import { type OpenedBundle } from '../plan/open-bundle.ts'
 import { type StoredAnswer } from './sessions.ts'
@@ -119,4 +120,14 @@ export interface ClosedBatch {
   readonly transition: boolean
   /** Every replica takes a snapshot here. */
   readonly snapshotDue: boolean
+}
+
+export interface CloseOptions {
+  /** The cosigned batch record, for an auditor who has taken verdicts on trust and so has no sums. */
+  readonly onTrust?: Pick<BatchRecord, 'stateRoot'> | undefined
+  /**
+   * Called in the step that appends the record. A caller that awaits the result resumes later, and until then its
+   * readers would find a leaf in the ledger that its trail lacks.
+   */
+  readonly onClosed?: (closed: ClosedBatch) => void
 }

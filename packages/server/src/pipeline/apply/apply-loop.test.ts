@@ -12,7 +12,7 @@ import { entryKinds, logEntry, mark, markReasons, verdicts } from '@cipherlog/fo
 import { createMemoryState, Ledger, type ClosedBatch, type Leaf, type Proposal } from '@cipherlog/machine'
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { batchLeavesMax } from '@cipherlog/registry'
-import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
 import { ApplyLoop } from './apply-loop.ts'
 import { createdAt, ledgerOptions, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from '../consensus/memory-replicator.fixture.ts'
@@ -94,6 +94,29 @@ describe('ApplyLoop', () => {
     expect(refused).toEqual([])
     return writer
   }
+
+  it('hands a batch record over in the step in which the ledger counts it', async () => {
+    await setUp()
+    const handedOver = leaves.length
+    const sizeBefore = ledger.treeSize
+    const leads = new Set<number>()
+    const watch = async (): Promise<void> => {
+      for (let microtask = 0; microtask < 100; microtask++) {
+        await Promise.resolve()
+        leads.add(ledger.treeSize - sizeBefore - (leaves.length - handedOver))
+      }
+    }
+    const close = ledger.close.bind(ledger)
+    let watching: Promise<void> | undefined
+    vi.spyOn(ledger, 'close').mockImplementation((...args) => {
+      watching = watch()
+      return close(...args)
+    })
+    await loop.reached(closeBatch())
+    await watching
+    expect(ledger.treeSize).toBe(sizeBefore + 1)
+    expect([...leads]).toEqual([0])
+  })
 
   it('applies in log order, one leaf after the other, and answers after the leaf', async () => {
     const writer = await setUp()

@@ -365,11 +365,12 @@ export class ApplyLoop {
 
   async #close(stamp: EntryStamp, { wantsSnapshot = false, canWait = false }): Promise<void> {
     const { ledger, onLeaf, onClosed, onEmptyMark } = this.#options
-    const closed = await ledger.close(stamp)
-    if (closed === undefined) return onEmptyMark(wantsSnapshot)
-    const snapshotDue = closed.snapshotDue || wantsSnapshot
-    onLeaf(closed.leaf)
-    onClosed({ ...closed, snapshotDue }, canWait && !closed.transition && !snapshotDue)
+    const handOver = (closed: ClosedBatch): void => {
+      const snapshotDue = closed.snapshotDue || wantsSnapshot
+      onLeaf(closed.leaf)
+      onClosed({ ...closed, snapshotDue }, canWait && !closed.transition && !snapshotDue)
+    }
+    if ((await ledger.close(stamp, { onClosed: handOver })) === undefined) onEmptyMark(wantsSnapshot)
   }
 }
 

@@ -9,10 +9,7 @@ import { MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { Reads } from './reads.ts'
 import { createReplicaDisk, startReplica, until, type ReplicaBench } from '../replica.fixture.ts'
 
-/**
- * While a batch closes, the ledger has its record and the replica does not know it yet, for a few ticks of the
- * microtask queue. Some of these readers wake in just that moment.
- */
+/** Some of these readers wake while the ledger closes a batch, before the apply loop resumes. */
 describe('Reads', () => {
   let cluster: TestCluster
   let bench: ReplicaBench<MemoryReplicator>
@@ -65,7 +62,10 @@ describe('Reads', () => {
         wantMark: () => {},
       },
       {
-        publisher: { publishedSize: Infinity, published: () => Promise.resolve(true) },
+        publisher: {
+          publishedSize: Infinity,
+          published: (size, ms) => bench.replica.receipt(size - 1, ms).then(() => true),
+        },
         note: () => bench.trail.checkpoint(),
       },
     )

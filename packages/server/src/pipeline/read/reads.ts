@@ -87,6 +87,7 @@ export interface ReadsOptions {
   /** Wakes with every leaf and batch record. */
   readonly leaves: Signal
   readonly stopped: () => boolean
+  /** The newest batch record. The ledger's cells are those of this record. */
   readonly lastClosed: () => ClosedBatch | undefined
   readonly policyChain: () => Uint8Array
   /** The trails of this log's predecessors. */
@@ -318,7 +319,7 @@ export class Reads {
 
   /** The cell as of the first batch record that covers every entry applied when the read was confirmed. */
   async cell(query: CellQuery): Promise<ProvenCell | undefined> {
-    const { ledger, clock, leaves, caughtUp, wantMark, stopped } = this.#options
+    const { ledger, clock, leaves, caughtUp, wantMark, stopped, lastClosed } = this.#options
     const { publisher } = this.#proofs
     const { namespace, key, reader } = query
     const asker = await this.#permission.identify(reader, { call: readCalls.cell, namespace, key })
@@ -326,14 +327,14 @@ export class Reads {
     this.#permission.require(asker, namespace)
     const wanted = ledger.treeSize
     const deadline = clock.monotonic() + cellMsMax
-    let closed = this.#batchOfCells()
+    let closed = lastClosed()
     while (closed === undefined || closed.size < wanted) {
       if (stopped() || clock.monotonic() > deadline) {
         throw new CipherlogError('ERR_NOT_PUBLISHED', 'No batch was closed in time; try again.')
       }
       wantMark()
       await leaves.wait(100)
-      closed = this.#batchOfCells()
+      closed = lastClosed()
     }
     // In the same synchronous step as the check of the batch, so that both belong together.
     const proven = ledger.reads.cell(namespace, key)
@@ -346,16 +347,6 @@ export class Reads {
     const { record, leafIndex } = closed.leaf
     const tlogProof = await this.#semaphore.take(() => tlogProofIn(this.#published(), leafIndex, record))
     return { cellProof: cell, batchRecord: record, tlogProof }
-  }
-
-  /**
-   * The newest batch record, if the ledger's cells are those of that record. While a batch closes, the ledger is
-   * briefly one step ahead.
-   */
-  #batchOfCells(): ClosedBatch | undefined {
-    const { ledger, lastClosed } = this.#options
-    const closed = lastClosed()
-    return closed?.size === ledger.treeSize - ledger.openLeaves ? closed : undefined
   }
 
   /** The first command under an idempotency key. */
