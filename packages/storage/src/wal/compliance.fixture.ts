@@ -237,6 +237,13 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(listOf((await reopen()).group(group))).toEqual(['2/1', '2/2', '2/3'])
     })
 
+    it('does not hash a payload that the caller has hashed', async () => {
+      await wal.open()
+      const append = { group, entries: [{ ...entry(1, 2), payload: utf8('2/4') }], fencingTerm: 2 }
+      expect(await codeOf(wal.append(append))).toBe('ERR_INVARIANT')
+      expect(await codeOf(wal.append({ ...append, areHashed: true }))).toBeUndefined()
+    })
+
     it('refuses a batch of an older leadership than the newest, up to the last of 32 bits', async () => {
       await wal.open()
       const last = 2 ** 32 - 1

@@ -91,7 +91,10 @@ test('verifyAnswer() accepts the last valid signature again only if every byte i
   const root = nextMessage()
   const [key, signature] = [publicKey.slice(), signLabelled(secretKey, labels.sharedApplied, root)]
   const isValid = () => verifyAnswer(key, root, signature, labels.sharedApplied)
+  const verify = vi.spyOn(AnswerTables.prototype, 'verify')
+  onTestFinished(() => verify.mockRestore())
   expect([isValid(), isValid()]).toEqual([true, true])
+  expect(verify).toHaveBeenCalledTimes(1)
   expect(verifyAnswer(key, root, signature, labels.applied)).toBe(false)
   for (const part of [key, root, signature]) {
     part[part.length - 1]! ^= 1
