@@ -98,7 +98,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
   })
 
   longTest('of etcd compares rates and latencies and draws them, or says what is missing', async ({ skip }) => {
-    const out = await mkdtemp(join(folder, 'figures-'))
+    const out = join(folder, 'figures', 'new')
     const { stdout, stderr } = await run(['etcd', '--quick', '--json', '--out', out])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)

@@ -3,6 +3,7 @@
  * which share one signing key or have many. Both systems stay up all the time, three server processes each, and take
  * turns. If there are several etcd programs, the warm-up chooses the fastest for each workload.
  */
+import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { inTurns, type Bench, type BenchContext } from '../bench.ts'
 import { type CallFigures } from '../closed-loop.ts'
@@ -113,6 +114,8 @@ export const etcd: Bench = {
   rows: rows.map(({ name }) => name),
   takes: ['only', 'out', 'etcd'],
   async run(context) {
+    // A folder that cannot be made is refused before the run instead of after it.
+    if (context.choices.out !== undefined) await mkdir(context.choices.out, { recursive: true })
     const compared = await measureRows(context)
     const [sealed, others, reads] = [sealedRows, otherRows, readRows].map((some) =>
       compared.filter(({ row }) => some.includes(row)),
