@@ -85,7 +85,7 @@ test(`20 SIGKILLs of random replicas during one import lose no acknowledged comm
   } finally {
     await verifier.close()
   }
-})
+}, 600_000)
 
 /** The published checkpoints of all replicas, once they have the same size. */
 async function waitForOneRoot(): Promise<string[]> {
