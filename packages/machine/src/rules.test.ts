@@ -1,6 +1,6 @@
-import { toHex } from '@cipherlog/core'
+import { decode, encode, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { readPolicies, suites, verdicts, type Circuit, type KeyOperation } from '@cipherlog/format'
+import { commandArguments, keyEnvelope, readPolicies, suites, verdicts, type Circuit, type Condition, type KeyOperation } from '@cipherlog/format'
 import { describe, expect, test } from 'vitest'
 import { amount, keyed, keyEvent, minuteMs, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
@@ -67,6 +67,7 @@ describe('rules have a number', () => {
   test.each([
     [2, verdicts.command],
     [3, verdicts.applied],
+    [4, verdicts.applied],
   ])(
     'a log under rules %i, with a command that has arguments, gives the roots that it always gave',
     async (rules, verdict) => {
@@ -87,6 +88,42 @@ describe('rules have a number', () => {
       expect(driver.closed.map(({ size, rootHash }) => [size, toHex(rootHash)])).toEqual(goldenRootsOf[rules])
     },
   )
+
+  test('a log under rules 4, with conditions, a deletion and an erased subject, gives the roots that it always gave', async () => {
+    const { cluster, driver } = await started(4)
+    const grants = [{ namespaces: '*', operations: ['envelope', 'put', 'delete', 'erase'] }]
+    await driver.apply(keyEvent(cluster.event({ type: 'setGrants', client: idOf('alice'), grants })))
+    const alice = new Writer(cluster)
+    await driver.apply(alice.open())
+    const [envelope, ofAda] = [alice.envelope(), alice.envelope({ subject: 'ada' })]
+    await driver.apply(alice.bundle([envelope, ofAda, alice.put('a', ofAda.id), alice.put('b', ofAda.id)]))
+    const { subject } = decode(keyEnvelope, ofAda.head.args!)
+    const erase = { namespace: 'orders', op: 'erase', keyset: idOf('records'), suite: suites.hpkeXwing, keyEpoch: 1 }
+    await driver.apply(alice.bundle([alice.command({ ...erase, args: encode(commandArguments, { subject }) }, {})]))
+    const onlyIf = (condition: Condition) => ({ args: encode(commandArguments, { condition }) })
+    const decided = await driver.apply(
+      alice.bundle([
+        alice.put('a', envelope.id, onlyIf({})),
+        alice.put('b', envelope.id, onlyIf({ unwrittenUntil: driver.now + minuteMs })),
+        alice.put('c', envelope.id, onlyIf({ unwrittenUntil: driver.now + minuteMs })),
+        alice.put('a', envelope.id, { op: 'delete', args: keyed('evt-1') }),
+        alice.put('d', envelope.id, { args: keyed('evt-1') }),
+      ]),
+    )
+    await driver.mark()
+    expect({ decided, last: toHex(driver.closed.at(-1)!.rootHash) }).toMatchInlineSnapshot(`
+      {
+        "decided": [
+          0,
+          16,
+          0,
+          0,
+          15,
+        ],
+        "last": "4e8679505ab2d57e73eca5574bb674ec1c755277aac13d2f326469ead655a8e6",
+      }
+    `)
+  })
 
   test('are raised by operators, never lowered, and appear in every batch record and after a restart', async () => {
     const { cluster, driver, codeOf } = await started()
@@ -168,6 +205,12 @@ const goldenRootsOf: Readonly<Record<number, [number, string][]>> = {
     [16, '370f8e52539c1936e62e4ca7b5a41b1228595e7b5179cc93601b09187e2a326e'],
     [20, 'd2cfd59139f9e5ff1e4bff788c6eec84d34f9f19c75a1b32d7cc376382c4653a'],
     [22, 'ef69687ab44562ef2687f490f10f26f5a41f35a2c72a3fc2da8dac2990468ff8'],
+  ],
+  4: [
+    [2, '6f336684e9f042b9bb0d9b98a20fb65ce852b77f8b798805a29c351c0d05eb32'],
+    [16, 'c6f2ab950dfbaa722db8909e1ea328450170f2d52e80dbe013ad6463c6555569'],
+    [20, '0fc10fa0debfb84d06127b936ea490326c853cbb930755d14fe418c7f78196db'],
+    [22, 'b63ff15bd72d1d4a402c69bb81f1c7127e54a2b356a8efe48ee0b4f5027c8205'],
   ],
 }
 

@@ -56,7 +56,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog cluster replace': ['cipherlog cluster replace 2'],
   'cipherlog cluster remove': ['cipherlog cluster remove 4'],
   'cipherlog cluster transfer': ['cipherlog cluster transfer 2'],
-  'cipherlog cluster rules': ['cipherlog cluster rules', 'cipherlog cluster rules 4'],
+  'cipherlog cluster rules': ['cipherlog cluster rules', 'cipherlog cluster rules 5'],
   'cipherlog cluster nodes': ['cipherlog cluster nodes'],
   'cipherlog cluster nodes zone': ['cipherlog cluster nodes zone 1 frankfurt'],
   'cipherlog cluster nodes promote': ['cipherlog cluster nodes promote 6'],

@@ -9,6 +9,7 @@
  * | 2 | also namespaces of an application's own state machine, named by version and code hash |
  * | 3 | also idempotency keys on commands of built-in state machines; conditions, partitions and expiry of `kv` values; negative amounts on counters; names of cells; snapshots by bytes as well as by leaves; keysets whose readers change; operators who change; clients that change their keys; key versions that end; name keys that are replaced; ordered namespaces; namespaces with retention; many logs |
  * | 4 | the erasure of a subject takes effect at its own position; range proofs without a set-up; polls and keys of trustees; an application's own circuits |
+ * | 5 | one log decides each idempotency key; namespaces without deletion |
  *
  * Circuits come with the rules: a log accepts those of the genesis and of every `setRules` since.
  */
@@ -18,7 +19,7 @@ import { checkOwnCircuits } from './own-circuits.ts'
 import { refuse, type RegistryRefusalCode } from './refusal.ts'
 
 /** The newest rules that this software knows. It knows all earlier ones too. */
-export const rulesVersionMax = 4
+export const rulesVersionMax = 5
 
 /** First rules under which a namespace may name an application's own state machine. */
 export const applicationMachinesSince = 2

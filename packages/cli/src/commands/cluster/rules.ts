@@ -15,6 +15,7 @@ const features: readonly (readonly [rules: string, adds: string])[] = [
   ['2', "namespaces of an application's own state machine"],
   ['3', 'idempotency keys; conditions and expiry of values; refunds; ordered namespaces; adding and removing readers'],
   ['4', 'erasures of subjects at their own position; counters without a ceremony; polls; your own circuits'],
+  ['5', 'idempotency keys that hold across groups; namespaces without deletion'],
 ]
 
 const aboutRules = `
