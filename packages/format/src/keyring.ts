@@ -21,12 +21,16 @@ export const keyringEntry = choice('keyring-entry', {
       },
     ),
   ],
-  /** The secret of a key version: X-Wing seed 32, ElGamal scalar 32, BFV a SEAL secret key. */
+  /**
+   * The secret of a key version: X-Wing seed 32, ElGamal scalar 32, BFV a SEAL secret key. Its public key tells which
+   * version it belongs to.
+   */
   keyVersion: [
     5,
     record('key-version-secret', {
       cluster: [1, clusterId],
       keyset: [2, id16],
+      /** The nth further secret of an epoch has n × 2^20 added. */
       keyEpoch: [3, uint(0xffff_ffff, 1)],
       suite: [4, uint(5, 1)],
       secret: [5, bytes(1, 700_000)],
@@ -40,6 +44,7 @@ export const keyringEntry = choice('keyring-entry', {
       keyset: [2, id16],
       keyEpoch: [3, uint(0xffff_ffff, 1)],
       envelope: [4, digest],
+      /** All zeros: a secret of this epoch was destroyed, and `envelope` is its fingerprint. */
       key: [5, bytes(32)],
     }),
   ],

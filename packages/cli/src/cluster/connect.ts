@@ -89,9 +89,12 @@ async function routeOf(
 /** A copy that still learns what other processes add to the file, so that a long `watch` keeps reading after a rotation. */
 function neverSaved(keyring: Keyring): Keyring {
   const load = async (): Promise<Uint8Array | undefined> => {
-    const { length } = keyring.entries
+    const before = keyring.entries
     await keyring.reload()
-    return keyring.entries.length === length ? undefined : keyring.toBytes()
+    const after = keyring.entries
+    return after.length === before.length && after.every((entry, i) => entry === before[i])
+      ? undefined
+      : keyring.toBytes()
   }
   return new Keyring(keyring.entries, { load })
 }

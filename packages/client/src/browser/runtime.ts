@@ -20,6 +20,10 @@ export const fileMemory: typeof node.fileMemory = () => {
   throw needsNode('fileMemory()', 'use openBrowserStore()')
 }
 export const createKeyringFile: typeof node.createKeyringFile = refuse('A keyring file', 'use openBrowserStore()')
+export const changeKeyringPassphrase: typeof node.changeKeyringPassphrase = refuse(
+  'A keyring file',
+  'use openBrowserStore()',
+)
 export const openKeyringFile: typeof node.openKeyringFile = createKeyringFile
 export const importClusterFolder: typeof node.importClusterFolder = refuse(
   'A cluster folder',

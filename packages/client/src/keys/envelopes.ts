@@ -250,7 +250,7 @@ export class Envelopes {
     const { cluster } = this.#options
     const { client, keyset, keyEpoch, commit, subject } = envelope
     for (const wrap of wraps) {
-      const secretKey = await this.#secretOf(keyset, wrap.wrapEpoch)
+      const secretKey = await this.#secretOf(keyset, wrap)
       if (secretKey === undefined) continue
       if (!equalBytes(await this.#readerKeyOf(secretKey), wrap.readerKeyId)) continue
       const info = wrapInfoOf(id, wrap.wrapEpoch, wrap.readerKeyId)
@@ -276,10 +276,15 @@ export class Envelopes {
   /**
    * The secret of a key version: from the keyring, or from a share on the log if another reader has rotated the key.
    */
-  async #secretOf(keyset: Uint8Array, keyEpoch: number): Promise<Uint8Array | undefined> {
+  async #secretOf(
+    keyset: Uint8Array,
+    { wrapEpoch: keyEpoch, readerKeyId: readerKey }: Wrap,
+  ): Promise<Uint8Array | undefined> {
     const { keyring, cluster, view } = this.#options
-    const known = keyring.keyVersion(cluster, keyset, keyEpoch)
-    if (known !== undefined && view.current.registry.keyset(keyset)?.versions.has(keyEpoch) !== true) return known
+    const [known] = keyring.keyVersions(cluster, keyset, keyEpoch)
+    const isProven = view.current.registry.keyset(keyset)?.versions.has(keyEpoch) === true
+    const isForWrap = known !== undefined && equalBytes(await this.#readerKeyOf(known.secret), readerKey)
+    if (!isProven && isForWrap) return known.secret
     const registry = await view.find((proven) =>
       proven.registry.keyset(keyset)?.versions.has(keyEpoch) === true ? proven.registry : undefined,
     )

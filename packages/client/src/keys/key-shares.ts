@@ -9,9 +9,10 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { generateReaderKey, openFromSender, readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
 import { keyVersionClaim, wrapInfo, type KeyVersion } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { keyVersionDigest, type Registry } from '@cipherlog/registry'
+import { keyVersionDigest, type KeysetEntry, type KeyVersionEntry, type Registry } from '@cipherlog/registry'
 import { keyMissing } from '../model/errors.ts'
 import { type Keyring } from './keyring.ts'
+import { isSecretOf } from './version-secret.ts'
 
 /** The states in which readers do not use a version. */
 const keyEndNames: Readonly<Record<number, string>> = { [keyEnds.retired]: 'retired', [keyEnds.destroyed]: 'destroyed' }
@@ -35,13 +36,9 @@ export function sealShare(
   return sealToReader({ publicKey: kemKey, info: shareInfo(shared, kemKey), plaintext: secret, random })
 }
 
-/** Secrets that are known to match their shares on the log. */
-const asShared = new WeakSet<Uint8Array>()
-
 /**
- * The secret of a key version. If the keyring lacks it, it is opened from a share for one of the keyring's readers and
- * added to the keyring (call `save` to keep it). A secret that differs from the share is replaced too: it belongs to a
- * version with the same number in a log that a restore has ended.
+ * The secret of a key version, which is recognised by its public key. If the keyring lacks it, it is opened from a share
+ * for one of the keyring's readers and added to the keyring (call `save` to keep it).
  * @throws CipherlogError `ERR_KEY_MISSING`, also for a version that is retired or destroyed.
  */
 export async function secretOfVersion(
@@ -61,32 +58,62 @@ export async function secretOfVersion(
       { details: { keyset, keyEpoch, state } },
     )
   }
-  const known = keyring.keyVersion(cluster, keyset, keyEpoch)
-  const version = held?.version
-  if (known !== undefined && (version?.shares === undefined || asShared.has(known))) return known
+  const secret =
+    entry === undefined || held === undefined
+      ? keyring.keyVersion(cluster, keyset, keyEpoch)
+      : await findSecret(keyring, cluster, entry, held)
+  if (secret !== undefined) return secret
+  throw keyMissing(`the secret of version ${keyEpoch} of keyset ${toHex(keyset)}`, { keyset, keyEpoch })
+}
+
+/** As {@link secretOfVersion}, for a version in any state. Undefined if the keyring cannot get the secret. */
+export async function findSecret(
+  keyring: Keyring,
+  cluster: Uint8Array,
+  keyset: KeysetEntry,
+  held: KeyVersionEntry,
+): Promise<Uint8Array | undefined> {
+  const stored = async (): Promise<Uint8Array | undefined> => {
+    for (const [rank, entry] of keyring.keyVersions(cluster, keyset.id, held.keyEpoch).entries()) {
+      if (!(await isSecretOf(keyset.suite, held.version, entry.secret))) continue
+      // Earlier releases use only the preferred secret.
+      if (rank > 0) keyring.add(entry)
+      return entry.secret
+    }
+    return undefined
+  }
+  const found = (await stored()) ?? (await openShare(keyring, cluster, keyset, held))
+  if (found !== undefined) return found
+  // Another process may have rotated the key. Its only reader gets no share: the secret is in the keyring's file alone.
+  await keyring.reload()
+  return stored()
+}
+
+/** Opens the keyring's share of a version, if it has one, and adds the secret to the keyring. */
+export async function openShare(
+  keyring: Keyring,
+  cluster: Uint8Array,
+  { id: keyset, suite }: KeysetEntry,
+  { keyEpoch, version, members }: KeyVersionEntry,
+): Promise<Uint8Array | undefined> {
+  if (version.shares === undefined) return undefined
   for (const reader of keyring.of('reader', cluster)) {
     // X-Wing derives its public key from the seed, so generating a key from that seed returns it.
     const { publicKey } = await generateReaderKey({ bytes: () => reader.kemKey.slice() })
-    const member = held?.members.findIndex(({ kemKey }) => equalBytes(kemKey, publicKey))
-    const share = version?.shares?.find((candidate) => candidate.member === member)
-    if (entry === undefined || version === undefined || share === undefined) continue
+    const member = members.findIndex(({ kemKey }) => equalBytes(kemKey, publicKey))
+    const share = version.shares.find((candidate) => candidate.member === member)
+    if (share === undefined) continue
     const secret = await openFromSender({
       secretKey: reader.kemKey,
       enc: share.enc,
       info: shareInfo({ cluster, keyset, keyEpoch, version }, publicKey),
       ciphertext: share.ciphertext,
     })
-    const found = known !== undefined && equalBytes(known, secret) ? known : secret
-    asShared.add(found)
-    if (found !== known) keyring.add({ type: 'keyVersion', cluster, keyset, keyEpoch, suite: entry.suite, secret })
-    return found
+    if (!(await isSecretOf(suite, version, secret))) continue
+    keyring.addShared({ type: 'keyVersion', cluster, keyset, keyEpoch, suite, secret })
+    return secret
   }
-  if (known !== undefined) return known
-  // Another process may have rotated the key. Its only reader gets no share: the secret is in the keyring's file alone.
-  await keyring.reload()
-  const reloaded = keyring.keyVersion(cluster, keyset, keyEpoch)
-  if (reloaded !== undefined) return reloaded
-  throw keyMissing(`the secret of version ${keyEpoch} of keyset ${toHex(keyset)}`, { keyset, keyEpoch })
+  return undefined
 }
 
 /** CBOR [label, SHA-256 of the version's claim, epoch, reader key id]. */

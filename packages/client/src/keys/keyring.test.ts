@@ -30,10 +30,10 @@ const keyVersion = (keyEpoch: number, secret: number): KeyringEntry => ({
 })
 
 describe('Keyring', () => {
-  test('a second secret for the same purpose replaces the first', () => {
+  test('a second secret of an epoch is preferred, and the first one stays', () => {
     const keyring = new Keyring([keyVersion(1, 10), keyVersion(2, 20)])
     keyring.add(keyVersion(1, 11))
-    expect(keyring.entries).toHaveLength(2)
+    expect(keyring.entries).toHaveLength(3)
     expect(keyring.keyVersion(cluster, filled(16, 7), 1)).toEqual(filled(32, 11))
     expect(keyring.keyVersion(cluster, filled(16, 7), 3)).toBeUndefined()
     expect(keyring.keyVersion(elsewhere, filled(16, 7), 1)).toBeUndefined()

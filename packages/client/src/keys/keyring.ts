@@ -1,19 +1,24 @@
 /**
  * The secrets of a person or an application: signing keys, name keys, decryption keys (docs/reference/formats/keyring.md).
  *
- * A keyring lives in memory, or in a file through {@link file://../node/keyring-file.ts}. Invariant: no two entries
- * have the same purpose, so a lookup finds at most one.
+ * A keyring lives in memory, or in a file through {@link file://../node/keyring-file.ts}.
+ *
+ * Invariant: only {@link Keyring.removeKeyVersion} removes the last copy of a key version's secret. An epoch can have
+ * several secrets, because abandoned signing requests and restores use its number again.
  */
 import { decode, encode, equalBytes, Semaphore, systemRandom, toHex, type Random } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { keyringContent, type KeyringEntry } from '@cipherlog/format'
 import { type OperatorSigner } from '@cipherlog/registry'
 import { type Identity } from './identity.ts'
+import { epochOf, fingerprintOf, fromStored, isTombstone, tombstoneOf, toStored } from './stored-entries.ts'
 
 /** One kind of entry. */
 export type Entry<T extends KeyringEntry['type']> = Extract<KeyringEntry, { type: T }>
 
 export const keyringEntriesMax = 4096
+/** The number of slots for the operator keys of a cluster. */
+const operatorKeysMax = 16
 /** Bytes of an encoded keyring. */
 export const keyringBytesMax = 60 * 1024 * 1024
 
@@ -52,6 +57,12 @@ export class Keyring {
   readonly #lock: LockKeyring | undefined
   /** Entries by their purpose, oldest first. */
   readonly #entries = new Map<string, KeyringEntry>()
+  /** Records of destroyed secrets, by the purpose of the secret. They keep other processes from saving it again. */
+  readonly #tombstones = new Map<string, Entry<'contentKey'>>()
+  /** Purposes of the secrets that the log has as shares for this keyring. */
+  readonly #shared = new Set<string>()
+  /** Stored content that was loaded but could not be merged. A save must not overwrite it. */
+  #unmerged: Uint8Array | undefined
   /** The cached result of {@link Keyring.nameKeys}, because every command needs it. */
   #nameKeys: { readonly cluster: Uint8Array; readonly keys: readonly Entry<'nameKey'>[] } | undefined
   /** Number of changes to the entries, and number of saved ones. */
@@ -66,7 +77,11 @@ export class Keyring {
     this.#load = options.load
     this.#token = options.token
     this.#lock = options.lock
-    for (const entry of entries) this.add(entry)
+    for (const entry of entries) {
+      if (isTombstone(entry)) this.#destroy(entry)
+      else this.#put(entry)
+    }
+    if (this.#entries.size > keyringEntriesMax) this.#fitting()
     this.#saved = this.#changes
   }
 
@@ -79,7 +94,7 @@ export class Keyring {
     lock?: LockKeyring,
   ): Keyring {
     const { entries, label } = decode(keyringContent, content, keyringBytesMax)
-    return new Keyring(entries, { label, save, load, token, lock })
+    return new Keyring(fromStored(entries), { label, save, load, token, lock })
   }
 
   /** Creates an Ed25519 key for an entry: in this keyring's token if there is one, and otherwise as a seed. */
@@ -89,7 +104,37 @@ export class Keyring {
 
   /** Encodes the keyring as CBOR with every secret in plaintext. Seal the result before you store it. */
   toBytes(): Uint8Array {
-    return encode(keyringContent, { version: 1, entries: [...this.entries], label: this.label })
+    return encode(keyringContent, { version: 1, entries: toStored(this.#fitting()), label: this.label })
+  }
+
+  /**
+   * The entries to store. If not all fit, it leaves out content keys, then secrets that the log has, and then tombstones,
+   * the oldest first.
+   * @throws RangeError if the others do not fit.
+   */
+  #fitting(): KeyringEntry[] {
+    const tombstones = [...this.#tombstones].flatMap(([purpose, entry]) => (this.#entries.has(purpose) ? [] : [entry]))
+    const kept = new Set([...this.#entries.values(), ...tombstones])
+    let bytes = [...kept].reduce((sum, entry) => sum + bytesOf(entry), 0)
+    const fits = () => kept.size <= keyringEntriesMax && bytes <= largeBytesMax
+    if (fits()) return [...kept]
+    const contentKeys = this.entries.filter(({ type }) => type === 'contentKey')
+    const shared = [...this.#shared].flatMap((purpose) => this.#entries.get(purpose) ?? [])
+    for (const entry of [...contentKeys, ...shared, ...tombstones]) {
+      kept.delete(entry)
+      bytes -= bytesOf(entry)
+      if (fits()) return [...kept]
+    }
+    throw new RangeError(
+      `the keyring is full (${keyringEntriesMax} entries, or 60 MiB); make room with \`cipherlog keys destroy\`, or run \`cipherlog kit create\`, after which new key versions need no room`,
+    )
+  }
+
+  /** How full the keyring is, from 0 to 1. Content keys do not count, because they give way to other entries. */
+  get fullness(): number {
+    const kept = this.entries.filter(({ type }) => type !== 'contentKey')
+    const bytes = kept.reduce((sum, entry) => sum + bytesOf(entry), 0)
+    return Math.min(1, Math.max(kept.length / keyringEntriesMax, bytes / largeBytesMax))
   }
 
   /** Saves the keyring, merged with what other processes have saved meanwhile. Does nothing for a keyring in memory. */
@@ -112,18 +157,40 @@ export class Keyring {
 
   /**
    * Loads the entries that other processes have added to the stored keyring, and the client keys that they have
-   * replaced. Content keys are skipped, because one that was removed here may not be on any log. The stored record of an
+   * replaced, and forgets the secrets that they have destroyed. Content keys are skipped, because one that was removed here may not be on any log. The stored record of an
    * opened poll replaces one that could not be saved here, because shares are sent only for a saved one.
    */
   reload(): Promise<void> {
     return this.#reloads.take(async () => {
-      const content = await this.#load?.()
-      if (content === undefined) return
-      for (const entry of decode(keyringContent, content, keyringBytesMax).entries) {
-        const isNew = !this.#entries.has(purposeOf(entry)) && entry.type !== 'contentKey'
-        if (isNew || entry.type === 'client' || entry.type === 'openedPoll') this.add(entry)
-      }
+      this.#unmerged = (await this.#load?.()) ?? this.#unmerged
+      if (this.#unmerged === undefined) return
+      for (const entry of fromStored(decode(keyringContent, this.#unmerged, keyringBytesMax).entries))
+        this.#merge(entry)
+      this.#unmerged = undefined
     })
+  }
+
+  #merge(stored: KeyringEntry): void {
+    if (isTombstone(stored) && !this.#tombstones.has(destroyedPurpose(stored))) this.#destroy(stored)
+    const purpose = purposeOf(stored)
+    if (stored.type === 'contentKey' || this.#tombstones.has(purpose)) return
+    const own = this.#entries.get(purpose)
+    if (stored.type === 'operator') return this.#mergeOperator(stored)
+    if (own === undefined || stored.type === 'client' || stored.type === 'openedPoll') this.#put(stored)
+    // If two processes have changed a client's key at once, only the log knows which key counts.
+    for (const entry of [own, stored]) {
+      if (entry?.type !== 'client' && entry?.type !== 'nextClient') continue
+      const isKept = this.clientKeys(entry.cluster, entry.client).some((key) => equalBytes(key, entry.secretKey))
+      if (!isKept) this.#put({ ...entry, type: 'formerClient' })
+    }
+  }
+
+  /** Two processes may have put different keys into the same free slot. */
+  #mergeOperator(stored: Entry<'operator'>): void {
+    const own = this.operators(stored.cluster)
+    if (own.some(({ secretKey }) => equalBytes(secretKey, stored.secretKey))) return
+    const isTaken = own.some(({ index }) => index === stored.index)
+    this.#put(isTaken ? { ...stored, index: freeOperatorIndex(own) } : stored)
   }
 
   /** Whether entries have changed since the keyring was opened or last saved. */
@@ -136,18 +203,40 @@ export class Keyring {
   }
 
   /**
-   * Adds a secret, replacing any entry with the same purpose.
-   * @throws RangeError above 4,096 entries.
+   * Adds a secret, replacing any entry with the same purpose. The secret of a key version replaces none: it becomes the
+   * preferred one of its epoch.
+   * @throws RangeError if the keyring is full: it stores 4,096 entries and 60 MiB. Never for a content key.
    */
   add(entry: KeyringEntry): void {
     const purpose = purposeOf(entry)
-    if (!this.#entries.has(purpose) && this.#entries.size >= keyringEntriesMax) {
-      // Without a content key, the client makes a new envelope. Any other entry may be the only copy, so content keys
-      // are removed first.
+    const isNew = !this.#entries.has(purpose)
+    this.#put(entry)
+    if (!isNew) return
+    if (this.#entries.size > keyringEntriesMax) {
+      // Without a content key, the client makes a new envelope.
       const oldest = this.entries.find(({ type }) => type === 'contentKey')
-      if (oldest === undefined) throw new RangeError(`a keyring has at most ${keyringEntriesMax} entries`)
-      this.#entries.delete(purposeOf(oldest))
+      if (oldest !== undefined) this.#entries.delete(purposeOf(oldest))
     }
+    const mayNotFit = this.#entries.size > keyringEntriesMax || bytesOf(entry) > 0
+    if (!mayNotFit || entry.type === 'contentKey' || this.#shared.has(purpose)) return
+    try {
+      this.#fitting()
+    } catch (error) {
+      this.#entries.delete(purpose)
+      throw error
+    }
+  }
+
+  /** Adds a secret that the log has as a share for this keyring. A full keyring holds it in memory only. The SDK calls it. */
+  addShared(entry: Entry<'keyVersion'>): void {
+    this.#shared.add(purposeOf(entry))
+    const preferred = this.keyVersion(entry.cluster, entry.keyset, entry.keyEpoch)
+    if (preferred === undefined || !equalBytes(preferred, entry.secret)) this.add(entry)
+  }
+
+  #put(entry: KeyringEntry): void {
+    const purpose = purposeOf(entry)
+    if (entry.type === 'keyVersion') this.#entries.delete(purpose)
     this.#entries.set(purpose, entry)
     this.#nameKeys = undefined
     this.#changes++
@@ -227,20 +316,46 @@ export class Keyring {
     return entry
   }
 
-  /** The secret of a key version. */
+  /** The preferred secret of an epoch: the one that was added or used last. `secretOfVersion` checks it against the log. */
   keyVersion(cluster: Uint8Array, keyset: Uint8Array, keyEpoch: number): Uint8Array | undefined {
-    return this.of('keyVersion', cluster).find(
-      (entry) => entry.keyEpoch === keyEpoch && equalBytes(entry.keyset, keyset),
-    )?.secret
+    return this.keyVersions(cluster, keyset, keyEpoch)[0]?.secret
   }
 
-  /** Removes the secret of a key version, and the content keys that were sealed under it. */
-  removeKeyVersion(cluster: Uint8Array, keyset: Uint8Array, keyEpoch: number): void {
-    const gone = [...this.of('keyVersion', cluster), ...this.of('contentKey', cluster)].filter(
-      (entry) => entry.keyEpoch === keyEpoch && equalBytes(entry.keyset, keyset),
-    )
-    for (const entry of gone) this.#entries.delete(purposeOf(entry))
-    this.#changes += gone.length
+  /** All secrets of an epoch, the preferred one first. */
+  keyVersions(cluster: Uint8Array, keyset: Uint8Array, keyEpoch: number): Entry<'keyVersion'>[] {
+    return this.of('keyVersion', cluster)
+      .filter((entry) => entry.keyEpoch === keyEpoch && equalBytes(entry.keyset, keyset))
+      .reverse()
+  }
+
+  /**
+   * Removes the secrets of an epoch, and the content keys that were sealed under it. Once the keyring is saved, other
+   * processes that share it drop them too.
+   * @param secret - removes only this secret.
+   */
+  removeKeyVersion(cluster: Uint8Array, keyset: Uint8Array, keyEpoch: number, secret?: Uint8Array): void {
+    for (const entry of this.keyVersions(cluster, keyset, keyEpoch)) {
+      if (secret === undefined || equalBytes(entry.secret, secret)) this.#destroy(tombstoneOf(entry))
+    }
+    if (secret === undefined) this.#removeContentKeys({ cluster, keyset, keyEpoch })
+  }
+
+  #destroy(tombstone: Entry<'contentKey'>): void {
+    const purpose = destroyedPurpose(tombstone)
+    this.#tombstones.set(purpose, tombstone)
+    if (this.#entries.delete(purpose)) this.#removeContentKeys(tombstone)
+    this.#changes++
+  }
+
+  #removeContentKeys({
+    cluster,
+    keyset,
+    keyEpoch,
+  }: Pick<Entry<'contentKey'>, 'cluster' | 'keyset' | 'keyEpoch'>): void {
+    for (const entry of this.of('contentKey', cluster)) {
+      if (entry.keyEpoch === keyEpoch && equalBytes(entry.keyset, keyset))
+        this.removeContentKey(cluster, entry.envelope)
+    }
   }
 
   /** The content key of an envelope. */
@@ -259,6 +374,19 @@ export class Keyring {
   }
 }
 
+/** @throws RangeError if all slots are taken. */
+export function freeOperatorIndex(operators: readonly OperatorSigner[]): number {
+  const used = new Set(operators.map(({ index }) => index))
+  const index = Array.from({ length: operatorKeysMax }, (_, i) => i).find((i) => !used.has(i))
+  if (index === undefined) throw new RangeError(`a keyring has at most ${operatorKeysMax} operator keys of a cluster`)
+  return index
+}
+
+/** The room for BFV secrets. Apart from these, no entry takes more than 256 bytes. */
+const largeBytesMax = keyringBytesMax - 256 * keyringEntriesMax
+const bytesOf = (entry: KeyringEntry): number =>
+  entry.type === 'keyVersion' && entry.secret.length > 32 ? entry.secret.length : 0
+
 /** The purpose of an entry, as a key of the map. */
 function purposeOf(entry: KeyringEntry): string {
   const cluster = toHex(entry.cluster)
@@ -276,7 +404,7 @@ function purposeOf(entry: KeyringEntry): string {
     case 'nameKey':
       return `nameKey ${cluster} ${entry.version}`
     case 'keyVersion':
-      return `keyVersion ${cluster} ${toHex(entry.keyset)} ${entry.keyEpoch}`
+      return `keyVersion ${epochOf(entry)} ${toHex(fingerprintOf(entry.secret))}`
     case 'contentKey':
       return contentKeyPurpose(entry.cluster, entry.envelope)
     case 'trusteeShare':
@@ -284,6 +412,11 @@ function purposeOf(entry: KeyringEntry): string {
     case 'openedPoll':
       return `openedPoll ${cluster} ${entry.poll}`
   }
+}
+
+/** The purpose of the secret that a tombstone stands for. */
+function destroyedPurpose(tombstone: Entry<'contentKey'>): string {
+  return `keyVersion ${epochOf(tombstone)} ${toHex(tombstone.envelope)}`
 }
 
 function nextClientPurpose(cluster: Uint8Array, client: Uint8Array): string {

@@ -61,6 +61,22 @@ export async function openKeyringFile(path: string, options: KeyringFileOptions)
   return Keyring.fromBytes(await file.read(), file.save, file.readChanged, token, file.lock)
 }
 
+/**
+ * Seals a keyring file under another passphrase. Copies of the file keep the old one. A program that has the keyring open
+ * gets `ERR_PASSPHRASE` when it next loads or saves it, and must be started again.
+ * @throws as {@link openKeyringFile}; CipherlogError `ERR_LOCKED`.
+ */
+export async function changeKeyringPassphrase(
+  path: string,
+  options: KeyringFileOptions & { readonly newPassphrase: string },
+): Promise<void> {
+  if (typeof options.newPassphrase !== 'string' || options.newPassphrase === '') {
+    throw new TypeError('newPassphrase must be a string that is not empty')
+  }
+  const file = new KeyringFile(path, options, await tokenOf(options))
+  await file.lock('save', async () => file.saveUnder(options.newPassphrase, await file.read()))
+}
+
 async function tokenOf({ token = process.env['CIPHERLOG_TOKEN'] }: KeyringFileOptions): Promise<Token | undefined> {
   if (token === undefined || token === '') return undefined
   const { openToken } = await import('@cipherlog/crypto/signature/token')
@@ -88,17 +104,18 @@ class KeyringFile {
 
   async read(): Promise<Uint8Array> {
     let sealed: Uint8Array
+    let known: string
     try {
-      const known = await this.#stamp()
+      known = await this.#stamp()
       sealed = new Uint8Array(await readFile(this.#path))
-      this.#known = known
     } catch (cause) {
-      throw new CipherlogError('ERR_KEYRING_FILE', `The keyring ${this.#path} cannot be read; check the path.`, {
-        cause,
-      })
+      const message = `The keyring ${this.#path} cannot be read; check the path. If it is lost, put a copy back, or use a recovery kit: \`cipherlog kit recover\`.`
+      throw new CipherlogError('ERR_KEYRING_FILE', message, { cause })
     }
     sealed = await this.#withoutToken(sealed)
     const content = await openWithPassphrase({ passphrase: this.#options.passphrase, sealed })
+    // Only now, because a file that cannot be opened, as after a change of its passphrase, must never be overwritten.
+    this.#known = known
     this.#logN = passphraseCostOf(sealed)
     return content
   }
@@ -125,8 +142,10 @@ class KeyringFile {
   readonly lock = <T>(purpose: string, work: () => Promise<T>): Promise<T> =>
     withLock(`${resolve(this.#path)}.${purpose}.lock`, work)
 
-  readonly save: SaveKeyring = (content) => {
-    const { passphrase, random = systemRandom, logN = this.#logN } = this.#options
+  readonly save: SaveKeyring = (content) => this.saveUnder(this.#options.passphrase, content)
+
+  saveUnder(passphrase: string, content: Uint8Array): Promise<void> {
+    const { random = systemRandom, logN = this.#logN } = this.#options
     const next = this.#last.then(async () => {
       const sealed = await sealWithPassphrase({ passphrase, plaintext: content, random, logN })
       // The next save overwrites what a crash has left under this name, so no forgotten copy keeps old secrets.

@@ -6,7 +6,7 @@ import type { TlsTrust } from './http2-session.ts'
 import { nodeDial } from './node-connection.ts'
 
 export { fileMemory } from './file-memory.ts'
-export { createKeyringFile, openKeyringFile } from './keyring-file.ts'
+export { changeKeyringPassphrase, createKeyringFile, openKeyringFile } from './keyring-file.ts'
 
 export function defaultDial(tls: TlsTrust | undefined, options: DialOptions): Dial {
   return nodeDial(tls ?? { kind: 'pinned' }, options)

@@ -142,9 +142,10 @@ function addKeys(keyring: Keyring, cluster: Uint8Array, { nameKeys, keysets }: I
   }
   for (const { keyset, suite, secrets } of keysets) {
     for (const [keyEpoch, secret] of secrets) {
-      // In suite 1 each reader may have a key of its own, and the envelopes are wrapped to each.
-      if (keyring.keyVersion(cluster, keyset, keyEpoch) !== undefined) continue
+      const [own] = keyring.keyVersions(cluster, keyset, keyEpoch)
       keyring.add({ type: 'keyVersion', cluster, keyset, keyEpoch, suite, secret })
+      // In suite 1 each reader may have a key of its own, which stays the preferred one.
+      if (own !== undefined) keyring.add(own)
     }
   }
 }

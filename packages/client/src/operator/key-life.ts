@@ -9,6 +9,7 @@ import { type KeysetEntry } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
 import { keyAges, type KeyAge } from '../verify/key-ages.ts'
 import { type Keyring } from '../keys/keyring.ts'
+import { isSecretOf } from '../keys/version-secret.ts'
 import { envelopesNeeding } from '../values/rewrap.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 import { localReaders } from './reader-keys.ts'
@@ -50,8 +51,16 @@ export async function destroyKeyVersion(
   const event = isDestroyed
     ? undefined
     : await operator.submit({ type: 'endKeyVersion', keyset, keyEpoch, to: keyEnds.destroyed })
+  // A drafted event has no leaf. Its request may never be sent, so the secret stays until the call is repeated.
+  if (Number.isNaN(event?.leaf)) return event
+  const { suite, versions } = log.view.current.registry.keyset(keyset)!
   for (const keyring of readers) {
-    keyring.removeKeyVersion(log.cluster, keyset, keyEpoch)
+    await keyring.reload()
+    // Another secret with this number may open a backup from before a restore.
+    for (const { secret } of keyring.keyVersions(log.cluster, keyset, keyEpoch)) {
+      const isOfVersion = await isSecretOf(suite, versions.get(keyEpoch)!.version, secret)
+      if (isOfVersion) keyring.removeKeyVersion(log.cluster, keyset, keyEpoch, secret)
+    }
     await keyring.save()
   }
   return event

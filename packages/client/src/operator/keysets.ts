@@ -12,10 +12,14 @@ import {
 } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
 import { type Keyring } from '../keys/keyring.ts'
+import { findSecret, openShare } from '../keys/key-shares.ts'
 import { keyMissing } from '../model/errors.ts'
 import { type EventSender } from './event-sender.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 import { asOnlyRotation, localReaders, makeKeyVersion, memberOf, readerOf, type LocalReader } from './reader-keys.ts'
+
+/** Each takes a decryption, so one rotation looks for no more. */
+const evictedMax = 64
 
 type Rotation = Parameters<Operator['rotateKey']>[0]
 
@@ -89,9 +93,23 @@ async function savedVersion(
   parts: Omit<Parameters<typeof makeKeyVersion>[0], 'cluster' | 'cellNames' | 'random'>,
 ): Promise<KeyVersion> {
   const cellNames = view.current.registry.rulesVersion >= cellNamesSince
+  for (const keyring of keyrings) await makeRoom(keyring, view.current.registry)
   const version = await makeKeyVersion({ ...parts, cluster, cellNames, random })
   for (const keyring of keyrings) await keyring.save()
   return version
+}
+
+/** Lets a keyring that is nearly full leave out of its file the secrets that it can open from shares on the log. */
+async function makeRoom(keyring: Keyring, registry: Registry): Promise<void> {
+  await keyring.reload()
+  if (keyring.fullness < 0.9) return
+  let found = 0
+  for (const { keyset, keyEpoch } of keyring.of('keyVersion', registry.cluster)) {
+    const entry = registry.keyset(keyset)
+    const held = entry?.versions.get(keyEpoch)
+    if (held === undefined || (await openShare(keyring, registry.cluster, entry!, held)) === undefined) continue
+    if (++found === evictedMax) return
+  }
 }
 
 /** As {@link Operator.activateKeyVersion}. */
@@ -103,17 +121,18 @@ export async function activateKeyVersion(
   const { random, cluster } = events.log
   const { keyset, keyEpoch, graceMs } = options
   const entry = await events.keyset(keyset)
-  const { version, members = [] } = entry.versions.get(keyEpoch) ?? {}
-  if (version === undefined) {
+  const held = entry.versions.get(keyEpoch)
+  if (held === undefined) {
     throw new CipherlogError('ERR_REGISTRY_UNKNOWN', `The keyset has no version ${keyEpoch}; add it first.`)
   }
+  const { version, members } = held
   const holders = readersOf(entry.suite, version)
-  const ready = localReaders(options.readers, cluster, members)
-    .filter(({ keyring, member }) => holders.includes(member) && keyring.keyVersion(cluster, keyset, keyEpoch))
-    .map(({ keyring, member }): [number, Uint8Array] => [
-      member,
-      readySignature(readerOf(keyring, cluster, random).signingKey, { cluster, keyset, keyEpoch, version }),
-    ])
+  const ready: [number, Uint8Array][] = []
+  for (const { keyring, member } of localReaders(options.readers, cluster, members)) {
+    if (!holders.includes(member) || (await findSecret(keyring, cluster, entry, held)) === undefined) continue
+    const { signingKey } = readerOf(keyring, cluster, random)
+    ready.push([member, readySignature(signingKey, { cluster, keyset, keyEpoch, version })])
+  }
   if (ready.length === 0) throw keyMissing(`version ${keyEpoch} of keyset ${toHex(keyset)}, of any reader`)
   return operator.submit({ type: 'activateKeyVersion', keyset, keyEpoch, ready, graceMs })
 }

@@ -9,13 +9,11 @@ import { type Recovery } from '@cipherlog/format/genesis'
 import { operatorRequest, type NewOperators, type OperatorRequest } from '@cipherlog/format/new-operators'
 import { isSameOperators, possessionOf } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
-import { type Keyring } from '../keys/keyring.ts'
+import { freeOperatorIndex, type Keyring } from '../keys/keyring.ts'
 import { decodeLine } from './invitation.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
 
 const prefix = 'cipherlog-operator:'
-/** The number of slots for operator keys in a keyring. */
-const operatorKeysMax = 16
 
 /**
  * Makes a key with which the holder of a keyring can become an operator, or hold a key of the recovery set. The caller
@@ -23,9 +21,7 @@ const operatorKeysMax = 16
  * @returns the line for the present operators. It holds no secret.
  */
 export function requestToOperate(keyring: Keyring, cluster: Uint8Array, random: Random = systemRandom): string {
-  const used = new Set(keyring.operators(cluster).map(({ index }) => index))
-  const index = Array.from({ length: operatorKeysMax }, (_, i) => i).find((i) => !used.has(i))
-  if (index === undefined) throw new RangeError(`a keyring has at most ${operatorKeysMax} operator keys of a cluster`)
+  const index = freeOperatorIndex(keyring.operators(cluster))
   const secretKey = keyring.newSigningKey(random)
   keyring.add({ type: 'operator', cluster, index, secretKey })
   const request: OperatorRequest = {

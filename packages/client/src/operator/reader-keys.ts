@@ -20,8 +20,8 @@ export interface LocalReader {
 }
 
 /**
- * Runs a rotation on the newest registry, while no other program rotates with one of these keyrings. A keyring holds one secret for
- * each epoch, often its only copy. A program that made the same epoch again would replace it.
+ * Runs a rotation on the newest registry, while no other program rotates with one of these keyrings. Otherwise both
+ * would make a secret for the same epoch, and one of them would fail.
  */
 export async function asOnlyRotation<T>(
   log: Pick<Cipherlog, 'view'>,
@@ -89,13 +89,12 @@ export async function makeKeyVersion(input: {
   readonly random: Random
 }): Promise<KeyVersion> {
   const { cluster, keyset, keyEpoch, suite, members, readers, shared = false, random } = input
-  const keep = (keyring: Keyring, secret: Uint8Array) =>
-    keyring.add({ type: 'keyVersion', cluster, keyset, keyEpoch, suite, secret })
+  const entryOf = (secret: Uint8Array) => ({ type: 'keyVersion', cluster, keyset, keyEpoch, suite, secret }) as const
   if (suite === suites.hpkeXwing && !shared) {
     const memberKeys = []
     for (const { keyring, member } of [...readers].sort((a, b) => a.member - b.member)) {
       const { secretKey, publicKey } = await generateReaderKey(random)
-      keep(keyring, secretKey)
+      keyring.add(entryOf(secretKey))
       memberKeys.push({ member, key: publicKey })
     }
     return { memberKeys }
@@ -104,7 +103,10 @@ export async function makeKeyVersion(input: {
   const { secretKey } = made
   // A keyset names its first members itself.
   const publicPart = shared && keyEpoch > 1 ? { ...made.publicPart, members: [...members] } : made.publicPart
-  for (const { keyring } of readers) keep(keyring, secretKey)
+  for (const { keyring } of readers) {
+    if (members.length === 1) keyring.add(entryOf(secretKey))
+    else keyring.addShared(entryOf(secretKey))
+  }
   if (members.length === 1) return publicPart
   const shares = []
   for (const [member, { kemKey }] of members.entries()) {

@@ -26,9 +26,8 @@ export async function isDamaged(
     const isFor = (key: Uint8Array | undefined) => key !== undefined && equalBytes(readerKeyId(key), wrap.readerKeyId)
     const version = registry.keyset(keyset)?.versions.get(wrap.wrapEpoch)?.version
     if (!isFor(version?.publicKey) && version?.memberKeys?.some(({ key }) => isFor(key)) !== true) continue
-    for (const keyring of keyrings) {
-      const secretKey = keyring.keyVersion(registry.cluster, keyset, wrap.wrapEpoch)
-      if (secretKey === undefined) continue
+    const secrets = keyrings.flatMap((keyring) => keyring.keyVersions(registry.cluster, keyset, wrap.wrapEpoch))
+    for (const { secret: secretKey } of secrets) {
       const { publicKey } = await generateReaderKey({ bytes: () => secretKey.slice() })
       if (isFor(publicKey)) return !(await holdsKey(wrap, labelledHash(labels.envelopeId, fixed), envelope, secretKey))
     }

@@ -31,6 +31,11 @@ export function generateElgamalKey(random: Random): ElgamalKeyPair {
   return { secretKey: bigintToBytes(scalar, 32), publicKey: multipleOfG(scalar) }
 }
 
+/** The public key of a secret key. @throws RangeError on a malformed secret key. */
+export function elgamalPublicKeyOf(secretKey: Uint8Array): Uint8Array {
+  return multipleOfG(elgamalSecretScalar(secretKey))
+}
+
 /** The scalar of a secret key. @throws RangeError unless it is 32 bytes, big-endian, 1 ≤ sk < L. */
 export function elgamalSecretScalar(secretKey: Uint8Array): bigint {
   const scalar = secretKey.length === 32 ? bytesToBigint(secretKey) : 0n

@@ -25,7 +25,14 @@ export {
 } from './cell-name.ts'
 export { blindIdempotencyKey, contentSecretOf, privateContentHash } from './idempotency-key.ts'
 export { openWithPassphrase, passphraseCostOf, sealWithPassphrase } from './passphrase.ts'
-export { elgamalAmountMax, type ElgamalKeyPair, elgamalPop, encryptElgamal, generateElgamalKey } from './elgamal.ts'
+export {
+  elgamalAmountMax,
+  type ElgamalKeyPair,
+  elgamalPop,
+  elgamalPublicKeyOf,
+  encryptElgamal,
+  generateElgamalKey,
+} from './elgamal.ts'
 export { type ElgamalRekey, rekeyElgamal } from './elgamal-rekey.ts'
 export { dealKey, fitsCommitments, proveShares, sumOfShares } from './trustee.ts'
 export { openElgamal } from './elgamal-open.ts'
