@@ -11,6 +11,8 @@ export const problemCodes = [
   // This replica in its group.
   ...['joining', 'removed', 'in-doubt', 'stopped', 'applying-paused', 'applying-behind', 'replaying'],
   ...['no-leader', 'publishing-stalled', 'trail-incomplete', 'log-damaged', 'follower-behind', 'other-root'],
+  // The members of groups.
+  ...['state-missing', 'history-missing', 'member-gone'],
   // The machines and the network.
   ...['node-down', 'link-cut', 'isolated'],
   ...['clock-wrong', 'clocks-differ', 'disk-full', 'disk-full-soon', 'disk-slow', 'disk-decays'],

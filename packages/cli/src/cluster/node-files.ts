@@ -2,6 +2,7 @@
 import { copyFile, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
+import { formatProfile, type Profile } from '@cipherlog/client/profile'
 import { CipherlogError, decodeFileText, readU32, toHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
 import { readNodeKeys, writeNodeKeys } from '@cipherlog/server'
@@ -127,6 +128,13 @@ export async function takeNextFiles({ keysFile, configFile, dataDirectory, logFi
   await copyFile(keysFile, `${keysFile}.${incarnation}`)
   await rename(nextOf(configFile), configFile)
   await rename(nextOf(keysFile), keysFile)
+}
+
+/** Replaces the endpoints in a profile. An interruption leaves the old profile or the new one. */
+export async function writeEndpoints(profile: Profile, endpoints: readonly string[]): Promise<void> {
+  const file = join(profile.directory, clusterFiles.profile)
+  await writeFile(nextOf(file), formatProfile({ ...profile, endpoints }))
+  await rename(nextOf(file), file)
 }
 
 /** Peer id of the node, in hex. */

@@ -9,6 +9,7 @@ import { cosignersMax } from '@cipherlog/format'
 import { clusterFiles } from '../cluster/layout.ts'
 import type { ClusterAdmin } from '../cluster/members/admin.ts'
 import { isForGroupsOnly, isUnlisted, requireReplaceable, type Progress } from '../cluster/members/change-members.ts'
+import { forcedWarning, requireGroupsWithout, settleGroups } from '../cluster/members/group-safety.ts'
 import { greet } from '../cluster/members/host-members.ts'
 import {
   addRemote,
@@ -34,6 +35,8 @@ import { tunnelOf } from './tunnel.ts'
 export interface ApproveOptions extends Consent {
   /** Folder of the backup from which the cluster was restored. */
   readonly backup?: string
+  /** Neither checks nor waits for the groups. */
+  readonly force?: boolean
 }
 
 interface Session {
@@ -64,7 +67,7 @@ export async function approve(context: Context, pods: Pods, options: ApproveOpti
     if (changes.length > 0) await requireConsent(context, options, 'Sign these changes?')
     for (const change of changes) {
       const { pod, member } = change
-      if (change.kind === 'add') await add(session, change, options.backup)
+      if (change.kind === 'add') await add(session, change, options)
       if (pod.zone !== undefined) await new Operator(log).setZone(member.peerId, pod.zone)
       const votes = !isForGroupsOnly(log, member.peerId)
       output.result(
@@ -72,6 +75,9 @@ export async function approve(context: Context, pods: Pods, options: ApproveOpti
         `Pod ${pod.name} is a member, and ${votes ? 'votes in' : 'follows'} the root log.`,
       )
     }
+    // An interrupted call may have left a group without its new member.
+    const warnings = options.force === true ? [forcedWarning] : await settleGroups(session)
+    for (const warning of warnings) output.note(warning)
   })
   if (absent.length > 0) throw absentPods(absent)
 }
@@ -109,7 +115,7 @@ function requireRoom({ view }: Cipherlog, { peers }: ClusterView, changes: reado
   )
 }
 
-async function add(session: Session, change: Change, backup: string | undefined): Promise<void> {
+async function add(session: Session, change: Change, { backup, force = false }: ApproveOptions): Promise<void> {
   const { context, pods, log, admin, progress } = session
   const { directory } = context
   const { pod, member, answerPossession, replaces } = change
@@ -121,6 +127,7 @@ async function add(session: Session, change: Change, backup: string | undefined)
   }
   if (pod.isWaiting) {
     if (replaces !== undefined) await requireReplaceable(log, admin, replaces)
+    if (replaces !== undefined && !force) await requireGroupsWithout(session, replaces)
     const folder = join(directory, 'hosts', pod.name)
     await rm(folder, { recursive: true, force: true })
     const others = (await othersOf(admin, log, address.peerId)).filter(({ peerId }) => peerId !== replaces)
@@ -131,8 +138,8 @@ async function add(session: Session, change: Change, backup: string | undefined)
   }
   await untilRunning(context, change, address.peers)
   const added = { member, answerPossession, address }
-  if (replaces === undefined) await addRemote(directory, log, admin, added, progress)
-  else await replaceRemote(directory, log, admin, replaces, added, progress)
+  if (replaces === undefined) await addRemote(directory, log, admin, added, progress, force)
+  else await replaceRemote(directory, log, admin, replaces, added, progress, force)
 }
 
 /** Once a node is listed, new checkpoints may need it. So it must run before, with the key that was shown. */

@@ -38,6 +38,7 @@ export function addKubernetes(program: CliCommand): void {
     .command('approve')
     .description('show the pods that ask to join, and add them to the cluster')
     .option('--backup <folder>', 'in a restored cluster: the backup from which it was restored')
+    .option('--force', 'continue even if a group loses its majority or history, and do not wait for the groups')
     .option(...yes)
     .handle(async (context, options: ApproveOptions) => {
       const pods = await podsOf(context)

@@ -4,12 +4,11 @@
  * Invariant: a volume is deleted only after every group has its whole history on a majority of other nodes, and after
  * every remaining node knows of the removal.
  */
-import { json } from 'node:stream/consumers'
 import type { Cipherlog } from '@cipherlog/client'
 import { listNodes, Operator, type NodeInfo } from '@cipherlog/client/operator'
-import { CipherlogError, errorCode, fromHex, pollUntil, systemClock, toHex } from '@cipherlog/core'
-import { z } from 'zod'
+import { CipherlogError, fromHex, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import type { ClusterAdmin, PeerStatus } from '../cluster/members/admin.ts'
+import { heldAt, type Held } from '../cluster/members/group-survey.ts'
 import { removeReplica } from '../cluster/members/local-members.ts'
 import { readStatus, type ReplicaRow } from '../cluster/members/replica-rows.ts'
 import { changeCluster } from '../commands/cluster/admin-session.ts'
@@ -21,8 +20,6 @@ import { ordinalAt, podOf } from './release.ts'
 
 /** Groups move at the rate of snapshots. */
 const waitLimits = { msMax: 1_800_000, pollMs: 1_000 }
-const heldSchema = z.object({ serving: z.array(z.string()), whole: z.array(z.string()) })
-type Held = z.infer<typeof heldSchema>
 
 export async function shrink(context: Context, pods: Pods, count: number, options: Consent): Promise<void> {
   const { release } = pods
@@ -139,17 +136,6 @@ export function unfinishedOf(
     if (2 * whole.length <= members.length) return `the members of group ${group} are still fetching its history`
   }
   return undefined
-}
-
-async function heldAt(admin: ClusterAdmin, address: string): Promise<Held | undefined> {
-  const replica = await admin.replicaAt(address)
-  try {
-    const answer = await replica?.backup('/held')
-    return answer?.status === 200 ? heldSchema.safeParse(await json(answer.body)).data : undefined
-  } catch (error) {
-    if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
-    return undefined
-  }
 }
 
 /** @param unfinished - returns the reason to wait, if there is one. */

@@ -248,12 +248,12 @@ export class GroupMember implements GroupEndpoint {
   }
 
   #createRootSync(root: RootLog): RootSync {
-    const { admit, clock, logger } = this.#options
+    const { admit, connected, clock, logger } = this.#options
     const replicator = this.replicator
     return new RootSync({
       ledger: () => this.ledger,
       root,
-      move: new GroupMove({ replicator, addressOf: (peerId) => root.addressOf(peerId), clock }),
+      move: new GroupMove({ replicator, addressOf: (peerId) => root.addressOf(peerId), connected, clock }),
       isLeader: () => replicator.leadingSince() !== undefined,
       // The root log can record the answer to an order only once it is published.
       propose: (proposal) => this.#replica.propose({ ...proposal, receipt: proposal.kind !== entryKinds.registry }),

@@ -19,6 +19,7 @@ import { readBytes } from '../../files.ts'
 import type { ClusterAdmin } from './admin.ts'
 import { isEarlier, requireReplaceable, type NewMember, type Progress } from './change-members.ts'
 import { endpointsOn } from '../create-cluster.ts'
+import { requireGroupsWithout } from './group-safety.ts'
 import { clusterFiles } from '../layout.ts'
 import { addRemote, beginFrom, checkBackup, othersOf, replaceRemote, type AddedNode } from './local-members.ts'
 import { readMemberFile } from './member-file.ts'
@@ -31,6 +32,7 @@ export interface HostOptions {
   readonly basePort?: number | undefined
   readonly backup?: string | undefined
   readonly forGroups?: boolean | undefined
+  readonly force?: boolean | undefined
   /** Peer id of the replica that it replaces. */
   readonly instead?: string | undefined
 }
@@ -53,7 +55,7 @@ export async function bringInFromHost(
   options: HostOptions,
   progress: Progress,
 ): Promise<PreparedNode | AddedNode> {
-  const { host, instead, forGroups } = options
+  const { host, instead, forGroups, force = false } = options
   const folder = join(directory, 'hosts', host)
   const description = `${folder}.json`
   const port = options.basePort ?? portOf(log)
@@ -63,6 +65,7 @@ export async function bringInFromHost(
   if (!existsSync(description)) {
     checkBackup(log, options.backup)
     if (instead !== undefined) await requireReplaceable(log, admin, instead)
+    if (instead !== undefined && !force) await requireGroupsWithout({ log, admin, progress }, instead)
     const keys = generateNodeKeys(undefined, instead === undefined ? {} : { replaces: fromHex(instead) })
     const peerId = toHex(keys.peerId)
     const others = (await othersOf(admin, log, peerId)).filter((other) => other.peerId !== instead)
@@ -86,8 +89,8 @@ export async function bringInFromHost(
   const added: NewMember = { ...described, forGroups, address: { peerId: toHex(peerId), peers, api } }
   const node =
     instead === undefined
-      ? await addRemote(directory, log, admin, added, progress)
-      : await replaceRemote(directory, log, admin, instead, added, progress)
+      ? await addRemote(directory, log, admin, added, progress, force)
+      : await replaceRemote(directory, log, admin, instead, added, progress, force)
   await rm(description)
   return node
 }

@@ -21,7 +21,7 @@ test('removeReplica() sets the files aside, so that no command takes them for a 
   // The cluster has removed the replica already. Only the local files are left to do.
   const registry = { cosignerSets: [{ set: { members: [first] } }], nodes: () => [] }
   const view = { registry, batchRecord: {}, laterEvents: {} }
-  const logs = { servingGroups: () => Promise.resolve([]) }
+  const logs = { areMany: false, servingGroups: () => Promise.resolve([]) }
   const log = { view: { refresh: () => Promise.resolve(view), logs } } as unknown as Cipherlog
   const configuration = { voters: [toHex(first.peerId)], learners: [], votersOutgoing: [] }
   const admin = { status: () => Promise.resolve({ configuration, peers: [] }) } as unknown as ClusterAdmin

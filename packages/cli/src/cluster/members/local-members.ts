@@ -2,7 +2,7 @@
  * Adds, replaces and removes members whose files are in this directory: creates the files, starts the processes, and
  * updates the endpoints in the profile. For replicas on other machines, the directory holds only the addresses.
  */
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -36,18 +36,20 @@ import {
   type NewMember,
   type Progress,
 } from './change-members.ts'
-import { clusterFiles, listNodes, type NodeFiles } from '../layout.ts'
+import { forcedWarning, requireGroupsWithout, settleGroups, type GroupSession } from './group-safety.ts'
+import { listNodes, nodeFiles, type NodeFiles } from '../layout.ts'
 import {
   peerIdOf,
   peersAddress,
   takeNextFiles,
+  writeEndpoints,
   writeNextFiles,
   writeNodeFiles,
   type NodeAddress,
   type NodePlan,
 } from '../node-files.ts'
 import { runningPid, stopRunning } from '../processes/pid-file.ts'
-import { formatProfile, readProfile } from '@cipherlog/client/profile'
+import { readProfile } from '@cipherlog/client/profile'
 import { startNodes } from '../processes/run-nodes.ts'
 
 /** Time to wait for a replica's answer. */
@@ -57,6 +59,8 @@ const apiMsMax = 2_000
 export interface AddedNode extends NodeAddress {
   /** False: it follows the root log of a cluster with many logs, and can have groups. */
   readonly votes: boolean
+  /** Faults of the cluster that remain, such as other nodes that are down. Absent if there are none. */
+  readonly warnings?: readonly string[]
 }
 
 export interface NewNodeOptions {
@@ -64,7 +68,14 @@ export interface NewNodeOptions {
   readonly backup?: string | undefined
   /** As {@link NewMember.forGroups}. */
   readonly forGroups?: boolean | undefined
+  /** Neither checks nor waits for the groups. */
+  readonly force?: boolean | undefined
 }
+
+/** A marker file in the folder of a node until the command that brings it in has finished. */
+const joiningFile = ({ directory }: NodeFiles): string => join(directory, 'joining')
+const joiningOf = (files: NodeFiles): string =>
+  existsSync(joiningFile(files)) ? readFileSync(joiningFile(files), 'utf8') : ''
 
 interface LocalNode {
   readonly files: NodeFiles
@@ -173,9 +184,10 @@ export async function addLocal(
     const follows = learners.includes(peerId) && isForGroupsOnly(log, keys.peerId)
     return !voters.includes(peerId) && !follows
   })
-  const unfinished = others.find(({ keys }) => !isUnlisted(log, keys.peerId))
+  const isJoining = ({ files, address }: LocalNode): boolean => joiningOf(files) === `add ${address.peerId}`
+  const unfinished = [...others, ...nodes.filter(isJoining)].find(({ keys }) => !isUnlisted(log, keys.peerId))
   if (unfinished?.isDataLost === true)
-    return replaceLocal(unfinished.files, directory, log, admin, progress, options.backup)
+    return replaceLocal(unfinished.files, directory, log, admin, progress, options.backup, options.force)
   if (unfinished !== undefined) return joinLocal(unfinished, directory, log, admin, progress, options)
   if (voters.length >= cosignersMax && log.view.current.registry.groups === undefined) {
     throw new CipherlogError(
@@ -213,23 +225,26 @@ export async function replaceLocal(
   admin: ClusterAdmin,
   progress: Progress,
   backup?: string,
+  force = false,
 ): Promise<AddedNode> {
   const lost = await localNode(files)
   const { configuration } = await admin.status()
   const members = [...configuration.voters, ...configuration.learners]
   // An earlier call got this far: the keys are those of the next incarnation.
-  const isNext = members.some((peerId) => isEarlier(fromHex(peerId), lost.keys.peerId))
-  if (isNext && !lost.isDataLost) return joinLocal(lost, directory, log, admin, progress, { backup })
+  const isNext =
+    members.some((peerId) => isEarlier(fromHex(peerId), lost.keys.peerId)) ||
+    joiningOf(files) === `replace ${lost.address.peerId}`
+  if (isNext && !lost.isDataLost) return joinLocal(lost, directory, log, admin, progress, { backup, force })
   checkBackup(log, backup)
   await requireReplaceable(log, admin, lost.address.peerId)
-  await writeNextFiles(files, {
-    keys: generateNodeKeys(undefined, { replaces: lost.keys.peerId }),
-    others: await othersOf(admin, log, lost.address.peerId),
-  })
+  if (!force) await requireGroupsWithout({ log, admin, progress }, lost.address.peerId)
+  const keys = generateNodeKeys(undefined, { replaces: lost.keys.peerId })
+  await writeNextFiles(files, { keys, others: await othersOf(admin, log, lost.address.peerId) })
+  await writeFile(joiningFile(files), `replace ${toHex(keys.peerId)}`)
   // The following steps cannot be undone: the old keys are never used again.
   await stopRunning(files)
   await takeNextFiles(files)
-  return joinLocal(await localNode(files), directory, log, admin, progress, { backup })
+  return joinLocal(await localNode(files), directory, log, admin, progress, { backup, force })
 }
 
 export async function addRemote(
@@ -238,11 +253,12 @@ export async function addRemote(
   admin: ClusterAdmin,
   added: NewMember,
   progress: Progress,
+  force = false,
 ): Promise<AddedNode> {
   const { address } = added
   const votes = await bringIn(log, admin, added, { start: () => Promise.resolve(), progress })
   if (votes) await changeEndpoints(directory, (endpoints) => [...new Set([...endpoints, address.api])])
-  return { ...address, votes }
+  return settled({ log, admin, progress }, { ...address, votes }, force)
 }
 
 export async function replaceRemote(
@@ -252,14 +268,23 @@ export async function replaceRemote(
   instead: string,
   added: NewMember,
   progress: Progress,
+  force = false,
 ): Promise<AddedNode> {
   const { address } = added
   const before = (await admin.status()).peers.find(({ peerId }) => peerId === instead)?.api
+  // Once the old node is off the lists, the change can only go forward.
+  if (!force && !isUnlisted(log, fromHex(instead))) await requireGroupsWithout({ log, admin, progress }, instead)
   const votes = await bringIn(log, admin, added, { instead, start: () => Promise.resolve(), progress })
   await changeEndpoints(directory, (endpoints) => [
     ...new Set([...endpoints.filter((url) => url !== before), ...(votes ? [address.api] : [])]),
   ])
-  return { ...address, votes }
+  return settled({ log, admin, progress }, { ...address, votes }, force)
+}
+
+/** Waits until the groups have their members and history again. */
+async function settled(session: GroupSession, node: AddedNode, force: boolean): Promise<AddedNode> {
+  const warnings = force ? [forcedWarning] : await settleGroups(session, { joined: node.peerId })
+  return warnings.length === 0 ? node : { ...node, warnings }
 }
 
 /**
@@ -281,9 +306,13 @@ export async function removeReplica(
   }
   const address = peers.find((peer) => peer.peerId === peerId)?.api
   if (!force) await requireWithoutGroups(log, peerId)
+  const waitsForGroups = !force && log.view.logs.areMany
+  if (waitsForGroups) await requireGroupsWithout({ log, admin, progress }, peerId)
   // In this order. Otherwise a checkpoint could for a while need the signature of a removed replica.
   progress('unlist')
   await retireNode(log, fromHex(peerId))
+  // Automatic placement may have given it a group since the check.
+  if (waitsForGroups) await settleGroups({ log, admin, progress }, { leaving: peerId })
   await listCosigner(log, undefined, fromHex(peerId))
   progress('leave')
   await removeMember(admin, peerId, { force, progress })
@@ -311,7 +340,7 @@ async function joinLocal(
   log: Cipherlog,
   admin: ClusterAdmin,
   progress: Progress,
-  { backup, forGroups }: NewNodeOptions,
+  { backup, forGroups, force = false }: NewNodeOptions,
 ): Promise<AddedNode> {
   const added: NewMember = {
     member: cosignerMemberOf(keys),
@@ -330,7 +359,9 @@ async function joinLocal(
   })
   // Clients learn from the others where the members of groups are.
   if (votes) await changeEndpoints(directory, (endpoints) => [...new Set([...endpoints, address.api])])
-  return { ...address, votes }
+  const node = await settled({ log, admin, progress }, { ...address, votes }, force)
+  await rm(joiningFile(files), { force: true })
+  return node
 }
 
 /**
@@ -367,13 +398,19 @@ export async function beginFrom(
 async function writeNew(directory: string, number: number, log: Cipherlog, admin: ClusterAdmin): Promise<NodeFiles> {
   const keys = generateNodeKeys()
   const [api, peers] = await freePorts(2)
-  return writeNodeFiles(directory, number, {
+  // The folder 0 does not count as a node, so the new node appears complete or not at all.
+  await rm(nodeFiles(directory, 0).directory, { recursive: true, force: true })
+  const unfinished = await writeNodeFiles(directory, 0, {
     keys,
     api: api!,
     peers: peers!,
     others: await othersOf(admin, log, toHex(keys.peerId)),
     join: true,
   })
+  await writeFile(joiningFile(unfinished), `add ${toHex(keys.peerId)}`)
+  const files = nodeFiles(directory, number)
+  await rename(unfinished.directory, files.directory)
+  return files
 }
 
 /** The present members, with the keys by which a replica that knows only the genesis recognises them. */
@@ -396,5 +433,5 @@ async function changeEndpoints(
   const profile = await readProfile(directory)
   const endpoints = changed(profile.endpoints)
   if (endpoints.length === 0 || endpoints.join() === profile.endpoints.join()) return
-  await writeFile(join(directory, clusterFiles.profile), formatProfile({ ...profile, endpoints }))
+  await writeEndpoints(profile, endpoints)
 }

@@ -28,14 +28,14 @@ const steps = {
   list: 'Adding the replica to the cosigners …',
   learn: 'Making it a learner …',
   'catch-up': 'Catching up',
-  trail: 'Fetching the older part of the log',
+  trail: 'Waiting for members to fetch their data',
   vote: 'Making it a voter …',
   publish: 'Waiting for it to publish',
   unlist: 'Removing it from the cosigners …',
   leave: 'Removing it from the cluster …',
 } as const
 
-function showProgress({ output }: Context): Progress {
+export function showProgress({ output }: Context): Progress {
   const start = performance.now()
   return (step, done, total) =>
     output.progress(

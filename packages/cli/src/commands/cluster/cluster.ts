@@ -28,6 +28,7 @@ interface RemoteOptions {
   /** Folder of the backup from which the cluster was restored. */
   readonly backup?: string
   readonly forGroups?: boolean
+  readonly force?: boolean
 }
 
 export function addCluster(program: CliCommand): void {
@@ -52,10 +53,10 @@ export function addCluster(program: CliCommand): void {
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
         const { addLocal, addRemote } = await import('../../cluster/members/local-members.ts')
-        if (elsewhere !== undefined) return addRemote(context.directory, log, admin, elsewhere, progress)
+        if (elsewhere !== undefined) return addRemote(context.directory, log, admin, elsewhere, progress, options.force)
         return addLocal(context.directory, log, admin, progress, options)
       })
-      context.output.result(added, `${described(added)} ${partOf(added)}.`)
+      showAdded(context, added)
     })
 
   remote(cluster.command('replace'))
@@ -70,26 +71,33 @@ export function addCluster(program: CliCommand): void {
         const { replaceLocal, replaceRemote } = await import('../../cluster/members/local-members.ts')
         if (elsewhere !== undefined) {
           const instead = await peerIdNamed(context, replica)
-          return replaceRemote(context.directory, log, admin, instead, elsewhere, progress)
+          return replaceRemote(context.directory, log, admin, instead, elsewhere, progress, options.force)
         }
-        return replaceLocal(await nodeHere(context, replica), context.directory, log, admin, progress, options.backup)
+        const files = await nodeHere(context, replica)
+        return replaceLocal(files, context.directory, log, admin, progress, options.backup, options.force)
       })
-      context.output.result(added, `${described(added)} ${partOf(added)} in the place of ${replica}.`)
+      showAdded(context, added, replica)
     })
 
   cluster
     .command('remove')
     .description('remove a replica permanently')
     .argument('<replica>', 'the number of a local node, or a peer id')
-    .option('--force', 'remove it even if too few other replicas have the whole trail')
+    .option('--force', 'remove it even if groups still need it, or too few other replicas have the whole trail')
     .handle(async (context, replica: string, { force = false }: { force?: boolean }) => {
       const peerId = await peerIdNamed(context, replica)
-      const files = await changeCluster(context, async (log, admin, progress) => {
+      const { files, warnings } = await changeCluster(context, async (log, admin, progress) => {
         const { removeReplica } = await import('../../cluster/members/local-members.ts')
-        return removeReplica(context.directory, log, admin, peerId, { force, progress })
+        const { forcedWarning } = await import('../../cluster/members/group-safety.ts')
+        const aside = await removeReplica(context.directory, log, admin, peerId, { force, progress })
+        return { files: aside, warnings: force && log.view.logs.areMany ? [forcedWarning] : undefined }
       })
       const where = files === undefined ? 'still where it ran' : `now in ${shown(files)}`
-      context.output.result({ removed: peerId, files }, `${peerId} takes no part any more. Its files are ${where}.`)
+      context.output.result(
+        { removed: peerId, files, warnings },
+        `${peerId} takes no part any more. Its files are ${where}.`,
+      )
+      for (const warning of warnings ?? []) context.output.note(warning)
     })
 
   cluster
@@ -111,18 +119,17 @@ export function addCluster(program: CliCommand): void {
 async function fromHost(
   context: Context,
   host: string,
-  { basePort, backup, forGroups }: RemoteOptions,
+  { basePort, backup, forGroups, force }: RemoteOptions,
   instead?: string,
 ): Promise<void> {
   await requireHosts([{ name: host }], undefined)
   const { output, directory } = context
   const node = await changeCluster(context, async (log, admin, progress) => {
     const { bringInFromHost } = await import('../../cluster/members/host-members.ts')
-    return bringInFromHost(directory, log, admin, { host, basePort, backup, forGroups, instead }, progress)
+    return bringInFromHost(directory, log, admin, { host, basePort, backup, forGroups, force, instead }, progress)
   })
   if (!('folder' in node)) {
-    const replaced = instead === undefined ? '' : ` in the place of ${instead}`
-    output.result(node, `${described(node)} ${partOf(node)}${replaced}.`)
+    showAdded(context, node, instead)
     return
   }
   const steps = movingSteps(node.folder, host)
@@ -130,6 +137,12 @@ async function fromHost(
     node,
     [`Made a replica for ${host}. Move it there, start it, and repeat this command:`, '', ...steps].join('\n'),
   )
+}
+
+function showAdded({ output }: Context, node: AddedNode, instead?: string): void {
+  const replaced = instead === undefined ? '' : ` in the place of ${instead}`
+  output.result(node, `${described(node)} ${partOf(node)}${replaced}.`)
+  for (const warning of node.warnings ?? []) output.note(warning)
 }
 
 /** @returns the new leader, and whether it is the old one although another was requested. */
@@ -154,6 +167,7 @@ function remote(command: CliCommand): CliCommand {
     .option('--peers-address <host:port>', 'with --member: the address on which it listens for other replicas')
     .option('--api <url>', 'with --member: the base URL of its API, such as https://10.0.0.4:7001')
     .option('--backup <folder>', 'in a restored cluster: the backup from which it was restored')
+    .option('--force', 'continue even if a group loses its majority or history, and do not wait for the groups')
 }
 
 async function readMember(options: RemoteOptions): Promise<NewMember | undefined> {

@@ -30,14 +30,17 @@ function exchange(...shown: readonly (readonly [members: readonly string[], orde
 
 test('waits until the directory has the new members, also if it did not know the order at first', async () => {
   const before = [first, second]
-  await expect(exchange([before], [before, 7], [[second, third]])).resolves.toEqual({ group, members: [second, third] })
+  await expect(exchange([before], [before], [before, 7], [[second, third]])).resolves.toEqual({
+    group,
+    members: [second, third],
+  })
   expect(output.progress).toHaveBeenCalledWith(expect.stringContaining(`${third} takes the data`))
 })
 
 test('says that the group has refused if it keeps its members', async () => {
   const before = [first, second]
   const refused = { code: 'ERR_GROUP_ORDER', message: expect.stringContaining(third) as string }
-  await expect(exchange([before, 7], [before])).rejects.toMatchObject(refused)
+  await expect(exchange([before], [before, 7], [before])).rejects.toMatchObject(refused)
 })
 
 test('wants to know which node comes or goes', async () => {

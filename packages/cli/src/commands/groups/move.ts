@@ -1,4 +1,4 @@
-/** `cipherlog cluster groups move`: exchanges a node of a group, and waits until clients know the new members. */
+/** `cipherlog cluster groups move`: exchanges a node of a group, and waits until the new members have its state and history. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
@@ -6,7 +6,7 @@ import type { ClusterAdmin } from '../../cluster/members/admin.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { asGuest } from '../cluster/admin-session.ts'
+import { asGuest, showProgress } from '../cluster/admin-session.ts'
 import { groupNamed, listGroups, peerIdNamed } from '../../arguments/lookups.ts'
 
 /** A group gives up after 10 minutes. */
@@ -16,6 +16,7 @@ const pollMs = 250
 interface MoveOptions {
   readonly from?: string
   readonly to?: string
+  readonly force?: boolean
 }
 
 /** Peer ids, 32 hex digits. */
@@ -32,18 +33,34 @@ export function addGroupsMove(groups: CliCommand): void {
     .argument('<group>', "the group's id, or a prefix of it")
     .option('--from <node>', "the node that leaves the group: a local node's number, or a peer id")
     .option('--to <node>', "the node that joins the group: a local node's number, or a peer id")
-    .handle(async (context, name: string, { from, to }: MoveOptions) => {
+    .option('--force', 'give the order even if a node does not answer, and do not wait for the history')
+    .handle(async (context, name: string, { from, to, force = false }: MoveOptions) => {
       if (from === undefined && to === undefined)
         throw new UsageError('Give --from for the node that leaves, --to for the node that joins, or both.')
       const goes = from === undefined ? undefined : await peerIdNamed(context, from)
       const comes = to === undefined ? undefined : await peerIdNamed(context, to)
       const moved = await asGuest(context, async (admin, log) => {
-        const { group } = groupNamed(name, await listGroups(log))
-        return move(context, admin, log, { group, comes, goes })
+        const { forcedWarning, requireMovable, settleGroups } = await import('../../cluster/members/group-safety.ts')
+        const { group, members } = groupNamed(name, await listGroups(log))
+        const exchange = { group, comes, goes }
+        const session = { log, admin, progress: showProgress(context) }
+        // A mistyped peer id is no member either, and the root log refuses it.
+        const { registry } = log.view.current
+        const { listedMembers } = await import('../../cluster/members/local-members.ts')
+        const isKnown = goes === undefined || listedMembers(registry).some(({ peerId }) => toHex(peerId) === goes)
+        const isRepeated = isKnown && isCarriedOut(exchange, members)
+        if (!isRepeated && !force) await requireMovable(session, exchange)
+        const result = isRepeated ? { group, members } : await move(context, admin, log, exchange)
+        const warnings = force ? [forcedWarning] : await settleGroups(session, { group })
+        return { ...result, warnings: warnings.length === 0 ? undefined : warnings }
       })
       context.output.result(moved, `Group ${moved.group} is on ${moved.members.join(', ')}.`)
+      for (const warning of moved.warnings ?? []) context.output.note(warning)
     })
 }
+
+const isCarriedOut = ({ comes, goes }: Exchange, members: readonly string[]): boolean =>
+  (comes === undefined || members.includes(comes)) && (goes === undefined || !members.includes(goes))
 
 /**
  * Resolves once the directory has the new members.
@@ -55,18 +72,23 @@ export async function move(
   { view }: Pick<Cipherlog, 'view'>,
   { group, comes, goes }: Exchange,
 ): Promise<{ group: string; members: string[] }> {
-  const order = await admin.moveGroup(fromHex(group), {
-    ...(comes === undefined ? {} : { comes: fromHex(comes) }),
-    ...(goes === undefined ? {} : { goes: fromHex(goes) }),
-  })
+  const entryOf = async () => (await view.logs.renew()).entries.find((each) => toHex(each.group) === group)
+  // An interrupted call may have given this order already.
+  const open = (await entryOf())?.order
+  const { comes: coming, goes: going } = open?.change.type === 'move' ? open.change : {}
+  const isGiven = (coming && toHex(coming)) === comes && (going && toHex(going)) === goes
+  const order = isGiven
+    ? open!.number
+    : await admin.moveGroup(fromHex(group), {
+        ...(comes === undefined ? {} : { comes: fromHex(comes) }),
+        ...(goes === undefined ? {} : { goes: fromHex(goes) }),
+      })
   const start = performance.now()
-  let isKnown = false
+  let isKnown = isGiven
   for (;;) {
-    const { entries } = await view.logs.renew()
-    const entry = entries.find((each) => toHex(each.group) === group)
+    const entry = await entryOf()
     const members = entry?.members.members.map(({ peerId }) => toHex(peerId)) ?? []
-    const isDone = (comes === undefined || members.includes(comes)) && (goes === undefined || !members.includes(goes))
-    if (isDone) return { group, members }
+    if (isCarriedOut({ group, comes, goes }, members)) return { group, members }
     // The directory may be older than the order.
     const isOpen = entry?.order?.number === order
     if (isKnown && !isOpen) throw refused({ comes, goes })
@@ -90,7 +112,7 @@ function refused({ comes, goes }: Pick<Exchange, 'comes' | 'goes'>): RefusedErro
   const why =
     comes === undefined
       ? `${goes} stays, because the other members could not continue without it`
-      : `${comes} did not have its data within 10 minutes, so its members stay`
+      : `${comes} did not answer, or did not have its data within 10 minutes, so its members stay`
   return new RefusedError(
     'ERR_GROUP_ORDER',
     `The group has declined the move. ${why}. Check that the nodes are running and reach each other, and repeat the command.`,

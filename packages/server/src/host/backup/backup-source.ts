@@ -54,6 +54,10 @@ interface HeldGroups {
   readonly serving: readonly string[]
   /** Those whose trail is complete here, with the trails of all their predecessors. A new member fetches them late. */
   readonly whole: readonly string[]
+  /** Those in which this node votes, and whose configuration is not joint. */
+  readonly voting: readonly string[]
+  /** Leaves that this node has yet to fetch, over all groups. It shows progress. */
+  readonly leavesLacking: number
 }
 
 export interface BackupSourceOptions {
@@ -99,7 +103,18 @@ export class BackupSource {
       ({ trail, olderTrails }) => trail.trailFrom === 0 && olderTrails.areWhole?.() !== false,
     )
     const idOf = ({ ledger }: GroupMember): string => toHex(ledger.group)
-    return { serving: serving.map(idOf), whole: whole.map(idOf) }
+    const voting = serving.filter(
+      ({ membership, replicator }) =>
+        membership === 'voter' &&
+        !replicator.isRecovering &&
+        replicator.status().configuration.votersOutgoing.length === 0,
+    )
+    const trails = serving.flatMap(({ trail, olderTrails }) => [
+      trail,
+      ...[...olderTrails.keys()].map((generation) => olderTrails.get(generation)),
+    ])
+    const leavesLacking = trails.reduce((sum, trail) => sum + (trail?.trailFrom ?? 0), 0)
+    return { serving: serving.map(idOf), whole: whole.map(idOf), voting: voting.map(idOf), leavesLacking }
   }
 
   async #plan(): Promise<BackupPlan> {

@@ -13,6 +13,8 @@ const shortMs: Partial<Record<ProblemCode, number>> = {
   ...{ 'no-leader': 5_000, 'node-down': 10_000, 'link-cut': 10_000, isolated: 10_000 },
   // A new leader knows what the others have stored once they have answered it.
   'follower-behind': 5_000,
+  // Every move passes through these states.
+  ...{ 'state-missing': 10_000, 'history-missing': 10_000, 'member-gone': 10_000 },
 }
 /** Many groups may have the same problem. The worst are first. */
 const seriesMax = 100

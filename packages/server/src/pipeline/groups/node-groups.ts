@@ -7,7 +7,7 @@ import { type OrderedChange } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
 import { type TrailStore } from '@cipherlog/storage'
 import { type Readiness } from '../../node-api.ts'
-import { readinessOf, type Problem } from '../../problem.ts'
+import { readinessOf, type Problem, type ProblemCode } from '../../problem.ts'
 import { type GroupMember } from '../group-member.ts'
 import { type GroupHeader, type GroupRouter } from './group-router.ts'
 import { CheckpointRecorder, type CheckpointFrame } from '../root/checkpoint-recorder.ts'
@@ -95,15 +95,46 @@ export class NodeGroups {
     })
     const isNew = ({ code, subject }: Problem): boolean =>
       !own.some((each) => each.code === code && each.subject === subject)
-    return [...own, ...this.#withoutMajority().filter(isNew)]
+    return [...own, ...this.#withoutMajority().filter(isNew), ...this.#missingCopies()]
+  }
+
+  /** The logs that have fewer copies than members, and so bear fewer failures than their size suggests. */
+  #missingCopies(): Problem[] {
+    const { root, selfId } = this.#options
+    const { voters, learners, votersOutgoing } = root.replicator.status().configuration
+    const nodes = new Set([...voters, ...learners, ...votersOutgoing])
+    const problems: Problem[] = []
+    const action = 'stop or replace no other node until this has ended'
+    const warn = (code: ProblemCode, subject: string, says: string, advice = action): void =>
+      void problems.push({ code, severity: 'warning', subject, says, action: advice })
+    if (root.trail.trailFrom > 0)
+      warn('history-missing', `replica ${selfId}`, 'this replica lacks a part of the history')
+    for (const entry of root.ledger.directory?.entries ?? []) {
+      if (entry.successors !== undefined) continue
+      const group = toHex(entry.group)
+      const members = entry.members.members.map(({ peerId }) => toHex(peerId))
+      if (!members.includes(selfId)) continue
+      const member = this.find(group)
+      const subject = `replica ${selfId} group ${group}`
+      if (member === undefined) {
+        warn('state-missing', subject, `group ${group}: this replica lacks the state, and cannot vote`)
+      } else if (member.trail.trailFrom > 0 || member.olderTrails.areWhole?.() === false) {
+        warn('history-missing', subject, `group ${group}: this replica lacks a part of the history`)
+      }
+      // A node that is joining or replaying does not know the present nodes yet.
+      const gone = nodes.has(selfId) ? members.find((peerId) => !nodes.has(peerId)) : undefined
+      if (gone === undefined) continue
+      const move = `run \`cipherlog cluster groups move ${group} --from ${gone} --to NODE\``
+      warn('member-gone', `group ${group}`, `group ${group} has the member ${gone}, which has left the cluster`, move)
+    }
+    return problems
   }
 
   /** A group that sleeps does not notice that it has lost its majority, and all of its members may be down. */
   #withoutMajority(): Problem[] {
     const { root, selfId, connected } = this.#options
     const isDown = (peer: string): boolean => peer !== selfId && !connected(peer)
-    const { voters, learners } = root.replicator.status().configuration
-    if (root.ledger.directory === undefined || ![...voters, ...learners].some(isDown)) return []
+    if (root.ledger.directory === undefined) return []
     return root.ledger.directory.entries.flatMap(({ group, successors, members }): Problem[] => {
       if (successors !== undefined) return []
       const down = members.members.map(({ peerId }) => toHex(peerId)).filter(isDown)

@@ -16,10 +16,11 @@ const order = (number: number, { comes, goes }: { comes?: string; goes?: string 
 let raft: RaftCluster
 afterEach(() => raft.stop())
 
-const moveOf = ({ replicator }: RaftNode): GroupMove =>
+const moveOf = ({ replicator }: RaftNode, connected = () => true): GroupMove =>
   new GroupMove({
     replicator,
     addressOf: (peerId) => ({ peerId, peers: 'node:7001', api: 'https://node:7000' }),
+    connected,
     clock: raft.clock,
   })
 
@@ -104,6 +105,20 @@ test('the group says no if the node has not come after ten minutes, and forgets 
   await step(move.finish(peers('r1', 'r2', 'r3')))
   const { voters, learners } = leader.replicator.status().configuration
   expect([[...voters].sort(), learners]).toEqual([peers('r1', 'r2', 'r3'), []])
+})
+
+test('the group declines a move once the new node has been unreachable for half a minute', async () => {
+  raft = await RaftCluster.start(['r1', 'r2', 'r3'])
+  let isConnected = true
+  const move = moveOf(await lead('r1'), () => isConnected)
+  const asked = order(3, { comes: 'r4', goes: 'r1' })
+  const after = (ms: number) => {
+    raft.clock.ms += ms
+    return step(move.prepare(asked))
+  }
+  expect([await after(0), await after(60_000)]).toEqual([undefined, undefined])
+  isConnected = false
+  expect([await after(29_000), await after(2_000)]).toEqual([undefined, false])
 })
 
 test('only the leader takes steps', async () => {

@@ -10,6 +10,8 @@ import { type MembershipChange, type ReplicaAddress, type Replicator, type Repli
 
 /** The time for the new node to catch up. After it the group refuses the order, and another node can be chosen. */
 const comingMsMax = 10 * 60_000
+/** A new node that is unreachable for this long is down, and the open order would block the repair of the group. */
+const unreachableMsMax = 30_000
 /** The number of entries that the new node may lack when it begins to vote. It gets them right away. */
 const lagMax = 1000
 
@@ -22,13 +24,14 @@ export interface GroupMoveOptions {
   readonly replicator: Pick<Replicator, 'status' | 'leadingSince' | 'proposeChange'>
   /** The addresses of a node in the root log. */
   readonly addressOf: (peerId: string) => ReplicaAddress | undefined
+  readonly connected: (peerId: string) => boolean
   readonly clock: Pick<Clock, 'monotonic'>
 }
 
 export class GroupMove {
   readonly #options: GroupMoveOptions
-  /** The newest order that this replica has seen as leader, and when it first saw it. */
-  #begun: { readonly order: number; readonly at: number } | undefined
+  /** The newest order that this replica has seen as leader, when it first saw it, and when it last reached the new node. */
+  #begun: { readonly order: number; readonly at: number; reachedAt: number } | undefined
 
   constructor(options: GroupMoveOptions) {
     this.#options = options
@@ -39,7 +42,7 @@ export class GroupMove {
    * @returns the group's answer to the order. Undefined: not yet, call again soon.
    */
   async prepare({ number, change }: MoveOrder): Promise<boolean | undefined> {
-    const { replicator, clock, addressOf } = this.#options
+    const { replicator, clock, addressOf, connected } = this.#options
     if (!this.#isCurrent) return undefined
     const comes = change.comes && toHex(change.comes)
     const goes = change.goes && toHex(change.goes)
@@ -50,8 +53,10 @@ export class GroupMove {
       await this.#change('auto', [])
       return undefined
     }
-    if (this.#begun?.order !== number) this.#begun = { order: number, at: clock.monotonic() }
-    if (clock.monotonic() - this.#begun.at > comingMsMax) return false
+    const now = clock.monotonic()
+    if (this.#begun?.order !== number) this.#begun = { order: number, at: now, reachedAt: now }
+    if (comes === undefined || connected(comes)) this.#begun.reachedAt = now
+    if (now - this.#begun.at > comingMsMax || now - this.#begun.reachedAt > unreachableMsMax) return false
     if (comes !== undefined && !learners.includes(comes)) {
       await this.#change('auto', [{ type: 'addLearner', peer: comes }], addressOf(comes))
       return undefined
