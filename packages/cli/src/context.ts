@@ -64,7 +64,7 @@ export function addGlobalOptions(program: Command): void {
     .option('--json', 'print JSON, one object per line')
     .option(
       '--passphrase-file <file>',
-      'read the passphrase of the keyring from the first line of this file; default: $CIPHERLOG_PASSPHRASE, or a prompt',
+      'read the passphrase of the keyring from the first line of this file, or of standard input for -; default: $CIPHERLOG_PASSPHRASE, or a prompt',
     )
     .option(
       '--request <file>',

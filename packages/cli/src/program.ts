@@ -18,6 +18,7 @@ import { addImport } from './commands/data/import.ts'
 import { addInit } from './commands/cluster/init.ts'
 import { addJoin } from './commands/clients/join.ts'
 import { addKeys } from './commands/keys/keys.ts'
+import { addKit } from './kit/kit.ts'
 import { addKubernetes } from './kubernetes/kubernetes.ts'
 import { addNode } from './commands/cluster/node.ts'
 import { addOperators } from './commands/keys/operators.ts'
@@ -67,7 +68,7 @@ const clusterCommands = [
   addBackup,
   addRestore,
 ]
-const accessCommands = [addClients, addJoin, addKeys, addOperators, addCeremony]
+const accessCommands = [addClients, addJoin, addKeys, addKit, addOperators, addCeremony]
 const pollCommands = [addTrustees, addPolls]
 const otherCommands = [addReceipt, addAudit, addWitness, addDemo, addCompletion, addRulesAliases]
 

@@ -3,7 +3,7 @@
  * errors appear at once.
  */
 import { join } from 'node:path'
-import type { Cipherlog } from '@cipherlog/client'
+import type { Cipherlog, MissingKey } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
 import type { ConnectAsOptions, GuestOptions } from './cluster/connect.ts'
 import { withLock } from '@cipherlog/client/lock'
@@ -24,9 +24,10 @@ export async function withLog<T>(
   const profile = await readProfile(context.directory)
   const passphrase = await context.passphrase()
   const { connectAs } = await import('./cluster/connect.ts')
+  const onKeyMissing = ({ message }: MissingKey): void => context.output.warn(message)
   context.output.progress('Connecting …')
   return withLock(lockFile(context), async () =>
-    using(await connectAs(profile, passphrase, options), async (log) => {
+    using(await connectAs(profile, passphrase, { ...options, onKeyMissing }), async (log) => {
       context.output.progress('Waiting for the log …')
       const result = await use(log)
       // A saved content key saves the next command a new envelope.
@@ -51,8 +52,16 @@ export function withOperator<T>(
   return withLog(context, async (log) => {
     const { Operator } = await import('@cipherlog/client/operator')
     const operator = new Operator(log)
-    if (requestFile === undefined) return use(operator, log)
-    const request = await operator.draft((draft) => use(draft, log), { byRecovery: signer === 'recovery' })
+    const { keyringWarnings } = await import('./kit/key-findings.ts')
+    const { keyringFile } = await readProfile(context.directory)
+    const before = log.keyring.entries
+    // A command that fails may have activated a new key version first.
+    const useAndWarn = (each: Operator): Promise<T> =>
+      use(each, log).finally(() => {
+        for (const warning of keyringWarnings(log, before, keyringFile)) output.warn(warning)
+      })
+    if (requestFile === undefined) return useAndWarn(operator)
+    const request = await operator.draft(useAndWarn, { byRecovery: signer === 'recovery' })
     await writeNew(requestFile, request)
     output.result(
       { request: requestFile },

@@ -18,6 +18,7 @@ import {
 import { type TrustPolicy } from '@cipherlog/format'
 import { type DefinedMachine, type MachineDefinition } from '@cipherlog/registry'
 import { defaultDial, environmentVariable, importClusterFolder } from '#runtime'
+import { soleReaderCheck, type MissingKey } from './keys/sole-reader.ts'
 import { decodeSecret } from './keys/client-secret.ts'
 import { Envelopes } from './keys/envelopes.ts'
 import { checkedIdentity, checkMayWrite, LiveIdentity, type Identity } from './keys/identity.ts'
@@ -134,6 +135,11 @@ export interface ConnectOptions {
    */
   readonly onKeyDue?: ((key: KeyAge) => void) | undefined
   /**
+   * Called once for a key version when this client writes under it, is its only reader, and lacks its secret. Another copy
+   * of the keyring has then rotated the key, and only that copy can read the values. Default: prints a warning.
+   */
+  readonly onKeyMissing?: ((key: MissingKey) => void) | undefined
+  /**
    * Creates Groth16 proofs, as counters with the circuits `sealed-amount-*` need them. Default: one thread of
    * `@cipherlog/prover`, which runs from the first such proof until `close`.
    */
@@ -154,10 +160,12 @@ export interface ConnectOptions {
 export interface OpenOptions extends Partial<Omit<ConnectOptions, 'trustPolicy' | 'keyring' | 'identity'>> {
   /** The passphrase of the keyring. Default: the environment variable `CIPHERLOG_PASSPHRASE`. */
   readonly passphrase?: string | undefined
+  /** A file whose first line is the passphrase, such as a mounted secret. It is read if `passphrase` is not given. */
+  readonly passphraseFile?: string | undefined
 }
 
 /** Options of {@link Cipherlog.fromSecret}. Each overrides the value from the secret. */
-export type SecretOptions = Omit<OpenOptions, 'passphrase'>
+export type SecretOptions = Omit<OpenOptions, 'passphrase' | 'passphraseFile'>
 
 /** The state of the log as the client knows it. */
 export interface LogStatus {
@@ -250,6 +258,7 @@ export class Cipherlog {
     const prover = new LazyProver(options.prover)
     const provenPuts = new ProvenPuts({ reader: this.#reader, prover, random })
     this.#writer = new Writer({
+      onWrite: soleReaderCheck(keyring, view, options.onKeyMissing),
       provePut: (write, context, contentKey) => provenPuts.seal(write, context, contentKey),
       identity,
       keyring,
@@ -288,10 +297,14 @@ export class Cipherlog {
   static async open(folder?: string, options: OpenOptions = {}): Promise<Cipherlog> {
     if (folder !== undefined) checkArgument('the folder', folder, 'string')
     checkOptions('open', options, optionKinds.open)
-    const { passphrase, ...others } = options
+    const { passphrase, passphraseFile, ...others } = options
     // Loaded here, so that applications with their own keyring do not load a parser for profiles.
     const { openFolder } = await importClusterFolder()
-    const found = await openFolder(folder ?? environmentVariable('CIPHERLOG_DIR') ?? '.cipherlog', passphrase)
+    const found = await openFolder(
+      folder ?? environmentVariable('CIPHERLOG_DIR') ?? '.cipherlog',
+      passphrase,
+      passphraseFile,
+    )
     const { endpoints = found.endpoints, memory = found.memory, tls = found.tls } = others
     return Cipherlog.connect({ ...others, ...found, endpoints, memory, tls })
   }

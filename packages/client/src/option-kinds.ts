@@ -53,7 +53,7 @@ const range = kindsOf<LogRange>({
   until: ['string', 'Date', 'number'],
 })
 const watching = kindsOf<WatchOptions>({ ...call, ...range, namespace: string, waitForNamespace: boolean })
-const connecting = kindsOf<Omit<OpenOptions, 'passphrase'>>({
+const connecting = kindsOf<Omit<OpenOptions, 'passphrase' | 'passphraseFile'>>({
   ...call,
   endpoints: ['Array'],
   memory: object,
@@ -63,6 +63,7 @@ const connecting = kindsOf<Omit<OpenOptions, 'passphrase'>>({
   tls: object,
   onConnection: callback,
   onKeyDue: callback,
+  onKeyMissing: callback,
   prover: object,
   proofThreads: number,
   dial: callback,
@@ -74,7 +75,7 @@ export const optionKinds = {
   none: {},
   call,
   write,
-  open: kindsOf<OpenOptions>({ ...connecting, passphrase: string }),
+  open: kindsOf<OpenOptions>({ ...connecting, passphrase: string, passphraseFile: string }),
   fromSecret: connecting,
   connect: kindsOf<ConnectOptions>({ ...connecting, trustPolicy: object, identity: object, keyring: object }),
   kv: kindsOf<KvOptions>({ partition: string }),

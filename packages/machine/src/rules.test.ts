@@ -1,6 +1,15 @@
 import { decode, encode, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { commandArguments, keyEnvelope, readPolicies, suites, verdicts, type Circuit, type Condition, type KeyOperation } from '@cipherlog/format'
+import {
+  commandArguments,
+  keyEnvelope,
+  readPolicies,
+  suites,
+  verdicts,
+  type Circuit,
+  type Condition,
+  type KeyOperation,
+} from '@cipherlog/format'
 import { describe, expect, test } from 'vitest'
 import { amount, keyed, keyEvent, minuteMs, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'

@@ -5,6 +5,7 @@ import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
 import * as format from '@cipherlog/format'
 import * as joining from '@cipherlog/format/invitation'
 import { clientSecret } from '@cipherlog/format/client-secret'
+import { recoveryKit } from '@cipherlog/format/recovery-kit'
 import * as batch from '@cipherlog/format/batch-record'
 import * as cell from '@cipherlog/format/cell'
 import * as bundle from '@cipherlog/format/command-bundle'
@@ -415,6 +416,11 @@ export const samples: readonly Sample[] = [
     ...{ version: 1, endpoints: ['https://10.0.0.1:7443'], trustPolicy: plainPolicy },
     keys: [{ type: 'client', cluster, client: clientId, secretKey: derived('client secret', 32) }],
     ca: [],
+  }),
+  sample(recoveryKit, {
+    ...{ version: 1, endpoints: ['https://10.0.0.1:7443'], trustPolicy: plainPolicy },
+    ...{ genesis: derived('kit genesis', 16), keyring: derived('kit keyring', 16) },
+    ...{ identities: ['AGE-SECRET-KEY-1EXAMPLE'], token: 'pkcs11:token=operators' },
   }),
 
   sample(format.keyEnvelope, world.envelopeValue),

@@ -4,6 +4,7 @@ import type { KeysetEntry, Registry } from '@cipherlog/registry'
 import { UsageError } from '../exit-codes.ts'
 import type { Cipherlog } from '@cipherlog/client'
 import { keysetsOf } from '@cipherlog/client/operator'
+import { kitsOf } from '@cipherlog/client/recovery-kit'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { KeysetMember } from '@cipherlog/format'
 
@@ -68,6 +69,10 @@ export function membersWithout({ view, keyring }: Cipherlog, keyset: Uint8Array,
   const own = keyring.of('reader', registry.cluster).map(({ signingKey }) => toHex(publicKeyOf(signingKey)))
   if (own.includes(toHex(leaving.signingKey))) {
     throw new UsageError(`${reader} is the reader of this keyring. Only another reader can remove it.`)
+  }
+  const kit = kitsOf(registry).find((each) => equalBytes(each.reader.signingKey, leaving.signingKey))
+  if (kit !== undefined) {
+    throw new UsageError(`${reader} is a recovery kit. Remove it with \`cipherlog clients revoke ${toHex(kit.id)}\`.`)
   }
   const revoked = registry.clients().flatMap((client) => (client.revoked === undefined ? [] : (client.reader ?? [])))
   const gone = new Set([leaving, ...revoked].map(({ signingKey }) => toHex(signingKey)))

@@ -25,6 +25,8 @@ export interface ConnectAsOptions {
   readonly registryMaxAgeMs?: number | undefined
   /** As in the SDK. */
   readonly proofThreads?: number | undefined
+  /** As in the SDK. */
+  readonly onKeyMissing?: ConnectOptions['onKeyMissing']
 }
 
 /**
@@ -37,7 +39,7 @@ export async function connectAs(
   passphrase: string,
   options: ConnectAsOptions = {},
 ): Promise<Cipherlog> {
-  const { endpoints = profile.endpoints, readOnly = false, registryMaxAgeMs, proofThreads } = options
+  const { endpoints = profile.endpoints, readOnly = false, registryMaxAgeMs, proofThreads, onKeyMissing } = options
   const { keyring: opened, identity, trustPolicy, tls } = await openProfile(profile, passphrase)
   const keyring = readOnly ? neverSaved(opened) : opened
   // One command at a time writes it, so one temporary name is enough, and a killed command leaves nothing that stays.
@@ -52,6 +54,7 @@ export async function connectAs(
     memory,
     registryMaxAgeMs,
     proofThreads,
+    onKeyMissing,
     ...route,
   })
 }

@@ -14,7 +14,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, readonly string[]>
     'Manage data': ['namespaces', 'circuits', 'import', 'export', 'erase', 'resume'],
     'Connect other programs': ['agent', 'bridge'],
     'Run a cluster': ['up', 'down', 'status', 'doctor', 'init', 'cluster', 'kubernetes', 'node', 'backup', 'restore'],
-    'Manage access and keys': ['clients', 'join', 'keys', 'operators', 'ceremony'],
+    'Manage access and keys': ['clients', 'join', 'keys', 'kit', 'operators', 'ceremony'],
     'Hold polls': ['trustees', 'polls'],
     Verify: ['receipt', 'audit', 'witness', 'demo'],
   },
@@ -22,7 +22,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, readonly string[]>
     'Create and share': ['list', 'create', 'share'],
     Rotate: ['rotate', 'rotation-policy', 'rotate-due'],
     'Phase out an old version': ['rewrap', 'rekey', 'retire', 'destroy'],
-    'Respond to a leak': ['revoke', 'rotate-names'],
+    'Respond to a leak': ['revoke', 'rotate-names', 'change-passphrase'],
   },
 }
 

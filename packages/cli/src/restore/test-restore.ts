@@ -5,6 +5,9 @@
 import { copyFile, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Cipherlog, Counter, Vector } from '@cipherlog/client'
+import { describeVersions, lostVersions } from '@cipherlog/client/recovery-kit'
+import type { Finding } from '../doctor/finding.ts'
+import { judgeKits } from '../kit/key-findings.ts'
 import { errorCode, systemRandom, readU32 } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { connectAs } from '../cluster/connect.ts'
@@ -34,6 +37,14 @@ export interface TestedBackup {
   /** Leaves that were audited, from the first one on. */
   readonly treeSize: number
   readonly namespaces: readonly TestedNamespace[]
+  /** Versions that the backup needs, of which this keyring is a reader but lacks the secret. */
+  readonly missingKeys: readonly {
+    readonly keyset: Uint8Array
+    readonly keyEpochs: readonly number[]
+    readonly message: string
+  }[]
+  /** What the recovery kits that the backup lists do not bring back. */
+  readonly kitFindings: readonly Finding[]
 }
 
 interface TestOptions extends Pick<RestoreOptions, 'backup' | 'passphrase' | 'onProgress'> {
@@ -74,7 +85,7 @@ export async function testBackup(
       const log = await connectAs(await readProfile(directory), passphrase)
       try {
         onStep('Reading …')
-        return { treeSize, namespaces: await readSome(log) }
+        return { treeSize, namespaces: await readSome(log), ...(await checkKeys(log, profile)) }
       } finally {
         await log.close()
       }
@@ -84,6 +95,18 @@ export async function testBackup(
   } finally {
     await rm(directory, { recursive: true, force: true })
   }
+}
+
+async function checkKeys(
+  { keyring, view }: Cipherlog,
+  profile: Profile,
+): Promise<Pick<TestedBackup, 'missingKeys' | 'kitFindings'>> {
+  const { registry } = view.current
+  const missingKeys = (await lostVersions(keyring, registry)).map((lost) => ({
+    ...lost,
+    message: `this keyring lacks ${describeVersions(registry, lost)}`,
+  }))
+  return { missingKeys, kitFindings: judgeKits(registry, profile) }
 }
 
 async function readSome(log: Cipherlog): Promise<TestedNamespace[]> {

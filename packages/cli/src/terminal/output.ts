@@ -19,6 +19,8 @@ export interface Output {
   result(value: unknown, text: string): void
   /** A hint for people; nothing with `--json`. */
   note(text: string): void
+  /** A warning that programs need too. With `--json` it goes into the field `warnings` of the next result. */
+  warn(text: string): void
   /** A line that changes in place on a terminal. Undefined clears it. Prints nothing with `--json`. */
   progress(text: string | undefined): void
 }
@@ -26,6 +28,12 @@ export interface Output {
 export function createOutput(json: boolean, { stdout, stderr, env }: Omit<Streams, 'stdin'>): Output {
   const live = !json && stderr.isTTY === true
   let shown = false
+  const pending: string[] = []
+  const withWarnings = (value: unknown): unknown => {
+    if (pending.length === 0) return value
+    const { warnings = [] } = value as { readonly warnings?: readonly string[] }
+    return { ...(value as object), warnings: [...warnings, ...pending.splice(0)] }
+  }
   const clear = (): void => {
     if (shown) stderr.write('\r\u001b[K')
     shown = false
@@ -34,11 +42,16 @@ export function createOutput(json: boolean, { stdout, stderr, env }: Omit<Stream
     json,
     result: (value, text) => {
       clear()
-      stdout.write(json ? `${toJson(value)}\n` : `${forTerminal(stdout, text)}\n`)
+      stdout.write(json ? `${toJson(withWarnings(value))}\n` : `${forTerminal(stdout, text)}\n`)
     },
     note: (text) => {
       clear()
       if (!json) stderr.write(`${style(stderr, 'dim', forTerminal(stderr, asTyped(text, env)))}\n`)
+    },
+    warn: (text) => {
+      clear()
+      if (json) pending.push(text)
+      else stderr.write(`${style(stderr, 'yellow', 'Warning:')} ${forTerminal(stderr, asTyped(text, env))}\n`)
     },
     progress: (text) => {
       if (!live) return

@@ -6,11 +6,13 @@ import { readText } from '../files.ts'
 import type { Streams } from './output.ts'
 
 export interface PassphraseSource extends Pick<Streams, 'stdin' | 'stderr'> {
-  /** The first line of this file is the passphrase. */
+  /** The first line of this file is the passphrase. `-` is standard input. */
   readonly file: string | undefined
   /** Name of the option for the file, and of the environment variable. */
   readonly option: string
   readonly variable: string
+  /** What needs the passphrase; default: `The keyring`. */
+  readonly what?: string
   readonly env: Readonly<Record<string, string | undefined>>
 }
 
@@ -23,16 +25,29 @@ export async function readPassphrase(
   options: { readonly confirm: boolean; readonly question: string },
 ): Promise<string> {
   const { file, env, stdin } = source
+  if (file === '-') return notEmpty(await firstLineOf(stdin))
   if (file !== undefined) return notEmpty((await readText(file)).split(/\r?\n/)[0]!)
   const fromEnvironment = env[source.variable]
   if (fromEnvironment !== undefined) return notEmpty(fromEnvironment)
   if (stdin.isTTY !== true) {
-    throw refused(`The keyring needs a passphrase: set ${source.variable} or give ${source.option}.`)
+    throw refused(
+      `${source.what ?? 'The keyring'} needs a passphrase: set ${source.variable} or give ${source.option}.`,
+    )
   }
   const questions = options.confirm ? [options.question, 'Enter the passphrase again: '] : [options.question]
   const [passphrase, again] = await ask(source, questions)
   if (options.confirm && again !== passphrase) throw refused('The two passphrases differ. Run the command again.')
   return notEmpty(passphrase!)
+}
+
+async function firstLineOf(input: Streams['stdin']): Promise<string> {
+  const lines = createInterface({ input, terminal: false })
+  try {
+    for await (const line of lines) return line
+    return ''
+  } finally {
+    lines.close()
+  }
 }
 
 /** Shows the questions but not the answers. @returns one answer for each */

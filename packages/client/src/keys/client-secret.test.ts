@@ -91,3 +91,17 @@ test('a missing or damaged secret is refused with the cause, and no error shows 
     for (const part of [key, secret.slice(20, 40)]) expect(inspect(error)).not.toContain(part)
   }
 })
+
+test('a secret with any one character changed is refused, and a secret without a checksum stays valid', () => {
+  const keyring = new Keyring()
+  keyring.addNameKey(owner.cluster)
+  const parts = { ...decodeSecret(secret), keyring }
+  const line = encodeSecret(parts)
+  for (let at = 0; at < line.length; at++) {
+    const changed = line.slice(0, at) + (line[at] === 'x' ? 'y' : 'x') + line.slice(at + 1)
+    expect(() => decodeSecret(changed)).toThrow(expect.objectContaining({ code: 'ERR_SECRET' }))
+  }
+  const plain = encodeSecret(parts, { checksum: false })
+  expect(plain.length).toBeLessThan(line.length)
+  expect(decodeSecret(plain).keyring.entries).toEqual(keyring.entries)
+})

@@ -3,7 +3,8 @@
  *
  * Invariant: no error repeats any part of the line.
  */
-import { CipherlogError, decode, encode, fromBase64, toBase64 } from '@cipherlog/core'
+import { CipherlogError, decode, encode, equalBytes, fromBase64, toBase64 } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
 import { type TrustPolicy } from '@cipherlog/format'
 import { clientSecret, type ClientSecret } from '@cipherlog/format/client-secret'
 import type { TlsTrust } from '../node/http2-session.ts'
@@ -20,12 +21,20 @@ export interface SecretParts {
   readonly tls?: TlsTrust | undefined
 }
 
-/** Returns the line for `Cipherlog.fromSecret`. Its holder can do everything that the keyring can. */
-export function encodeSecret({ endpoints, trustPolicy, keyring, tls }: SecretParts): string {
+/**
+ * Returns the line for `Cipherlog.fromSecret`. Its holder can do everything that the keyring can.
+ * @param options.checksum - false leaves out the checksum, for SDKs before 0.2.0. They cannot detect a changed character.
+ */
+export function encodeSecret(
+  { endpoints, trustPolicy, keyring, tls }: SecretParts,
+  { checksum = true }: { readonly checksum?: boolean } = {},
+): string {
   const ca = tls?.kind === 'ca' ? { ca: [tls.ca ?? []].flat() } : {}
   const secret: ClientSecret = { version: 1, endpoints: [...endpoints], trustPolicy, keys: [...keyring.entries], ...ca }
-  return prefix + toBase64(encode(clientSecret, secret))
+  return prefix + toBase64(encode(clientSecret, checksum ? { ...secret, checksum: checksumOf(secret) } : secret))
 }
+
+const checksumOf = (secret: ClientSecret): Uint8Array => sha256(encode(clientSecret, secret)).slice(0, 8)
 
 /** @throws CipherlogError `ERR_SECRET` */
 export function decodeSecret(line = ''): SecretParts {
@@ -41,11 +50,12 @@ function parse(line: string): ClientSecret {
     throw unusable('is missing; set CIPHERLOG_SECRET to the line that `cipherlog clients add --secret` prints')
   if (!line.startsWith(prefix)) throw unusable(`does not begin with ${prefix} Copy the whole line, without quotes`)
   try {
-    return decode(clientSecret, fromBase64(line.slice(prefix.length)), keyringBytesMax)
+    const { checksum, ...secret } = decode(clientSecret, fromBase64(line.slice(prefix.length)), keyringBytesMax)
+    if (checksum === undefined || equalBytes(checksum, checksumOf(secret))) return secret
   } catch (error) {
     if (!(error instanceof CipherlogError)) throw error
-    throw unusable('is incomplete or was changed; copy the whole line')
   }
+  throw unusable('is incomplete or was changed; copy the whole line')
 }
 
 function unusable(what: string): CipherlogError {

@@ -234,6 +234,11 @@ export class Keyring {
     if (preferred === undefined || !equalBytes(preferred, entry.secret)) this.add(entry)
   }
 
+  /** Whether this keyring knows that the log has a secret as a share. If not, the keyring may hold its only copy. */
+  isShared(entry: Entry<'keyVersion'>): boolean {
+    return this.#shared.has(purposeOf(entry))
+  }
+
   #put(entry: KeyringEntry): void {
     const purpose = purposeOf(entry)
     if (entry.type === 'keyVersion') this.#entries.delete(purpose)

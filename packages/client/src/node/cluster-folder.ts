@@ -4,7 +4,7 @@
  */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CipherlogError, DecodeError, plainBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, DecodeError, decodeFileText, plainBytes, toHex } from '@cipherlog/core'
 import { type TrustPolicy } from '@cipherlog/format'
 import { decodeTrustPolicy } from '@cipherlog/registry'
 import { type ClientMemory } from '../verify/trusted-state.ts'
@@ -51,19 +51,29 @@ export async function openProfile(profile: Profile, passphrase: string): Promise
 
 /**
  * Everything that an application needs from a folder.
- * @param passphrase - default: `CIPHERLOG_PASSPHRASE` of the environment
+ * @param given - the passphrase; default: the first line of `passphraseFile`, or else `CIPHERLOG_PASSPHRASE` of the environment
  * @throws CipherlogError `ERR_DIRECTORY`, `ERR_PASSPHRASE` if there is none; as {@link openProfile}
  */
 export async function openFolder(
   folder: string,
-  passphrase = process.env['CIPHERLOG_PASSPHRASE'],
+  given?: string,
+  passphraseFile?: string,
 ): Promise<Credentials & { readonly memory: ClientMemory }> {
   const profile = await readProfile(folder)
+  const passphrase =
+    given ?? (passphraseFile === undefined ? process.env['CIPHERLOG_PASSPHRASE'] : await firstLineOf(passphraseFile))
   if (passphrase === undefined || passphrase === '') {
     const message = `${profile.keyringFile} needs a passphrase: set CIPHERLOG_PASSPHRASE, or give the option passphrase.`
     throw new CipherlogError('ERR_PASSPHRASE', message)
   }
   return { ...(await openProfile(profile, passphrase)), memory: memoryOf(profile) }
+}
+
+async function firstLineOf(path: string): Promise<string> {
+  const bytes = await readFile(path).catch((cause: unknown) => {
+    throw new CipherlogError('ERR_FILE', `The passphrase file ${path} cannot be read; check the path.`, { cause })
+  })
+  return decodeFileText(bytes).text.split(/\r?\n/)[0]!
 }
 
 /** The memory of applications, which starts from the state that the command line has verified. */

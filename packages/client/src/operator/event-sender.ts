@@ -13,6 +13,7 @@ import {
   signQuarantine,
   type KeysetEntry,
   type OperatorSigner,
+  type Registry,
   type SigningRole,
 } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
@@ -56,6 +57,15 @@ export class EventSender {
   constructor(log: Cipherlog, signers: readonly OperatorSigner[]) {
     this.log = log
     this.#signers = signers
+  }
+
+  get signers(): readonly OperatorSigner[] {
+    return this.#signers
+  }
+
+  /** The registry as the next event will find it. In a draft, that includes the events drafted so far. */
+  get registry(): Registry {
+    return this.#draft?.registry ?? this.log.view.current.registry
   }
 
   /**

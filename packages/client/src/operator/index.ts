@@ -13,19 +13,20 @@ export { acceptInvitation, isInvitation, requestToJoin } from './invitation.ts'
 export {
   keysetsOf,
   readersFor,
-  readersMax,
   type Invited,
   type InviteOptions,
   type LackingKeyset,
   type RemovedReader,
   type RotatedKeyset,
 } from './readers.ts'
+export { type AddedKit } from './kit/add-kit.ts'
+export { type KitGap } from './kit/coverage.ts'
 export { type NewPoll } from './polls.ts'
 export { beginTrusteesKey, contributeToTrusteesKey, type TrusteesOptions, type TrusteesProgress } from './trustees.ts'
 export { type ReplacedNameKey } from './name-key.ts'
 export { requestToOperate, type NewOperatorsOptions } from './operators.ts'
 export { openSigningRequest, signRequest, type OpenedSigningRequest } from './signing-requests.ts'
 export { Operator, type AppliedEvent, type OperatorOptions } from './operator.ts'
-export { makeKeyVersion, memberOf, readerOf, type LocalReader } from './reader-keys.ts'
+export { makeKeyVersion, memberOf, readerOf, readersMax, type LocalReader } from './reader-keys.ts'
 export { secretOfVersion, sealShare, type SharedVersion } from '../keys/key-shares.ts'
 export { type RegisterCircuitOptions, type RegisteredCircuit } from './circuits.ts'

@@ -15,8 +15,16 @@ import { type Keyring } from '../keys/keyring.ts'
 import { findSecret, openShare } from '../keys/key-shares.ts'
 import { keyMissing } from '../model/errors.ts'
 import { type EventSender } from './event-sender.ts'
+import { kitsBeside } from './kit/coverage.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
-import { asOnlyRotation, localReaders, makeKeyVersion, memberOf, readerOf, type LocalReader } from './reader-keys.ts'
+import {
+  asOnlyRotation,
+  localReaders,
+  makeKeyVersion,
+  memberOf,
+  signingKeyOf,
+  type LocalReader,
+} from './reader-keys.ts'
 
 /** Each takes a decryption, so one rotation looks for no more. */
 const evictedMax = 64
@@ -26,16 +34,19 @@ type Rotation = Parameters<Operator['rotateKey']>[0]
 /** As {@link Operator.createKeyset}. */
 export async function createKeyset(
   operator: Operator,
-  log: Cipherlog,
+  events: EventSender,
   options: Parameters<Operator['createKeyset']>[0],
 ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent }> {
   const { suite, readers: keyrings, members: others = [], readyMin = 1, label } = options
+  const { log } = events
   const { random, cluster } = log
+  await log.view.refresh()
   const keyset = random.bytes(16)
   const members = await Promise.all(keyrings.map((keyring) => memberOf(keyring, cluster, random)))
   members.push(...others)
+  members.push(...kitsBeside(events.registry, suite, members))
   const readers = keyrings.map((keyring, member) => ({ keyring, member }))
-  const shared = others.length > 0
+  const shared = members.length > keyrings.length
   const version = await savedVersion(log, keyrings, { keyset, keyEpoch: 1, suite, members, readers, shared })
   const creation = { type: 'createKeyset', keyset, suite, members, readyMin, version } as const
   await operator.submit({ ...creation, ...(label === undefined ? {} : { label }) }, { inGroups: false })
@@ -66,19 +77,19 @@ async function nextVersion(
   events: EventSender,
   { keyset, readers: keyrings, members: chosen }: Rotation,
 ): Promise<Extract<KeyOperation, { type: 'addKeyVersion' }>> {
-  const { random, cluster, view } = events.log
+  const { cluster } = events.log
   const entry = await events.keyset(keyset)
   checkNotOfTrustees(entry)
   const keyEpoch = entry.versions.size + 1
   const present = localReaders(keyrings, cluster, entry.members)
   const endorser = endorserOf(entry, present)
-  const named = chosen ?? stayingMembers(entry, view.current.registry, present)
+  const named = withKits(entry, events.registry, present, chosen ?? stayingMembers(entry, events.registry, present))
   const members = named ?? entry.members
   const readers = localReaders(keyrings, cluster, members)
   const { suite } = entry
   const shared = named !== undefined
   const version = await savedVersion(events.log, keyrings, { keyset, keyEpoch, suite, members, readers, shared })
-  const { signingKey } = readerOf(endorser.keyring, cluster, random)
+  const signingKey = signingKeyOf(endorser, cluster, entry.members)
   const endorsement: [number, Uint8Array] = [
     endorser.member,
     endorseSignature(signingKey, { cluster, keyset, keyEpoch, version }),
@@ -118,7 +129,7 @@ export async function activateKeyVersion(
   events: EventSender,
   options: Parameters<Operator['activateKeyVersion']>[0],
 ): Promise<AppliedEvent> {
-  const { random, cluster } = events.log
+  const { cluster } = events.log
   const { keyset, keyEpoch, graceMs } = options
   const entry = await events.keyset(keyset)
   const held = entry.versions.get(keyEpoch)
@@ -130,11 +141,27 @@ export async function activateKeyVersion(
   const ready: [number, Uint8Array][] = []
   for (const { keyring, member } of localReaders(options.readers, cluster, members)) {
     if (!holders.includes(member) || (await findSecret(keyring, cluster, entry, held)) === undefined) continue
-    const { signingKey } = readerOf(keyring, cluster, random)
+    const signingKey = signingKeyOf({ keyring, member }, cluster, members)
     ready.push([member, readySignature(signingKey, { cluster, keyset, keyEpoch, version })])
   }
   if (ready.length === 0) throw keyMissing(`version ${keyEpoch} of keyset ${toHex(keyset)}, of any reader`)
   return operator.submit({ type: 'activateKeyVersion', keyset, keyEpoch, ready, graceMs })
+}
+
+/**
+ * The list of a new version, with the recovery kits.
+ * @param named - undefined if the version would keep the previous list.
+ */
+function withKits(
+  entry: KeysetEntry,
+  registry: Registry,
+  here: readonly LocalReader[],
+  named: readonly KeysetMember[] | undefined,
+): readonly KeysetMember[] | undefined {
+  // Without a list, a version of suite 1 would reach only the readers who make it.
+  const unnamed = entry.suite === suites.hpkeXwing ? here.map(({ member }) => entry.members[member]!) : entry.members
+  const kits = kitsBeside(registry, entry.suite, named ?? unnamed)
+  return kits.length === 0 ? named : [...(named ?? unnamed), ...kits]
 }
 
 /** A reader of the keyset's current version. */

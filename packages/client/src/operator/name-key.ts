@@ -7,6 +7,7 @@ import { type Cipherlog } from '../cipherlog.ts'
 import { keyMissing } from '../model/errors.ts'
 import { checkOfNameKey, sealNameKey } from '../keys/name-keys.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
+import { kitsOf } from './kit/coverage.ts'
 import { memberOf } from './reader-keys.ts'
 
 /** The result of {@link Operator.replaceNameKey}. */
@@ -61,5 +62,7 @@ function kemKeysOf(registry: Registry): Uint8Array[] {
       .flatMap((client) => kemKeyOf(client) ?? [])
   const gone = new Set(keysOf(true).map(toHex))
   const readers = registry.keysets().flatMap((keyset) => [...keyset.readers.values()].map(({ kemKey }) => kemKey))
-  return [...readers, ...keysOf(false)].filter((kemKey) => !gone.has(toHex(kemKey)))
+  // Kits come first, because the event has room for a limited number of shares, and nobody can invite a kit.
+  const kits = kitsOf(registry).map(({ reader }) => reader.kemKey)
+  return [...kits, ...readers, ...keysOf(false)].filter((kemKey) => !gone.has(toHex(kemKey)))
 }

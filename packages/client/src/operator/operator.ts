@@ -31,6 +31,8 @@ import type { GenesisOptions } from './genesis.ts'
 import { enableGroups, setPlacement, type GroupsOptions } from './groups.ts'
 import { destroyKeyVersion, rotateDueKeys, type ReplacedKey } from './key-life.ts'
 import { activateKeyVersion, createKeyset, rotateKey } from './keysets.ts'
+import { addRecoveryKit, type AddedKit } from './kit/add-kit.ts'
+import { isKit } from './kit/coverage.ts'
 import { replaceNameKey, type ReplacedNameKey } from './name-key.ts'
 import { addNode, setCosigners, setZone, type NewNode } from './nodes.ts'
 import { newOperators, recoverOperators, type NewOperatorsOptions } from './operators.ts'
@@ -180,8 +182,23 @@ export class Operator {
     return this.#within(options, async (operator) => {
       const { graceMs = 0 } = options
       const reader = (await this.#log.view.find(({ registry }) => registry.client(client)))?.reader
+      if (reader !== undefined && isKit(operator.#events.registry.client(client)!)) {
+        throw new RangeError('every key version includes a recovery kit until it is revoked; revoke the kit first')
+      }
       return reader === undefined ? { rotated: [], lacking: [] } : removeReader(operator, this.#log, reader, graceMs)
     })
+  }
+
+  /**
+   * Makes a keyring a recovery kit: a spare reader of every keyset, with a copy of this operator's keys. Every later
+   * keyset and key version includes the kit until its client is revoked. The secrets of such versions are on the log, so
+   * they cannot be destroyed. Repeating the call with the same kit gives it whatever it lacks. Requires rules 3.
+   * @param kit - an empty keyring, or an earlier kit. It is saved before anything is sent.
+   * @returns the kit's client, and in `gaps` what the kit does not bring back.
+   */
+  async addRecoveryKit(kit: Keyring, options: CallOptions = {}): Promise<AddedKit> {
+    checkArgument('the kit', kit, 'object')
+    return this.#within(options, (operator) => addRecoveryKit(operator, operator.#events, kit))
   }
 
   /** Replaces all grants of a client. */
@@ -201,7 +218,8 @@ export class Operator {
   }
 
   /**
-   * Creates a keyset and activates its first key version.
+   * Creates a keyset and activates its first key version. Recovery kits become readers too. If the keyset has one reader,
+   * that keyring holds the only copy of the secret, so back it up.
    * @param options.readers - the keyrings of its readers. Each receives its secrets and is saved before anything is
    *   sent.
    * @param options.members - further readers, whose keyrings are elsewhere. They get the key as a share. Requires rules
@@ -219,7 +237,7 @@ export class Operator {
     },
   ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent }> {
     checkOptions('createKeyset', options, optionsOf.createKeyset)
-    return this.#limited(options, (operator) => createKeyset(operator, this.#log, options))
+    return this.#limited(options, (operator) => createKeyset(operator, operator.#events, options))
   }
 
   /**
@@ -227,7 +245,8 @@ export class Operator {
    *
    * In an hpke-xwing keyset whose readers were all named when it was created, only `readers` can read the new version. A
    * reader that is left out cannot read anything that is written from now on. All other readers of a keyset stay, except
-   * for revoked clients.
+   * for revoked clients. Recovery kits are always included. If the version has one reader, that keyring holds the only
+   * copy of the secret, so back it up.
    * @param options.members - the new list of readers, which replaces the current one. Their keyrings can be elsewhere.
    *   Requires rules 3.
    * @param options.graceMs - log time during which commands sealed under the old version are still applied.

@@ -13,6 +13,12 @@ import type { Cipherlog } from '../cipherlog.ts'
 import { type Entry, type Keyring } from '../keys/keyring.ts'
 import { sealShare } from '../keys/key-shares.ts'
 
+/**
+ * Readers that a keyset can have, by suite. A key version with a share for each must fit one key event of 1 MiB. A BFV
+ * public key has 33, 197 or 655 KB, and a share half of that.
+ */
+export const readersMax: Readonly<Record<Suite, number>> = { 1: 64, 2: 64, 3: 50, 4: 8, 5: 1 }
+
 /** A reader whose keyring is available in this process, and its index among the members of a keyset. */
 export interface LocalReader {
   readonly keyring: Keyring
@@ -66,6 +72,16 @@ export function localReaders(
       return member === -1 ? [] : [{ keyring, member }]
     }),
   )
+}
+
+/** The secret signing key of a local reader. A keyring that was recovered from several kits has several readers. */
+export function signingKeyOf(
+  { keyring, member }: LocalReader,
+  cluster: Uint8Array,
+  members: readonly KeysetMember[],
+): Uint8Array {
+  const isOwn = ({ signingKey }: Entry<'reader'>) => equalBytes(publicKeyOf(signingKey), members[member]!.signingKey)
+  return keyring.of('reader', cluster).find(isOwn)!.signingKey
 }
 
 /**

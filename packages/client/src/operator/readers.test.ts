@@ -8,7 +8,7 @@ import { everything, testWorld, type TestWorld } from '../fixtures/test-world.fi
 import { acceptInvitation, requestToJoin } from './invitation.ts'
 import { Operator } from './operator.ts'
 import { memberOf } from './reader-keys.ts'
-import { readersMax } from './readers.ts'
+import { readersMax } from './reader-keys.ts'
 
 /** No proof is made here. */
 const circuits = [{ id: 'sealed-amount-32', r1cs: new Uint8Array(32), verificationKey: new Uint8Array(288) }]

@@ -3,7 +3,7 @@
  * everything that is written later (docs/reference/protocol.md "Keysets").
  */
 import { CipherlogError, encode, equalBytes, errorCode, toHex } from '@cipherlog/core'
-import { grant, roles, type Grant, type KeysetMember, type Suite } from '@cipherlog/format'
+import { grant, roles, type Grant, type KeysetMember } from '@cipherlog/format'
 import { type InvitationContent } from '@cipherlog/format/invitation'
 import { covers, endorseSignature, possessionOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
@@ -14,13 +14,8 @@ import { type Keyring } from '../keys/keyring.ts'
 import { checkRequest } from './check-request.ts'
 import { openRequest, sealInvitation } from './invitation.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
-import { localReaders, readerOf } from './reader-keys.ts'
-
-/**
- * Readers that a keyset can have, by suite. A key version with a share for each must fit one key event of 1 MiB. A BFV
- * public key has 33, 197 or 655 KB, and a share half of that.
- */
-export const readersMax: Readonly<Record<Suite, number>> = { 1: 64, 2: 64, 3: 50, 4: 8, 5: 1 }
+import { isKit } from './kit/coverage.ts'
+import { localReaders, readersMax, signingKeyOf } from './reader-keys.ts'
 
 export interface InviteOptions {
   readonly grants: readonly Grant[]
@@ -83,9 +78,10 @@ function readableKeysets(registry: Registry, grants: readonly Grant[]): KeysetEn
   return registry.keysets().filter(({ id }) => readable.some(({ keyset }) => equalBytes(keyset, id)))
 }
 
-/** The clients that should be readers of a new namespace, because a grant lets them read it. */
+/** The clients that should be readers of a new namespace, because a grant lets them read it. `createKeyset` adds the recovery kits. */
 export function readersFor(registry: Registry, namespace: string): KeysetMember[] {
-  return registry.clients().flatMap(({ reader, grants, revoked }) => {
+  const others = registry.clients().filter((client) => !isKit(client))
+  return others.flatMap(({ reader, grants, revoked }) => {
     const reads = grants.some(
       ({ namespaces, operations }) => operations.includes('read') && covers(namespaces, namespace),
     )
@@ -200,9 +196,9 @@ async function secretsOf(keyring: Keyring, registry: Registry, keyset: Uint8Arra
  * Makes somebody a reader of a keyset, so that later versions reach it too. Under rules 1 and 2 nothing can be done.
  * @returns why it is not possible, if it is not.
  */
-async function addReader(
+export async function addReader(
   operator: Pick<Operator, 'submit'>,
-  { cluster, view, keyring, random }: Cipherlog,
+  { cluster, view, keyring }: Cipherlog,
   keyset: Uint8Array,
   reader: KeysetMember,
 ): Promise<LackingKeyset['why'] | undefined> {
@@ -216,7 +212,7 @@ async function addReader(
   if (present.size >= readersMax[entry.suite]) return 'full'
   const { keyEpoch } = entry.current
   const claim = { cluster, keyset, keyEpoch, version: { members: [reader] } }
-  const { signingKey } = readerOf(keyring, cluster, random)
+  const signingKey = signingKeyOf(endorser, cluster, entry.members)
   const endorsement: [number, Uint8Array] = [endorser.member, endorseSignature(signingKey, claim)]
   await operator.submit({ type: 'addReader', keyset, reader, endorsement })
   return undefined

@@ -45,6 +45,7 @@ test('trustees deal, check and sign, and only then does an operator create their
   await expect(operator.createTrusteesKeyset(text, { signal: stop.signal })).rejects.toThrow()
   await operator.createTrusteesKeyset(text)
   expect([proposals, guest.view.current.registry.activeEpoch(keyset)]).toEqual([2, 1])
+  await expect(operator.createTrusteesKeyset(text)).rejects.toThrow('registered already')
   await expect(operator.rotateKey({ keyset, readers: [ana.keyring], graceMs: 0 })).rejects.toThrow('never rotated')
   expect(await operator.removeReader(trustees[0]!)).toEqual({ rotated: [], lacking: [] })
 })

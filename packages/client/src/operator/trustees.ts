@@ -120,8 +120,13 @@ export async function createTrusteesKeyset(
   if (missing.length > 0)
     throw unfit(`The key lacks the signature of ${missing.map(nameOf).join(', ')}; have them contribute.`)
   const { keyset, label } = plan
+  const known = (await log.view.refresh()).registry.keyset(keyset)
+  if (known?.current.activatedBy !== undefined) {
+    const message = `This key is registered already, as keyset ${toHex(keyset)}, so nothing was changed. Use it with \`cipherlog polls create NAME --keyset ${toHex(keyset)}\`.`
+    throw new CipherlogError('ERR_REGISTRY_KEY_STATE', message, { details: { keyset } })
+  }
   // An earlier call may have ended between the two events.
-  if ((await log.view.refresh()).registry.keyset(keyset) === undefined) {
+  if (known === undefined) {
     const [members, { version }] = [clients.map(({ reader }) => reader), claimOf(file)]
     const creation = { keyset, suite: suites.elgamalBjj, members, readyMin: members.length, version, label }
     await operator.submit({ type: 'createKeyset', ...creation }, { inGroups: false })

@@ -94,6 +94,8 @@ export interface WriterOptions {
   readonly view: RegistryView
   readonly replicas: Replicas
   readonly envelopes: Envelopes
+  /** Called with the key version of each command that is sent. */
+  readonly onWrite: (active: ActiveVersion) => void
   readonly router: Router | undefined
   readonly trustPolicy: TrustPolicy
   readonly random: Random
@@ -336,6 +338,7 @@ export class Writer {
   /** Enqueues the command. If its envelope is not on the log, the command that puts it there goes first. */
   #send(write: PendingWrite, context: SealContext, prepared: Prepared): void {
     const { command, contentKey } = prepared
+    this.#options.onWrite(context.active)
     const envelopeCommand = contentKey?.takeCommand()
     const commands = envelopeCommand === undefined ? [command] : [envelopeCommand, command]
     this.#options.router!.enqueue(

@@ -27,6 +27,7 @@ interface AddOptions {
   readonly grant: readonly Grant[]
   readonly out?: string
   readonly secret?: boolean
+  readonly checksum: boolean
   readonly newPassphraseFile?: string
   readonly publicKey?: string
   readonly possession?: string
@@ -82,6 +83,7 @@ export function addAddClient(clients: Command, io: Io): void {
     )
     .option('--out <folder>', "create the client's keys and cluster directory in this folder")
     .option('--secret', "create the client's keys and print them as one line, for CIPHERLOG_SECRET; needs --grant")
+    .option('--no-checksum', 'with --secret: print a line that SDKs before 0.2.0 accept')
     .option(
       '--new-passphrase-file <file>',
       'read the passphrase of the new keyring from this file; default: $CIPHERLOG_NEW_PASSPHRASE, or a prompt',
@@ -116,7 +118,7 @@ function grantsOf(given: readonly Grant[], reads: boolean): Grant[] {
 async function addClient(
   context: Context,
   request: string | undefined,
-  { out, secret, grant, publicKey, possession, newPassphraseFile, read }: AddOptions,
+  { out, secret, checksum, grant, publicKey, possession, newPassphraseFile, read }: AddOptions,
   registration: Registration,
 ): Promise<AddedClient> {
   if (secret === true) {
@@ -126,7 +128,7 @@ async function addClient(
       )
     }
     if (grant.length === 0) throw new UsageError('Name the rights of the secret, such as --grant orders:put.')
-    return addClientWithSecret(context, registration)
+    return addClientWithSecret(context, registration, checksum)
   }
   if (request !== undefined) {
     if (out !== undefined || publicKey !== undefined || possession !== undefined) {
@@ -224,7 +226,11 @@ async function addLocalClient(
   })
 }
 
-async function addClientWithSecret(context: Context, registration: Registration): Promise<AddedClient> {
+async function addClientWithSecret(
+  context: Context,
+  registration: Registration,
+  checksum: boolean,
+): Promise<AddedClient> {
   if (context.requestFile !== undefined) {
     throw new UsageError(
       '--secret cannot wait for the signatures of other operators; have the client run `cipherlog join`.',
@@ -239,7 +245,7 @@ async function addClientWithSecret(context: Context, registration: Registration)
     const added = await inviteHere(context, operator, log, keyring, registration)
     return {
       ...added,
-      secret: encodeSecret({ endpoints: profile.endpoints, trustPolicy: log.trustPolicy, keyring, tls }),
+      secret: encodeSecret({ endpoints: profile.endpoints, trustPolicy: log.trustPolicy, keyring, tls }, { checksum }),
     }
   })
 }

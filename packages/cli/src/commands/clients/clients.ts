@@ -96,6 +96,7 @@ export function addChangeKey(clients: CliCommand): void {
         const event = await log.changeKey()
         return { client: log.identity!.client, event }
       })
+      context.output.warn('This keyring holds the only copy of the new key. Back it up.')
       const since = event === undefined ? 'since an earlier call' : `from leaf ${event.leaf} on`
       context.output.result(
         { client, ...event },

@@ -305,8 +305,15 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
       `audited   ${tested.treeSize} leaves, from the first one on: every signature, verdict and sum`,
       'started   one node on this machine, as the next generation',
       ...lines,
-      'A cluster can be restored from this backup.',
+      ...tested.kitFindings.map(({ says, action }) => `kit       ${says}${action === undefined ? '' : `; ${action}`}`),
+      ...tested.missingKeys.map(({ message }) => `missing   ${message}`),
+      ...(tested.missingKeys.length === 0 ? ['A cluster can be restored from this backup.'] : []),
     ].join('\n'),
+  )
+  if (tested.missingKeys.length === 0) return
+  throw new CipherlogError(
+    'ERR_KEY_MISSING',
+    'The backup is whole, but this keyring cannot read all of it. Use the copy of the keyring that made the missing versions, and back that one up. If they are lost for good, rotate the key and retire them with `cipherlog keys retire`.',
   )
 }
 

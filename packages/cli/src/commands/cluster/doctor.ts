@@ -8,6 +8,7 @@ import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { merged, type Finding } from '../../doctor/finding.ts'
 import type { Probe } from '../../doctor/probe.ts'
 import { exitCodes } from '../../exit-codes.ts'
+import { unlessMissing } from '../../files.ts'
 import { style } from '../../terminal/output.ts'
 import { withGuest } from '../../session.ts'
 import { shown } from './init.ts'
@@ -45,19 +46,24 @@ async function examineCluster(context: Context): Promise<Finding[]> {
   const nodes = (await listNodes(context.directory)).map(({ directory }) => examineFiles(directory))
   return [
     ...judge({ probes, closedPorts, endpoints: profile.endpoints }),
-    ...(await unproven(context, probes)),
+    ...(await examineLog(context, profile, probes)),
     ...(await examineFolder(profile)),
     ...(await Promise.all(nodes)).flat(),
   ]
 }
 
-/** Checks that a client can verify the log from here. All replicas may answer without a quorum of valid signatures. */
-async function unproven(context: Context, probes: readonly Probe[]): Promise<Finding[]> {
+/**
+ * Checks that a client can verify the log from here, because all replicas may answer without a quorum of valid signatures.
+ * Then checks the recovery kits that the log lists.
+ */
+async function examineLog(context: Context, profile: Profile, probes: readonly Probe[]): Promise<Finding[]> {
   if (probes.every(({ status }) => status === undefined)) return []
   context.output.progress('Verifying the log …')
+  const { judgeKits } = await import('../../kit/key-findings.ts')
   try {
-    await withGuest(context, (log) => log.status(), { readMsMax: 10_000 })
-    return []
+    return await withGuest(context, (log) => log.status().then(() => judgeKits(log.view.current.registry, profile)), {
+      readMsMax: 10_000,
+    })
   } catch (error) {
     const code = errorCode(error)
     if (code === undefined) throw error
@@ -77,7 +83,16 @@ async function unproven(context: Context, probes: readonly Probe[]): Promise<Fin
 /** Finds secret files that are exposed or were left behind. */
 async function examineFolder({ directory, keyringFile }: Profile): Promise<Finding[]> {
   const findings: Finding[] = []
-  if (isOpen((await stat(keyringFile)).mode)) {
+  const keyring = await unlessMissing(stat(keyringFile))
+  if (keyring === undefined) {
+    findings.push({
+      code: 'keyring-missing',
+      severity: 'warning',
+      subject: 'this machine',
+      says: `the keyring ${shown(keyringFile)} is missing`,
+      action: 'put a copy back, or make a new directory from a recovery kit: `cipherlog kit recover FILE --dir FOLDER`',
+    })
+  } else if (isOpen(keyring.mode)) {
     findings.push({
       code: 'keyring-readable',
       severity: 'warning',

@@ -170,6 +170,10 @@ export async function initCluster(context: Context, options: InitOptions, hosts?
   } else if (rules !== undefined && rules < (await import('@cipherlog/registry')).rangeProofsSince) {
     output.note('Counters need proving keys from a ceremony: see `cipherlog ceremony --help`.')
   }
+  // A development cluster is often thrown away, so it gets only a hint.
+  output[mode === 'production' ? 'warn' : 'note'](
+    `${shown(profile.keyringFile)} holds the only copy of the cluster's keys. Once the cluster runs, make a recovery kit with \`cipherlog kit create FILE\`, and keep it offline.`,
+  )
   if (options.witnesses !== undefined) {
     const { useWitnesses } = await import('../../cluster/witnesses.ts')
     await useWitnesses(context.directory, options.witnesses)

@@ -31,8 +31,8 @@ the retirement.
 const aboutDestroying = `
 A version that is still needed is not destroyed. Neither is a version whose
 secret is on the log, encrypted to each reader, as in every keyset that someone
-has joined: the readers' own keys can always decrypt it. Such a version stays
-retired.
+has joined, and in every version that was made while a recovery kit existed: the
+readers' own keys can always decrypt it. Such a version stays retired.
 
 Backups from before \`keys rewrap\` need the old versions. After a restore from
 such a backup, data under a destroyed version cannot be read.
@@ -47,6 +47,9 @@ interface RulesOptions {
   readonly endAfterBytes?: number
   readonly none?: boolean
 }
+
+const needsRequest =
+  'Several operators must sign each rotation, so a timer cannot rotate alone. Run `cipherlog keys rotate-due --request FILE` when a key is due.'
 
 const count = integer(1, Number.MAX_SAFE_INTEGER)
 /** The interval between two checks of the keys. */
@@ -79,7 +82,13 @@ export function addKeyLife(keys: CliCommand): void {
         ...byUse,
       }
       if ((Object.keys(rules).length === 0) !== none) throw new UsageError('Give either --rotate-after… or --none.')
-      const [keyset, event] = await changeKeyset(context, text, (operator, id) => operator.setKeyRules(id, rules))
+      const [keyset, event] = await changeKeyset(context, text, async (operator, id, { view }) => {
+        const { scheduleWarnings } = await import('../../kit/key-findings.ts')
+        const { registry } = view.current
+        for (const warning of none ? [] : scheduleWarnings(registry, id)) context.output.warn(warning)
+        if (!none && registry.operators.threshold > 1) context.output.note(needsRequest)
+        return operator.setKeyRules(id, rules)
+      })
       context.output.result({ keyset, ...rules, ...event }, rulesText(rules))
     })
 
@@ -116,10 +125,14 @@ export function addKeyLife(keys: CliCommand): void {
 }
 
 async function rotateDue(context: Context, graceMs: number): Promise<void> {
-  const done = await withOperator(context, (operator, log) =>
-    operator.rotateDueKeys({ readers: [log.keyring], graceMs }),
+  const { describeKeyset } = await import('@cipherlog/client/recovery-kit')
+  const { registry, ...done } = await withOperator(context, async (operator, { keyring, view }) => ({
+    ...(await operator.rotateDueKeys({ readers: [keyring], graceMs })),
+    registry: view.current.registry,
+  }))
+  const lines = done.rotated.map(
+    ({ keyset, keyEpoch }) => `Version ${keyEpoch} of ${describeKeyset(registry, keyset)} is active.`,
   )
-  const lines = done.rotated.map(({ keyset, keyEpoch }) => `Version ${keyEpoch} of ${toHex(keyset)} is active.`)
   context.output.result(done, lines.length === 0 ? 'No key was replaced.' : lines.join('\n'))
   for (const { keyset } of done.left) {
     context.output.note(
@@ -141,6 +154,11 @@ function rotateWhenDue(context: Context, graceMs: number, signal: AbortSignal): 
       await rotateDue(context, graceMs)
       for (const key of found) done.add(key)
     }
+    const { scheduleWarnings } = await import('../../kit/key-findings.ts')
+    const { registry } = log.view.current
+    const scheduled = registry.keysets().filter(({ rules }) => rules !== undefined)
+    for (const warning of new Set(scheduled.flatMap(({ id }) => scheduleWarnings(registry, id))))
+      context.output.warn(warning)
     context.output.note('Each key is replaced when it is due, until Ctrl-C.')
     while (!signal.aborted) {
       try {
@@ -169,6 +187,11 @@ function addDestroy(keys: CliCommand): void {
       ) {
         throw new UsageError('Nothing was destroyed. To do it without a question, add --yes.')
       }
+      if (context.requestFile !== undefined) {
+        context.output.warn(
+          'The secret stays in this keyring. Run this command again, without --request, once the request is submitted.',
+        )
+      }
       const [keyset, event] = await changeKeyset(context, text, (operator, keyset, { view, keyring }) =>
         operator.destroyKeyVersion({ keyset, keyEpoch, readers: [keyring] }).catch((error: unknown) => {
           const entry = view.current.registry.keyset(keyset)!
@@ -178,7 +201,7 @@ function addDestroy(keys: CliCommand): void {
       )
       context.output.result(
         { keyset, keyEpoch, state: 'destroyed', ...event },
-        `Version ${keyEpoch} is destroyed, and its secret is not in this keyring any more. Have each other reader run this too, and delete copies of keyrings.`,
+        `Version ${keyEpoch} is destroyed, and its secret is not in this keyring any more. Have each other reader run this too, and delete copies of keyrings. A recovery kit that was made while the version existed holds it too.`,
       )
     })
 }

@@ -9,13 +9,14 @@ import type { CliCommand } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration } from '../../arguments/units.ts'
 import { withGuest, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
+import { addChangePassphrase } from './change-passphrase.ts'
 import { addKeyLife } from './key-life.ts'
 import { addShareKeys } from './share-keys.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, writeNew } from '../../files.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
 import { changeKeyset, keysetHelp, withKeyset } from './named-keyset.ts'
-import { asUnknownVersion } from './version-errors.ts'
+import { afterRevoking, asUnknownVersion } from './version-errors.ts'
 
 const suiteNumbers = new Map(Object.entries(suiteNames).map(([number, name]) => [name, Number(number) as Suite]))
 
@@ -65,14 +66,16 @@ export function addKeys(program: CliCommand): void {
     .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
     .requiredOption('--reason <text>', 'the reason, which is public and permanent')
     .handle(async (context, name: string, epoch: number, { reason }: { reason: string }) => {
-      const [keyset, event] = await changeKeyset(context, name, (operator, keyset, { view }) =>
-        operator.compromiseKeyVersion(keyset, epoch, reason).catch((error: unknown) => {
-          throw asUnknownVersion(error, view.current.registry.keyset(keyset)!, name, epoch)
-        }),
-      )
+      const [keyset, { event, entry }] = await changeKeyset(context, name, async (operator, keyset, { view }) => {
+        const entry = view.current.registry.keyset(keyset)!
+        const event = await operator.compromiseKeyVersion(keyset, epoch, reason).catch((error: unknown) => {
+          throw asUnknownVersion(error, entry, name, epoch)
+        })
+        return { event, entry }
+      })
       context.output.result(
         { keyset, keyEpoch: epoch, ...event },
-        `Version ${epoch} is compromised from leaf ${event.leaf} on. Make a new one: cipherlog keys rotate ${name} --grace 0s`,
+        `Version ${epoch} is compromised from leaf ${event.leaf} on. ${afterRevoking(entry, name, epoch)}`,
       )
     })
 
@@ -81,6 +84,7 @@ export function addKeys(program: CliCommand): void {
   addRekey(keys)
   addShareKeys(keys)
   addRewrapKeys(keys)
+  addChangePassphrase(keys)
 
   keys
     .command('list')
@@ -245,7 +249,7 @@ export function rewrappedText({ keyEpoch, done, unconfirmed, lacking, faulty, da
     ...(unconfirmed === 0
       ? []
       : [
-          `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then former readers get the old ones.`,
+          `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then former readers get the old ones. A recovery kit counts as a reader: see docs/operating/recovery-kit.md.`,
         ]),
     ...(lacking === 0 ? [] : [`This keyring cannot open ${keys(lacking)}; another reader can.`]),
     ...faulty.map(

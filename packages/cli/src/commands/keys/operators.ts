@@ -56,6 +56,9 @@ export function addOperators(program: CliCommand): void {
         await keyring.save()
         return made
       })
+      context.output.warn(
+        'Your keyring holds the only copy of this key. Back it up, or run `cipherlog kit create FILE` once you are an operator.',
+      )
       context.output.result({ request: line }, line)
       context.output.note('Send this line to an operator. It holds no secret; the key is in your keyring.')
     })

@@ -51,7 +51,16 @@ export function addTrustees(program: CliCommand): void {
     .handle(async (context, file: string) => {
       const text = await readText(file)
       const { contributeToTrusteesKey } = await import('@cipherlog/client/operator')
-      const progress = await withLog(context, (log) => contributeToTrusteesKey(log, text))
+      const progress = await withLog(context, async (log) => {
+        const shares = () => log.keyring.of('trusteeShare', log.cluster).length
+        const before = shares()
+        const progress = await contributeToTrusteesKey(log, text)
+        if (shares() > before)
+          context.output.warn(
+            'Your keyring holds the only copy of your share, which no recovery kit covers. Back up the keyring now.',
+          )
+        return progress
+      })
       await replaceContent(file, `${progress.text}\n`)
       report(context, file, progress)
     })

@@ -1,0 +1,126 @@
+/** Recovery kits open what the other readers open, and the log shows when they do not. */
+import { suites } from '@cipherlog/format'
+import { expect, test } from 'vitest'
+import { testWorld, type TestWorld } from '../../fixtures/test-world.fixture.ts'
+import { Keyring } from '../../keys/keyring.ts'
+import type { MissingKey } from '../../keys/sole-reader.ts'
+import { Operator } from '../operator.ts'
+import { signRequest } from '../signing-requests.ts'
+import { checkRecoveryKit } from './add-kit.ts'
+import { gapsOfKits, kitsOf, lostVersions } from './coverage.ts'
+
+const copyOf = (keyring: Keyring): Keyring => Keyring.fromBytes(keyring.toBytes())
+const registryOf = async ({ connect }: TestWorld) => (await (await connect()).view.refresh()).registry
+
+async function gapsOnLog(world: TestWorld) {
+  const registry = await registryOf(world)
+  return gapsOfKits(registry, kitsOf(registry))
+}
+
+test('a kit that is never updated opens what was written before it, and after rotations of every kind', async () => {
+  const world = await testWorld()
+  const { operator, keyring, keyset, connect } = world
+  const rotation = { keyset, readers: [keyring], graceMs: 0 }
+  const put = async (name: string, namespace = 'orders') => (await connect()).kv(namespace).put(name, name)
+  await put('first')
+  await operator.rotateKey(rotation)
+  await operator.replaceNameKey()
+  await put('before')
+  const made = new Keyring()
+  expect((await operator.addRecoveryKit(made)).gaps).toEqual([])
+  const [kit, oldCopy] = [copyOf(made), copyOf(keyring)]
+
+  await operator.rotateKey(rotation)
+  await put('rotated')
+  const [owner] = (await registryOf(world)).keyset(keyset)!.members
+  await operator.rotateKey({ ...rotation, members: [owner!] })
+  await operator.replaceNameKey()
+  await put('listed')
+  const request = await operator.draft(async (draft) => {
+    await draft.rotateKey(rotation)
+    const suite = suites.hpkeXwing
+    await draft.createNamespace({
+      name: 'later',
+      machine: 'kv',
+      suite,
+      keyset: (await draft.createKeyset({ suite, readers: [keyring] })).keyset,
+    })
+  })
+  await operator.submitSigned([signRequest(request, kit)])
+  await put('signed')
+  await put('new', 'later')
+  for (const suite of [suites.elgamalBjj, suites.bfv4096]) await operator.createKeyset({ suite, readers: [keyring] })
+
+  for (const each of [kit, oldCopy]) {
+    const log = await connect({ keyring: each })
+    for (const name of ['first', 'before', 'rotated', 'listed', 'signed'])
+      expect((await log.kv('orders').get(name))?.value).toBe(name)
+    expect((await log.kv('later').get('new'))?.value).toBe('new')
+  }
+  const registry = await registryOf(world)
+  expect([await checkRecoveryKit(kit, registry), await gapsOnLog(world)]).toEqual([[], []])
+  expect(registry.operators.keys).toHaveLength(1)
+  await new Operator(await connect({ keyring: kit })).rotateKey({ keyset, readers: [kit], graceMs: 0 })
+})
+
+test('a second call sends nothing, and a kit that cannot be saved never reaches the log', async () => {
+  const world = await testWorld()
+  const full = new Keyring([], { save: () => Promise.reject(new Error('disk full')) })
+  await expect(world.operator.addRecoveryKit(full)).rejects.toThrow('disk full')
+  expect(kitsOf(await registryOf(world))).toEqual([])
+  const kit = new Keyring()
+  await world.operator.addRecoveryKit(kit)
+  const { head } = await registryOf(world)
+  await world.operator.addRecoveryKit(kit)
+  expect((await registryOf(world)).head).toEqual(head)
+})
+
+test('versions that only another reader holds are reported until that reader updates the kit', async () => {
+  const world = await testWorld()
+  const { operator, testLog } = world
+  const other = new Keyring()
+  const { keyset } = await operator.createKeyset({ suite: suites.elgamalBjj, readers: [other] })
+  const { keyset: large } = await operator.createKeyset({ suite: suites.bfv8192, readers: [world.keyring] })
+  const kit = new Keyring()
+  const tooLarge = { kind: 'too-large', isOutOfDate: false, keyset: large }
+  const expected = [{ kind: 'keyset', isOutOfDate: true, keyset, keyEpochs: [1] }, tooLarge]
+  expect((await operator.addRecoveryKit(kit)).gaps).toMatchObject(expected)
+  await operator.rotateKey({ keyset, readers: [other], graceMs: 0 })
+  expect(await gapsOnLog(world)).toMatchObject(expected)
+  const theirs = new Operator(await world.connect({ keyring: other }), { signers: [testLog.genesis.operator] })
+  expect((await theirs.addRecoveryKit(kit)).gaps).toMatchObject([tooLarge])
+  expect(await gapsOnLog(world)).toMatchObject([tooLarge])
+})
+
+test('a kit leaves the readers only by its revocation, also within one request', async () => {
+  const world = await testWorld()
+  const { operator, keyset } = world
+  const kit = new Keyring()
+  const { client } = await operator.addRecoveryKit(kit)
+  await expect(operator.removeReader(client)).rejects.toThrow('revoke the kit first')
+  const request = await operator.draft(async (draft) => {
+    await draft.revokeClient(client, 'stolen')
+    await draft.removeReader(client)
+  })
+  await operator.submitSigned([signRequest(request, kit)])
+  const gaps = await checkRecoveryKit(kit, await registryOf(world))
+  expect(gaps).toMatchObject([{ kind: 'client' }, { kind: 'keyset', keyset, keyEpochs: [2] }])
+  await expect(operator.addRecoveryKit(kit)).rejects.toThrow('revoked')
+})
+
+test('without a kit, an old copy of the only reader is told what it lacks, and warns once when it writes', async () => {
+  const world = await testWorld()
+  const { operator, keyring, keyset, connect } = world
+  const oldCopy = copyOf(keyring)
+  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+  const registry = await registryOf(world)
+  expect(await lostVersions(keyring, registry)).toEqual([])
+  expect(await lostVersions(oldCopy, registry)).toEqual([{ keyset, keyEpochs: [2] }])
+  const writer = new Keyring(keyring.entries.filter(({ type }) => type === 'client' || type === 'nameKey'))
+  const warnings: MissingKey[] = []
+  for (const each of [keyring, writer, oldCopy]) {
+    const log = await connect({ keyring: each, onKeyMissing: (key) => warnings.push(key) })
+    for (const name of ['a', 'b']) await log.kv('orders').put(name, 1)
+    expect(warnings).toMatchObject(each === oldCopy ? [{ keyset, keyEpoch: 2 }] : [])
+  }
+})

@@ -1,0 +1,154 @@
+/**
+ * Fills a recovery kit, puts it on the log, and checks it (docs/operating/recovery-kit.md).
+ *
+ * Invariants: the kit is saved before an event says that it holds something. It holds copies of operator keys and no new
+ * one, so nobody gains a vote.
+ */
+import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
+import { isExternalKey, publicKeyOf } from '@cipherlog/crypto/signature'
+import { type Grant } from '@cipherlog/format'
+import { keyEnds } from '@cipherlog/format/key-rules'
+import { type KeysetEntry, type OperatorSigner, type Registry } from '@cipherlog/registry'
+import { type Cipherlog } from '../../cipherlog.ts'
+import { findSecret } from '../../keys/key-shares.ts'
+import { freeOperatorIndex, type Keyring } from '../../keys/keyring.ts'
+import { checkOfNameKey, learnNameKeys } from '../../keys/name-keys.ts'
+import { type EventSender } from '../event-sender.ts'
+import { openRequest, requestToJoin } from '../invitation.ts'
+import { type Operator } from '../operator.ts'
+import { readersMax } from '../reader-keys.ts'
+import { addReader, keysetsOf } from '../readers.ts'
+import {
+  gapOfKeyset,
+  isKit,
+  kitGrant,
+  operatorKeysOf,
+  uncoveredVersions,
+  unopenedVersions,
+  type KitEntry,
+  type KitGap,
+} from './coverage.ts'
+
+/** The result of {@link Operator.addRecoveryKit}. */
+export interface AddedKit {
+  /** The id of the kit's client, 16 bytes. */
+  readonly client: Uint8Array
+  readonly gaps: readonly KitGap[]
+}
+
+/** `envelope` lets the kit confirm a rewrap, as the second reader. It writes no values until operators grant that. */
+const rights: Grant = { namespaces: '*', operations: ['read', 'envelope'] }
+/** The number of grants that a key event can give a client. */
+const grantsMax = 64
+
+/** {@link Operator.addRecoveryKit} describes it. */
+export async function addRecoveryKit(operator: Operator, events: EventSender, kit: Keyring): Promise<AddedKit> {
+  const { log } = events
+  const { cluster, view, random } = log
+  const { registry } = await view.refresh()
+  if (!registry.readersChange) {
+    const message = `A recovery kit needs rules 3, and the log follows rules ${registry.rulesVersion}; run \`cipherlog cluster rules 3\`.`
+    throw new CipherlogError('ERR_UNIMPLEMENTED', message)
+  }
+  const { client, publicKey, possession, reader } = openRequest(await requestToJoin(kit, cluster, random))
+  const known = registry.client(client)
+  if (known !== undefined && !isKit(known)) {
+    throw new RangeError(
+      'these keys belong to a client that is revoked or is no recovery kit; make a kit with new keys',
+    )
+  }
+  copyOperatorKeys(kit, cluster, events.signers)
+  await copySecrets(kit, log, registry)
+  if (known === undefined) {
+    const label = `kit-${toHex(client).slice(0, 8)}`
+    const grants = [rights, kitGrant(), ...operatorGrants(kit, cluster)]
+    await operator.submit(
+      { type: 'addClient', client, publicKey, possession, grants, label, reader },
+      { inGroups: false },
+    )
+  }
+  // From here on every new version includes the kit. Another program may have made one just before.
+  const latest = view.current.registry.copy()
+  await copySecrets(kit, log, latest)
+  const own = () => events.registry.client(client) as KitEntry
+  const records = operatorGrants(kit, cluster)
+  for (const keyset of latest.keysets()) {
+    if (uncoveredVersions(keyset, own()).length === 0) continue
+    if ((await unopenedVersions(kit, cluster, keyset)).length > 0) continue
+    const isReader = keysetsOf(view.current.registry, reader).some(({ id }) => equalBytes(id, keyset.id))
+    if (isReader) records.push(kitGrant('keyset', toHex(keyset.id), String(keyset.current.keyEpoch)))
+    else await addReader(operator, log, keyset.id, reader)
+  }
+  const { grants } = own()
+  const added = records.filter(({ namespaces }) => !grants.some((grant) => grant.namespaces === namespaces))
+  // A keyset whose record has no room is still reported as missing, until a new kit joins it.
+  if (added.length > 0) await operator.setGrants(client, [...grants, ...added].slice(0, grantsMax))
+  return { client, gaps: await checkRecoveryKit(kit, events.registry) }
+}
+
+const operatorGrants = (kit: Keyring, cluster: Uint8Array): Grant[] =>
+  operatorKeysOf(kit, cluster).map((key) => kitGrant('operator', key))
+
+/** Adds the keys that a keyring lacks. */
+export function copyOperatorKeys(to: Keyring, cluster: Uint8Array, signers: readonly OperatorSigner[]): void {
+  for (const { secretKey } of signers) {
+    if (to.operators(cluster).some((own) => equalBytes(own.secretKey, secretKey))) continue
+    to.add({ type: 'operator', cluster, index: freeOperatorIndex(to.operators(cluster)), secretKey })
+  }
+}
+
+/** Copies the name keys, and the secrets that the kit cannot open from shares. Saves the kit. */
+async function copySecrets(kit: Keyring, { keyring, cluster }: Cipherlog, registry: Registry): Promise<void> {
+  await keyring.reload()
+  await learnNameKeys(keyring, registry)
+  for (const nameKey of keyring.nameKeys(cluster)) kit.add(nameKey)
+  for (const keyset of registry.keysets()) {
+    if (!hasRoom(keyset)) continue
+    // Retired versions are copied too, because a retirement can be undone, and older backups need them.
+    for (const held of keyset.versions.values()) {
+      const own = await findSecret(kit, cluster, keyset, held)
+      const isDestroyed = held.end === keyEnds.destroyed
+      if (own !== undefined && isDestroyed) kit.removeKeyVersion(cluster, keyset.id, held.keyEpoch, own)
+      if (own !== undefined || isDestroyed) continue
+      const secret = await findSecret(keyring, cluster, keyset, held)
+      if (secret === undefined) continue
+      kit.add({ type: 'keyVersion', cluster, keyset: keyset.id, keyEpoch: held.keyEpoch, suite: keyset.suite, secret })
+    }
+  }
+  await kit.save()
+}
+
+/** A key of `bfv-8192` has one reader, so a copy in the kit would be useless after its next rotation. */
+const hasRoom = ({ suite }: KeysetEntry): boolean => readersMax[suite] > 1
+
+/** What one kit does not bring back of a cluster. It tries the kit's keys, and does not rely on what the log says of them. */
+export async function checkRecoveryKit(kit: Keyring, registry: Registry): Promise<KitGap[]> {
+  const { cluster } = registry
+  const gaps: KitGap[] = []
+  const outOfDate = (kind: KitGap['kind'], message: string) => gaps.push({ kind, isOutOfDate: true, message })
+  const client = registry.client(kit.identity(cluster)?.client ?? new Uint8Array(16))
+  if (client === undefined || !isKit(client)) {
+    outOfDate('client', 'the log does not list this kit, or has revoked it, so new key versions do not include it')
+  }
+  const signers = kit
+    .operators(cluster)
+    .filter(({ secretKey }) => registry.operators.keys.some((key) => equalBytes(key, publicKeyOf(secretKey))))
+  if (signers.length === 0)
+    outOfDate('operators', 'the kit holds no key of a current operator, so it cannot sign a restore')
+  if (signers.some(({ secretKey }) => isExternalKey(secretKey))) gaps.push(tokenGap)
+  await learnNameKeys(kit, registry)
+  for (const { version, check } of registry.nameKeys) {
+    if (kit.nameKeys(cluster).some((key) => key.version === version && equalBytes(checkOfNameKey(key), check))) continue
+    outOfDate('name-key', `the kit lacks version ${version} of the name key`)
+  }
+  for (const keyset of registry.keysets()) {
+    gaps.push(...gapOfKeyset(registry, keyset, await unopenedVersions(kit, cluster, keyset)))
+  }
+  return gaps
+}
+
+const tokenGap: KitGap = {
+  kind: 'token',
+  isOutOfDate: false,
+  message: "the kit's operator key cannot leave its token, so a restore needs the token or a backup of it",
+}
