@@ -57,6 +57,11 @@ export interface AuditOptions extends AuditWatchers {
    * `complete`.
    */
   readonly replay?: boolean
+  /**
+   * Returns the present time, in milliseconds since 1970. Give it for files that were read while their node ran, because
+   * retention may have dropped bodies after the checkpoint. Without it, only the times in the trail count.
+   */
+  readonly now?: () => number
 }
 
 /**
@@ -159,6 +164,8 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
     for (const { start } of trusted.policy.groupStarts) {
       if (start.erasures !== undefined) erased.seeListed(start.generation, start.erasures)
     }
+    // Log time can advance without a leaf, which only the time of the signatures shows.
+    erased.retention.seeTime(trusted.checkpoint.cosignedAtSeconds * 1000)
     const watch = watchLog(options, trusted.checkpoint.size)
     erased.isBeforeOlderTrails = olderGenerations.length > 0
     const { sound, quarantines } = await checkFiles(reader, trusted, {
@@ -206,7 +213,8 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
   // In a cluster with many logs, groups may have erased values that are stored in the root log.
   const hasGroups = tally.leaves['checkpoints of groups'] !== undefined
   const isWhole = !hasGroups || [...(groups?.values() ?? [])].every(({ report }) => report.treeSize > 0)
-  const erasedCount = erased.finish(remarks, !isWhole || (hasGroups && groups === undefined))
+  erased.retention.seeTime(options.now?.() ?? 0)
+  const erasedCount = erased.finish(remarks, !isWhole || (hasGroups && groups === undefined), hasGroups)
   const counts = groups && transactions.finish(endsOfGroups(replayed!, groups), remarks)
   const found = {
     ...report(trustPolicy, trusted, tally, replayed, remarks),

@@ -23,9 +23,10 @@ const { applied, rejected } = { applied: verdicts.applied, rejected: 1 }
 /** What an audit says of missing bodies: of key 1 in leaf 3, and of another command. */
 function audited(hasRetention: boolean, other: CommandHead, verdict: number, last: CommandHead): string[] {
   const bodies = new ErasedBodies()
-  bodies.see(3, bundleOf(put(1), other), [applied, verdict], [0, 1])
-  bodies.see(5, bundleOf(put(1), last), [applied, applied], [])
-  if (hasRetention) bodies.seeEvent({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } })
+  bodies.see(3, bundleOf(put(1), other), [applied, verdict], [0, 1], 0)
+  bodies.see(5, bundleOf(put(1), last), [applied, applied], [], 0)
+  if (hasRetention)
+    bodies.retention.seeEvent({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } }, 0)
   const remarks = new Remarks()
   bodies.finish(remarks, false)
   return [...remarks.problems, ...remarks.findings].map(
@@ -48,8 +49,8 @@ test('a group may have erased what is in a log before it, and no earlier log can
   const erase = { ...put(1), op: 'erase' }
   const problemsWith = (generation: number): string[] => {
     const bodies = new ErasedBodies()
-    bodies.see(30, { ...bundleOf(put(1)), generation: 2 }, [applied], [0])
-    bodies.see(4, { ...bundleOf(erase), generation }, [applied], [])
+    bodies.see(30, { ...bundleOf(put(1)), generation: 2 }, [applied], [0], 0)
+    bodies.see(4, { ...bundleOf(erase), generation }, [applied], [], 0)
     const remarks = new Remarks()
     expect(bodies.finish(remarks, false)).toBe(generation > 2 ? 1 : 0)
     return remarks.problems.map(({ code }) => code)
@@ -60,9 +61,9 @@ test('a group may have erased what is in a log before it, and no earlier log can
 test('a restore that lists an erasure explains what is missing from the logs before it, and from no later one', () => {
   const envelope = new Uint8Array(32).fill(7)
   const bodies = new ErasedBodies()
-  bodies.see(1, { ...bundleOf(put(1)), generation: 2 }, [applied], [0])
-  bodies.see(1, { ...bundleOf(put(1)), generation: 3 }, [applied], [0])
-  bodies.see(2, { ...bundleOf({ ...put(undefined), envelope }), generation: 2 }, [applied], [0])
+  bodies.see(1, { ...bundleOf(put(1)), generation: 2 }, [applied], [0], 0)
+  bodies.see(1, { ...bundleOf(put(1)), generation: 3 }, [applied], [0], 0)
+  bodies.see(2, { ...bundleOf({ ...put(undefined), envelope }), generation: 2 }, [applied], [0], 0)
   bodies.seeListed(3, { names: [['orders', Uint8Array.of(1)]], subjects: [Uint8Array.of(5)] })
   const remarks = new Remarks()
   expect(bodies.finish(remarks, false)).toBe(1)
@@ -97,7 +98,7 @@ test.each([
       if (step === 'end') bodies.seeBatchEnd(leaf)
       else {
         const bundle = { ...bundleOf(steps[step as keyof typeof steps]), generation }
-        bodies.see(leaf, bundle, [applied], step === 'missing' ? [0] : [])
+        bodies.see(leaf, bundle, [applied], step === 'missing' ? [0] : [], 0)
       }
     }
   }
@@ -108,11 +109,110 @@ test.each([
 test('a value may be missing that was replaced after a restore, although the newer trail is read first', () => {
   const bodies = new ErasedBodies()
   bodies.isBeforeOlderTrails = true
-  bodies.see(2, { ...bundleOf(put(1)), generation: 1 }, [applied], [])
+  bodies.see(2, { ...bundleOf(put(1)), generation: 1 }, [applied], [], 0)
   bodies.isBeforeOlderTrails = false
-  bodies.seeEvent({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } })
-  bodies.see(8, bundleOf(put(1), put(2)), [applied, applied], [0, 1])
+  bodies.retention.seeEvent({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } }, 0)
+  bodies.see(8, bundleOf(put(1), put(2)), [applied, applied], [0, 1], 0)
   const remarks = new Remarks()
   bodies.finish(remarks, false)
   expect(remarks.problems.map(({ message }) => /command \d/.exec(message)?.[0])).toEqual(['command 1'])
+})
+
+type Step = [day: number, what: CommandHead | 'rules 5' | 'end' | { keepDays: number | undefined }]
+const dayMs = 86_400_000
+const [append, deletion] = [put(undefined), { ...put(1), op: 'delete' }]
+const expiring = { ...put(1), args: encode(commandArguments, { expiry: { type: 'after', ms: 20 * dayMs } }) }
+
+/** Whether an audit accepts that the body of the first command is missing from a namespace that began with 7 days. */
+function accepts(...steps: Step[]): boolean {
+  const bodies = new ErasedBodies()
+  let zeroed = [0]
+  for (const [leaf, [day, what]] of [[0, { keepDays: 7 }] as Step, ...steps].entries()) {
+    const logTime = day * dayMs
+    if (typeof what === 'string') bodies.retention.seeBatch({ logTime, rulesVersion: what === 'end' ? 4 : 5 })
+    else if ('keepDays' in what) {
+      const retention = what.keepDays === undefined ? {} : { keepMs: what.keepDays * dayMs }
+      bodies.retention.seeEvent({ type: 'setRetention', namespace: 'orders', retention }, logTime)
+    } else {
+      bodies.see(leaf, bundleOf(what), [applied], zeroed, logTime)
+      zeroed = []
+    }
+  }
+  const remarks = new Remarks()
+  bodies.finish(remarks, false)
+  return remarks.problemCount === 0
+}
+
+test.each<[string, number, Step[]]>([
+  ['a record', 8, [[1, append]]],
+  ['a deletion', 8, [[1, deletion]]],
+  [
+    'a record after the retention was raised',
+    31,
+    [
+      [1, append],
+      [2, { keepDays: 30 }],
+    ],
+  ],
+  [
+    'a record after the retention was lowered',
+    3,
+    [
+      [1, append],
+      [2, { keepDays: 2 }],
+    ],
+  ],
+  [
+    'a replaced value',
+    27,
+    [
+      [0, 'rules 5'],
+      [1, put(1)],
+      [20, put(1)],
+      [25, put(1)],
+    ],
+  ],
+  [
+    'a deleted value',
+    27,
+    [
+      [0, 'rules 5'],
+      [1, put(1)],
+      [20, deletion],
+    ],
+  ],
+  [
+    'an expired value',
+    28,
+    [
+      [0, 'rules 5'],
+      [1, expiring],
+    ],
+  ],
+  [
+    'a value that was replaced after the rules were raised',
+    27,
+    [
+      [1, put(1)],
+      [19, 'rules 5'],
+      [20, put(1)],
+    ],
+  ],
+  [
+    'a value that an earlier release has dropped',
+    8,
+    [
+      [1, put(1)],
+      [3, put(1)],
+    ],
+  ],
+  ['an expired value that an earlier release has dropped', 21, [[1, expiring]]],
+])('%s may be missing from day %i on, and not before', (_name, day, steps) => {
+  expect([accepts(...steps, [day - 0.01, 'end']), accepts(...steps, [day, 'end'])]).toEqual([false, true])
+})
+
+test('a body may be missing that was dropped before the rules were raised, or under a former retention', () => {
+  expect(accepts([1, put(1)], [20, put(1)], [21, 'rules 5'])).toBe(true)
+  expect(accepts([1, append], [9, { keepDays: undefined }], [99, 'end'])).toBe(true)
+  expect(accepts([3, append], [9, { keepDays: undefined }], [99, 'end'])).toBe(false)
 })

@@ -1,6 +1,6 @@
 /**
  * Bodies that a trail lacks because they were erased. An erased body is zeros. It is accepted if a later command on the log
- * erased its key, or the subject of its envelope; otherwise it is missing, and that is a problem.
+ * erased its key, or the subject of its envelope, or if its retention is over. Otherwise it is missing, and that is a problem.
  *
  * Erasing an envelope covers all bodies under it, including those after the erasure: bodies of rejected commands, of the
  * rest of the batch (rules 3), and of a group that got the envelope later and was merged with the one that erased it.
@@ -12,17 +12,18 @@ import { decode, DecodeError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   commandArguments,
+  expiryTime,
   keyEnvelope,
   suites,
   verdicts,
   type CommandArguments,
   type CommandBundle,
-  type KeyOperation,
   type ListedErasures,
 } from '@cipherlog/format'
 import { envelopeOperation, eraseOperation, rewrapIn } from '@cipherlog/machine'
 import { checkOperation } from '@cipherlog/registry'
 import { type Remarks } from './report.ts'
+import { RetentionPeriods } from './retention-periods.ts'
 
 interface Position {
   readonly generation: number
@@ -32,11 +33,9 @@ interface Position {
 
 interface MissingBody extends Position {
   readonly namespace: string
-  /**
-   * The body may expire without being replaced: it belongs to a record without a name, a deletion, a rejected command, or
-   * a value with an expiry.
-   */
-  readonly canExpire: boolean
+  readonly writtenAt: number
+  /** The log time of its expiry, or of the first replacement that has been read. Infinity if there is neither. */
+  endedAt: number
   readonly key: string | undefined
   readonly envelope: string | undefined
 }
@@ -47,10 +46,11 @@ export class ErasedBodies {
   readonly #missing: MissingBody[] = []
   /** The newest erasure of each key and of each subject. */
   readonly #erasures = new Map<string, Position>()
-  /** Namespaces that have, or once had, a retention limit. */
-  readonly #withRetention = new Set<string>()
-  /** The newest command on each key that has a missing body. */
-  readonly #newest = new Map<string, Position | undefined>()
+  readonly retention = new RetentionPeriods()
+  /** By key: the missing values whose replacement has not been read yet. */
+  readonly #unreplaced = new Map<string, MissingBody[]>()
+  /** The first write of each key in the trail that is read before older ones. */
+  readonly #firstWrites = new Map<string, Position & { readonly logTime: number }>()
   /** Subjects by the ids of their envelopes. */
   readonly #subjects = new Map<string, string>()
   /** Where each envelope with a subject was first put on a log. */
@@ -74,13 +74,6 @@ export class ErasedBodies {
     })
   }
 
-  /** Records a key event. */
-  seeEvent(operation: KeyOperation): void {
-    if (operation.type === 'setRetention') this.#withRetention.add(operation.namespace)
-    if (operation.type === 'createNamespace' && operation.retention !== undefined)
-      this.#withRetention.add(operation.name)
-  }
-
   /** Records the end of a batch. The erasure of a subject covers all envelopes before the end of its batch. */
   seeBatchEnd(leaf: number): void {
     for (const subject of this.#erasedInBatch) {
@@ -91,28 +84,32 @@ export class ErasedBodies {
   }
 
   /** @param zeroed - the result of `zeroedCommands`. */
-  see(leaf: number, { generation, heads }: CommandBundle, decided: readonly number[], zeroed: readonly number[]): void {
+  see(
+    leaf: number,
+    { generation, heads }: CommandBundle,
+    decided: readonly number[],
+    zeroed: readonly number[],
+    logTime: number,
+  ): void {
     this.#generation = generation
+    this.retention.seeTime(logTime)
     for (const command of zeroed) {
       const { namespace, op, key, envelope, args } = heads[command]!
-      const expires = args !== undefined && argumentsIn(args)?.expiry !== undefined
-      this.#missing.push({
-        ...{ generation, leaf, command, namespace },
-        canExpire: key === undefined || op === 'delete' || expires || decided[command] !== verdicts.applied,
+      const isValue = key !== undefined && op !== 'delete' && decided[command] === verdicts.applied
+      const expiry = args && argumentsIn(args)?.expiry
+      const missing = {
+        ...{ generation, leaf, command, namespace, writtenAt: logTime },
+        endedAt: !isValue ? logTime : expiry === undefined ? Infinity : expiryTime(expiry, logTime),
         key: key && keyName(namespace, key),
         envelope: envelope && toHex(envelope),
-      })
-      const onKey = key && keyName(namespace, key)
-      if (onKey !== undefined && !this.#newest.has(onKey)) this.#newest.set(onKey, undefined)
+      }
+      this.#missing.push(missing)
+      if (isValue) this.#unreplaced.set(missing.key!, [...(this.#unreplaced.get(missing.key!) ?? []), missing])
     }
     for (const [command, { op, namespace, key, args, keyset, suite }] of heads.entries()) {
       // A check replaces no value, so it explains no missing body.
       if (suite !== suites.hpkeXwing || decided[command] !== verdicts.applied || op === checkOperation) continue
-      const onKey = key && keyName(namespace, key)
-      if (onKey !== undefined && (this.isBeforeOlderTrails || this.#newest.has(onKey))) {
-        const [before, position] = [this.#newest.get(onKey), { generation, leaf, command }]
-        if (before === undefined || isBefore(before, position)) this.#newest.set(onKey, position)
-      }
+      if (key !== undefined) this.#seeWrite(keyName(namespace, key), { generation, leaf, command, logTime })
       if (op === envelopeOperation && args !== undefined) {
         const subject = rewrapIn({ args }) === undefined ? decode(keyEnvelope, args).subject : undefined
         if (subject === undefined) continue
@@ -132,12 +129,23 @@ export class ErasedBodies {
     }
   }
 
+  #seeWrite(key: string, write: Position & { readonly logTime: number }): void {
+    if (this.isBeforeOlderTrails && !this.#firstWrites.has(key)) this.#firstWrites.set(key, write)
+    const values = this.#unreplaced.get(key)
+    if (values === undefined) return
+    for (const value of values) if (isBefore(value, write)) value.endedAt = Math.min(value.endedAt, write.logTime)
+    const later = values.filter((value) => !isBefore(value, write))
+    if (later.length === 0) this.#unreplaced.delete(key)
+    else this.#unreplaced.set(key, later)
+  }
+
   /**
    * Reports what was erased, and what is missing without an erasure.
    * @param lacksTrails - trails that may hold erasures were not read.
+   * @param hasGroups - the cluster has many logs.
    * @returns the number of erased bodies.
    */
-  finish(remarks: Remarks, lacksTrails: boolean): number {
+  finish(remarks: Remarks, lacksTrails: boolean, hasGroups = false): number {
     let [erased, expired] = [0, 0]
     for (const missing of this.#missing) {
       const subject = missing.envelope === undefined ? undefined : this.#subjects.get(missing.envelope)
@@ -148,18 +156,19 @@ export class ErasedBodies {
         this.#isListed(since, undefined, subject) ||
         this.#isErasedAfter(missing, missing.key) ||
         this.#isErasedAfter(since, subject)
-      const { generation, leaf, command, namespace, canExpire } = missing
-      const newest = missing.key === undefined ? undefined : this.#newest.get(missing.key)
-      const isReplaced = canExpire || (newest !== undefined && isBefore(missing, newest))
+      const { generation, leaf, command, namespace, writtenAt } = missing
+      const write = missing.key === undefined ? undefined : this.#firstWrites.get(missing.key)
+      const endedAt = Math.min(missing.endedAt, write && isBefore(missing, write) ? write.logTime : Infinity)
       // No two logs of a cluster have the same generation.
       const where = generation === 0 ? `leaf ${leaf}` : `generation ${generation}, leaf ${leaf}`
       if (isErased) erased++
-      else if (this.#withRetention.has(namespace) && isReplaced) expired++
+      else if (this.retention.allowsDrop(namespace, { writtenAt, endedAt }, hasGroups)) expired++
       else if (lacksTrails) {
         const message = `The ciphertext of command ${command} is gone. The trail of another group may hold its erasure.`
         remarks.finding('erased', where, message)
       } else {
-        const message = `The ciphertext of command ${command} does not have the digest that its writer signed (it is all zeros, but no erasure is on the log).`
+        const early = this.retention.hasLimit(namespace) ? `, and ${namespace} should still keep it` : ''
+        const message = `The ciphertext of command ${command} does not have the digest that its writer signed (it is all zeros, but no erasure is on the log${early}).`
         remarks.problem('ERR_AUDIT_BODY', where, message)
       }
     }

@@ -55,23 +55,24 @@ export function checkLeaf(leaf: TrailLeaf, tally: Tally, remarks: Remarks): { ki
   const kind = kindOf(leaf.record)
   remarks.attempt(where, () => {
     if (kind === leafKinds.batchRecord) {
-      decode(batchRecord, leaf.record)
+      tally.erased.retention.seeBatch(decode(batchRecord, leaf.record))
       tally.erased.seeBatchEnd(leaf.index)
       if (leaf.signed.length > 0)
         throw digestError('Batch records are not signed, but the pack has signed bytes for this one.')
       checkNoBody(leaf)
       return
     }
-    const { digest, verdicts } = decode(leafRecord, leaf.record)
+    const { digest, verdicts, logTime } = decode(leafRecord, leaf.record)
     for (const verdict of (kind === leafKinds.commandBundle && verdicts) || [])
       count(tally.verdicts, verdictName(verdict))
     if (!equalBytes(digest, sha256(leaf.signed))) {
       throw digestError('The signed bytes in the pack do not have the digest in the leaf record.')
     }
-    if (kind === leafKinds.commandBundle) checkBodies(leaf, verdicts ?? [], tally.erased)
+    if (kind === leafKinds.commandBundle) checkBodies(leaf, verdicts ?? [], logTime, tally.erased)
     else checkNoBody(leaf)
     // A malformed event could hide a change of cosigners.
-    if (kind === leafKinds.keyEvent) tally.erased.seeEvent(decodeKeyEvent(leaf.signed).event.operation)
+    if (kind === leafKinds.keyEvent)
+      tally.erased.retention.seeEvent(decodeKeyEvent(leaf.signed).event.operation, logTime)
   })
   count(tally.leaves, kindNames[kind] ?? `kind ${kind}`)
   return { kind, sound: remarks.problemCount === before }
@@ -91,12 +92,17 @@ export function announcedBodyBytes(signed: Uint8Array): number {
   return heads.reduce((sum, { ciphertext, proof }) => sum + (ciphertext?.bytes ?? 0) + (proof?.bytes ?? 0), 0)
 }
 
-function checkBodies({ index, signed, body }: TrailLeaf, decided: readonly number[], erased: ErasedBodies): void {
+function checkBodies(
+  { index, signed, body }: TrailLeaf,
+  decided: readonly number[],
+  logTime: number,
+  erased: ErasedBodies,
+): void {
   const bundle = decode(commandBundle, decode(signedCommandBundle, signed)[0])
   const { heads } = bundle
   const bodies = body && splitBodies(heads, body, ['ciphertext', 'proof'])
   const zeroed = bodies === undefined ? [] : zeroedCommands(heads, bodies)
-  erased.see(index, bundle, decided, zeroed)
+  erased.see(index, bundle, decided, zeroed, logTime)
   if (bodies === undefined) return
   for (const command of zeroed) {
     bodies[command] = keepsProof(heads[command]!, decided[command]) ? { proof: bodies[command]!.proof } : {}

@@ -122,6 +122,7 @@ export {
   pollsSince,
   announcedBackupsSince,
   rekeySince,
+  retentionFromEndSince,
   rulesVersionMax,
   retentionSince,
   snapshotsByBytesSince,

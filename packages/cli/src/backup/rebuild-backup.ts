@@ -73,6 +73,7 @@ export async function replayBackup(
       wrapsOf: backup.wrapsOf,
       olderGenerations: backup.olderTrails.map(({ path }) => trailDirectory(path)),
       groups: backup.groupTrails.map(({ path }) => trailDirectory(path)),
+      now: Date.now,
       onProgress,
       only,
     })

@@ -1,7 +1,7 @@
 /**
  * Retention in namespaces that do not keep everything (rules 3). The body of a value is outdated once the retention
- * period has passed since it was written, and the value was replaced, was deleted or has expired. A record of the
- * machine `log` is outdated after that period alone. Each replica drops such bodies at its own pace. No verdict depends
+ * period has passed since the value was replaced, was deleted or expired. A record of the machine `log` is outdated
+ * once that period has passed since it was written. Each replica drops such bodies at its own pace. No verdict depends
  * on that, so the state does not record it.
  *
  * Invariant: the newest value of a name is never outdated.
@@ -64,8 +64,32 @@ export class Retention {
       .flatMap(({ name, retention }) => (retention?.keepMs === undefined ? [] : name))
   }
 
+  /** The retention periods of the namespaces that keep values for a while after their end, by name. */
+  get periodsOfValues(): ReadonlyMap<string, number> {
+    const namespaces = this.#context.registry.namespaces().filter(({ machine }) => machine === 'kv')
+    return new Map(namespaces.flatMap(({ name, retention }) => (retention?.keepMs ? [[name, retention.keepMs]] : [])))
+  }
+
   /**
-   * Commands of this log, or of a predecessor, whose bodies are outdated now.
+   * How long a command's body stays after the end of its value. Only the trail shows when that was. Undefined if the
+   * command has no name, if its body goes at once or never, or if another group decides about it.
+   */
+  keepMsAfterEnd(head: CommandHead, generation: number): number | undefined {
+    const keepMs = this.#keepMs(head)
+    return countsFromEnd(head, keepMs) && this.#knows(head, generation) ? keepMs : undefined
+  }
+
+  /** Whether the state has another value for a command's key, or none. */
+  isReplaced(
+    leaf: number,
+    { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>,
+    command: number,
+  ): boolean {
+    return this.#isReplaced(heads[command]!, { generation, leaf, command })
+  }
+
+  /**
+   * Commands of this log, or of a predecessor, whose bodies are outdated now, among those with a {@link keepMs}.
    * @param ageMs - log time since the bundle was applied.
    */
   outdated(leaf: number, { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>, ageMs: number): number[] {
@@ -87,8 +111,13 @@ export class Retention {
     return kept !== undefined && rangeContains(kept, routingKeyOf(namespace, key))
   }
 
-  /** The retention period of a command's body; undefined if it is kept forever. */
+  /** How long a command's body stays after its write; undefined if it is kept forever, or counts from its end. */
   keepMs(head: CommandHead): number | undefined {
+    const keepMs = this.#keepMs(head)
+    return countsFromEnd(head, keepMs) ? undefined : keepMs
+  }
+
+  #keepMs(head: CommandHead): number | undefined {
     return this.#definition(head)?.retention?.keepMs
   }
 
@@ -115,6 +144,8 @@ export class Retention {
     return generation !== at.generation || leaf !== at.leaf || command !== at.command
   }
 }
+
+const countsFromEnd = ({ key }: CommandHead, keepMs = 0): boolean => key !== undefined && keepMs > 0
 
 /** First bytes of the keys of values, of idempotency keys, of answers to requests to decide, and of decisions. */
 const [values, keyUses, decideAnswers, decisions] = [0x6b, 0x69, 0x77, 0x78]

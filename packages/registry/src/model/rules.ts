@@ -83,7 +83,10 @@ export const announcedBackupsSince = 4
 /** First rules under which amounts can be proven without a set-up. */
 export const rangeProofsSince = 4
 
-/** The circuits that those rules accept in every cluster. They have no keys, so no log lists them. */
+/** First rules that only software knows which counts retention from the end of a value, and not from its write. */
+export const retentionFromEndSince = 5
+
+/** The circuits that rules with range proofs accept in every cluster. They have no keys, so no log lists them. */
 export const rangeCircuits: readonly string[] = ['range-32', 'range-16']
 
 /** Whether the rules accept a circuit that needs no key. */

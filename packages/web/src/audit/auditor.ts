@@ -153,6 +153,7 @@ export class Auditor implements AuditThread {
       for (const { generation, source } of olderGenerations) logs.open(`generation ${generation}`, source)
       for (const { id, source } of groups) logs.open(`group ${id}`, source)
       const report = await auditTrail(trail, {
+        now: Date.now,
         trustPolicy,
         verifier: await this.#verifier,
         ...(signatures && { signatures }),

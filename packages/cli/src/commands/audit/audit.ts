@@ -88,6 +88,7 @@ export function addAudit(program: CliCommand): void {
       const verifier = await createWorkerVerifier({ threads: Math.min(8, availableParallelism()) })
       try {
         const report = await auditTrail(found.trail, {
+          now: Date.now,
           trustPolicy,
           verifier,
           earlier,

@@ -79,10 +79,11 @@ choice is permanent.
 
 const aboutKeep = `
 Retention (--keep) lets replicas drop old content in the background. With 30d,
-they drop replaced or deleted values, and the records of a log, after 30 days.
-With newest, they keep only the newest value of each name. Command headers and
-signatures stay, so the log can still be audited. Copies such as older backups
-are not affected. \`cipherlog namespaces keep\` changes the retention later.
+they drop a value 30 days after its replacement, deletion or expiry, and a
+record of a log 30 days after its write. With newest, they keep only the newest
+value of each name. Command headers and signatures stay, so the log can still
+be audited. Copies such as older backups are not affected.
+\`cipherlog namespaces keep\` changes the retention later.
 `
 
 /** Parses a retention: a duration, `newest` or `all`. Returns undefined for `all`. */

@@ -1,5 +1,6 @@
 /**
- * Drops the bodies whose retention has expired (machine/src/state/retention.ts), in the background.
+ * Drops the bodies whose retention has expired (machine/src/state/retention.ts), in the background. Values that stay
+ * for a while after their end are left to value-sweep.ts.
  *
  * Each pack of 256 leaves is scanned once, soon after the kept snapshots have passed it, and the bytes of the bodies
  * that must stay are counted. When that count has doubled since the last round, or enough time has passed, a new round
@@ -18,14 +19,14 @@ import { type Ledger } from '@cipherlog/machine'
 import { zeroedInLeaf, type ErasedBodies, type TrailStore } from '@cipherlog/storage'
 import { readLeaf } from '../read/trail-leaves.ts'
 
-const packLeaves = 256
+export const packLeaves = 256
 /** The number of packs whose bodies are dropped together. Each drop waits for a checkpoint. */
 const packsAtOnce = 16
 /**
  * The number of leaves that are read concurrently. Read one by one, they would be dropped more slowly than a busy node
  * appends them.
  */
-const leavesAtOnce = 32
+export const leavesAtOnce = 32
 /** A round begins when the kept bytes exceed twice those of the last round by this amount. */
 const keptBytesMin = 16 * 1024 * 1024
 /** After this fraction of the shortest retention time a round begins anyway, and a snapshot is requested. */
@@ -37,7 +38,7 @@ const roundMsNewest = 86_400_000
 const pauseTicks = 10
 
 export interface SweptLog {
-  readonly ledger: Pick<Ledger, 'retention' | 'treeSize' | 'logTime' | 'successors'>
+  readonly ledger: Pick<Ledger, 'retention' | 'erasures' | 'treeSize' | 'logTime' | 'successors'>
   readonly trail: TrailStore
   /** The trail is that of an earlier log, whose last pack never fills. */
   readonly isEnded?: boolean
@@ -102,11 +103,7 @@ export class RetentionSweep {
     this.#working = step
       ?.catch((error: unknown) => {
         this.#found = undefined
-        // The trail was closed for a snapshot, or its archive does not answer: a later tick continues.
-        const isTransient = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE'].includes(
-          errorCode(error) ?? '',
-        )
-        if (!this.#stopped && !isTransient) this.#options.onFatal(error)
+        if (!this.#stopped && !isTransient(error)) this.#options.onFatal(error)
       })
       .finally(() => (this.#working = undefined))
   }
@@ -125,7 +122,7 @@ export class RetentionSweep {
     if (this.#found !== undefined) {
       return replica.status().publishedSize < this.#found.size ? undefined : this.#drop(this.#found)
     }
-    const end = this.#end
+    const end = changeablePacks(this.#log)
     if (end > this.#next) this.#unseen.push({ from: this.#next, to: end })
     this.#next = Math.max(this.#next, end)
     const { from, to } = this.#unseen.at(-1) ?? { from: 0, to: 0 }
@@ -150,16 +147,6 @@ export class RetentionSweep {
     this.#found = undefined
   }
 
-  /**
-   * The first pack that must not be changed yet: snapshots contain the last leaves before them, with equal bytes on all
-   * replicas.
-   */
-  get #end(): number {
-    if (this.#log.isEnded === true) return Math.ceil(this.#log.trail.size / packLeaves)
-    const { oldestTreeSize } = this.#log.ownSnapshots
-    return oldestTreeSize === 0 ? 0 : trailFromOf(oldestTreeSize) / packLeaves
-  }
-
   #isRoundDue(keepMs: number): boolean {
     if (this.#keptBytes > 2 * this.#keptAfterRound + keptBytesMin) return true
     return this.#kept.size > 0 && this.#log.ledger.logTime > this.#roundAt + waitMs(keepMs)
@@ -169,7 +156,7 @@ export class RetentionSweep {
   #isSnapshotDue(keepMs: number): boolean {
     const { treeSize, logTime } = this.#log.ledger
     if (this.#log.isEnded === true) return false
-    return treeSize >= (this.#end + 2) * packLeaves && logTime > this.#requestedAt + waitMs(keepMs)
+    return treeSize >= (changeablePacks(this.#log) + 2) * packLeaves && logTime > this.#requestedAt + waitMs(keepMs)
   }
 
   async #requestSnapshot(): Promise<void> {
@@ -235,4 +222,20 @@ export class RetentionSweep {
   }
 }
 
-const waitMs = (keepMs: number): number => (keepMs === 0 ? roundMsNewest : Math.max(roundMsMin, keepMs * roundShare))
+export const waitMs = (keepMs: number): number =>
+  keepMs === 0 ? roundMsNewest : Math.max(roundMsMin, keepMs * roundShare)
+
+/**
+ * The first pack that must not be changed yet: snapshots contain the last leaves before them, with equal bytes on all
+ * replicas.
+ */
+export function changeablePacks({ isEnded, trail, ownSnapshots }: SweptLog): number {
+  if (isEnded === true) return Math.ceil(trail.size / packLeaves)
+  const { oldestTreeSize } = ownSnapshots
+  return oldestTreeSize === 0 ? 0 : trailFromOf(oldestTreeSize) / packLeaves
+}
+
+/** The trail was closed for a snapshot, or its archive does not answer: a later tick continues. */
+export function isTransient(error: unknown): boolean {
+  return ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE'].includes(errorCode(error) ?? '')
+}

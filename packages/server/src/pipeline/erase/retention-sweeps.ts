@@ -5,9 +5,12 @@
 import { type TrailStore } from '@cipherlog/storage'
 import { type TrailsByGeneration } from '../read/ended-logs.ts'
 import { RetentionSweep, type RetentionSweepOptions, type SweptLog } from './retention-sweep.ts'
+import { ValueSweep } from './value-sweep.ts'
 
 /** Ticks between two checks for the trails of predecessors. */
 const lookTicks = 100
+/** Ticks between two checks whether values are due. */
+const valueTicks = 10
 
 interface SweptLogs extends SweptLog {
   readonly olderTrails: TrailsByGeneration
@@ -18,23 +21,32 @@ export class RetentionSweeps {
   readonly #options: RetentionSweepOptions
   readonly #own: RetentionSweep
   readonly #older = new Map<TrailStore, RetentionSweep>()
+  readonly #values: ValueSweep
   #ticks = 0
 
   constructor(log: SweptLogs, options: RetentionSweepOptions) {
     this.#log = log
     this.#options = options
     this.#own = new RetentionSweep(log, options)
+    this.#values = new ValueSweep(log, { onFatal: options.onFatal, olderTrails: () => this.#olderTrails() })
   }
 
   tick(): void {
     this.#own.tick()
     for (const sweep of this.#older.values()) sweep.tick()
+    if (this.#ticks % valueTicks === 0) void this.#values.tick()
     if (this.#ticks++ % lookTicks === 0 && this.#log.ledger.retention.keepMsMin !== undefined) this.#look()
   }
 
-  #look(): void {
+  /** Oldest first. */
+  #olderTrails(): TrailStore[] {
     const { olderTrails } = this.#log
-    const trails = new Set([...olderTrails.keys()].flatMap((generation) => olderTrails.get(generation) ?? []))
+    const generations = [...new Set(olderTrails.keys())].sort((a, b) => a - b)
+    return generations.flatMap((generation) => olderTrails.get(generation) ?? [])
+  }
+
+  #look(): void {
+    const trails = new Set(this.#olderTrails())
     for (const trail of trails) {
       if (!this.#older.has(trail)) this.#older.set(trail, new RetentionSweep(endedLog(this.#log, trail), this.#options))
     }
@@ -47,7 +59,7 @@ export class RetentionSweeps {
 
   /** Resolves when no trail is used any more. */
   async stop(): Promise<void> {
-    await Promise.all([this.#own, ...this.#older.values()].map((sweep) => sweep.stop()))
+    await Promise.all([this.#own, this.#values, ...this.#older.values()].map((sweep) => sweep.stop()))
   }
 }
 
