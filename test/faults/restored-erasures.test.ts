@@ -76,7 +76,8 @@ test('what was erased after the backup, and only that, stays erased', async () =
 
   // Without the old nodes nobody can say it, but for the exported list.
   expect((await cipherlog('down')).code).toBe(0)
-  await rename(join(cluster.directory, 'nodes'), join(cluster.directory, 'lost'))
+  for (const name of ['nodes', 'nodes.0'])
+    await rename(join(cluster.directory, name), join(cluster.directory, `lost-${name}`))
   const told = await cipherlog('restore', backup, '--nodes', '1', '--erasures', list)
   expect([told.code, told.err]).toEqual([0, expect.not.stringContaining('No node here can say')])
   expect(await valuesNow()).toEqual(left)

@@ -91,8 +91,8 @@ test('a backup is whole while others write, and the next one fetches only what i
   expect([third.removed, await backupsIn(folder)]).toEqual([[first.path], [third.path, second.path]])
   expect([await backupAt(folder), await newerThan(second.path), await newerThan(third.path)]).toEqual([
     third.path,
-    third.path,
-    undefined,
+    [third.path],
+    [],
   ])
 })
 

@@ -97,7 +97,7 @@ export {
   type OperatorSigner,
   type SigningRole,
 } from './model/operator-signatures.ts'
-export { isSameOperators, type OperatorSet } from './events/operator-sets.ts'
+export { checkEventSignatures, isSameOperators, type OperatorSet } from './events/operator-sets.ts'
 export {
   assembleQuarantine,
   buildQuarantine,

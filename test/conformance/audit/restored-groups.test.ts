@@ -147,8 +147,14 @@ test('a group that begins anew has nothing of what was erased since, also if tha
     })
     const { entries } = root.ledger.directory!
     const policy = { ...trustPolicy, cluster: cluster.id }
-    const erasedFrom = () => Promise.resolve([nameOf('a'), ...others, nameOf('c')])
-    const anew = await rebuildGroup(entries[1]!, entries, { copy, trustPolicy: policy, peerId: idOf('r1'), erasedFrom })
+    const erasedAfter = () => Promise.resolve([nameOf('a'), ...others, nameOf('c')])
+    const anew = await rebuildGroup(entries[1]!, entries, {
+      copy,
+      trustPolicy: policy,
+      peerId: idOf('r1'),
+      isBackup: false,
+      erasedAfter,
+    })
     expect(anew.operations.map(({ type }) => type)).toEqual(['listErasures', 'listErasures', 'restoreGroup'])
     const { ledger, closed } = anew.group.started
     const has = ['a', 'b', 'c'].map((name) => ledger.reads.value('orders', nameOf(name).name.key) !== undefined)

@@ -18,7 +18,7 @@ export interface DecryptOptions {
   readonly scratch: string
   /** Paths of files that are needed; default: all. */
   readonly wanted?: (path: string) => boolean
-  /** True: a damaged backup counts as an empty folder. */
+  /** True: a backup that is damaged, or encrypted to another key, counts as a folder without a trail. */
   readonly mayBeDamaged?: boolean
 }
 
@@ -32,6 +32,7 @@ export async function withDecrypted<T>(
   use: (folder: string) => Promise<T>,
 ): Promise<T> {
   if (!(await isEncrypted(backup))) return use(backup)
+  if (identity === undefined && mayBeDamaged) return use(backup)
   if (identity === undefined) throw await needsIdentity(backup)
   await mkdir(scratch, { recursive: true })
   const copy = await mkdtemp(join(scratch, 'decrypted-'))
@@ -39,7 +40,7 @@ export async function withDecrypted<T>(
     try {
       await decryptTo(copy, backup, identity, wanted)
     } catch (error) {
-      if (!mayBeDamaged || errorCode(error) !== 'ERR_BACKUP_FOLDER') throw error
+      if (!mayBeDamaged || !['ERR_BACKUP_FOLDER', 'ERR_KEY_MISSING'].includes(errorCode(error) ?? '')) throw error
       // Removes the partial copy, which could be mistaken for a complete one.
       await rm(copy, { recursive: true })
       await mkdir(copy, { mode: 0o700 })

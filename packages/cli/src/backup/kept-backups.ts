@@ -31,10 +31,10 @@ export async function backupAt(path: string): Promise<string> {
 const isBackup = (folder: string): boolean =>
   existsSync(join(folder, 'genesis.cbor')) || existsSync(join(folder, manifestName))
 
-/** The newest of the backups beside this one, if it is newer. */
-export async function newerThan(backup: string): Promise<string | undefined> {
-  const [newest] = namePattern.test(basename(backup)) ? await backupsIn(dirname(backup)) : []
-  return newest !== undefined && newest > backup ? newest : undefined
+/** The newer backups beside this one, the newest first. */
+export async function newerThan(backup: string): Promise<string[]> {
+  const beside = namePattern.test(basename(backup)) ? await backupsIn(dirname(backup)) : []
+  return beside.filter((other) => other > backup)
 }
 
 /** Makes a single backup: it appears complete or not at all. One command at a time does this for a folder. */

@@ -1,12 +1,14 @@
 /**
  * Lists of erasures, which a restore from an older backup must repeat. Their names are blinded, as on the log. A line
  * is `name`, namespace and key, or `subject` and its bytes, in hex, followed by the position of the erasure:
- * origin#leaf.
+ * origin#leaf. A line `event` has a signed key event in base64 and its position, and a line `end` says how far a log was
+ * searched: origin#size and the log time there.
  */
 import type { BlindedErasures } from '@cipherlog/client'
-import { encode, fromHex, toHex } from '@cipherlog/core'
+import { encode, errorCode, fromBase64, fromHex, toBase64, toHex } from '@cipherlog/core'
 import { listedErasures, listedErasuresBytesMax, type ListedErasures } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
+import { decodeKeyEvent } from '@cipherlog/registry'
 import { UsageError } from '../exit-codes.ts'
 
 /** One name or one subject. */
@@ -15,12 +17,67 @@ export interface Erasure {
   readonly subject?: Uint8Array
   /** Absent in a list that was written by hand: the erasure is newer than any backup. */
   readonly position?: { readonly origin: string; readonly leaf: number }
+  /** In milliseconds. Only trails have it. */
+  readonly logTime?: number
 }
+
+export interface ListedEvent {
+  readonly signed: Uint8Array
+  readonly position: NonNullable<Erasure['position']>
+}
+
+/** What a search of logs has found. */
+export interface Changes {
+  readonly erasures: readonly Erasure[]
+  readonly events: readonly ListedEvent[]
+  /** The logs that were searched. */
+  readonly ends: readonly { readonly origin: string; readonly size: number; readonly logTime: number }[]
+}
+
+export const joinChanges = (all: readonly Changes[]): Changes => ({
+  erasures: all.flatMap(({ erasures }) => erasures),
+  events: all.flatMap(({ events }) => events),
+  ends: all.flatMap(({ ends }) => ends),
+})
+
+export const generationOf = (origin: string): number => Number(origin.slice(origin.lastIndexOf('/') + 1))
 
 const hex = '((?:[0-9a-f]{2}){1,512})'
 const position = '(?: (\\S{1,256})#(0|[1-9][0-9]{0,14}))?'
 const namePattern = new RegExp(`^name (\\S+) ${hex}${position}$`)
 const subjectPattern = new RegExp(`^subject ${hex}${position}$`)
+const logPosition = '(\\S{1,256}/[0-9]{1,15})#(0|[1-9][0-9]{0,14})'
+const eventPattern = new RegExp(`^event (\\S+) ${logPosition}$`)
+const endPattern = new RegExp(`^end ${logPosition} ([0-9]{1,15})$`)
+
+export function formatChanges({ erasures, events, ends }: Changes): string {
+  const lines = [
+    ...events.map(({ signed, position: at }) => `event ${toBase64(signed)} ${at.origin}#${at.leaf}\n`),
+    ...ends.map(({ origin, size, logTime }) => `end ${origin}#${size} ${logTime}\n`),
+  ]
+  return formatErasures(erasures) + [...new Set(lines)].join('')
+}
+
+/** @throws UsageError that names the first line that is malformed. */
+export function parseChanges(text: string): Changes {
+  const events: ListedEvent[] = []
+  const ends: Changes['ends'][number][] = []
+  for (const [i, line] of text.split(/\r?\n/).entries()) {
+    const [event, end] = [eventPattern.exec(line), endPattern.exec(line)]
+    if (end !== null) ends.push({ origin: end[1]!, size: Number(end[2]), logTime: Number(end[3]) })
+    if (event === null) continue
+    try {
+      const { signed } = decodeKeyEvent(fromBase64(event[1]!))
+      events.push({ signed, position: { origin: event[2]!, leaf: Number(event[3]) } })
+    } catch (error) {
+      throw errorCode(error) === undefined ? error : malformed(i)
+    }
+  }
+  return { erasures: parseErasures(text), events, ends }
+}
+
+const malformed = (line: number): UsageError =>
+  new UsageError(`Line ${line + 1} is not part of a list of erasures as \`cipherlog erase --export\` writes it.`)
 
 /** A line for each erasure. */
 export function formatErasures(erasures: readonly Erasure[]): string {
@@ -41,8 +98,8 @@ export function parseErasures(text: string): Erasure[] {
       return [{ name: { namespace: name[1]!, key: fromHex(name[2]!) }, ...positionOf(name[3], name[4]) }]
     }
     if (subject !== null) return [{ subject: fromHex(subject[1]!), ...positionOf(subject[2], subject[3]) }]
-    if (line.trim() === '') return []
-    throw new UsageError(`Line ${i + 1} is not part of a list of erasures as \`cipherlog erase --export\` writes it.`)
+    if (line.trim() === '' || eventPattern.test(line) || endPattern.test(line)) return []
+    throw malformed(i)
   })
 }
 

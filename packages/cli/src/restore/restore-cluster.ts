@@ -1,13 +1,13 @@
 /**
  * Restores a cluster from a backup as its next generation (docs/operating/restore.md). It audits the
  * backup, rebuilds its state, lets the operators sign a group start, and creates new nodes with keys that have
- * signed nothing.
+ * signed nothing. It repeats the erasures and revocations that came after the backup before the nodes get their addresses.
  *
  * Files of the old nodes are moved away and never used again, because their keys may have signed data that the backup
  * lacks.
  */
 import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { copyFile, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { AuditProgress, RebuiltGroup } from '@cipherlog/audit'
 import { openKeyringFile } from '@cipherlog/client'
@@ -16,7 +16,6 @@ import { roles, type KeyQuorum, type NodeKeys } from '@cipherlog/format'
 import { Ledger, takeRootRegistry, type LedgerOptions, type State } from '@cipherlog/machine'
 import {
   buildGroupStart,
-  erasuresSince,
   majorityOf,
   possessionOf,
   signersOf,
@@ -39,16 +38,20 @@ import { openedBackupAt } from '../backup/decrypted-backup.ts'
 import { ownMachines } from '../backup/own-machines.ts'
 import { policyOf, rebuildBackup } from '../backup/rebuild-backup.ts'
 import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
-import { erasedByNodes, erasedBySource, originOfTrail, type EndOf } from './erased-since.ts'
-import { fitting, formatErasures, roomBeside, type Erasure } from './erasure-list.ts'
-import { UsageError } from '../exit-codes.ts'
-import { clusterFiles, hostDirectory, listNodes, nodeFiles } from '../cluster/layout.ts'
-import { apiUrl, peersAddress, writeHostFolder, writeNodeFiles } from '../cluster/node-files.ts'
-import { formatProfile, type Profile } from '@cipherlog/client/profile'
+import { stopRunning } from '../cluster/processes/pid-file.ts'
+import { originOfTrail, type EndOf } from './changes-since.ts'
+import { lostChanges, type LostChanges, type SearchOptions } from './lost-changes.ts'
+import { lostEvents } from './revocations/lost-events.ts'
+import { planRevocations } from './revocations/plan.ts'
+import { hasWork, repeatOnNodes, skipRevocations, type Outcome } from './revocations/repeat.ts'
+import { fitting, formatErasures, roomBeside } from './erasure-list.ts'
+import { clusterFiles, hostDirectory, listNodes, nodeFiles, type NodeFiles } from '../cluster/layout.ts'
+import { apiUrl, peersAddress, writeEndpoints, writeHostFolder, writeNodeFiles } from '../cluster/node-files.ts'
+import type { Profile } from '@cipherlog/client/profile'
 import { readTrustPolicy, unlessMissing } from '../files.ts'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
 
-export interface RestoreOptions {
+export interface RestoreOptions extends SearchOptions {
   /** Folder of the backup. */
   readonly backup: string
   /** Replicas of the new generation. */
@@ -60,18 +63,12 @@ export interface RestoreOptions {
   readonly onProgress: (progress: AuditProgress) => void
   /** Default: the one after all that this cluster ever had. */
   readonly generation?: number
-  /** Exported lists of erasures, and folders of newer backups or nodes that know them. */
-  readonly erasures?: readonly string[]
-  /** False: such a source may be unreadable, and then counts for nothing. Default: true. */
-  readonly areErasuresCertain?: boolean
-  /**
-   * Called if nobody can say what was erased after the backup. Nothing has changed yet, so it may throw.
-   * @param groups - empty: nothing is known at all. Else the origins of groups of which nothing is known.
-   */
-  readonly onUnknownErasures: (groups: readonly string[]) => Promise<void>
+  /** Only names the lost revocations, and does not repeat them. */
+  readonly skipRevocations?: boolean | undefined
+  readonly onStep?: (step: string) => void
 }
 
-export interface Restored {
+export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil'> {
   readonly generation: number
   /** Number of leaves in the backup. */
   readonly treeSize: number
@@ -100,6 +97,12 @@ export function operatorsOfBackup(operators: KeyQuorum, keys: readonly OperatorS
  * enough operator keys in the keyring, `ERR_PASSPHRASE`.
  */
 export async function restoreCluster(profile: Profile, options: RestoreOptions): Promise<Restored> {
+  // A restore that was killed may have left its nodes running.
+  for (const name of await readdir(profile.directory)) {
+    if (!/^restoring-\w{6}$/.test(name)) continue
+    for (const node of await listNodes(join(profile.directory, name))) await stopRunning(node)
+    await rm(join(profile.directory, name), { recursive: true })
+  }
   const scratch = await mkdtemp(join(profile.directory, 'restoring-'))
   try {
     return await restoreWith(profile, options, scratch)
@@ -118,19 +121,20 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
     ...{ name: options.backup, onProgress: options.onProgress, scratch },
     // Witnesses sign later than replicas, and a restore takes everything that the backup has.
     trustPolicy: { ...trustPolicy, witnessesRequired: 0 },
-    sources: [...(options.erasures ?? []), ...(await listNodes(profile.directory)).map((node) => node.dataDirectory)],
+    sources: [
+      ...(options.erasures ?? []),
+      ...(options.newerBackups ?? []),
+      ...(await listNodes(profile.directory)).map((node) => node.dataDirectory),
+    ],
   })
   const old = await Ledger.open(state, await ledgerOptions())
   if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
   const { registry } = old
   const signers = operatorsOfBackup(registry.operators, keyring.operators(registry.cluster))
-  const { first, rest } = fitting(
-    registry.rulesVersion < erasuresSince
-      ? []
-      : await erasuresAfter(profile, await endsOf(backup, old, groups), old, options),
-    roomBeside(policyChain),
-  )
-  const ended = options.generation === undefined ? endingGeneration(profile, old.generation) : options.generation - 1
+  const lost = await lostChanges(profile.directory, await endsOf(backup, old, groups), old, options)
+  const { first, rest } = fitting(lost.erasures, roomBeside(policyChain))
+  const plan = planRevocations(registry, lostEvents(registry, lost.events))
+  const ended = options.generation === undefined ? endingGeneration(profile, lost.generation) : options.generation - 1
   const keys = Array.from({ length: options.nodes }, () => generateNodeKeys())
   const startBytes = buildGroupStart({
     log: {
@@ -159,6 +163,19 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
   await deleteOutOfRange(ledger, state)
   const erasures = rest.length > 0 ? join(profile.directory, `erased-after-backup.${ended}`) : undefined
   if (erasures !== undefined) await writeFile(erasures, formatErasures(rest))
+  const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
+  const staged = await stageNodes(profile, keys, scratch)
+  for (const [i, { peerId }] of keys.entries()) {
+    await writeRestoredData({
+      ...{ dataDir: staged[i]!.dataDirectory, cluster: registry.cluster, peerId },
+      ...{ started: { state, leaf, closed }, olderTrails, groups: begun, groupTrails: backup.groupTrails },
+    })
+  }
+  const isRepeating = hasWork(plan) && options.skipRevocations !== true
+  if (isRepeating) options.onStep?.('Repeating the revocations …')
+  const { revocations, rotated } = isRepeating
+    ? await repeatOnNodes(plan, staged, { cluster: registry.cluster, keyring })
+    : skipRevocations(plan, registry)
   const setAside = await moveAside(nodesOf(profile), ended)
   const { hosts } = options
   // Folders of an earlier generation that were not moved to their hosts yet.
@@ -167,24 +184,15 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
     hosts === undefined
       ? await choosePorts(profile.endpoints, keys.length)
       : endpointsOn(hosts, options.basePort ?? portOf(profile))
-  const endpoints = await writeNodes(profile, keys, ports, hosts !== undefined)
-  const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
-  for (const [i, { peerId }] of keys.entries()) {
+  const endpoints = await writeNodes(profile.directory, keys, ports, hosts !== undefined)
+  for (const { number, directory } of staged) {
     const folder =
-      hosts === undefined ? nodeFiles(profile.directory, i + 1).directory : hostDirectory(profile.directory, i + 1)
-    const dataDir = join(folder, 'data')
-    const started = { state, leaf, closed }
-    await writeRestoredData({
-      dataDir,
-      cluster: registry.cluster,
-      peerId,
-      started,
-      olderTrails,
-      groups: begun,
-      groupTrails: backup.groupTrails,
-    })
+      hosts === undefined ? nodeFiles(profile.directory, number).directory : hostDirectory(profile.directory, number)
+    for (const name of await readdir(directory)) {
+      if (name === 'data' || name.endsWith('.used')) await rename(join(directory, name), join(folder, name))
+    }
   }
-  await writeFile(join(profile.directory, clusterFiles.profile), formatProfile({ ...profile, endpoints }))
+  await writeEndpoints(profile, endpoints)
   // The restore accepts the loss of everything after the backup, so this client must not stop because it saw more.
   const memorySetAside = await moveAside(profile.memoryFile, ended)
   const erased = first.names.length + first.subjects.length
@@ -196,6 +204,7 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
     memorySetAside,
     erased,
     erasures,
+    ...{ revocations, rotated, mayHaveReturned: lost.mayHaveReturned, searchedUntil: lost.searchedUntil },
   }
 }
 
@@ -224,31 +233,6 @@ export async function writeJoinerData(
   await writeRestoredData({ dataDir, cluster, peerId, started: { state, ...started }, olderTrails })
 }
 
-/**
- * Collects the erasures after the backup from the old nodes and the given sources.
- * @param endOf - where the backup ends each log.
- */
-async function erasuresAfter(
-  { directory }: Profile,
-  endOf: EndOf,
-  { registry }: Ledger,
-  { erasures: sources = [], areErasuresCertain = true, onUnknownErasures }: RestoreOptions,
-): Promise<Erasure[]> {
-  const listed: Erasure[] = []
-  let hasSource = false
-  for (const source of sources) {
-    const found = await erasedBySource(source, endOf)
-    if (found === undefined && areErasuresCertain) {
-      throw new UsageError(`${source} is neither a list of erasures nor the folder of a backup or a node.`)
-    }
-    hasSource ||= found !== undefined
-    listed.push(...(found ?? []))
-  }
-  const { erasures, isKnown, unknown } = await erasedByNodes(directory, endOf, registry)
-  if (!hasSource && (!isKnown || unknown.length > 0)) await onUnknownErasures(isKnown ? unknown : [])
-  return [...listed, ...erasures]
-}
-
 /** Logs that have ended before the backup have nothing newer. An earlier restore has listed what was lost at their ends. */
 async function endsOf(backup: Backup, { origin, treeSize }: Ledger, groups: readonly RebuiltGroup[]): Promise<EndOf> {
   const ends = new Map([[origin, treeSize]])
@@ -273,9 +257,9 @@ const nodesOf = ({ directory }: Profile): string => join(directory, 'nodes')
  * The generation that this restore ends. It is above that of the backup if the same backup was restored before, because
  * two logs must never have the same origin.
  */
-function endingGeneration(profile: Profile, ofBackup: number): number {
-  const names = [nodesOf(profile), profile.memoryFile]
-  let generation = ofBackup
+function endingGeneration(profile: Profile, newestKnown: number): number {
+  const names = [nodesOf(profile), profile.memoryFile, join(profile.directory, 'hosts')]
+  let generation = newestKnown
   while (names.some((name) => existsSync(`${name}.${generation}`))) generation += 1
   return generation
 }
@@ -304,15 +288,24 @@ async function choosePorts(endpoints: readonly string[], count: number): Promise
 /** The port at which clients look for the cluster. */
 const portOf = ({ endpoints }: Profile): number | undefined => Number(new URL(endpoints[0]!).port) || undefined
 
+/** Writes the files of the new nodes into a scratch folder, with ports at which no client looks for the cluster. */
+async function stageNodes(profile: Profile, keys: readonly NodeKeys[], scratch: string): Promise<NodeFiles[]> {
+  const known = profile.endpoints.map((endpoint) => Number(new URL(endpoint).port))
+  const free = (await freePorts(2 * keys.length + known.length)).filter((port) => !known.includes(port))
+  const ports = keys.map((_, i) => ({ api: free[2 * i]!, peers: free[2 * i + 1]! }))
+  await copyFile(join(profile.directory, clusterFiles.genesis), join(scratch, clusterFiles.genesis))
+  await writeNodes(scratch, keys, ports, false)
+  return listNodes(scratch)
+}
+
 async function writeNodes(
-  profile: Profile,
+  directory: string,
   keys: readonly NodeKeys[],
   ports: readonly Endpoint[],
   elsewhere: boolean,
 ): Promise<string[]> {
   const plans = keys.map((own, i) => ({ keys: own, ...ports[i]! }))
-  if (!elsewhere) await mkdir(nodesOf(profile), { recursive: true })
-  const genesis = await readFile(join(profile.directory, clusterFiles.genesis))
+  const genesis = await readFile(join(directory, clusterFiles.genesis))
   for (const [i, plan] of plans.entries()) {
     const others = plans
       .filter((other) => other !== plan)
@@ -322,8 +315,8 @@ async function writeNodes(
         api: apiUrl(other.api, other.host),
       }))
     const node = { ...plan, others, join: false }
-    if (elsewhere) await writeHostFolder(hostDirectory(profile.directory, i + 1), node, genesis)
-    else await writeNodeFiles(profile.directory, i + 1, node)
+    if (elsewhere) await writeHostFolder(hostDirectory(directory, i + 1), node, genesis)
+    else await writeNodeFiles(directory, i + 1, node)
   }
   return plans.map(({ api, host }) => apiUrl(api, host))
 }

@@ -8,6 +8,8 @@ import { Ledger, successorBy, takeRootRegistry } from '@cipherlog/machine'
 import { originOfGroup } from '@cipherlog/registry'
 import type { Backup, RestoredGroup } from '@cipherlog/server'
 import { UsageError } from '../exit-codes.ts'
+import { checkpointOfTrail, type EndOf } from './changes-since.ts'
+import type { GroupCopy } from './group-erasures.ts'
 import { inLists, type Erasure } from './erasure-list.ts'
 import { ledgerOptions } from './restore-cluster.ts'
 import { replayBackup } from '../backup/rebuild-backup.ts'
@@ -22,6 +24,8 @@ export interface RestorableGroup {
   readonly group: RestoredGroup
   /** Trails of the copy in which its values are proven: those of the lost group, and of the groups before that. */
   readonly trails: Backup['groupTrails']
+  /** Number of names and subjects that were erased after the copy, and stay erased. */
+  readonly erased: number
   /** Leaves of the lost group in the copy, and its log time there in milliseconds. */
   readonly treeSize: number
   readonly logTime: number
@@ -40,11 +44,13 @@ export async function rebuildGroup(
     readonly copy: Backup
     readonly trustPolicy: TrustPolicy
     readonly peerId: Uint8Array
-    /** Returns the known erasures of the lost group from a leaf on. */
-    readonly erasedFrom: (origin: string, leaf: number) => Promise<readonly Erasure[]>
+    /** False: the copy is that of a node, whose logs end at different moments. */
+    readonly isBackup: boolean
+    /** Returns the known erasures that the copy lacks. */
+    readonly erasedAfter: (copy: GroupCopy) => Promise<readonly Erasure[]>
   },
 ): Promise<RestorableGroup> {
-  const { copy, trustPolicy, peerId, erasedFrom } = options
+  const { copy, trustPolicy, peerId, isBackup, erasedAfter } = options
   const { report, state, groups } = await replayBackup(copy, { trustPolicy, only: lost.group })
   const [found] = groups
   const root = state && (await Ledger.open(state, await ledgerOptions()))
@@ -67,7 +73,19 @@ export async function rebuildGroup(
     registryHead: registry.head,
     startedAt: Math.max(Date.now(), found.logTime),
   })
-  const lists = inLists(await erasedFrom(originOfGroup(registry, lost), found.end.treeSize))
+  const logs = new Set([toHex(lost.group)])
+  // The directory lists a group after its predecessors.
+  for (const entry of entries.toReversed()) {
+    if (entry.successors?.some((next) => logs.has(toHex(next))) === true) logs.add(toHex(entry.group))
+  }
+  const trails = copy.groupTrails.filter((trail) => logs.has(trail.group))
+  const lists = inLists(
+    await erasedAfter({
+      ...{ origin: originOfGroup(registry, lost), treeSize: found.end.treeSize, logTime: found.logTime },
+      trails: trails.map(({ path }) => path),
+      endOf: isBackup ? await endsOfGroups(copy, root) : undefined,
+    }),
+  )
   if (lists.length > listsMax) {
     const message = `More was erased since this copy than ${listsMax} key events can list; restore the group from a newer copy.`
     throw new UsageError(message)
@@ -78,17 +96,24 @@ export async function rebuildGroup(
     ...(erasures === undefined ? {} : { erasures }),
   }
   const successor = await takeRootRegistry(found.state, state!, successorBy(begin, registry, earlier))
-  const logs = new Set([toHex(lost.group)])
-  // The directory lists a group after its predecessors.
-  for (const entry of entries.toReversed()) {
-    if (entry.successors?.some((next) => logs.has(toHex(next))) === true) logs.add(toHex(entry.group))
-  }
   const started = await Ledger.startSuccessor(found.state, successor, await ledgerOptions())
   return {
     operations: [...earlier.map((each) => ({ type: 'listErasures' as const, group, erasures: each })), begin],
     group: { state: found.state, started },
-    trails: copy.groupTrails.filter((trail) => logs.has(trail.group)),
+    trails,
+    erased: lists.reduce((sum, { names, subjects }) => sum + names.length + subjects.length, 0),
     treeSize: found.end.treeSize,
     logTime: found.logTime,
   }
+}
+
+/** Where a backup ends each group. One that had ended by then has nothing newer. */
+async function endsOfGroups({ groupTrails }: Backup, { directory }: Ledger): Promise<EndOf> {
+  const ends = new Map<string, number>()
+  for (const { group, path } of groupTrails) {
+    const { origin, size } = await checkpointOfTrail(path)
+    const hasEnded = directory?.entries.some((entry) => toHex(entry.group) === group && entry.successors !== undefined)
+    ends.set(origin, hasEnded === true ? Infinity : size)
+  }
+  return (origin) => ends.get(origin) ?? 0
 }

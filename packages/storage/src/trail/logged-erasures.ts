@@ -1,9 +1,10 @@
 /**
- * Reads the erasures in a trail, for a restore from an older backup. It only reads, so the replica may run. Nothing is
+ * Reads the erasures and key events in a trail, for a restore from an older backup. It only reads, so the replica may run. Nothing is
  * verified: the caller trusts the trail that it names to say what must be erased.
  */
 import { CborWriter, decode, DecodeError } from '@cipherlog/core'
 import {
+  batchRecord,
   commandArguments,
   commandBundle,
   groupStart,
@@ -29,6 +30,16 @@ export interface LoggedErasures extends ListedErasures {
   readonly leaf: number
 }
 
+/** What a trail holds from a leaf on. Times are log times in milliseconds. */
+export interface LoggedChanges {
+  readonly erasures: (LoggedErasures & { readonly logTime: number })[]
+  /** Those that were applied. */
+  readonly keyEvents: { readonly leaf: number; readonly signed: Uint8Array }[]
+  /** The number of leaves in the trail, and the time of the last one. */
+  readonly size: number
+  readonly logTime: number
+}
+
 /** The operation of a command head, as its encoding shows it. */
 const eraseField = (() => {
   const writer = new CborWriter()
@@ -42,25 +53,37 @@ const eraseField = (() => {
  * @param from - first leaf to read.
  * @returns undefined if the trail lacks a leaf from there on. @throws DecodeError; errors of the file system.
  */
-export async function loggedErasures(directory: string, from: number): Promise<LoggedErasures[] | undefined> {
+export async function loggedChanges(directory: string, from: number): Promise<LoggedChanges | undefined> {
   const disk = await archivedDisk(directory)
   const files = await entryFiles(disk, 'tile/entries')
-  const found: LoggedErasures[] = []
-  const end = Math.max(-1, ...files.keys())
-  for (let tile = Math.floor(from / tileWidthMax); tile <= end; tile++) {
+  const found: Found = { erasures: [], keyEvents: [] }
+  const end = Math.max(0, ...files.keys())
+  let last = { size: 0, logTime: 0 }
+  for (let tile = Math.min(end, Math.floor(from / tileWidthMax)); tile <= end; tile++) {
     const path = files.get(tile)?.path
     const bytes = path === undefined ? undefined : await disk.readFile(path)
     const entries = bytes && parseTile(entriesRow, bytes)
-    if (entries === undefined) return undefined
+    if (entries === undefined || entries.length === 0) return undefined
+    last = { size: tile * tileWidthMax + entries.length, logTime: timeOf(entries.at(-1)!) }
     const file = await disk.open(bundlePath(tile), { readOnly: true })
     try {
-      found.push(...(await erasuresIn(entries, file, { first: tile * tileWidthMax, from })))
+      await searchTile(entries, file, { first: tile * tileWidthMax, from }, found)
     } finally {
       await file.close()
     }
   }
-  return found
+  return { ...found, ...last }
 }
+
+/** The erasures of {@link loggedChanges}. */
+export async function loggedErasures(directory: string, from: number): Promise<LoggedErasures[] | undefined> {
+  return (await loggedChanges(directory, from))?.erasures.map(({ logTime: _, ...erasures }) => erasures)
+}
+
+type Found = Pick<LoggedChanges, 'erasures' | 'keyEvents'>
+
+const timeOf = (record: Uint8Array): number =>
+  (record[2] === leafKinds.batchRecord ? decode(batchRecord, record) : decode(leafRecord, record)).logTime
 
 /** The widest file of leaf records of each tile. */
 async function entryFiles(disk: Disk, directory: string): Promise<Map<number, { path: string; width: number }>> {
@@ -75,11 +98,12 @@ async function entryFiles(disk: Disk, directory: string): Promise<Map<number, { 
   return found
 }
 
-async function erasuresIn(
+async function searchTile(
   records: readonly Uint8Array[],
   pack: DiskFile,
   { first, from }: { readonly first: number; readonly from: number },
-): Promise<LoggedErasures[]> {
+  found: Found,
+): Promise<void> {
   const table = await pack.read(0, packTableBytes)
   const signedOf = async (slot: number): Promise<Uint8Array> => {
     const { offset, length } = readSlot(table, slot)
@@ -87,21 +111,22 @@ async function erasuresIn(
   }
   const size = await pack.size()
   const erasing = new Set(await searchPack({ size, read: (start, length) => pack.read(start, length) }, eraseField))
-  const found: LoggedErasures[] = []
   for (const [slot, record] of records.entries()) {
     const leaf = first + slot
     // Both formats of records begin with a small map whose first value is the kind.
     const kind = record[2]
     if (leaf < from) continue
+    if (kind === leafKinds.keyEvent && decode(leafRecord, record).verdicts?.[0] !== verdicts.quarantined) {
+      found.keyEvents.push({ leaf, signed: await signedOf(slot) })
+    }
     const listed =
       kind === leafKinds.commandBundle && erasing.has(slot)
         ? erasedBy(await signedOf(slot), decode(leafRecord, record).verdicts ?? [])
         : kind === leafKinds.groupStart || kind === leafKinds.keyEvent
           ? listedIn(kind, await signedOf(slot))
           : undefined
-    if (listed !== undefined) found.push({ leaf, ...listed })
+    if (listed !== undefined) found.erasures.push({ leaf, logTime: timeOf(record), ...listed })
   }
-  return found
 }
 
 function erasedBy(signed: Uint8Array, decided: readonly number[]): ListedErasures | undefined {

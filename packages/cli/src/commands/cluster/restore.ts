@@ -3,7 +3,6 @@ import { access } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import type { DecryptOptions } from '../../backup/decrypted-backup.ts'
 import { clusterFiles, listNodes } from '../../cluster/layout.ts'
 import { runningPid } from '../../cluster/processes/pid-file.ts'
 import { readProfile } from '@cipherlog/client/profile'
@@ -31,8 +30,9 @@ export function addRestore(program: CliCommand): void {
     .option('--base-port <port>', 'with --hosts: the first API port, as for `init`', integer(1, 65_000))
     .option(
       '--erasures <path...>',
-      'keep later erasures: a list from `cipherlog erase --export`, a newer backup, or the folder of an old node',
+      'keep later erasures and revocations: a list from `cipherlog erase --export`, a newer backup, or the folder of an old node',
     )
+    .option('--skip-revocations', 'name the revocations that came after the backup, but do not repeat them')
     .handle(async (context, backup: string, options: RestoreArguments, command: CliCommand) => {
       const profile = await readProfile(context.directory)
       const { host, hosts = host, basePort } = options
@@ -51,24 +51,21 @@ export function addRestore(program: CliCommand): void {
       const { restoreCluster } = await import('../../restore/restore-cluster.ts')
       const passphrase = await context.passphrase()
       const onProgress = showAuditProgress(context.output)
-      const { backupAt, newerThan } = await import('../../backup/kept-backups.ts')
+      const { backupAt } = await import('../../backup/kept-backups.ts')
       const { withDecrypted } = await import('../../backup/decrypted-backup.ts')
+      const { withSources } = await import('../../restore/opened-sources.ts')
       const chosen = await backupAt(resolve(backup))
-      const newer = options.erasures === undefined ? await newerThan(chosen) : undefined
-      const sources = options.erasures?.map((path) => resolve(path)) ?? (newer === undefined ? [] : [newer])
       const open = { identity: options.identity, scratch: context.directory }
-      const restore = (folder: string, erasures: readonly string[]): Promise<Restored> =>
-        restoreCluster(profile, {
-          ...{ backup: folder, nodes, passphrase, onProgress, erasures },
-          // A newer backup that the user did not name may be damaged, which may be the reason for restoring this one.
-          areErasuresCertain: newer === undefined,
-          onUnknownErasures: (groups) => acceptReturning(context, groups),
-          ...(hosts === undefined ? {} : { hosts }),
-          ...(basePort === undefined ? {} : { basePort }),
-        })
       const restored = await withDecrypted(chosen, open, (folder) =>
-        allDecrypted(sources, { ...open, wanted: isForErasures, mayBeDamaged: newer !== undefined }, (erasures) =>
-          restore(folder, erasures),
+        withSources(chosen, options.erasures ?? [], open, (sources) =>
+          restoreCluster(profile, {
+            ...{ backup: folder, nodes, passphrase, onProgress, ...sources },
+            skipRevocations: options.skipRevocations,
+            onStep: (step) => context.output.progress(step),
+            onUnknownErasures: (groups) => acceptReturning(context, groups),
+            ...(hosts === undefined ? {} : { hosts }),
+            ...(basePort === undefined ? {} : { basePort }),
+          }),
         ),
       )
       context.output.progress(undefined)
@@ -78,10 +75,13 @@ export function addRestore(program: CliCommand): void {
         hosts === undefined
           ? 'start it with `cipherlog up`'
           : `move each folder below ${shown(join(context.directory, 'hosts'))} to its host, start the node there, then run \`cipherlog up\` here`
+      const warnings = warningsOf(restored)
       context.output.result(
-        restored,
+        { ...restored, warnings },
         `Generation ${restored.generation} continues after ${restored.treeSize} leaves; ${how}.${aside}`,
       )
+      for (const { message } of restored.revocations.repeated) context.output.note(`Repeated: ${message}`)
+      for (const warning of warnings) context.output.note(warning)
       if (restored.erased > 0) {
         context.output.note(`${restored.erased} names and subjects that were erased after the backup stay erased.`)
       }
@@ -97,26 +97,27 @@ export function addRestore(program: CliCommand): void {
     })
 }
 
-/** Opens several backups at once. Other files stay as they are. */
-async function allDecrypted<T>(
-  [first, ...rest]: readonly string[],
-  options: DecryptOptions,
-  use: (folders: readonly string[]) => Promise<T>,
-): Promise<T> {
-  if (first === undefined) return use([])
-  const { withDecrypted } = await import('../../backup/decrypted-backup.ts')
-  return withDecrypted(first, options, (folder) => allDecrypted(rest, options, (folders) => use([folder, ...folders])))
+/** What the operator must know before the cluster starts. */
+function warningsOf({ revocations, rotated, mayHaveReturned, searchedUntil }: Restored): string[] {
+  const what = mayHaveReturned.map((kind) =>
+    kind === 'erasures' ? 'erased data' : 'revoked clients, grants, readers, operators and keys',
+  )
+  const unknown = `What was taken away after ${new Date(searchedUntil).toISOString()} could not all be searched, so ${what.join(', and ')} may have returned. Restore again with a newer source in --erasures, or repeat those changes before clients connect.`
+  return [
+    ...revocations.notRepeated.map(({ message }) => `Not repeated, so a right may have returned: ${message}`),
+    ...rotated.map(
+      (keyset) => `The ${keyset} has a new version. This keyring may have the only copy of its secret, so back it up.`,
+    ),
+    ...(what.length === 0 ? [] : [unknown]),
+  ]
 }
-
-/** Erasures are in the signed parts of a trail. */
-const isForErasures = (path: string): boolean => /(^|\/)(checkpoint|tile\/(entries|bundle)\/.*)$/.test(path)
 
 /** Prompts at a terminal; otherwise continues with a warning. @throws UsageError if the user declines. */
 async function acceptReturning(context: Context, groups: readonly string[]): Promise<void> {
   context.output.progress(undefined)
   const where = groups.length === 0 ? '' : ` in ${groups.join(', ')}`
   context.output.note(
-    `No node here can say what was erased after the backup${where}. Such records come back, unless --erasures names a newer backup or a list.`,
+    `No node here can say what was erased${where === '' ? ' or revoked' : ''} after the backup${where}. That comes back, unless --erasures names a newer backup or a list.`,
   )
   if (context.output.json || context.stdin.isTTY !== true) return
   if (!(await confirm(context, 'Restore anyway?'))) throw new UsageError('Nothing was restored.')
@@ -129,6 +130,7 @@ interface RestoreArguments {
   readonly hosts?: readonly string[]
   readonly basePort?: number
   readonly erasures?: readonly string[]
+  readonly skipRevocations?: boolean
 }
 
 /** A running node could continue with entries that the restore removes. */

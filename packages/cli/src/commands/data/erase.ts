@@ -4,7 +4,7 @@ import type { Cipherlog, ErasureStatus, LogStatus } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
 import { confirm } from '../../terminal/confirm.ts'
-import { formatErasures, blindedOf, parseErasures } from '../../restore/erasure-list.ts'
+import { formatChanges, formatErasures, blindedOf, joinChanges, parseErasures } from '../../restore/erasure-list.ts'
 import { listNodes } from '../../cluster/layout.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { parseDuration } from '../../arguments/units.ts'
@@ -38,7 +38,10 @@ export function addErase(program: CliCommand): void {
     .argument('[name]', 'the name to erase')
     .option('--subject <subject>', 'erase everything that was written with this subject, in all namespaces')
     .option('--list <file>', 'erase everything on a list that --export wrote')
-    .option('--export <file>', 'erase nothing, but write the list of all erasures, for a restore from an older backup')
+    .option(
+      '--export <file>',
+      'erase nothing, but write the list of all erasures and revocations, for a restore from an older backup',
+    )
     .option('--from <folder>', 'with --export: read a backup or the folder of a node; default: the local nodes')
     .option('--status <position...>', 'show the progress of earlier erasures, by the positions that they printed')
     .addOption(
@@ -118,17 +121,19 @@ function withoutReading(error: unknown): true | undefined {
 
 /** The nodes may run: their trails are only read. */
 async function exportErasures({ directory, output }: Context, file: string, from: string | undefined): Promise<void> {
-  const { erasedBySource } = await import('../../restore/erased-since.ts')
+  const { changesInSource } = await import('../../restore/changes-since.ts')
+  const { mattersToRestore } = await import('../../restore/revocations/lost-events.ts')
   const folders = from === undefined ? (await listNodes(directory)).map((node) => node.dataDirectory) : [resolve(from)]
   if (folders.length === 0)
     throw new UsageError('This directory has no node. Give --from with a backup or the folder of a node.')
-  const found = await Promise.all(folders.map((folder) => erasedBySource(folder, () => 0)))
+  const found = await Promise.all(folders.map((folder) => changesInSource(folder, () => 0)))
   const known = found.filter((each) => each !== undefined)
   if (known.length === 0) throw new UsageError(`There is no trail that can be read in ${folders.join(', ')}.`)
-  const text = formatErasures(known.flat())
-  await writeNew(file, text)
-  const count = text.split('\n').length - 1
+  const changes = joinChanges(known)
+  await writeNew(file, formatChanges({ ...changes, events: changes.events.filter(mattersToRestore) }))
+  const count = formatErasures(changes.erasures).split('\n').length - 1
   output.result({ file, erasures: count }, `Wrote ${count} erasures to ${file}.`)
+  output.note('The list also has the revocations until now, which a restore repeats.')
 }
 
 async function waitFor(

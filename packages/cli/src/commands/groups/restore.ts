@@ -2,22 +2,26 @@
  * `cipherlog cluster groups restore`: restarts a group that has permanently lost its majority, from the published trail
  * of a surviving node or from a backup.
  */
+import { access } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { toHex } from '@cipherlog/core'
-import type { Erasure } from '../../restore/erasure-list.ts'
+import { CipherlogError, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { readProfile } from '@cipherlog/client/profile'
 import { confirm } from '../../terminal/confirm.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readTrustPolicy } from '../../files.ts'
+import { asGuest, showProgress } from '../cluster/admin-session.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { dataOf, whileStopped } from '../cluster/backup.ts'
 import { groupNamed, listGroups, nodeHere } from '../../arguments/lookups.ts'
+
+const listedMsMax = 30_000
 
 interface RestoreOptions {
   readonly from?: string
   readonly backup?: string
   readonly to?: string
+  readonly erasures?: readonly string[]
   readonly yes?: boolean
 }
 
@@ -29,12 +33,17 @@ export function addGroupsRestore(groups: CliCommand): void {
     .option('--from <node>', 'the number of a local node that still has the group')
     .option('--backup <folder>', 'take the data from a backup instead')
     .option('--to <node>', 'with --backup: the number of the local node that gets the group')
+    .option(
+      '--erasures <path...>',
+      'keep later erasures: a list from `cipherlog erase --export`, a newer backup, or the folder of a node',
+    )
     .option('--yes', 'do not ask for confirmation')
-    .handle(async (context, name: string, { from, backup, to, yes = false }: RestoreOptions) => {
+    .handle(async (context, name: string, { from, backup, to, erasures = [], yes = false }: RestoreOptions) => {
       const chosen = from ?? to
       if (chosen === undefined || (from === undefined) !== (backup !== undefined)) {
         throw new UsageError('Name the source of the data: --from NODE, or --backup FOLDER with --to NODE.')
       }
+      for (const path of erasures) await access(path)
       const node = await nodeHere(context, chosen)
       const { lost, entries } = await withReadOnlyLog(context, async (log) => {
         const { group, leaderId } = groupNamed(name, await listGroups(log))
@@ -47,23 +56,30 @@ export function addGroupsRestore(groups: CliCommand): void {
       const { addRestoredGroups, copyOnNode, openBackup } = await import('@cipherlog/server')
       const { openedBackupAt } = await import('../../backup/decrypted-backup.ts')
       const { rebuildGroup } = await import('../../restore/restore-group.ts')
-      const { erasedByGroup } = await import('../../restore/erased-since.ts')
+      const { erasuresOfGroup } = await import('../../restore/group-erasures.ts')
+      const { withSources } = await import('../../restore/opened-sources.ts')
+      const chosenBackup = backup === undefined ? undefined : await openedBackupAt(resolve(backup))
       const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
       const data = await dataOf(node.configFile)
-      const { operations, group, treeSize } = await whileStopped(node, async () => {
+      const { operations, group, treeSize, erased, logTime } = await whileStopped(node, async () => {
         context.output.progress('Rebuilding the group …')
         const copy =
-          backup === undefined
+          chosenBackup === undefined
             ? await copyOnNode(data.dataDir, toHex(lost.group))
-            : await openBackup(await openedBackupAt(resolve(backup)))
-        const erasedFrom = (origin: string, leaf: number): Promise<Erasure[]> =>
-          erasedByGroup(context.directory, origin, leaf)
-        const rebuilt = await rebuildGroup(lost, entries, { copy, trustPolicy, peerId: data.peerId, erasedFrom })
+            : await openBackup(chosenBackup)
+        const rebuilt = await rebuildGroup(lost, entries, {
+          ...{ copy, trustPolicy, peerId: data.peerId, isBackup: chosenBackup !== undefined },
+          erasedAfter: (found) =>
+            withSources(chosenBackup, erasures, { identity: undefined, scratch: context.directory }, (sources) =>
+              erasuresOfGroup(context.directory, sources, found),
+            ),
+        })
         const time = new Date(rebuilt.logTime).toISOString()
         const recorded = lost.recorded?.treeSize ?? 0
         context.output.note(
           `The copy has ${rebuilt.treeSize} leaves, up to ${time}; the root log knows of ${recorded}. Later writes of the group will be lost permanently.`,
         )
+        context.output.note(unknownErasures(rebuilt.logTime))
         if (!yes && !(await confirm(context, 'Restore the group from this copy?'))) {
           throw new UsageError('Nothing was changed. To restore the group without a question, add --yes.')
         }
@@ -76,9 +92,32 @@ export function addGroupsRestore(groups: CliCommand): void {
         }
       })
       const next = toHex(group.started.ledger.group)
+      const { settleGroups } = await import('../../cluster/members/group-safety.ts')
+      const warnings = await asGuest(context, async (admin, log) => {
+        // The replica that answers may not have published the new directory yet.
+        await pollUntil(systemClock, { msMax: listedMsMax, pollMs: 100 }, async () =>
+          (await log.view.logs.servingGroups()).some((entry) => toHex(entry.group) === next),
+        )
+        return settleGroups({ log, admin, progress: showProgress(context) }, { group: next })
+      }).catch((cause: unknown) => {
+        if (errorCode(cause) !== 'ERR_TIMEOUT') throw cause
+        const message = `Group ${next} is restored on node ${node.number}, but lacks members. Add them with \`cipherlog cluster groups move ${next.slice(0, 8)} --to NODE\`.`
+        throw new CipherlogError('ERR_TIMEOUT', message, { cause })
+      })
       context.output.result(
-        { group: next, treeSize },
-        `Group ${next} is restored on node ${node.number} alone; \`cipherlog cluster groups move ${next.slice(0, 8)} --to NODE\` adds others.`,
+        {
+          group: next,
+          treeSize,
+          erased,
+          mayHaveReturned: ['erasures'],
+          warnings: [unknownErasures(logTime), ...warnings],
+        },
+        `Group ${next} is restored on node ${node.number}. ${erased} names and subjects that were erased after the copy stay erased.`,
       )
+      for (const warning of warnings) context.output.note(warning)
     })
 }
+
+/** The group has lost its majority, so no search can be sure to have its last erasures. */
+const unknownErasures = (logTime: number): string =>
+  `Data that was erased after ${new Date(logTime).toISOString()} may have returned, unless a log on these nodes, a newer backup or a source in --erasures has the erasure. Erase it again.`

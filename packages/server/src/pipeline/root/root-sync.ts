@@ -34,6 +34,8 @@ const renewMs = 20_000
 const staleMs = 45_000
 /** The longest time that a command waits for an attestation. The ledger then decides about it. */
 const staleWaitMsMax = 5_000
+/** The size of a log that has applied nothing since its start. */
+const firstBatchSize = 2
 /** Entries that the group makes without a client. */
 const ownKinds: readonly number[] = [entryKinds.registry, entryKinds.handOver, entryKinds.members, entryKinds.decisions]
 /** Time until the next try after a failure, or while a key event is not published yet. */
@@ -93,6 +95,8 @@ export class RootSync {
         this.tick()
         await (this.#syncing ?? sleep(clock, pollMs))
       }
+      // A group that is restored from a backup begins with the key events of that time, and lacks later revocations.
+      if (this.#options.ledger().treeSize <= firstBatchSize) await this.#followFirst()
       const { announcedBackup } = this.#options.ledger().registry
       if (announcedBackup !== undefined) await this.#followBackup(announcedBackup)
     }
@@ -163,6 +167,12 @@ export class RootSync {
       throw errorCode(cause) === undefined ? cause : backupUnknown(cause)
     })
     if (!(await this.#follow(backup))) throw backupUnknown()
+  }
+
+  /** @throws RefusedError `ERR_GROUP_STALE` */
+  async #followFirst(): Promise<void> {
+    if (await this.#follow(this.#options.root.registryNumber)) return
+    throw new RefusedError('ERR_GROUP_STALE', 'The group has just begun, and lacks the newest key events; try again.')
   }
 
   /** @returns whether the group has synced a key event, after a wait of a few seconds at most. */

@@ -1,0 +1,161 @@
+/**
+ * Carries out a plan of revocations. Only a running cluster can apply key events, so the new nodes run once in a scratch
+ * folder.
+ *
+ * Invariant: until every log has the events, the nodes listen only on loopback ports that no client knows.
+ */
+import { Cipherlog, inMemory, type Keyring } from '@cipherlog/client'
+import { Operator, secretOfVersion } from '@cipherlog/client/operator'
+import { CipherlogError, equalBytes, errorCode, pollUntil, RefusedError, toHex } from '@cipherlog/core'
+import { publicKeyOf } from '@cipherlog/crypto/signature'
+import type { KeysetMember } from '@cipherlog/format'
+import { activeVersionOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import { policyOf } from '../../backup/rebuild-backup.ts'
+import type { NodeFiles } from '../../cluster/layout.ts'
+import { startNodes, stopNodes } from '../../cluster/processes/run-nodes.ts'
+import { isAmong, keysetName, withReason, type Revocation, type RevocationPlan } from './plan.ts'
+
+/** Time for a group to apply the key events of the root log. */
+const syncMsMax = 60_000
+
+export interface Revocations {
+  readonly repeated: readonly Revocation[]
+  /** These rights are back. */
+  readonly notRepeated: readonly Revocation[]
+}
+
+export interface Outcome {
+  readonly revocations: Revocations
+  /** Names of the keysets that got a version that the lost log did not have. */
+  readonly rotated: readonly string[]
+}
+
+export const hasWork = ({ steps, staleKeysets, isNameKeyStale, operators }: RevocationPlan): boolean =>
+  steps.length + staleKeysets.length > 0 || isNameKeyStale || operators !== undefined
+
+const rotationOf = (registry: Registry, keyset: Uint8Array): Revocation => ({
+  kind: 'addKeyVersion',
+  keyset: toHex(keyset),
+  message: `The key of ${keysetName(registry, keyset)} was rotated.`,
+})
+const nameRotation: Revocation = { kind: 'replaceNameKey', message: 'The name key was rotated.' }
+
+/** The outcome of a plan that is not carried out. */
+export function skipRevocations(plan: RevocationPlan, registry: Registry): Outcome {
+  const notRepeated = [
+    ...[...plan.steps, plan.operators].flatMap((step) => step?.revocation ?? []),
+    ...plan.staleKeysets.map(({ keyset }) => rotationOf(registry, keyset)),
+    ...(plan.isNameKeyStale ? [nameRotation] : []),
+    ...plan.notRepeated,
+  ]
+  return { revocations: { repeated: [], notRepeated }, rotated: [] }
+}
+
+/** @throws CipherlogError `ERR_NODE_START`, `ERR_UNAVAILABLE` */
+export async function repeatOnNodes(
+  plan: RevocationPlan,
+  nodes: readonly NodeFiles[],
+  { cluster, keyring }: { readonly cluster: Uint8Array; readonly keyring: Keyring },
+): Promise<Outcome> {
+  const running = await startNodes(nodes)
+  try {
+    const endpoints = running.map(({ apiUrl }) => apiUrl)
+    const log = await Cipherlog.connect({ endpoints, trustPolicy: policyOf(cluster), keyring, memory: inMemory() })
+    try {
+      return await repeatRevocations(plan, log)
+    } finally {
+      await log.close()
+    }
+  } finally {
+    await stopNodes(running)
+  }
+}
+
+async function repeatRevocations(plan: RevocationPlan, log: Cipherlog): Promise<Outcome> {
+  const operator = new Operator(log)
+  const repeated: Revocation[] = []
+  const notRepeated = [...plan.notRepeated]
+  const rotated: string[] = []
+  for (const { operation, revocation } of plan.steps) {
+    await operator.submit(operation, { inGroups: false })
+    if (revocation !== undefined) repeated.push(revocation)
+  }
+  const { registry } = await log.view.refresh()
+  const activated = plan.steps.flatMap(({ operation }) => (operation.type === 'activateKeyVersion' ? [operation] : []))
+  for (const entry of registry.keysets()) {
+    const stale = plan.staleKeysets.find(({ keyset }) => equalBytes(keyset, entry.id))
+    const isRepeated = activated.some(({ keyset }) => equalBytes(keyset, entry.id))
+    if (stale === undefined && !(isRepeated && (await lacksSecret(log, entry)))) continue
+    const revocation = rotationOf(registry, entry.id)
+    const failure = await failureOf(() => rotate(log, operator, entry, stale?.readers))
+    if (failure === undefined) rotated.push(keysetName(registry, entry.id))
+    const advice = `Have a reader run \`cipherlog keys rotate ${toHex(entry.id)} --grace 0s\` before anyone writes.`
+    if (failure !== undefined) notRepeated.push(withReason(revocation, `${failure} ${advice}`))
+    else if (stale !== undefined) repeated.push(revocation)
+  }
+  if (plan.isNameKeyStale) {
+    const failure = await failureOf(() => operator.replaceNameKey())
+    ;(failure === undefined ? repeated : notRepeated).push(withReason(nameRotation, failure))
+  }
+  if (plan.operators !== undefined) {
+    await operator.submit(plan.operators.operation, { inGroups: false })
+    repeated.push(plan.operators.revocation!)
+  }
+  await requireInGroups(log)
+  return { revocations: { repeated, notRepeated }, rotated }
+}
+
+/** Whether this keyring is a reader that cannot open the active version, whose only secret may have been lost too. */
+async function lacksSecret({ cluster, keyring, view }: Cipherlog, entry: KeysetEntry): Promise<boolean> {
+  const own = keyring.of('reader', cluster).map(({ signingKey }) => publicKeyOf(signingKey))
+  const reads = [...entry.readers.values()].some(({ signingKey }) => own.some((key) => equalBytes(key, signingKey)))
+  const active = activeVersionOf(entry)
+  if (!reads || active === undefined) return false
+  return (
+    (await failureOf(() => secretOfVersion(keyring, view.current.registry, entry.id, active.keyEpoch))) !== undefined
+  )
+}
+
+/** @param allowed - the only readers that may stay. */
+async function rotate(
+  { view, keyring }: Cipherlog,
+  operator: Operator,
+  { id: keyset, readers }: KeysetEntry,
+  allowed: readonly KeysetMember[] | undefined,
+): Promise<void> {
+  const { registry } = view.current
+  const revoked = registry.clients().flatMap(({ reader, revoked: end }) => (end && reader ? [reader] : []))
+  const members = [...readers.values()].filter(
+    (reader) => !isAmong(revoked, reader) && (allowed === undefined || isAmong(allowed, reader)),
+  )
+  // Readers that are not here get a share only if the version names them.
+  const named = registry.readersChange && readers.size > 1 ? { members } : {}
+  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0, ...named })
+  const now = (await view.refresh()).registry.keyset(keyset)!.readers
+  if (registry.readersChange || [...now.values()].every((reader) => isAmong(members, reader))) return
+  throw new RefusedError('ERR_REGISTRY_KEY_VERSION', 'Rules 1 and 2 cannot remove a reader, so raise the rules first.')
+}
+
+/** @returns the message if the registry refuses the work, or the keyring lacks a key for it. */
+async function failureOf(work: () => Promise<unknown>): Promise<string | undefined> {
+  try {
+    await work()
+    return undefined
+  } catch (error) {
+    if (!/^ERR_(KEY_MISSING|REGISTRY_)/.test(errorCode(error) ?? '')) throw error
+    return (error as Error).message
+  }
+}
+
+/** A group that lacked an event would serve the revoked client for a moment after its next start. */
+async function requireInGroups({ view, clock }: Cipherlog): Promise<void> {
+  const { number } = (await view.refresh()).registry.head
+  for (const entry of await view.logs.servingGroups()) {
+    const { replicas } = await view.logs.of(entry)
+    const hasSynced = async (): Promise<boolean> =>
+      (await replicas.read((replica) => replica.status())).registryNumber >= number
+    if (await pollUntil(clock, { msMax: syncMsMax, pollMs: 100 }, hasSynced)) continue
+    const message = `Group ${toHex(entry.group)} has not applied the revocations. Nothing was restored; repeat the command.`
+    throw new CipherlogError('ERR_UNAVAILABLE', message)
+  }
+}

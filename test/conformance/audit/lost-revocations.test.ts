@@ -1,0 +1,117 @@
+/** The plan with which a restore repeats the key events that took a right away after its backup. */
+import { toHex } from '@cipherlog/core'
+import { roles, type Grant, type KeyOperation } from '@cipherlog/format'
+import { clientKeySignature, possessionOf } from '@cipherlog/registry'
+import { expect, test } from 'vitest'
+import { formatChanges, parseChanges, type ListedEvent } from '../../../packages/cli/src/restore/erasure-list.ts'
+import { narrowedGrants } from '../../../packages/cli/src/restore/revocations/common-grants.ts'
+import { lostEvents } from '../../../packages/cli/src/restore/revocations/lost-events.ts'
+import { planRevocations } from '../../../packages/cli/src/restore/revocations/plan.ts'
+import * as example from '../../../packages/registry/src/example-cluster.fixture.ts'
+
+const { activate, addClient, addKeyVersion, cluster, idOf, keyOf, memberKeysVersion, memberOf, seedOf } = example
+const first = memberKeysVersion('first', [0, 1])
+const everything: Grant = { namespaces: '*', operations: ['read', 'put'] }
+const revoke = (client: string): KeyOperation => ({ type: 'revokeClient', client: idOf(client), reason: 'left' })
+const grant = (client: string, grants: Grant[]): KeyOperation => ({ type: 'setGrants', client: idOf(client), grants })
+const rotation = (name: string, keyEpoch: number, readers: readonly number[]): KeyOperation[] => {
+  const version = memberKeysVersion(name, readers)
+  return [addKeyVersion('keys', keyEpoch, version), activate('keys', keyEpoch, version, 60_000)]
+}
+
+function logWith(...later: readonly KeyOperation[]): example.ExampleCluster {
+  const log = new example.ExampleCluster()
+  log.apply({ type: 'setRules', rulesVersion: 3 })
+  for (const client of ['cy', 'di']) log.apply(addClient(client, [everything]))
+  for (const operation of [example.createKeyset('keys', 1, first), activate('keys', 1, first), ...later]) {
+    log.apply(operation)
+    log.closeBatch()
+  }
+  return log
+}
+
+const eventsOf = ({ signedEvents }: example.ExampleCluster, generation = 0): ListedEvent[] =>
+  signedEvents.slice(1).map((signed, leaf) => ({ signed, position: { origin: `log/${generation}`, leaf } }))
+
+function planOf(found: readonly ListedEvent[], { registry } = logWith()) {
+  const plan = planRevocations(registry, lostEvents(registry, found))
+  return { ...plan, operations: plan.steps.map(({ operation }) => operation) }
+}
+
+test('a revocation and its rotation are repeated once, without grace, however many sources have them', () => {
+  const [add, activation] = rotation('second', 2, [0])
+  const lost = logWith(revoke('cy'), add!, activation!, addClient('eve', [everything]))
+  const list = parseChanges(formatChanges({ erasures: [], events: eventsOf(lost, 1), ends: [] }))
+  const plan = planOf([...list.events, ...eventsOf(lost), ...eventsOf(lost)])
+  expect(plan.operations).toEqual([add, { ...activation, graceMs: 0 }, revoke('cy')])
+  expect(plan).toMatchObject({ staleKeysets: [], notRepeated: [] })
+  expect(planOf(eventsOf(lost), lost).operations).toEqual([])
+})
+
+test('grants that were removed stay removed, and grants that were added are lost', () => {
+  const reads: Grant = { namespaces: 'shop/*', operations: ['read', 'erase'], notAfter: 9 }
+  const lost = logWith(grant('cy', [reads]), grant('di', []), grant('di', [everything, reads]))
+  expect(planOf(eventsOf(lost)).operations).toEqual([grant('cy', [{ ...reads, operations: ['read'] }])])
+})
+
+test.each([
+  ['a/*', 'a/b/*', 'a/b/*'],
+  ['a/b', 'a/*', undefined],
+  ['a/*', 'a', ''],
+  ['a/*', '*', undefined],
+  ['ab', 'a/*', ''],
+])('narrowedGrants() of %s and %s', (held, later, common) => {
+  const on = (namespaces: string): Grant[] => [{ ...everything, namespaces }]
+  expect(narrowedGrants(on(held), on(later))).toEqual(common === undefined ? undefined : common ? on(common) : [])
+})
+
+test('a replaced signing key and a revoked version are repeated, and a retirement is named', () => {
+  const claim = { cluster, client: idOf('di'), publicKey: keyOf('next') }
+  const change: KeyOperation = {
+    ...{ type: 'changeClientKey', client: claim.client, publicKey: claim.publicKey },
+    possession: possessionOf(seedOf('next'), roles.client, cluster),
+    signature: clientKeySignature(seedOf('di'), claim),
+  }
+  const version = { keyset: idOf('keys'), keyEpoch: 1 }
+  const compromise: KeyOperation = { type: 'compromiseKeyVersion', ...version, reason: 'stolen' }
+  const plan = planOf(eventsOf(logWith(change, compromise, { type: 'endKeyVersion', ...version, to: 1 })))
+  expect(plan.operations).toEqual([compromise, change])
+  expect(plan.notRepeated).toMatchObject([{ kind: 'endKeyVersion', keyset: toHex(idOf('keys')) }])
+})
+
+test('a rotation of another branch asks for a new version without the readers that it left out', () => {
+  const backup = logWith(...rotation('of the backup', 2, [0, 1]))
+  const plan = planOf(eventsOf(logWith(...rotation('other', 2, [0]), ...rotation('third', 3, [0])), 1), backup)
+  expect(plan).toMatchObject({ operations: [], staleKeysets: [{ keyset: idOf('keys'), readers: [memberOf('ada')] }] })
+})
+
+test('a reader of a repeated version gets its client back without grants, and its revocation', () => {
+  const eve = { ...addClient('eve', [everything]), reader: memberOf('reader eve') }
+  const joined = [eve, example.addReader('keys', 1, 'reader eve')]
+  const { operations } = planOf(eventsOf(logWith(...joined, ...rotation('second', 2, [0, 2]), revoke('eve'))))
+  expect(operations.slice(-2)).toEqual([{ ...eve, grants: [] }, revoke('eve')])
+})
+
+test('two changes of operators become one that the operators of the backup can sign', () => {
+  const set = (names: string[], added: number): KeyOperation => ({
+    type: 'setOperators',
+    operators: { threshold: 2, keys: names.map(keyOf) },
+    possessions: [[roles.operator, added, possessionOf(seedOf(names[added]!), roles.operator, cluster)]],
+  })
+  const lost = logWith(set(['olga', 'otto', 'ole', 'new'], 3), set(['olga', 'otto', 'new', 'newer'], 3))
+  const { operators, notRepeated } = planOf(eventsOf(lost))
+  expect(notRepeated).toEqual([])
+  expect(operators?.operation).toMatchObject({ operators: { keys: ['olga', 'otto', 'new', 'newer'].map(keyOf) } })
+  expect(operators?.revocation?.message).toContain(toHex(keyOf('ole')))
+  expect(planOf(eventsOf(logWith(set(['olga', 'otto', 'ole', 'new'], 3)))).operators).toBeUndefined()
+})
+
+test('an event that too few operators have signed is named, and never signed by the restore', () => {
+  const signed = example.signedEvent(logWith().registry, revoke('cy'), { operators: [2] })
+  const plan = planOf([{ signed, position: { origin: 'log/0', leaf: 9 } }])
+  expect(plan).toMatchObject({ operations: [], notRepeated: [{ client: toHex(idOf('cy')) }] })
+})
+
+test('a list with a damaged event is refused by its line', () => {
+  expect(() => parseChanges('subject 07\nevent AAAA log/0#3\n')).toThrow('Line 2 ')
+})
