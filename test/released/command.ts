@@ -23,7 +23,7 @@ export async function cipherlog<T = unknown>(words: readonly string[], options: 
     env: { CIPHERLOG_DIR: options.directory, CIPHERLOG_PASSPHRASE: options.passphrase, ...options.env },
     stopSignal: () => new AbortController().signal,
   })
-  if (code !== 0) throw new Error(`cipherlog ${words.join(' ')} ended with ${code}: ${complaint().trim()}`)
+  if (code !== 0) throw new Error(`cipherlog ${words.join(' ')} ended with ${code}: ${complaint().trim() || printed()}`)
   return JSON.parse(printed().trim().split('\n').at(-1)!) as T
 }
 

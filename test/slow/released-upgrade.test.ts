@@ -4,10 +4,11 @@
  */
 import { type Cipherlog } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
+import { rulesVersionMax } from '@cipherlog/registry'
 import { afterEach, expect, test } from 'vitest'
 import { firstRelease, releases } from '../released/releases.ts'
 import { allows } from '../released/software.ts'
-import { MixedCluster } from '../support/mixed-cluster.ts'
+import { MixedCluster, orders } from '../support/mixed-cluster.ts'
 
 const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const node = 1 + (seed % 3)
@@ -46,7 +47,7 @@ async function eraseAndWriteAgain(log: Cipherlog): Promise<void> {
   expect((await kv.get('old'))?.value).toBe('after')
 }
 
-test.each(releases)(
+test.each(releases.slice(0, 2))(
   `from $name on one node and back, nothing is lost or stopped (seed ${seed})`,
   async (release) => {
     mixed = await MixedCluster.start(release, seed)
@@ -62,6 +63,36 @@ test.each(releases)(
     expect(await confirmed.catch(errorCode)).toBe('ERR_UNIMPLEMENTED')
     await mixed.change(node)
     await mixed.finish()
+  },
+  900_000,
+)
+
+test.each(releases.slice(2))(
+  `from $name with groups, all nodes change one by one, and the rules rise only after the last (seed ${seed})`,
+  async (release) => {
+    const cluster = (mixed = await MixedCluster.start(release, seed))
+    await cluster.split()
+    await cluster.command('namespaces', 'create', 'accounts', '--machine', 'kv')
+    const { log } = cluster
+    await log.view.refresh()
+    const pair = [log.kv('accounts'), log.kv('upgrade-registers')]
+    const raise = () => cluster.command('cluster', 'rules', String(rulesVersionMax), '--yes')
+    const [first, second, third] = orders[seed % orders.length]!
+    // The first node also goes back once.
+    for (const [step, each] of [first!, first!, first!, second!, third!].entries()) {
+      await cluster.change(each)
+      await log.transaction((tx) => pair.forEach((kv) => tx.put(kv, 'step', step)))
+      for (const kv of pair) expect((await kv.get('step', { confirmed: true }))?.value).toBe(step)
+      await eraseAndWriteAgain(log)
+      if (each !== second) continue
+      await expect(raise()).rejects.toThrow('ERR_RULES_UNSUPPORTED')
+      // `doctor` may end with 1 for another finding, such as a late backup.
+      expect(await cluster.command('doctor').then(JSON.stringify, String)).toContain('versions-differ')
+    }
+    await cluster.finish(async () => {
+      await expect.poll(() => raise().catch(String)).toMatchObject({ rulesVersion: rulesVersionMax })
+      await eraseAndWriteAgain(log)
+    })
   },
   900_000,
 )

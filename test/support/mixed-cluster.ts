@@ -7,8 +7,10 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { openAdmin, peerIdOf } from '@cipherlog/cli/cluster'
 import * as present from '@cipherlog/client'
+import { listGroups } from '@cipherlog/client/operator'
 import { errorCode } from '@cipherlog/core'
 import { expect } from 'vitest'
+import { cipherlog } from '../released/command.ts'
 import { replaceGenesis, shortLogSettings } from '../released/genesis.ts'
 import { type Release } from '../released/releases.ts'
 import { unpackSoftware } from '../released/software.ts'
@@ -37,6 +39,7 @@ export class MixedCluster {
   /** Nodes that run the present version, or are about to. */
   readonly #upgraded: Set<number>
   readonly #load: Load
+  #hasGroups = false
 
   private constructor(folder: string, cluster: ProcessCluster, upgraded: Set<number>, load: Load) {
     this.#folder = folder
@@ -82,6 +85,20 @@ export class MixedCluster {
   /** An operator's connection, with the present SDK. */
   get log(): present.Cipherlog {
     return this.#cluster.log
+  }
+
+  /** Runs a command of the present version. */
+  command<T>(...words: string[]): Promise<T> {
+    return cipherlog<T>(words, { directory: this.#cluster.directory, passphrase })
+  }
+
+  /** Turns groups on, and gives each namespace of the load a group of its own. */
+  async split(): Promise<void> {
+    this.#hasGroups = true
+    await this.command('cluster', 'groups', 'on', '--yes')
+    const { group } = (await listGroups(this.log)).find(({ successors }) => successors.length === 0)!
+    await this.command('cluster', 'groups', 'split', group, '--at', 'upgrade-registers')
+    await this.#load.progress()
   }
 
   /** Upgrades a node or downgrades it while the others take writes, and then makes it the leader. */
@@ -135,11 +152,22 @@ export class MixedCluster {
     }
   }
 
-  /** Ends the writes: each acknowledged one is in the log once, and all trails are valid and end in one root. */
-  async finish(): Promise<void> {
+  /**
+   * Ends the writes: each acknowledged one is in the log once, and all trails are valid and end in one root.
+   * @param afterLoad - runs when the clients of the release have ended, before the nodes stop.
+   */
+  async finish(afterLoad?: () => Promise<void>): Promise<void> {
     await this.#load.finish()
-    await allPublished(this.#cluster)
-    expect(new Set(await expectCleanAudits(this.#cluster)).size).toBe(1)
+    await afterLoad?.()
+    if (!this.#hasGroups) {
+      await allPublished(this.#cluster)
+      return expect(new Set(await expectCleanAudits(this.#cluster)).size).toBe(1)
+    }
+    // A root log with groups grows as long as they do, so its trails need not end at the same leaf.
+    await this.#cluster.stopNodes()
+    for (const { trailDirectory } of this.#cluster.nodes) {
+      expect(await this.command('audit', 'verify', trailDirectory)).toMatchObject({ valid: true })
+    }
   }
 
   async close(): Promise<void> {
