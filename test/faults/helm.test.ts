@@ -2,6 +2,7 @@
  * The commands of docs/operating/kubernetes.md, with Helm, a control plane and a kubelet. The pods are real containers, whose
  * image runs this checkout. The tests share one cluster, and each continues from the one before it.
  */
+import { nodeVersion } from '@cipherlog/server'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { NodeInfo } from '@cipherlog/client/operator'
@@ -40,7 +41,7 @@ async function startWriter(): Promise<void> {
   await shell(`
     kubectl create namespace shop
     kubectl --namespace shop wait --for create serviceaccount/default
-    kubectl --namespace shop run writer --image cipherlog:0.1.0 --restart Never \\
+    kubectl --namespace shop run writer --image cipherlog:${nodeVersion} --restart Never \\
       --env CIPHERLOG_SECRET="$(cipherlog clients add writer --secret ${namespaces.map((name) => `--grant ${name}`).join(' ')})" \\
       --command -- node ${writer} ${namespaces.join(' ')}`)
   await expect.poll(() => shell('kubectl --namespace shop logs writer'), patiently).toContain('writing')

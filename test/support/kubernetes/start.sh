@@ -96,7 +96,7 @@ printf '#!/bin/sh\nexec node "%s" "$@"\n' "$checkout/packages/cli/bin/cipherlog.
 printf '#!/bin/sh\nexec node "%s" "$@"\n' "$checkout/packages/server/bin/cipherlog-node.js" > image/commands/cipherlog-node
 chmod +x image/commands/cipherlog*
 load pause:1 pause '{ "Entrypoint": ["/sleep", "1d"] }'
-for version in 0.1.0 0.2.0; do
+for version in "$(sed -n 's/^appVersion: //p' "$checkout/deploy/helm/cipherlog/Chart.yaml")" 0.9.0; do
   load cipherlog:$version image '{ "Entrypoint": ["cipherlog-node"], "User": "1000", "Env": ["PATH=/commands:/usr/bin", "NODE_COMPILE_CACHE=/cache"] }'
 done
 

@@ -56,7 +56,8 @@ import { createThreadedEvaluator } from './evaluator/vector-evaluator.ts'
 import { witnessMember } from './witness-member.ts'
 import { hostClock } from './clock.ts'
 
-export const nodeVersion = '0.1.0'
+/** The version of this software. */
+export const nodeVersion: string = '0.2.0'
 
 /** Verified proofs remembered between admission and apply. */
 const verifiedProofsMax = 4096
