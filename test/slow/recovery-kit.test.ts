@@ -18,7 +18,7 @@ beforeAll(async () => {
   await quickenKeyring(file('olga'), 'of olga')
 })
 afterAll(async () => {
-  for (const person of ['olga', 'both']) await asked(person, 'down')
+  for (const person of ['olga', 'both', 'early']) await asked(person, 'down')
   await rm(folder, { recursive: true, force: true })
 })
 
@@ -93,6 +93,17 @@ test('a kit confirms a rewrap, after which only a version from before the kit ca
   )
 })
 
+test('revocations can be run again, and then finish what an earlier call has left', async () => {
+  await as('olga', 'clients', 'add', 'shop', '--secret', '--read', '--grant', 'notes')
+  const revoke = async (...more: string[]) =>
+    JSON.parse(await as('olga', 'clients', 'revoke', 'shop', '--reason', 'left', '--json', ...more)) as object
+  expect(await revoke()).toMatchObject({ rotated: [] })
+  expect(await revoke('--yes')).toMatchObject({ rotated: [{ keyEpoch: 5 }] })
+  expect(await revoke('--yes')).toMatchObject({ opens: [], rotated: [] })
+  for (const _ of [1, 2])
+    expect(await as('olga', 'keys', 'revoke', 'notes', '4', '--reason', 'leaked')).toContain('Version 5 stays active')
+})
+
 test('kit create overwrites no other file', async () => {
   await writeFile(file('letter'), 'Dear Otto')
   await copyFile(join(file('olga'), 'me.keyring'), file('copy'))
@@ -146,6 +157,13 @@ test('with a threshold of two, a restore takes the kits of two operators, and on
   await as('both', 'up', '--detach')
   await as('both', 'keys', 'rotate', 'notes')
   expect(await as('both', 'get', 'notes', 'a')).toBe('1')
+})
+
+test('a kit also serves a backup that is older than itself', async () => {
+  await as('early', 'kit', 'recover', file('olga.kit'), '--kit-passphrase-file', file('olga.txt'))
+  await as('early', 'restore', file('first'), '-n', '1')
+  await as('early', 'up', '--detach')
+  expect(await as('early', 'get', 'notes', 'a')).toBe('1')
 })
 
 test('after a change of passphrase only the new one opens the keyring, also from a file or a pipe', async () => {

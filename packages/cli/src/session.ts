@@ -19,15 +19,16 @@ export const lockFile = ({ directory }: Context): string => join(directory, 'me.
 export async function withLog<T>(
   context: Context,
   use: (log: Cipherlog) => Promise<T>,
-  options: ConnectAsOptions = {},
+  { endpoints, memory, readOnly, registryMaxAgeMs, proofThreads }: ConnectAsOptions = {},
 ): Promise<T> {
   const profile = await readProfile(context.directory)
   const passphrase = await context.passphrase()
   const { connectAs } = await import('./cluster/connect.ts')
   const onKeyMissing = ({ message }: MissingKey): void => context.output.warn(message)
+  const options = { endpoints, memory, readOnly, registryMaxAgeMs, proofThreads, onKeyMissing }
   context.output.progress('Connecting …')
   return withLock(lockFile(context), async () =>
-    using(await connectAs(profile, passphrase, { ...options, onKeyMissing }), async (log) => {
+    using(await connectAs(profile, passphrase, options), async (log) => {
       context.output.progress('Waiting for the log …')
       const result = await use(log)
       // A saved content key saves the next command a new envelope.

@@ -7,6 +7,7 @@ import { endKeyVersion, keyEnds, setKeyRules } from '@cipherlog/format/key-rules
 import { replaceNameKey } from '@cipherlog/format/name-key'
 import * as operators from '@cipherlog/format/new-operators'
 import { transitionEnd } from '@cipherlog/format/policy-chain'
+import { recoveryKit } from '@cipherlog/format/recovery-kit'
 import { signingRequest } from '@cipherlog/format/signing-request'
 import { caseOf, sample, type Sample } from './sample.ts'
 import * as world from './world.ts'
@@ -40,6 +41,15 @@ const nameKey = {
 const recoverySet = world.genesisValue.recovery!
 const [event, signatures] = world.addClient.signed
 
+export const plainPolicy: format.TrustPolicy = {
+  version: 1,
+  cluster,
+  group: new Uint8Array(16),
+  generation: 0,
+  witnesses: [],
+  witnessesRequired: 0,
+}
+
 export const operatorSamples: readonly Sample[] = [
   sample(recovery, recoverySet),
   sample(operators.newOperators, change),
@@ -67,6 +77,11 @@ export const operatorSamples: readonly Sample[] = [
   sample(transitionEnd, {
     batchRecord: encode(format.batchRecord, world.bundleBatch),
     path: [derived('sibling 0', 32), derived('sibling 1', 32)],
+  }),
+  sample(recoveryKit, {
+    ...{ version: 1, endpoints: ['https://10.0.0.1:7443'], trustPolicy: plainPolicy },
+    ...{ genesis: derived('kit genesis', 16), keyring: derived('kit keyring', 16) },
+    ...{ identities: ['AGE-SECRET-KEY-1EXAMPLE'], token: 'pkcs11:token=operators' },
   }),
   sample(signingRequest, {
     version: 1,

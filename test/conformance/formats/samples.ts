@@ -5,7 +5,6 @@ import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
 import * as format from '@cipherlog/format'
 import * as joining from '@cipherlog/format/invitation'
 import { clientSecret } from '@cipherlog/format/client-secret'
-import { recoveryKit } from '@cipherlog/format/recovery-kit'
 import * as batch from '@cipherlog/format/batch-record'
 import * as cell from '@cipherlog/format/cell'
 import * as bundle from '@cipherlog/format/command-bundle'
@@ -16,7 +15,7 @@ import { confState, memberAddress, membershipChange } from '@cipherlog/format/me
 import { entryName, entryRef, logPart, peerHeader, snapshotMeta } from '@cipherlog/format/peer-frame'
 import { leafHash, nodeHash } from '@cipherlog/merkle/verify'
 import { groupSamples } from './group-samples.ts'
-import { operatorSamples } from './operator-samples.ts'
+import { operatorSamples, plainPolicy } from './operator-samples.ts'
 import { pollSamples } from './poll-samples.ts'
 import { ownCircuitSamples } from './own-circuit-samples.ts'
 import { rekeySamples } from './rekey-samples.ts'
@@ -251,15 +250,6 @@ const namespaceDefinition: format.NamespaceDefinition = {
 
 const sealedName = { keyEpoch: 1, ephemeral: derived('ephemeral', 64), name: derived('cell name', 80) }
 
-const plainPolicy: format.TrustPolicy = {
-  version: 1,
-  cluster,
-  group: new Uint8Array(16),
-  generation: 0,
-  witnesses: [],
-  witnessesRequired: 0,
-}
-
 export const samples: readonly Sample[] = [
   sample(format.seen, world.seenAfterBundle),
   sample(format.cosignerMember, world.genesisValue.cosigners.members[0]!),
@@ -416,11 +406,6 @@ export const samples: readonly Sample[] = [
     ...{ version: 1, endpoints: ['https://10.0.0.1:7443'], trustPolicy: plainPolicy },
     keys: [{ type: 'client', cluster, client: clientId, secretKey: derived('client secret', 32) }],
     ca: [],
-  }),
-  sample(recoveryKit, {
-    ...{ version: 1, endpoints: ['https://10.0.0.1:7443'], trustPolicy: plainPolicy },
-    ...{ genesis: derived('kit genesis', 16), keyring: derived('kit keyring', 16) },
-    ...{ identities: ['AGE-SECRET-KEY-1EXAMPLE'], token: 'pkcs11:token=operators' },
   }),
 
   sample(format.keyEnvelope, world.envelopeValue),

@@ -8,8 +8,11 @@ import { UsageError } from '../exit-codes.ts'
 import { withGuest } from '../session.ts'
 import { nodeNumbered, type NodeFiles } from '../cluster/layout.ts'
 
-/** @throws CipherlogError `ERR_REGISTRY_UNKNOWN`; UsageError if several clients have the label */
-export async function clientNamed(context: Context, text: string): Promise<Uint8Array> {
+/**
+ * @param orRevoked - if no active client has the label, finds the one that was revoked last.
+ * @throws CipherlogError `ERR_REGISTRY_UNKNOWN`; UsageError if several clients have the label
+ */
+export async function clientNamed(context: Context, text: string, orRevoked = false): Promise<Uint8Array> {
   if (/^[0-9a-fA-F]{32}$/.test(text)) return id(text, 'client')
   const clients = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.clients()))
   const named = clients.filter(({ label, revoked }) => label === text && revoked === undefined)
@@ -18,6 +21,8 @@ export async function clientNamed(context: Context, text: string): Promise<Uint8
     throw new UsageError(`${named.length} clients have the label ${text}; name one by its id: ${ids}.`)
   }
   if (named.length === 0) {
+    const [last] = clients.filter(({ label }) => label === text).sort((a, b) => b.revoked!.number - a.revoked!.number)
+    if (orRevoked && last !== undefined) return last.id
     throw new CipherlogError('ERR_REGISTRY_UNKNOWN', `No active client has the label ${text}; see \`clients list\`.`)
   }
   return named[0]!.id

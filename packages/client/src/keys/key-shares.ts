@@ -77,7 +77,7 @@ export async function findSecret(
     for (const [rank, entry] of keyring.keyVersions(cluster, keyset.id, held.keyEpoch).entries()) {
       if (!(await isSecretOf(keyset.suite, held.version, entry.secret))) continue
       // Earlier releases use only the preferred secret.
-      if (rank > 0) keyring.add(entry)
+      if (rank > 0 && keyring.entries.includes(entry)) keyring.add(entry)
       return entry.secret
     }
     return undefined

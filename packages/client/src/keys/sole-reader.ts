@@ -21,7 +21,6 @@ export interface MissingKey {
 export function soleReaderCheck(
   keyring: Keyring,
   view: Pick<LogView, 'current'>,
-  // oxlint-disable-next-line no-console
   onKeyMissing: (key: MissingKey) => void = ({ message }) => console.warn(`Cipherlog: ${message}`),
 ): (active: ActiveVersion) => void {
   const checked = new WeakSet<KeyVersion>()

@@ -227,8 +227,14 @@ export async function removeReader(
 ): Promise<RemovedReader> {
   const rotated: RotatedKeyset[] = []
   const lacking: Uint8Array[] = []
-  for (const entry of keysetsOf((await view.refresh()).registry, reader)) {
-    const members = [...entry.readers.values()].filter(({ signingKey }) => !equalBytes(signingKey, reader.signingKey))
+  const { registry } = await view.refresh()
+  // Other revoked clients leave too, as in every rotation. The reader who rotates stays.
+  const revoked = registry.clients().flatMap((client) => (client.revoked === undefined ? [] : (client.reader ?? [])))
+  const leaving = [reader, ...revoked.filter((other) => localReaders([keyring], cluster, [other]).length === 0)]
+  for (const entry of keysetsOf(registry, reader)) {
+    const members = [...entry.readers.values()].filter(
+      ({ signingKey }) => !leaving.some((other) => equalBytes(signingKey, other.signingKey)),
+    )
     if (localReaders([keyring], cluster, members).length === 0) {
       lacking.push(entry.id)
       continue

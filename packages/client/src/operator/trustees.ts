@@ -6,7 +6,7 @@
  * Invariant: the keys of trustees come from the proven registry, never from the text. A share is in the saved keyring before
  * its trustee signs.
  */
-import { CipherlogError, encode, equalBytes, errorCode, toBase64, toHex, utf8 } from '@cipherlog/core'
+import { CipherlogError, RefusedError, encode, equalBytes, errorCode, toBase64, toHex, utf8 } from '@cipherlog/core'
 import { checkElgamalPublicKey, sumOfPoints, verifyElgamalPop } from '@cipherlog/crypto/evaluate/elgamal'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { dealKey, fitsCommitments, openFromSender, sealToReader, sumOfShares } from '@cipherlog/crypto/seal'
@@ -123,7 +123,7 @@ export async function createTrusteesKeyset(
   const known = (await log.view.refresh()).registry.keyset(keyset)
   if (known?.current.activatedBy !== undefined) {
     const message = `This key is registered already, as keyset ${toHex(keyset)}, so nothing was changed. Use it with \`cipherlog polls create NAME --keyset ${toHex(keyset)}\`.`
-    throw new CipherlogError('ERR_REGISTRY_KEY_STATE', message, { details: { keyset } })
+    throw new RefusedError('ERR_REGISTRY_KEY_STATE', message, { details: { keyset } })
   }
   // An earlier call may have ended between the two events.
   if (known === undefined) {

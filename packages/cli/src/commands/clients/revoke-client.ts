@@ -12,6 +12,7 @@ A revoked client can no longer write, and replicas serve it only public data. It
 can still decrypt everything that it could read before, because it has the keys
 and may have copies. With --yes, or if you confirm, those keys are rotated at
 once, so that it cannot decrypt later writes. With --json there is no prompt.
+If the command is interrupted, run it again.
 `
 
 export function addRevokeClient(clients: CliCommand): void {
@@ -24,14 +25,16 @@ export function addRevokeClient(clients: CliCommand): void {
     .addHelpText('after', aboutRevoking)
     .handle(async (context, name: string, { reason, yes = false }: { reason: string; yes?: boolean }) => {
       const { output } = context
-      const client = await clientNamed(context, name)
+      const client = await clientNamed(context, name, true)
       const { event, groups, opens, rotated } = await withOperator(context, async (operator, log) => {
         const groups: FollowingGroup[] = []
         const onGroup = (group: FollowingGroup): void => {
           groups.push(group)
           output.note(groupText(group, log.view.current.registry.groups?.registryAgeMsMax ?? 0))
         }
-        const event = await operator.revokeClient(client, reason, { onGroup })
+        // An earlier call may have ended between the revocation and the rotations.
+        const isRevoked = log.view.current.registry.client(client)?.revoked !== undefined
+        const event = isRevoked ? undefined : await operator.revokeClient(client, reason, { onGroup })
         const opens = await openedBy(log, client)
         if (opens.length > 0) {
           const names = opens.flatMap(({ namespaces }) => namespaces).join(', ')
@@ -42,11 +45,15 @@ export function addRevokeClient(clients: CliCommand): void {
       })
       const replaced = rotated.length === 0 ? '' : ` It opens nothing that is written from now on.`
       const left = opens.filter(({ keyset }) => !rotated.some((other) => toHex(other.keyset) === toHex(keyset)))
+      const done =
+        event === undefined
+          ? `${name} was revoked already.`
+          : `Revoked ${name}: nothing it signs is applied ${whereEnded(event, groups)}.`
       output.result(
         { client, ...event, ...(groups.length === 0 ? {} : { groups }), opens, rotated },
-        `Revoked ${name}: nothing it signs is applied ${whereEnded(event, groups)}.${left.length === 0 ? replaced : ''}`,
+        `${done}${left.length === 0 ? replaced : ''}`,
       )
-      if (opens.length === 0) {
+      if (opens.length === 0 && event !== undefined) {
         output.note(
           'If it was given keys, they still open what is sealed for them. `cipherlog keys rotate KEYSET` gives new values another key.',
         )

@@ -68,6 +68,7 @@ export function addKeys(program: CliCommand): void {
     .handle(async (context, name: string, epoch: number, { reason }: { reason: string }) => {
       const [keyset, { event, entry }] = await changeKeyset(context, name, async (operator, keyset, { view }) => {
         const entry = view.current.registry.keyset(keyset)!
+        if (entry.versions.get(epoch)?.compromised !== undefined) return { event: undefined, entry }
         const event = await operator.compromiseKeyVersion(keyset, epoch, reason).catch((error: unknown) => {
           throw asUnknownVersion(error, entry, name, epoch)
         })
@@ -75,7 +76,7 @@ export function addKeys(program: CliCommand): void {
       })
       context.output.result(
         { keyset, keyEpoch: epoch, ...event },
-        `Version ${epoch} is compromised from leaf ${event.leaf} on. ${afterRevoking(entry, name, epoch)}`,
+        `Version ${epoch} is compromised ${event === undefined ? 'already' : `from leaf ${event.leaf} on`}. ${afterRevoking(entry, name, epoch)}`,
       )
     })
 

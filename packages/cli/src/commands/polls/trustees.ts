@@ -1,6 +1,6 @@
 /** `cipherlog trustees`: several people make a key for polls, which none of them holds. */
 import type { TrusteesProgress } from '@cipherlog/client/operator'
-import { toHex } from '@cipherlog/core'
+import { RefusedError, toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import { clientNamed } from '../../arguments/lookups.ts'
 import type { CliCommand, Context } from '../../context.ts'
@@ -71,8 +71,19 @@ export function addTrustees(program: CliCommand): void {
     .argument('<file>', 'the file that all trustees have signed')
     .handle(async (context, file: string) => {
       const text = await readText(file)
-      const { keyset, event } = await withOperator(context, (operator) => operator.createTrusteesKeyset(text))
-      context.output.result({ keyset, ...event }, `Created the keyset ${toHex(keyset)} at leaf ${event.leaf}.`)
+      const { keyset, event } = await withOperator(context, (operator) =>
+        operator.createTrusteesKeyset(text).catch((error: unknown) => {
+          const { keyset } =
+            error instanceof RefusedError && error.code === 'ERR_REGISTRY_KEY_STATE' ? error.details : {}
+          if (keyset instanceof Uint8Array) return { keyset, event: undefined }
+          throw error
+        }),
+      )
+      const done =
+        event === undefined
+          ? `The keyset ${toHex(keyset)} is registered already.`
+          : `Created the keyset ${toHex(keyset)} at leaf ${event.leaf}.`
+      context.output.result({ keyset, ...event }, done)
       context.output.note(`Use it with \`cipherlog polls create NAME --keyset ${toHex(keyset)}\`.`)
     })
 }

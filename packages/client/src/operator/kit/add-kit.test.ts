@@ -124,3 +124,12 @@ test('without a kit, an old copy of the only reader is told what it lacks, and w
     expect(warnings).toMatchObject(each === oldCopy ? [{ keyset, keyEpoch: 2 }] : [])
   }
 })
+
+test('the removal of one reader gives no new key to a kit that was revoked earlier', async () => {
+  const world = await testWorld()
+  const { operator, keyset } = world
+  const [first, second] = [await operator.addRecoveryKit(new Keyring()), await operator.addRecoveryKit(new Keyring())]
+  for (const { client } of [first, second]) await operator.revokeClient(client, 'stolen')
+  await operator.removeReader(second.client)
+  expect((await registryOf(world)).keyset(keyset)!.readers.size).toBe(1)
+})

@@ -16,7 +16,7 @@ import { checkOfNameKey, learnNameKeys } from '../../keys/name-keys.ts'
 import { type EventSender } from '../event-sender.ts'
 import { openRequest, requestToJoin } from '../invitation.ts'
 import { type Operator } from '../operator.ts'
-import { readersMax } from '../reader-keys.ts'
+import { localReaders, readersMax } from '../reader-keys.ts'
 import { addReader, keysetsOf } from '../readers.ts'
 import {
   gapOfKeyset,
@@ -76,8 +76,9 @@ export async function addRecoveryKit(operator: Operator, events: EventSender, ki
     if (uncoveredVersions(keyset, own()).length === 0) continue
     if ((await unopenedVersions(kit, cluster, keyset)).length > 0) continue
     const isReader = keysetsOf(view.current.registry, reader).some(({ id }) => equalBytes(id, keyset.id))
-    if (isReader) records.push(kitGrant('keyset', toHex(keyset.id), String(keyset.current.keyEpoch)))
-    else await addReader(operator, log, keyset.id, reader)
+    // A keyring that got its secrets from `keys share` cannot add a reader. The next rotation adds the kit.
+    const hasJoined = !isReader && (await addReader(operator, log, keyset.id, reader)) === undefined
+    if (!hasJoined) records.push(kitGrant('keyset', toHex(keyset.id), String(keyset.current.keyEpoch)))
   }
   const { grants } = own()
   const added = records.filter(({ namespaces }) => !grants.some((grant) => grant.namespaces === namespaces))
@@ -103,7 +104,7 @@ async function copySecrets(kit: Keyring, { keyring, cluster }: Cipherlog, regist
   await learnNameKeys(keyring, registry)
   for (const nameKey of keyring.nameKeys(cluster)) kit.add(nameKey)
   for (const keyset of registry.keysets()) {
-    if (!hasRoom(keyset)) continue
+    if (!hasRoom(kit, cluster, keyset)) continue
     // Retired versions are copied too, because a retirement can be undone, and older backups need them.
     for (const held of keyset.versions.values()) {
       const own = await findSecret(kit, cluster, keyset, held)
@@ -118,8 +119,10 @@ async function copySecrets(kit: Keyring, { keyring, cluster }: Cipherlog, regist
   await kit.save()
 }
 
-/** A key of `bfv-8192` has one reader, so a copy in the kit would be useless after its next rotation. */
-const hasRoom = ({ suite }: KeysetEntry): boolean => readersMax[suite] > 1
+/** If the kit cannot be a reader, as with `bfv-8192`, a copy of the present secret would hide that it misses the next one. */
+function hasRoom(kit: Keyring, cluster: Uint8Array, { suite, readers }: KeysetEntry): boolean {
+  return readers.size < readersMax[suite] || localReaders([kit], cluster, [...readers.values()]).length > 0
+}
 
 /** What one kit does not bring back of a cluster. It tries the kit's keys, and does not rely on what the log says of them. */
 export async function checkRecoveryKit(kit: Keyring, registry: Registry): Promise<KitGap[]> {
