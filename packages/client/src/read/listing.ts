@@ -4,7 +4,7 @@
  *
  * Replicas return pages in order of stored key. They cannot read blinded names, so names are opened and compared here.
  */
-import { CipherlogError, compareBytes, fromHex, toHex, utf8, VerificationError } from '@cipherlog/core'
+import { CipherlogError, compareBytes, utf8, VerificationError } from '@cipherlog/core'
 import { valuesMax, type ListQuery } from '@cipherlog/api'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import { type NameScope } from '../keys/names.ts'
@@ -14,6 +14,7 @@ import { keyBefore } from '../model/key-before.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { isBefore } from '../verify/recent-keys.ts'
 import { ConfirmedRead } from './confirmed/confirmed-read.ts'
+import { ListedNames } from './list-cursor.ts'
 import { isGone, type ProvenPut, type Read, type ReadContext, type Reader } from './reader.ts'
 import { olderState } from '../transport/replicas.ts'
 import { composed } from '../model/unicode-forms.ts'
@@ -82,12 +83,14 @@ export type ListSlice = Pick<ListOptions, 'after' | 'limit'>
 /**
  * Yields the names in order of stored key. A name that exists throughout the listing appears exactly once, with its
  * newest value, at its stored key under the earliest name key that has a value.
+ * @param listed - the names that this iteration has listed already, if it resumes after a fault.
  */
 export async function* listNames(
   context: ReadContext,
   scope: NameScope,
   options: Omit<ListOptions, keyof ListSlice>,
   slice: ListSlice,
+  listed = new ListedNames(),
 ): AsyncGenerator<Listed> {
   let left = checkedLimit(slice.limit)
   const { allPartitions = false } = options
@@ -104,12 +107,12 @@ export async function* listNames(
   }
   // Servers can compare plaintext names.
   const prefixes = () => (isOrdered ? [utf8(wanted)] : allPartitions ? [new Uint8Array(0)] : names.prefixesOf(scope))
-  const after = slice.after === undefined ? new Uint8Array(0) : keyOfCursor(slice.after)
+  const after = slice.after === undefined ? new Uint8Array(0) : listed.resume(slice.after)
   // An answer may reveal that the name key was replaced, which adds a prefix.
   for (let i = 0, all = prefixes(); i < all.length; i++, all = prefixes()) {
     const prefix = all[i]!
     if (compareBytes(after.subarray(0, prefix.length), prefix) > 0) continue
-    for await (const entry of listUnder(context, scope, { wanted, prefix, after, limit: left }, options)) {
+    for await (const entry of listUnder(context, scope, { wanted, prefix, after, limit: left, listed }, options)) {
       yield entry
       if (--left === 0) return
     }
@@ -121,13 +124,23 @@ interface KeyRange {
   readonly prefix: Uint8Array
   readonly after: Uint8Array
   readonly limit: number
+  readonly listed: ListedNames
+}
+
+/** An entry without its cursor. */
+type Entry = Omit<Listed, 'cursor'>
+
+interface Opened {
+  readonly entry: Entry
+  /** The value at which the name is listed, if that is under an earlier name key. */
+  readonly earlier?: Entry | undefined
 }
 
 /** The names whose stored keys begin with `prefix`. */
 async function* listUnder(
   context: ReadContext,
   scope: NameScope,
-  { wanted, prefix, after, limit }: KeyRange,
+  { wanted, prefix, after, limit, listed }: KeyRange,
   { from, to, linearizable = true, confirmed, allPartitions, onProblem }: Omit<ListOptions, keyof ListSlice>,
 ): AsyncGenerator<Listed> {
   const isOrdered = context.reader.names.isOrdered(scope.namespace)
@@ -152,25 +165,33 @@ async function* listUnder(
       end !== undefined && page.next !== undefined && compareBytes(page.next, end) >= 0 ? undefined : page.next
     // The next page is prefetched while this one is opened, unless this one may be enough.
     reading = next !== undefined && puts.length < left ? pageAfter(next, left - puts.length) : undefined
-    const openOne = async (put: ProvenPut) => {
+    const openOne = async (put: ProvenPut): Promise<Opened | undefined> => {
       const entry = await openEntry(reader, scope, put, { allPartitions, confirmed, onProblem })
       if (entry?.name.startsWith(wanted) !== true) return undefined
-      return context.reader.names.areSeveral(scope.namespace)
-        ? newestOf(
-            context,
-            { ...scope, partition: entry.partition },
-            { put, entry },
-            { linearizable, confirmed, onProblem },
-          )
-        : entry
+      const { names } = context.reader
+      if (!names.areSeveral(scope.namespace)) return { entry }
+      const ofName = { ...scope, partition: entry.partition }
+      const version = nameKeyVersionOf(put.head.key!)!
+      const earlier = names.keysOf(ofName, entry.name).filter((stored) => stored.version < version)
+      if (earlier.some(({ key }) => listed.has(key))) return undefined
+      const newest = await newestOf(context, ofName, { put, entry }, { linearizable, confirmed, onProblem })
+      return (
+        newest && { entry: newest, earlier: version < names.versionsOf(scope.namespace).current ? entry : undefined }
+      )
     }
     // With several name keys each entry needs another request, so all are sent together.
     const opened = context.reader.names.areSeveral(scope.namespace) ? await Promise.all(puts.map(openOne)) : undefined
     for (const [i, put] of puts.entries()) {
       if (end !== undefined && compareBytes(put.head.key!, end) >= 0) return
-      const entry = opened === undefined ? await openOne(put) : opened[i]
-      if (entry === undefined) continue
-      yield entry
+      const found = opened === undefined ? await openOne(put) : opened[i]
+      if (found === undefined) continue
+      const { entry, earlier } = found
+      if (earlier !== undefined && (earlier.expiresAt ?? earlier.subjectId) !== undefined) {
+        // An erasure takes the newest value too, unless that has another subject.
+        const outlivesErasure = earlier.subjectId !== undefined && earlier.subjectId !== entry.subjectId
+        listed.add(put.head.key!, earlier.expiresAt ?? (outlivesErasure ? Infinity : undefined))
+      }
+      yield { ...entry, cursor: listed.cursorAt(put.head.key!) }
       if (--left === 0) return
     }
     if (next !== undefined) reading ??= pageAfter(next, left)
@@ -184,23 +205,22 @@ async function* listUnder(
 async function newestOf(
   { reader }: ReadContext,
   scope: NameScope,
-  { put, entry }: { readonly put: ProvenPut; readonly entry: Listed },
+  { put, entry }: { readonly put: ProvenPut; readonly entry: Entry },
   {
     linearizable,
     confirmed,
     onProblem,
   }: Pick<ListOptions, 'confirmed' | 'onProblem'> & { readonly linearizable: boolean },
-): Promise<Listed | undefined> {
+): Promise<Entry | undefined> {
   const all = await reader.newestUnderEach(scope, [entry.name], { linearizable, confirmed, replicas: 'one' })
   const [newest] = all
   const first = all.findLast((each) => !isGone(each.put))
   if (newest === undefined || first === undefined || isGone(newest.put)) return undefined
   if (first.version !== nameKeyVersionOf(put.head.key!)) return undefined
   if (newest === first) return entry
-  const value = await reader.at(scope.namespace, newest.put.head.key!, (there) =>
+  return reader.at(scope.namespace, newest.put.head.key!, (there) =>
     openEntry(there, scope, newest.put, { confirmed, onProblem }),
   )
-  return value && { ...value, cursor: entry.cursor }
 }
 
 /** A page of a list, for callers that show one at a time. */
@@ -264,7 +284,7 @@ async function openEntry(
   { namespace, partition }: NameScope,
   put: ProvenPut,
   { allPartitions, confirmed, onProblem }: Pick<ListOptions, 'allPartitions' | 'confirmed' | 'onProblem'>,
-): Promise<Listed | undefined> {
+): Promise<Entry | undefined> {
   const { head, client, origin, leaf, command } = put
   const key = head.key!
   try {
@@ -274,7 +294,7 @@ async function openEntry(
     if (!reader.names.isKeyOf({ namespace, partition: content.partition }, name, key)) throw wrongName(put)
     if (content.partition !== partition && allPartitions !== true) return undefined
     const inPartition = content.partition === undefined ? {} : { partition: content.partition }
-    const entry = { name, ...inPartition, ...reader.readOf(namespace, put, content), cursor: toHex(key) }
+    const entry = { name, ...inPartition, ...reader.readOf(namespace, put, content) }
     return confirmed ? { ...entry, newest: 'confirmed' } : entry
   } catch (error) {
     if (onProblem === undefined || !isProblemOfValue(error)) throw error
@@ -293,16 +313,6 @@ export function checkConfirmed({ confirmed, linearizable }: Pick<ListOptions, 'c
 export function checkedLimit(limit = Infinity): number {
   if (limit === Infinity || (Number.isSafeInteger(limit) && limit >= 1)) return limit
   throw new RangeError('limit must be a number of entries, 1 or above')
-}
-
-export function keyOfCursor(cursor: string): Uint8Array {
-  try {
-    return fromHex(cursor)
-  } catch {
-    throw new RangeError(
-      `${JSON.stringify(cursor.slice(0, 100))} is not a list cursor; use the cursor of an entry, or the next of a page`,
-    )
-  }
 }
 
 /** The error for a replica that does not support a call. Another replica may run newer software. */
