@@ -45,6 +45,7 @@ const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, cov
   partition: ['HMAC-SHA256, name key', 'CBOR [cluster, namespace, partition]'],
   cellName: ['HMAC-SHA256, shared point x ‖ y', 'CBOR [ephemeral key, stored key of the cell]'],
   idempotencyKey: ['HMAC-SHA256, name key', "CBOR [cluster, namespace, the caller's text]"],
+  idempotencyTurn: ['SHA-256', 'CBOR [blinded idempotency key, turn, whether the turn is closed]'],
   idempotentContent: [
     'HMAC-SHA256, name key',
     'CBOR [cluster, namespace, blinded idempotency key, operation, stored key or empty, SHA-256 of the content]',

@@ -21,7 +21,7 @@ import {
   type ListedErasures,
 } from '@cipherlog/format'
 import { envelopeOperation, eraseOperation, rewrapIn } from '@cipherlog/machine'
-import { checkOperation } from '@cipherlog/registry'
+import { checkOperation, claimOperation } from '@cipherlog/registry'
 import { type Remarks } from './report.ts'
 import { RetentionPeriods } from './retention-periods.ts'
 
@@ -107,8 +107,9 @@ export class ErasedBodies {
       if (isValue) this.#unreplaced.set(missing.key!, [...(this.#unreplaced.get(missing.key!) ?? []), missing])
     }
     for (const [command, { op, namespace, key, args, keyset, suite }] of heads.entries()) {
-      // A check replaces no value, so it explains no missing body.
-      if (suite !== suites.hpkeXwing || decided[command] !== verdicts.applied || op === checkOperation) continue
+      if (suite !== suites.hpkeXwing || decided[command] !== verdicts.applied) continue
+      // These replace no value, so they explain no missing body.
+      if (op === checkOperation || op === claimOperation) continue
       if (key !== undefined) this.#seeWrite(keyName(namespace, key), { generation, leaf, command, logTime })
       if (op === envelopeOperation && args !== undefined) {
         const subject = rewrapIn({ args }) === undefined ? decode(keyEnvelope, args).subject : undefined

@@ -3,7 +3,7 @@
  * head's `args`, so the command's context and every proof cover them. Rules 3 and newer. At least one field must be
  * present.
  */
-import { bytes, choice, record, refine, text, tuple, uint, type TypeOf } from '@cipherlog/core'
+import { boolean, bytes, choice, record, refine, text, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { commandsPerBundleMax, keyBytesMax } from './command-bundle.ts'
 import { clusterId, digest, namespaceName, operationName, timeMs, timeMsMax } from './common.ts'
 import { transition } from './own-circuit.ts'
@@ -26,6 +26,12 @@ export const idempotentContentInput = tuple(
   bytes(0, keyBytesMax),
   digest,
 )
+
+/**
+ * CBOR [blinded idempotency key, turn, whether the turn is closed], label `idempotency-turn`: the idempotency key of a
+ * claim. Rules 5.
+ */
+export const idempotencyTurnInput = tuple(digest, uint(), boolean())
 
 /**
  * A condition on the newest value of the command's key. If it fails, the command changes nothing. Without `position`, the
@@ -54,6 +60,11 @@ const condition = record(
      * written under the command's key, and that log time is before this time, at which the earlier value expires.
      */
     unwrittenUntil: [3, timeMs],
+    /**
+     * Rules 5, with `unwrittenUntil`: the subject of the earlier value, and the version of its name key. The subject must
+     * not have been erased under a later name key.
+     */
+    unerased: [4, record('unerased-subject', { subject: [1, bytes(1, 64)], nameKeyVersion: [2, uint(255)] })],
   },
 )
 export type Condition = TypeOf<typeof condition>
@@ -119,6 +130,10 @@ export const commandArguments = refine(
        * `kv` only.
        */
       atomic: [9, uint(commandsPerBundleMax, 2)],
+      /** Rules 5, only for the operation `claim`: the stored key whose write gets the turn. */
+      claimed: [10, bytes(1, keyBytesMax)],
+      /** Rules 5, only with `idempotencyKey`: the command is `unclaimed` if this other idempotency key is in use. */
+      unlessUsed: [11, digest],
     },
   ),
   (value) => (Object.values(value).every((field) => field === undefined) ? 'there is no argument' : undefined),

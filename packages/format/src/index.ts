@@ -101,6 +101,7 @@ export {
   expiryTime,
   idempotencyKeyBytesMax,
   idempotencyKeyInput,
+  idempotencyTurnInput,
   idempotentContentInput,
   sealedCellName,
   type CommandArguments,

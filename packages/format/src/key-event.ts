@@ -146,6 +146,8 @@ export const namespaceDefinition = record(
     poll: [12, pollDefinition],
     /** Rules 4, machine `kv` with a circuit: a public number that its rule can use, such as a limit. Absent: 0. */
     parameter: [13, uint()],
+    /** Rules 5, machine `kv`: no value is deleted or expires, so a name never begins anew. Erasures still work. */
+    noDelete: [14, boolean()],
   },
 )
 export type NamespaceDefinition = TypeOf<typeof namespaceDefinition>

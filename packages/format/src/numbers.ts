@@ -101,6 +101,8 @@ export const verdicts = {
   overtaken: 24,
   /** The client has aborted the transaction (rules 4). */
   aborted: 25,
+  /** The command lacks the claim on its idempotency key, or has lost it (rules 5). */
+  unclaimed: 26,
   /** The namespace's state machine does not accept such a command: wrong operation, key, arguments or bodies. */
   command: 64,
 } as const

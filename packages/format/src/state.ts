@@ -58,6 +58,9 @@ export const storedValue = record(
 )
 export type StoredValue = TypeOf<typeof storedValue>
 
+/** Rules 5: the name key that was active at the newest erasure of a subject. No record is kept under the first name key. */
+export const storedSubjectErasure = record('stored-subject-erasure', { nameKeyVersion: [1, uint(255)] })
+
 /** The command that erased a key, or the newest of all erasures. */
 export const storedErasure = record(
   'stored-erasure',

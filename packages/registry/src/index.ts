@@ -122,7 +122,11 @@ export {
   pollsSince,
   announcedBackupsSince,
   rekeySince,
+  claimsSince,
+  erasureWithoutKeySince,
+  noDeleteSince,
   retentionFromEndSince,
+  unerasedConditionsSince,
   rulesVersionMax,
   retentionSince,
   snapshotsByBytesSince,
@@ -194,6 +198,7 @@ export {
   type RootWord,
 } from './deprecated.ts'
 export { checkRuleOfNamespace, hasRule, ownCircuitsSince, problemOfOwnCircuitId } from './model/own-circuits.ts'
+export { claimOperation, grantsOfClaim, isClaim } from './model/idempotency-claims.ts'
 export { checkOperation, grantsOfCheck, isCheck, transactOperation } from './model/checks.ts'
 export {
   digestOfRecord,

@@ -532,6 +532,22 @@ export const samples: readonly Sample[] = [
   ),
   sample(format.commandArguments, { cellName: sealedName }, 'cell name'),
   sample(format.commandArguments, { subject: utf8('customer-7') }, 'subject'),
+  sample(
+    format.commandArguments,
+    { condition: { unwrittenUntil: createdAt, unerased: { subject: utf8('customer-7'), nameKeyVersion: 1 } } },
+    'earlier value',
+  ),
+  sample(
+    format.commandArguments,
+    { idempotencyKey: { key: sha256(utf8('turn')), content: sha256(utf8('turn')) }, claimed: utf8('order-7') },
+    'claim',
+  ),
+  sample(
+    format.commandArguments,
+    { idempotencyKey: { key: sha256(utf8('job')), content: sha256(utf8('put')) }, unlessUsed: sha256(utf8('closed')) },
+    'claimed write',
+  ),
+  sample(format.idempotencyTurnInput, [sha256(utf8('job')), 0, false]),
   sample(format.sealedCellName, sealedName),
   sample(format.cellNameKeyInput, [sealedName.ephemeral, world.putHead.key!]),
   sample(format.idempotencyKeyInput, [cluster, 'usage', 'evt-1']),
@@ -768,6 +784,7 @@ export const samples: readonly Sample[] = [
   sample(state.storedVersionUse, { entries: 1_200, bytes: 98_304, before: { entries: 700, bytes: 57_344, setBy: 9 } }),
   sample(state.storedCellNames, [{ client: clientId, sealed: sealedName }]),
   sample(state.storedKeyUse, { leaf: world.bundleLeafIndex, command: 1, logTime: createdAt + 5_000 }),
+  sample(state.storedSubjectErasure, { nameKeyVersion: 2 }),
   sample(state.storedKeyUseLogs, [{ generation: 0, endedAt: createdAt + 5_000 }]),
   sample(state.storedLedger, {
     rulesVersion: 1,

@@ -1,6 +1,6 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { describe, expect, test } from 'vitest'
-import { parseGrant, requireOperations } from './grants.ts'
+import { parseGrant, requireOperations, resettableBy } from './grants.ts'
 
 describe('parseGrant()', () => {
   test('takes every operation where none is named', () => {
@@ -40,4 +40,22 @@ test('requireOperations() takes unknown ones only where a state machine of the a
     code: 'ERR_USAGE',
     message: expect.stringContaining('putt') as string,
   })
+})
+
+test.each([
+  ['*', ['stock', 'eu/stock']],
+  ['stock', ['stock']],
+  ['eu/*:delete', ['eu/stock']],
+  ['*:put,read', []],
+  ['meters', []],
+])('resettableBy() finds the rules that the grant %s can reset', async (text, names) => {
+  const plain = { machine: 'kv', suite: 1, keyset: new Uint8Array(16), readPolicy: 1 }
+  const ruled = { ...plain, circuit: 'rising' }
+  const namespaces = [
+    { ...plain, name: 'orders' },
+    { ...ruled, name: 'stock' },
+    { ...ruled, name: 'eu/stock' },
+    { ...ruled, name: 'meters', noDelete: true },
+  ]
+  expect(await resettableBy([parseGrant(text)], namespaces)).toEqual(names)
 })

@@ -3,7 +3,7 @@
  * `orders` itself.
  */
 import type { Cipherlog } from '@cipherlog/client'
-import type { Grant } from '@cipherlog/format'
+import type { Grant, NamespaceDefinition } from '@cipherlog/format'
 import type { Context } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
 import { withGuest } from '../session.ts'
@@ -69,7 +69,28 @@ export async function requireOperations(grants: readonly Grant[], { view }: Pick
 
 /** Checked before a command asks for a passphrase. */
 export async function checkGrants(context: Context, grants: readonly Grant[]): Promise<void> {
-  if (!grants.every(isBuiltIn)) await withGuest(context, (log) => requireOperations(grants, log))
+  if (grants.every((grant) => isBuiltIn(grant) && !grant.operations.includes('delete'))) return
+  await withGuest(context, async (log) => {
+    await requireOperations(grants, log)
+    const names = await resettableBy(grants, log.view.current.registry.namespaces())
+    if (names.length === 0) return
+    context.output.note(
+      `Warning: this grant includes delete in ${names.join(', ')}. A deletion needs no proof, and lets a name begin anew under its rule. To prevent that, grant only ${names[0]}:put,read.`,
+    )
+  })
+}
+
+/** The namespaces with a rule in which these grants allow a deletion. */
+export async function resettableBy(
+  grants: readonly Grant[],
+  namespaces: readonly NamespaceDefinition[],
+): Promise<string[]> {
+  const { covers, hasRule } = await import('@cipherlog/registry')
+  const deleting = grants.filter(({ operations }) => operations.includes('delete'))
+  return namespaces
+    .filter((namespace) => hasRule(namespace) && namespace.noDelete !== true)
+    .map(({ name }) => name)
+    .filter((name) => deleting.some((grant) => covers(grant.namespaces, name)))
 }
 
 /** For an option that may be repeated. */

@@ -8,6 +8,7 @@
  * another group would not know that it was erased, and a merge would erase what that group has under it.
  */
 import {
+  BoundedCache,
   decode,
   encode,
   equalBytes,
@@ -88,6 +89,8 @@ export class Envelopes {
   readonly #ofSubjects = new Map<string, Promise<ContentKey>>()
   /** Content keys by hex of the envelope id. The oldest is removed first. */
   readonly #opened = new Map<string, Promise<OpenedEnvelope>>()
+  /** The subjects of envelopes that were not opened, by hex of the envelope id. */
+  readonly #subjects = new BoundedCache<string, Pick<OpenedEnvelope, 'subject'>>(openedMax)
   /** Key ids of the keyring's own X-Wing secrets, by the secret. */
   readonly #readerKeys = new WeakMap<Uint8Array, Promise<Uint8Array>>()
 
@@ -187,6 +190,18 @@ export class Envelopes {
       opened.catch(() => this.#opened.delete(name))
     }
     return opened
+  }
+
+  /** The blinded subject that an envelope names. It needs no key. @throws CipherlogError `ERR_ERASED`. */
+  async subjectOf(id: Uint8Array, replicas: Replicas): Promise<Uint8Array | undefined> {
+    const { keyring, cluster } = this.#options
+    if (keyring.contentKey(cluster, id) !== undefined) return undefined
+    const name = toHex(id)
+    const known = this.#subjects.get(name) ?? (await this.#opened.get(name)?.catch(() => undefined))
+    if (known !== undefined) return known.subject
+    const { envelope } = await replicas.read(async (connection) => checkedEnvelope(id, await connection.envelope(id)))
+    this.#subjects.set(name, { subject: envelope.subject })
+    return envelope.subject
   }
 
   /** @param name - the envelope's id in hex. */

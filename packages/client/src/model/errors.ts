@@ -68,6 +68,7 @@ const advice: Readonly<Record<string, string>> = {
   prepared: 'It waits for the decision about its transaction.',
   overtaken: 'A key event came before its transaction could commit; run the transaction again.',
   aborted: 'Its client has aborted the transaction.',
+  unclaimed: 'It does not have the claim on its idempotency key; write again.',
   voted: 'This client has already voted, and its first ballot counts.',
   pollClosed: 'The poll has not opened yet, or has closed.',
   pollRunning: 'The poll has not closed by log time; try again after its close.',

@@ -18,6 +18,7 @@ export const namespaceFields: OptionKinds<NamespaceDefinition & { readonly event
   vector: ['object'],
   application: ['object'],
   ordered: ['boolean'],
+  noDelete: ['boolean'],
   retention: ['object'],
   poll: ['object'],
   // Ignored, so that the result of `createKeyset` can be spread into a definition.

@@ -370,6 +370,7 @@ export class Operator {
   /**
    * Creates a namespace, which cannot be removed again. By default anyone can read its ciphertext (`readPolicy`). A `kv`
    * namespace can name a registered `circuit`, whose rule each put must then follow, and a `parameter` for that rule.
+   * A deletion lets a name begin anew under its rule, which `noDelete: true` prevents (rules 5).
    * Under rules 4, a counter without a `circuit` gets `range-32`, which needs no prover package and no ceremony.
    */
   async createNamespace(

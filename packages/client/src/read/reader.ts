@@ -353,6 +353,15 @@ export class Reader {
     throw new BehindError('A replica says that a confirmed value is erased; read again.')
   }
 
+  /** The blinded subject of a value, which is not opened for this. @throws CipherlogError `ERR_ERASED`. */
+  subjectOf({ head }: ProvenPut): Promise<Uint8Array | undefined> {
+    const { envelopes, view } = this.#options
+    return view.logs.reading(
+      () => routingKeyOf(head.namespace, head.key),
+      (log) => envelopes.subjectOf(head.envelope!, log.replicas),
+    )
+  }
+
   /** This log may have ended since it returned the command. The log that now serves the key has its envelopes. */
   async #openEnvelope({ namespace, key }: CommandHead, id: Uint8Array): Promise<OpenedEnvelope> {
     const { envelopes, replicas, view } = this.#options

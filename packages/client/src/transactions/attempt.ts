@@ -8,6 +8,7 @@ import { commandsPerBundleMax } from '@cipherlog/format'
 import { checkOptions } from '../model/arguments.ts'
 import { checkedName, decodeContent, type Sealable, type Value } from '../model/content.ts'
 import { type CallOptions } from '../model/deadline.ts'
+import { subjectIdOf } from '../model/subject-id.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { type Read } from '../read/reader.ts'
 import { type AtomicWrite } from '../values/atomic.ts'
@@ -28,6 +29,10 @@ export interface TransactionRead<T = Value> {
   readonly value: T
   /** The position of the command that wrote the value. Undefined if this transaction has written it. */
   readonly position: string | undefined
+  /** The log time at which the value expires. Undefined if it does not, or if this transaction has given it `expiresIn`. */
+  readonly expiresAt?: number
+  /** Identifies the value's subject; undefined if it has none. Give it to another write as `subjectId`. */
+  readonly subjectId?: string
 }
 
 /**
@@ -42,7 +47,7 @@ export interface Transaction {
    * @throws TypeError, RangeError on a name or value that cannot be sealed.
    */
   put<T>(kv: Kv<T>, name: string, value: Sealable<T>, options?: TransactionPutOptions): void
-  /** Deletes a name when the transaction commits. */
+  /** Deletes a name when the transaction commits. The deletion has the subject of the value, unless `options` names one. */
   delete<T>(kv: Kv<T>, name: string, options?: SubjectOptions): void
 }
 
@@ -77,13 +82,20 @@ export class Attempt {
     get: async <T>(kv: Kv<T>, name: string, options: object = {}) => {
       checkOptions('get', options, optionKinds.none)
       const entry = this.#entryOf(kv, name)
-      if (entry.write?.op === 'delete') return undefined
-      if (entry.write !== undefined)
-        return { value: decodeContent(entry.write.content).value as T, position: undefined }
+      const { write } = entry
+      if (write?.op === 'delete') return undefined
       this.#reading++
       try {
-        const read = await this.#read(entry)
-        return read && { value: read.value as T, position: read.position }
+        const read = write === undefined || keepsAnything(write) ? await this.#read(entry) : undefined
+        if (write === undefined) return read && transactionRead(read as Read<T>)
+        const kept = subjectAndExpiryAfter(read, write.options)
+        const subject = subjectOfWrite(this.#writer, kept)
+        return transactionRead({
+          value: decodeContent(write.content).value as T,
+          position: undefined,
+          expiresAt: kept.expiresAt === undefined ? undefined : Number(kept.expiresAt),
+          subjectId: subject && subjectIdOf(this.#writer.cluster, subject),
+        })
       } finally {
         this.#reading--
       }
@@ -151,15 +163,13 @@ export class Attempt {
     if (lacking.length > 0) await Promise.all(lacking.map((entry) => this.#read(entry)))
     const writes = written.map(({ kv, name, read, found, write }) => {
       const { op, content, options } = write!
-      const kept = subjectAndExpiryAfter(op === 'put' ? found : undefined, options)
+      const kept = op === 'put' ? subjectAndExpiryAfter(found, options) : subjectOfDeletion(found, options)
       return Kv.commandOf(kv, op, name, content, read === undefined ? kept : { ...kept, ifPosition: found?.position })
     })
     const checks = this.#checksOf([...this.#entries.values()].filter(({ write }) => write === undefined))
     const own = await Promise.all([...writes, ...checks])
-    const deletions = written.flatMap(({ kv, name, write }) =>
-      write!.op === 'delete'
-        ? Kv.deletionsOfOtherForms(kv, name, subjectAndExpiryAfter(undefined, write!.options))
-        : [],
+    const deletions = written.flatMap(({ kv, name, found, write }) =>
+      write!.op === 'delete' ? Kv.deletionsOfOtherForms(kv, name, subjectOfDeletion(found, write!.options)) : [],
     )
     return { all: [...own, ...deletions], writeCount: writes.length }
   }
@@ -182,7 +192,7 @@ export class Attempt {
     subjectOfWrite(this.#writer, explicit)
     expiryOf(explicit)
     const before = entry.write?.op === 'delete' ? { subject: null, expiresAt: null } : entry.write?.options
-    entry.write = { op, content, options: op === 'put' ? over(before ?? {}, given) : { ...given } }
+    entry.write = { op, content, options: over((op === 'put' ? before : entry.write?.options) ?? {}, given) }
     this.#written.add(entry)
   }
 
@@ -203,6 +213,29 @@ export class Attempt {
 }
 
 const noContent = new Uint8Array(0)
+
+function transactionRead<T>(read: {
+  readonly value: T
+  readonly position: string | undefined
+  readonly expiresAt?: number | undefined
+  readonly subjectId?: string | undefined
+}): TransactionRead<T> {
+  const { value, position, expiresAt, subjectId } = read
+  return {
+    value,
+    position,
+    ...(expiresAt !== undefined && { expiresAt }),
+    ...(subjectId !== undefined && { subjectId }),
+  }
+}
+
+/** A deletion contains the name, so it must be erased with the subject of the value. */
+function subjectOfDeletion(
+  found: Read<unknown> | undefined,
+  { subject, subjectId }: TransactionPutOptions,
+): SubjectOptions {
+  return typeof subject === 'string' ? { subject } : { subjectId: subjectId ?? found?.subjectId }
+}
 
 export function tooManyNames(): RangeError {
   return new RangeError(

@@ -11,9 +11,9 @@ import { hasRule, idempotencyKeysSince } from '@cipherlog/registry'
 import { type Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
-import { doneOf, earlier, type Done } from '../write/done.ts'
+import { doneOf, earlier, type Done, type FirstCommand } from '../write/done.ts'
 import { knownCommand } from '../write/first-command.ts'
-import { argumentsWith, type WriteOptions } from '../write/idempotency-key.ts'
+import { argumentsWith, type KeyedArguments, type WriteOptions } from '../write/idempotency-key.ts'
 import { type WriteTarget } from '../write/seal-context.ts'
 import { type Writer } from '../write/writer.ts'
 import { provenAttemptsMax } from './proven-puts.ts'
@@ -61,28 +61,38 @@ async function writeAll(
   writes: readonly AtomicWrite[],
   limits: Deadline | undefined,
   { idempotencyKey }: WriteOptions,
-  attempt = 1,
 ): Promise<Done[]> {
   const first = writes[0]!
   // Awaits only if necessary, so that writes keep the order of their calls.
   if (writer.view.current.registry.rulesVersion < idempotencyKeysSince) {
     await requireRules(writer.view, idempotencyKeysSince, 'partitions')
   }
-  const encoded = writes.map(({ args }) => args && encode(commandArguments, args))
-  let contents: Iterable<Uint8Array> | undefined
-  if (idempotencyKey !== undefined) {
-    // The first command carries the key for all of them.
-    const command = { namespace: first.namespace, op: 'atomic', content: digestsOf(writer, writes) }
-    const keyed = await argumentsWith(idempotencyKey, command, writer, first.args)
-    encoded[0] = keyed.args
-    contents = keyed.contents
-    // Under a rule, a repetition might not be provable from the values that the first call has left.
-    if (writer.view.logs.areMany || hasRule(await findNamespace(writer.view, first.namespace, 'kv'))) {
-      const target = { ...first.place, limits }
-      const known = await knownCommand(writer.done, { client: writer.client, target, keyed, askFirst: true })
-      if (known !== undefined) return writes.map((_, i) => known.next(i))
-    }
+  if (idempotencyKey === undefined) return sendAll(writer, writes, limits)
+  // The first command carries the key for all of them.
+  const command = { namespace: first.namespace, op: 'atomic', content: digestsOf(writer, writes) }
+  const keyed = await argumentsWith(idempotencyKey, command, writer, first.args)
+  const target = { ...first.place, limits }
+  const repeat = ({ next }: FirstCommand): Done[] => writes.map((_, i) => next(i))
+  // Under a rule, a repetition might not be provable from the values that the first call has left.
+  if (writer.view.logs.areMany || hasRule(await findNamespace(writer.view, first.namespace, 'kv'))) {
+    const known = await knownCommand(writer.done, { client: writer.client, target, keyed, askFirst: true })
+    if (known !== undefined) return repeat(known)
   }
+  const { claims } = writer.idempotent
+  const send = (args: Uint8Array) => sendAll(writer, writes, limits, { args, contents: keyed.contents })
+  return claims.write({ target, keyed, needsClaim: await claims.areNeeded(target), send, repeat })
+}
+
+/** @param keyed - the arguments of the first command, if the call has an idempotency key. */
+async function sendAll(
+  writer: Writer,
+  writes: readonly AtomicWrite[],
+  limits: Deadline | undefined,
+  keyed?: KeyedArguments,
+  attempt = 1,
+): Promise<Done[]> {
+  const encoded = writes.map(({ args }) => args && encode(commandArguments, args))
+  if (keyed !== undefined) encoded[0] = keyed.args
   const outcomes = await writer.writeTogether(
     writes.map(({ place, content }, i) => ({ target: { ...place, limits }, content, args: encoded[i] })),
   )
@@ -90,14 +100,14 @@ async function writeAll(
   if (failed === -1) return outcomes.map((outcome, i) => doneOf(writer.done, writes[i]!.place, outcome))
   const { log, verdict, leaf, command } = outcomes[failed]!
   if (verdict === verdicts.repeated) {
-    const head = { namespace: first.namespace, args: encoded[0], contents }
+    const head = { namespace: writes[0]!.namespace, ...keyed }
     const { next } = await earlier(writer.done, writer.client, head, outcomes[failed]!)
     return writes.map((_, i) => next(i))
   }
   const { name, place, args } = writes[failed]!
   // Without a condition, only a proven put is rejected so: another write has replaced the value that it was proven from.
   if (verdict === verdicts.changed && args?.condition === undefined && attempt < provenAttemptsMax) {
-    return writeAll(writer, writes, limits, { idempotencyKey }, attempt + 1)
+    return sendAll(writer, writes, limits, keyed, attempt + 1)
   }
   const position = `${log.trusted.origin}#${leaf}.${command}`
   throw new RejectedError(verdict, position, undefined, { index: failed, op: place.op, name })

@@ -2,10 +2,10 @@
  * Conditions of writes: "only if the name still has the value that I read", or "only if it has none". Every replica
  * compares when it applies the command, so of two writers that have read the same value one is rejected.
  */
-import { PolicyError } from '@cipherlog/core'
+import { errorCode, PolicyError } from '@cipherlog/core'
 import { type Condition } from '@cipherlog/format'
 import { timeMsMax } from '@cipherlog/format/common'
-import { routingKeyOf } from '@cipherlog/registry'
+import { routingKeyOf, unerasedConditionsSince } from '@cipherlog/registry'
 import { factsOf, isGone, type Reader } from '../read/reader.ts'
 import { type Logs } from '../verify/logs.ts'
 import { parsePosition } from '../verify/positions.ts'
@@ -94,8 +94,15 @@ export async function withCheckableCondition(reader: Reader, writer: Writer, wri
     wanted.command === position.command
   // Unless it is the wanted value, the condition names a position that the current key does not have, so the log
   // rejects the write.
-  const condition = isWanted
-    ? { unwrittenUntil: factsOf(put).expiresAt ?? timeMsMax, otherKey }
-    : { position, otherKey }
+  if (!isWanted) return { ...write, args: { ...args, condition: { position, otherKey } } }
+  let subject: Uint8Array | undefined
+  try {
+    if (writer.view.current.registry.rulesVersion >= unerasedConditionsSince) subject = await reader.subjectOf(put)
+  } catch (error) {
+    if (errorCode(error) === 'ERR_ERASED') return write
+    throw error
+  }
+  const unerased = subject && { subject, nameKeyVersion: version }
+  const condition = { unwrittenUntil: factsOf(put).expiresAt ?? timeMsMax, otherKey, unerased }
   return { ...write, args: { ...args, condition } }
 }

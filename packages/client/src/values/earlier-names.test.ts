@@ -1,6 +1,7 @@
 /** A name key that is replaced in a cluster with many logs: names under the two keys stand in different ones. */
+import { entryKinds } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
 import { dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
@@ -68,4 +69,114 @@ test('conditions, jobs that run again, lists and histories hold across the group
   expect(past).toEqual(['put', 'taken', 'put', 'free'])
   expect((await a.get('seat', { at: position }))?.value).toBe('free')
   expect((await a.get('seat', { at: job.position }))?.value).toBe('free')
+})
+
+/** An operator's call waits until the groups have synced its event. */
+async function synced(call: () => Promise<unknown>): Promise<void> {
+  const { ledger } = world.testLog
+  const { number } = ledger.registry.head
+  const called = call()
+  await expect.poll(() => ledger.registry.head.number).toBeGreaterThan(number)
+  for (const group of [lower!, upper!]) await group.follow()
+  await called
+}
+const replaceNameKey = () => synced(() => world.operator.replaceNameKey())
+
+describe('under rules 5, a write that depends on a value under the earlier key', () => {
+  const subject = 'patient-3'
+  beforeEach(async () => {
+    await synced(() => world.operator.submit({ type: 'setRules', rulesVersion: 5 }))
+    await ada!.kv('orders').put('chart', 'secret', { subject })
+    await replaceNameKey()
+  })
+
+  /** Runs `meanwhile` before the next bundle reaches the group of the new key. */
+  function beforeNextBundle(meanwhile: () => Promise<unknown>): void {
+    const { testLog } = world
+    const { intercept } = testLog
+    testLog.intercept = async ({ group, method, args }, next) => {
+      if (group === upper && method === 'propose' && (args[0] as { kind: number }).kind === entryKinds.commandBundle) {
+        testLog.intercept = intercept
+        await meanwhile()
+      }
+      return next()
+    }
+  }
+
+  const writes: Record<string, (log: Cipherlog) => Promise<unknown>> = {
+    update: (log) => log.kv<string>('orders').update('chart', (value) => value && `${value}!`),
+    'a put with a condition': async (log) => {
+      const { value, position } = (await log.kv('orders').get('chart'))!
+      const put = log.kv('orders').put('chart', value, { ifPosition: position })
+      await expect(put).rejects.toMatchObject({ code: 'ERR_REJECTED_CHANGED' })
+    },
+    'a transaction that copies it': (log) =>
+      log.transaction(async (tx) => {
+        const read = await tx.get(log.kv('orders'), 'chart')
+        if (read !== undefined) tx.put(log.kv('orders'), 'copy', read.value, { subject })
+      }),
+  }
+
+  test.each(Object.keys(writes))('does not bring it back after its erasure: %s', async (way) => {
+    beforeNextBundle(() => ada!.eraseSubject(subject))
+    await writes[way]!(ben!)
+    expect(await Promise.all(['chart', 'copy'].map((name) => ada!.kv('orders').get(name)))).toEqual([
+      undefined,
+      undefined,
+    ])
+  })
+
+  test('does not bring it back after a merge', async () => {
+    beforeNextBundle(async () => {
+      await ada!.eraseSubject(subject)
+      await lower!.merge(upper!)
+      await lower!.record()
+    })
+    expect(await writes['update']!(ben!)).toBeUndefined()
+    expect(await ada!.kv('orders').get('chart')).toBeUndefined()
+  })
+
+  test('is not hindered by the erasure of another subject', async () => {
+    const { position } = (await ben!.kv('orders').get('chart'))!
+    beforeNextBundle(() => ada!.eraseSubject('patient-4'))
+    await ben!.kv('orders').put('chart', 'new', { ifPosition: position })
+  })
+})
+
+describe('a list gives a name once although its value under the earlier key goes meanwhile:', () => {
+  const names = ['a', 'b', 'c', 'd', 'e']
+  const putAll = async (value: string, options = {}) => {
+    for (const name of names) await ada!.kv('orders').put(name, value, options)
+  }
+  const expire = async () => {
+    world.testLog.clock.time += 20_000
+    for (const group of [lower!, upper!]) await group.follow()
+  }
+  const cases: Record<string, { old: object; before?: () => Promise<unknown>; between: () => Promise<unknown> }> = {
+    'it expires': { old: { expiresIn: '10s' }, before: () => putAll('new'), between: expire },
+    'it is replaced and expires': { old: { expiresIn: '10s' }, between: () => putAll('new').then(expire) },
+    'it is erased': { old: { subject: 's' }, before: () => putAll('new'), between: () => ada!.eraseSubject('s') },
+  }
+
+  test.each(Object.keys(cases))('%s between the pages of two programs', async (name) => {
+    const { old, before, between } = cases[name]!
+    await putAll('old', old)
+    await replaceNameKey()
+    await before?.()
+    const first = await ada!.kv('orders').page({ limit: 2 })
+    await between()
+    const second = await ben!.kv('orders').page({ limit: 1, after: first.next })
+    const rest = await ada!.kv('orders').page({ after: second.next })
+    expect([first, second, rest].flatMap(({ entries }) => entries.map((entry) => entry.name)).sort()).toEqual(names)
+  })
+
+  test('it gets another subject and is erased during an iteration', async () => {
+    await putAll('old', { subject: 's' })
+    await replaceNameKey()
+    const listed: string[] = []
+    for await (const { name } of ben!.kv('orders').list()) {
+      if (listed.push(name) === 1) await putAll('new').then(() => ada!.eraseSubject('s'))
+    }
+    expect(listed.sort()).toEqual(names)
+  })
 })

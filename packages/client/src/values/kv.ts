@@ -1,7 +1,7 @@
 /** `kv`: the newest sealed value of each name. Servers see which names are equal, and do not see their text. */
-import { errorCode } from '@cipherlog/core'
+import { errorCode, PolicyError } from '@cipherlog/core'
 import { type Condition, type Expiry } from '@cipherlog/format'
-import { hasRule, idempotencyKeysSince } from '@cipherlog/registry'
+import { erasuresSince, hasRule, idempotencyKeysSince } from '@cipherlog/registry'
 import { type StoredName } from '../keys/names.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { checkedName, checkedPartition, type Sealable, type Value } from '../model/content.ts'
@@ -9,6 +9,7 @@ import { withDeadline, type Deadline, type CallOptions } from '../model/deadline
 import { readableForms, storedForms } from '../model/unicode-forms.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { valueAt, versionsOf, type HistoryOptions, type Version } from '../read/key-history.ts'
+import { ListedNames } from '../read/list-cursor.ts'
 import { checkConfirmed, listNames, pageOf, type Listed, type ListOptions, type ListPage } from '../read/listing.ts'
 import { type Read, type Reader } from '../read/reader.ts'
 import { type ReplicasAsked } from '../transport/quorum-read.ts'
@@ -31,7 +32,7 @@ import {
 import { eraseKey } from './erasures.ts'
 import { expiryOf, type ExpiryOptions } from './expiry.ts'
 import { writeInChain } from './proven-puts.ts'
-import { subjectOfWrite, type SubjectOptions } from './subject.ts'
+import { subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
 
 /** The maximum number of attempts of an update. Each retry means that another write was applied in between. */
 const updateAttemptsMax = 100
@@ -74,6 +75,9 @@ export interface KvOptions {
 export interface PutOptions extends NameWriteOptions, ExpiryOptions {}
 
 type KvOperation = 'put' | 'delete' | 'check'
+
+/** The options of a write, with the look-up of a deletion's subject if they name none. */
+type WithSubject<T> = T & Pick<WriteTarget, 'findSubject'>
 
 interface KvWrite extends AtomicWrite {
   /** The position that its condition names, if it has one. */
@@ -164,8 +168,9 @@ export class Kv<T = Value> {
   list(options: ListOptions = {}): AsyncGenerator<Listed<T>> {
     checkOptions('list', options, optionKinds.list)
     const { context } = this.#reader
+    const listed = new ListedNames()
     return readEachWithDeadline<Listed>(context.replicas, options, ({ last, limit }) =>
-      listNames(context, this, options, { after: last?.cursor ?? options.after, limit }),
+      listNames(context, this, options, { after: last?.cursor ?? options.after, limit }, listed),
     ) as AsyncGenerator<Listed<T>>
   }
 
@@ -228,16 +233,22 @@ export class Kv<T = Value> {
   }
 
   /**
-   * Deletes a name. The deletion is a command like any other, and the name's history stays in the log. Options and
-   * errors are those of {@link Kv.put}.
+   * Deletes a name. The deletion is a command like any other, and the name's history stays in the log. The deletion
+   * contains the name, so it gets the subject of the value unless `options` names one. That takes a read first, which a
+   * client without the right to read skips. Options and errors are those of {@link Kv.put}.
+   * @throws PolicyError `ERR_POLICY_NO_DELETE` in a namespace without deletion.
    */
   async delete(name: string, options: NameWriteOptions = {}): Promise<Done> {
     checkOptions('delete', options, optionKinds.delete)
     return withDeadline(this.#writer.clock, options, (limits) => this.#delete(name, options, limits))
   }
 
-  async #delete(name: string, options: NameWriteOptions, limits: Deadline | undefined): Promise<Done> {
+  async #delete(name: string, given: NameWriteOptions, limits: Deadline | undefined): Promise<Done> {
     if (!this.#isKnown) await this.#find(limits)
+    // The other forms may be deleted later, when the value is gone.
+    const { findSubject } = this.#keepingSubject(name, given)
+    let subject: Promise<Uint8Array | undefined> | undefined
+    const options = { ...given, findSubject: findSubject && (() => (subject ??= findSubject(limits))) }
     const deletion = this.#write(() => this.#deleteOf(name, options), limits, options.idempotencyKey)
     const others = this.#otherForms(name)
     const deleteOthers = () =>
@@ -308,10 +319,17 @@ export class Kv<T = Value> {
   /** Prepares a {@link Kv.delete} for `log.atomic`. Nothing is sent yet. */
   toDelete(name: string, options: ValueOptions = {}): AtomicWrite {
     checkOptions('toDelete', options, optionKinds.toDelete)
-    return this.#deleteOf(name, options)
+    return this.#deleteOf(name, this.#keepingSubject(name, options))
   }
 
-  #deleteOf(name: string, options: ValueOptions): KvWrite {
+  #keepingSubject<O extends SubjectOptions>(name: string, options: O): WithSubject<O> {
+    const hasSubjects = this.#writer.view.current.registry.rulesVersion >= erasuresSince
+    if (!hasSubjects || options.subject !== undefined || options.subjectId !== undefined) return options
+    const parts = { reader: this.#reader, writer: this.#writer }
+    return { ...options, findSubject: (limits) => subjectOfValue(parts, this, name, limits) }
+  }
+
+  #deleteOf(name: string, options: WithSubject<ValueOptions>): KvWrite {
     const stored = checkedName(name)
     return this.#writeOf('delete', name, stored, this.#deletionOf(stored), options)
   }
@@ -330,12 +348,15 @@ export class Kv<T = Value> {
     options: ValueOptions & ExpiryOptions,
   ): Promise<AtomicWrite> {
     if (!kv.#isKnown) await kv.#find(undefined)
-    return kv.#asChecked(kv.#writeOf(op, name, checkedName(name), content, options, expiryOf(options)))
+    // A deletion with a condition has read the value, and with it the subject.
+    const given = op === 'delete' && !hasCondition(options) ? kv.#keepingSubject(name, options) : options
+    return kv.#asChecked(kv.#writeOf(op, name, checkedName(name), content, given, expiryOf(options)))
   }
 
   /** The further commands of a transaction that deletes a name, as in {@link Kv.delete}. */
   static deletionsOfOtherForms(kv: Kv<unknown>, name: string, options: SubjectOptions): AtomicWrite[] {
-    return kv.#otherForms(name).map((form) => kv.#writeOf('delete', name, form, kv.#deletionOf(form), options))
+    const given = kv.#keepingSubject(name, options)
+    return kv.#otherForms(name).map((form) => kv.#writeOf('delete', name, form, kv.#deletionOf(form), given))
   }
 
   /** Only earlier releases wrote other Unicode forms of a name, and they had no partitions. */
@@ -398,15 +419,26 @@ export class Kv<T = Value> {
     name: string,
     stored: string,
     content: Uint8Array,
-    options: ValueOptions,
+    options: WithSubject<ValueOptions>,
     expiry?: Expiry,
   ): KvWrite {
     const { namespace, partition } = this
+    if (op === 'delete' || expiry !== undefined) this.#checkMayRemove()
     const condition = hasCondition(options) ? this.#conditionOf(name, stored, options) : undefined
     const args = condition === undefined && expiry === undefined ? undefined : { condition, expiry }
     const place = this.#targetOf(op, stored, options)
     const now = () => this.#asChecked(this.#writeOf(op, name, stored, content, options, expiry))
     return { namespace, partition, name, place, content, args, now, ifPosition: options.ifPosition }
+  }
+
+  #checkMayRemove(): void {
+    const { namespace } = this
+    if (this.#writer.view.current.registry.namespace(namespace)?.noDelete !== true) return
+    throw new PolicyError(
+      'ERR_POLICY_NO_DELETE',
+      `Values of ${namespace} cannot be deleted and cannot expire; nothing was sent. Write a value that marks the name as unused.`,
+      { details: { namespace } },
+    )
   }
 
   /** The write with a condition that the log can check. */
@@ -430,12 +462,20 @@ export class Kv<T = Value> {
     return conditionOf(options, this.#writer.view.logs, otherKey)
   }
 
-  #targetOf(op: KvOperation, stored: string, options: SubjectOptions): WriteTarget {
+  #targetOf(op: KvOperation, stored: string, options: WithSubject<SubjectOptions>): WriteTarget {
     const { namespace, partition } = this
     const { names } = this.#writer
     const subject = subjectOfWrite(this.#writer, options)
     const key = names.keyOf(namespace, stored, partition)
-    return { namespace, machine: 'kv', op, key, hides: { name: stored, partition }, subject }
+    return {
+      namespace,
+      machine: 'kv',
+      op,
+      key,
+      hides: { name: stored, partition },
+      subject,
+      findSubject: options.findSubject,
+    }
   }
 
   /** The name in the content shows readers which one was deleted. */

@@ -19,7 +19,8 @@ afterEach(() => Promise.all(opened.splice(0).map((log) => log.close())))
 async function started(ordered = false) {
   const world = await testWorld()
   const { operator, keyset } = world
-  await operator.submit({ type: 'setRules', rulesVersion: 4, circuits: [risingCircuit] })
+  const { rulesVersion } = world.testLog.ledger.registry
+  await operator.submit({ type: 'setRules', rulesVersion, circuits: [risingCircuit] })
   const definition = { machine: 'kv', suite: suites.hpkeXwing, keyset, circuit: 'rising', parameter: 50 }
   await operator.createNamespace({ name: 'stock', ...definition, ...(ordered ? { ordered } : {}) })
   /** @param beforeProof - runs between the read of the old value and the proof. */

@@ -18,7 +18,7 @@ async function started(rulesVersion: number) {
 
 const subject = 'customer-5'
 
-describe.each([3, 4])('under rules %i', (rulesVersion) => {
+describe.each([3, 4, 5])('under rules %i', (rulesVersion) => {
   test('an erased value is absent at once, and later writes stay, also of a handle that has the old envelope', async () => {
     const { testLog, shop, dpo, connect } = await started(rulesVersion)
     await shop.kv('orders').put('1', 'old', { subject })
@@ -89,4 +89,96 @@ test('a client that may not erase in one keyset erases nothing in the others', a
   await operator.setGrants(identity.client, grants)
   await expect(dpo.eraseSubject(subject)).rejects.toMatchObject({ details: { namespace: 'visits' } })
   expect(await shop.kv('orders').get('1')).toMatchObject({ value: 'old' })
+})
+
+describe('with a keyset whose version is revoked', () => {
+  async function revoked(rulesVersion: number) {
+    const world = await started(rulesVersion)
+    const { operator, keyring, shop } = world
+    const suite = suites.hpkeXwing
+    const keysets = new Map<string, Uint8Array>()
+    for (const name of ['leaked', 'letters']) {
+      const { keyset } = await operator.createKeyset({ suite, readers: [keyring] })
+      await operator.createNamespace({ name, machine: 'kv', suite, keyset })
+      keysets.set(name, keyset)
+    }
+    const namespaces = ['orders', 'leaked', 'letters']
+    for (const name of namespaces) await shop.kv(name).put('1', 'x', { subject })
+    await shop.kv('leaked').put('2', 'y')
+    await operator.compromiseKeyVersion(keysets.get('leaked')!, 1, 'on a lost laptop')
+    const left = async () =>
+      (await Promise.all(namespaces.map((name) => shop.kv(name).get('1')))).filter(Boolean).length
+    return { ...world, left }
+  }
+
+  test('a subject and a name are erased everywhere', async () => {
+    const { dpo, left } = await revoked(5)
+    await dpo.eraseSubject(subject)
+    await dpo.kv('leaked').erase('2')
+    expect([await left(), await dpo.kv('leaked').get('2')]).toEqual([0, undefined])
+    await expect(dpo.kv('leaked').put('3', 'z')).rejects.toMatchObject({ code: 'ERR_POLICY_KEYSET' })
+  })
+
+  test('under rules 4, the erasure fails before it has erased anything, and works once they are raised', async () => {
+    const { operator, dpo, left } = await revoked(4)
+    await expect(dpo.eraseSubject(subject)).rejects.toThrow('cipherlog cluster rules 5')
+    expect(await left()).toBe(3)
+    await operator.submit({ type: 'setRules', rulesVersion: 5 })
+    await dpo.eraseSubject(subject)
+    expect(await left()).toBe(0)
+  })
+})
+
+describe('a deletion', () => {
+  const scope = { partition: 'passports' }
+  const ways: Record<string, (log: Cipherlog) => Promise<unknown>> = {
+    delete: (log) => log.kv('orders', scope).delete('P-1'),
+    atomic: (log) => log.atomic([log.kv('orders', scope).toDelete('P-1')]),
+    'a transaction': (log) => log.transaction((tx) => tx.delete(log.kv('orders', scope), 'P-1')),
+    'a transaction that has read it': (log) =>
+      log.transaction(async (tx) => {
+        await tx.get(log.kv('orders', scope), 'P-1')
+        tx.delete(log.kv('orders', scope), 'P-1')
+      }),
+  }
+
+  test.each(Object.keys(ways))('by %s is erased with the subject of its value', async (way) => {
+    const { shop, dpo, connect } = await started(4)
+    await shop.kv('orders', scope).put('P-1', 1, { subject })
+    await ways[way]!(await connect())
+    await dpo.eraseSubject(subject)
+    const { entries } = await (await connect()).read({ namespace: 'orders' })
+    expect(entries.map(({ op, name }) => [op, name])).toEqual([
+      ['put', undefined],
+      ['delete', undefined],
+    ])
+  })
+
+  test('keeps a subject that it is given, and is not overtaken by a later put', async () => {
+    const { shop, dpo } = await started(4)
+    const orders = shop.kv('orders')
+    for (const name of ['a', 'b']) await orders.put(name, 1, { subject })
+    await Promise.all([orders.delete('a'), orders.put('a', 2), orders.delete('b', { subject: 'another' })])
+    await dpo.eraseSubject(subject)
+    const { entries } = await dpo.read({ namespace: 'orders' })
+    expect(entries.flatMap(({ op, name }) => (name === undefined ? [] : `${op} ${name}`))).toEqual([
+      'put a',
+      'delete b',
+    ])
+    expect((await orders.get('a'))?.value).toBe(2)
+  })
+})
+
+test('a transaction reads the subject and the expiry of a value, also after its own put', async () => {
+  const { shop } = await started(4)
+  const orders = shop.kv('orders')
+  await orders.put('a', 1, { subject, expiresIn: '1h' })
+  const { subjectId, expiresAt, position } = (await orders.get('a'))!
+  await shop.transaction(async (tx) => {
+    expect(await tx.get(orders, 'a')).toEqual({ value: 1, position, subjectId, expiresAt })
+    tx.put(orders, 'a', 2)
+    tx.put(orders, 'b', 3, { subject })
+    expect(await tx.get(orders, 'a')).toEqual({ value: 2, subjectId, expiresAt })
+    expect(await tx.get(orders, 'b')).toEqual({ value: 3, subjectId })
+  })
 })

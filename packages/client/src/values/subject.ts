@@ -6,20 +6,21 @@
  * Servers see which writes share a subject, but not the subject itself. It is blinded like a name, in the unnamed
  * namespace, which cannot hold values.
  */
-import { encode, PolicyError, toHex } from '@cipherlog/core'
+import { encode, errorCode, fromHex, PolicyError, toHex } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'
-import { commandArguments, suites } from '@cipherlog/format'
+import { commandArguments, readPolicies, suites } from '@cipherlog/format'
 import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
 import { checkMayWrite } from '../keys/identity.ts'
 import { type Entry } from '../keys/keyring.ts'
-import { type Names } from '../keys/names.ts'
+import { type Names, type NameScope } from '../keys/names.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
 import { checkedName } from '../model/content.ts'
 import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
 import { parseSubjectId } from '../model/subject-id.ts'
+import { isGone, type Reader } from '../read/reader.ts'
 import { type OpenLog } from '../verify/logs.ts'
-import { activeVersion, requireRules } from '../verify/namespaces.ts'
+import { requireRules, versionForErasure } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import { type ProvenView } from '../verify/registry-view.ts'
 import { type Done } from '../write/done.ts'
@@ -32,7 +33,7 @@ export const eraseOperation = 'erase'
 export interface SubjectOptions {
   /**
    * The person or thing that the value is about, such as `customer-17`: 1 to 1,024 bytes of UTF-8. `log.eraseSubject`
-   * erases everything that was written under it.
+   * erases everything that was written under it. A deletion has the subject of the deleted value by default.
    */
   readonly subject?: string | undefined
   /**
@@ -72,17 +73,53 @@ function blindedUnder({ key, version, cluster }: Entry<'nameKey'>, subject: stri
 /**
  * Erases everything that was written under a subject, in every log of the cluster.
  * @returns the applied commands, at least one for each log.
- * @throws CipherlogError `ERR_KEY_MISSING`; PolicyError `ERR_POLICY_RULES`, `ERR_POLICY_GRANT`; RejectedError.
+ * @throws CipherlogError `ERR_KEY_MISSING`; PolicyError `ERR_POLICY_RULES`, `ERR_POLICY_GRANT`, `ERR_POLICY_KEYSET`;
+ *   RejectedError.
  */
 export async function eraseSubject(writer: Writer, subject: string, options: CallOptions): Promise<Done[]> {
   const { keyring, cluster, view, names } = writer
   // Another client may have replaced the name key, and written under the new one.
-  await withDeadline(writer.clock, options, () => view.refresh())
-  for (const { version } of view.current.registry.nameKeys) names.nameKey(version)
-  const nameKeys = keyring.nameKeys(cluster)
-  if (nameKeys.length === 0) throw keyMissing('a name key of this cluster, which blinds subjects')
-  const blinded = nameKeys.map((nameKey) => blindedUnder(nameKey, subject))
-  return eraseBlindedSubjects(writer, blinded, options)
+  const refresh = () => withDeadline(writer.clock, options, () => view.refresh())
+  await refresh()
+  for (const done: Done[] = []; ;) {
+    const { nameKeys: replacements } = view.current.registry
+    for (const { version } of replacements) names.nameKey(version)
+    const nameKeys = keyring.nameKeys(cluster)
+    if (nameKeys.length === 0) throw keyMissing('a name key of this cluster, which blinds subjects')
+    const count = replacements.length
+    const blinded = nameKeys.map((nameKey) => blindedUnder(nameKey, subject))
+    done.push(...(await eraseBlindedSubjects(writer, blinded, options)))
+    // Conditions on values under earlier name keys need every log to have erased under the same name key.
+    await refresh()
+    if (view.current.registry.nameKeys.length === count) return done
+  }
+}
+
+/**
+ * The blinded subject of a name's value, for its deletion. Undefined if there is no value with a subject, or if this
+ * client cannot look it up. Such a client may still delete.
+ */
+export async function subjectOfValue(
+  { reader, writer }: { readonly reader: Reader; readonly writer: Writer },
+  scope: NameScope,
+  name: string,
+  limits: Deadline | undefined,
+): Promise<Uint8Array | undefined> {
+  const { registry, batchRecord } = writer.view.current
+  const mayRead =
+    registry.namespace(scope.namespace)?.readPolicy === readPolicies.public ||
+    registry.grantFor(writer.client, scope.namespace, 'read', batchRecord.logTime) !== undefined
+  if (!mayRead) return undefined
+  try {
+    return await writer.contexts.beforeSending(limits, async () => {
+      const newest = await reader.newest(scope, name, { linearizable: true, replicas: 'one' })
+      return newest === undefined || isGone(newest.put) ? undefined : reader.subjectOf(newest.put)
+    })
+  } catch (error) {
+    // The keyring may lack an earlier name key.
+    if (['ERR_ERASED', 'ERR_POLICY_READ', 'ERR_KEY_MISSING'].includes(errorCode(error) ?? '')) return undefined
+    throw error
+  }
 }
 
 /** As {@link eraseSubject}, for subjects in blinded form. */
@@ -102,6 +139,8 @@ export async function eraseBlindedSubjects(
       for (const log of missing) {
         const keysets = erasableKeysets(view.current.registry)
         await checkMayErase(writer, [...keysets.keys()])
+        // If one keyset cannot be erased, the call fails before it has erased the others.
+        for (const keyset of keysets.keys()) versionForErasure(view.current, fromHex(keyset))
         for (const namespace of keysets.values()) {
           for (const each of blinded) done.push(await eraseInLog(writer, log, namespace, each, limits))
         }
@@ -140,7 +179,7 @@ function eraseInLog(
 ): Promise<Done> {
   const { view, random } = writer
   const namespace = view.current.registry.namespace(name)!
-  const { keyEpoch } = activeVersion(view.current, namespace.keyset)
+  const { keyEpoch } = versionForErasure(view.current, namespace.keyset)
   const args = encode(commandArguments, { subject })
   const command = withBodies(startHead({ namespace, op: eraseOperation, keyEpoch, random, args }), {})
   return writer.writeTo(log, command, limits)

@@ -4,7 +4,13 @@
  */
 import { equalBytes, nearest, PolicyError, toHex } from '@cipherlog/core'
 import { type KeyVersion, type NamespaceDefinition } from '@cipherlog/format'
-import { acceptsRangeCircuit, checkOperation, grantsOfCheck, rangeCircuits } from '@cipherlog/registry'
+import {
+  acceptsRangeCircuit,
+  checkOperation,
+  erasureWithoutKeySince,
+  grantsOfCheck,
+  rangeCircuits,
+} from '@cipherlog/registry'
 import { type LogView } from './log-view.ts'
 import { type ProvenView } from './registry-view.ts'
 
@@ -69,6 +75,26 @@ export function activeVersion({ registry, laterEvents }: ProvenView, keyset: Uin
     )
   }
   return { keyset, keyEpoch, version: registry.keyset(keyset)!.versions.get(keyEpoch)!.version }
+}
+
+/**
+ * The key version that an erasure names. It seals nothing, so from rules 5 on any version will do.
+ * @throws PolicyError `ERR_POLICY_KEYSET` under older rules, if the log would reject the erasure.
+ */
+export function versionForErasure(proven: ProvenView, keyset: Uint8Array): ActiveVersion {
+  const { registry, batchRecord } = proven
+  const keyEpoch = registry.activeEpoch(keyset)
+  if (registry.rulesVersion >= erasureWithoutKeySince) {
+    return { keyset, keyEpoch: keyEpoch ?? 1, version: registry.keyset(keyset)!.versions.get(keyEpoch ?? 1)!.version }
+  }
+  if (keyEpoch !== undefined && registry.acceptsEpoch(keyset, keyEpoch, batchRecord.logTime)) {
+    return activeVersion(proven, keyset)
+  }
+  throw new PolicyError(
+    'ERR_POLICY_KEYSET',
+    `The keyset ${toHex(keyset)} has no active version, which an erasure needs under rules ${registry.rulesVersion}. Run \`cipherlog keys rotate\` for it, or \`cipherlog cluster rules ${erasureWithoutKeySince}\`, and erase again.`,
+    { details: { keyset } },
+  )
 }
 
 /**

@@ -16,7 +16,7 @@ import {
   type Verdict,
 } from '@cipherlog/format'
 import { transactionId } from '@cipherlog/format/transaction'
-import { isCheck } from '@cipherlog/registry'
+import { isCheck, isClaim } from '@cipherlog/registry'
 import { type CallOptions } from '../model/deadline.ts'
 import { type Value } from '../model/content.ts'
 import { type ReadContext } from '../read/reader.ts'
@@ -118,7 +118,9 @@ export async function entriesOf(
   const entries: WatchEntry[] = []
   for (const [command, head] of heads.entries()) {
     if (head.op === 'envelope' || (namespace !== undefined && head.namespace !== namespace)) continue
-    if (isCheck(head.op, registry.namespace(head.namespace), registry.rulesVersion)) continue
+    const definition = registry.namespace(head.namespace)
+    if (isCheck(head.op, definition, registry.rulesVersion) || isClaim(head.op, definition, registry.rulesVersion))
+      continue
     const ciphertext = withheld.has(command) ? 'withheld' : bodies?.[command]?.ciphertext
     const entry = await entryOf(context, leaf, stored, command, ciphertext)
     entries.push(context.withStored ? Object.assign(entry, { stored: { head, bodies: bodies?.[command] } }) : entry)

@@ -4,7 +4,13 @@
  */
 import { type CommandPosition } from '@cipherlog/api'
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
-import { commandArguments, signedCommandBundle, verdicts, type CommandHead } from '@cipherlog/format'
+import {
+  commandArguments,
+  signedCommandBundle,
+  verdicts,
+  type CommandArguments,
+  type CommandHead,
+} from '@cipherlog/format'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { type Connection } from '../transport/connection.ts'
@@ -48,6 +54,7 @@ export interface DoneContext extends OpenLog {
 export interface FirstCommand {
   readonly done: Done
   readonly same: boolean
+  readonly args: CommandArguments
   /** The commands after it in its bundle, if that was an atomic one. */
   readonly next: (count: number) => Done
 }
@@ -183,10 +190,8 @@ export function firstUnder(
     const { generation, leaf, command } = position
     const bundle = await ownBundleAt(connection, view, client, position)
     const head = bundle?.heads[command]
-    const own =
-      head?.namespace === namespace && head.args !== undefined
-        ? decode(commandArguments, head.args).idempotencyKey
-        : undefined
+    const args = head?.namespace === namespace && head.args !== undefined ? decode(commandArguments, head.args) : {}
+    const own = args.idempotencyKey
     if (bundle === undefined || own === undefined || !equalBytes(own.key, key)) {
       throw new VerificationError(
         'ERR_VERIFY_BUNDLE',
@@ -215,7 +220,7 @@ export function firstUnder(
         receipt: (options = {}) => receiptWithin(replicas, options, () => receiptOf(outcome, generation)),
       }
     }
-    return { done: next(0), same: [...contents].some((content) => equalBytes(own.content, content)), next }
+    return { done: next(0), same: [...contents].some((content) => equalBytes(own.content, content)), args, next }
   })
 }
 

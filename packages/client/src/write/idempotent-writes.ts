@@ -4,6 +4,8 @@ import { NamedQueue } from '../model/named-queue.ts'
 import { type Done } from './done.ts'
 import { knownCommand } from './first-command.ts'
 import { argumentsWith } from './idempotency-key.ts'
+import { InOrder } from './in-order.ts'
+import { KeyClaims, type ClaimingWriter } from './key-claims.ts'
 import { type WriteTarget } from './seal-context.ts'
 import { type Writer } from './writer.ts'
 
@@ -16,21 +18,26 @@ const newKeysAskedMax = 768
 /** Writes the command. `target` has the content hashes that an earlier, equal command may carry. */
 type WriteKeyed = (args: Uint8Array, target: WriteTarget) => Promise<Done>
 
-type WriterParts = Pick<Writer, 'view' | 'names' | 'cluster' | 'client' | 'contentSecrets' | 'contexts' | 'done'>
+type WriterParts = ClaimingWriter & Pick<Writer, 'cluster' | 'contentSecrets'>
 
 export class IdempotentWrites {
+  readonly claims: KeyClaims
   readonly #writer: WriterParts
   readonly #byKey = new NamedQueue()
-  /** Settles once the log has answered for all earlier idempotency keys. */
-  #asked: Promise<void> = Promise.resolve()
+  /** Commands with keys keep their order, however long each answer takes. */
+  readonly #asked = new InOrder()
   /** The number of new idempotency keys since the last one that the log knew. */
   #newKeys = 0
 
   constructor(writer: WriterParts) {
     this.#writer = writer
+    this.claims = new KeyClaims(writer)
   }
 
-  /** Two writes under one key may go to two groups, and both would be applied. So the second one waits for the first. */
+  /**
+   * Two writes under one key may go to two groups. Before rules 5 both would be applied, and since then they would compete
+   * for the claim. So the second one waits for the first.
+   */
   exclusively<T>({ namespace }: WriteTarget, idempotencyKey: string | undefined, write: () => Promise<T>): Promise<T> {
     if (idempotencyKey === undefined || !this.#writer.view.logs.areMany) return write()
     return this.#byKey.run(`${namespace} ${idempotencyKey}`, write)
@@ -71,7 +78,7 @@ export class IdempotentWrites {
    * Asks the log for the key first, so that a job that runs again adds nothing to the log and proves no amount twice.
    * If two processes write at once, or if `askFirst` is false, the log decides.
    */
-  async #writeOnce(
+  #writeOnce(
     target: WriteTarget,
     idempotencyKey: string,
     content: Uint8Array,
@@ -82,26 +89,20 @@ export class IdempotentWrites {
     const asked = (async () => {
       await writer.contexts.of(target)
       const keyed = await argumentsWith(idempotencyKey, { ...target, content }, writer, others)
-      return {
-        keyed,
-        known: (await knownCommand(writer.done, { client: writer.client, target, keyed, askFirst }))?.done,
-      }
+      const known = await knownCommand(writer.done, { client: writer.client, target, keyed, askFirst })
+      return { keyed, known, needsClaim: known === undefined && (await this.claims.areNeeded(target)) }
     })()
-    // Commands with keys keep their order, however long each answer takes.
-    const before = this.#asked
-    this.#asked = Promise.allSettled([before, asked]).then(() => undefined)
-    await before
-    const { keyed, known } = await asked
-    const { args, contents } = keyed
-    this.#newKeys = known === undefined ? this.#newKeys + 1 : 0
-    return (
-      known ??
-      write(args, {
+    return this.#asked.run(asked, ({ keyed, known, needsClaim }) => {
+      this.#newKeys = known === undefined ? this.#newKeys + 1 : 0
+      if (known !== undefined) return known.done
+      const withContents = {
         ...target,
         get contents() {
-          return [...contents]
+          return [...keyed.contents]
         },
-      })
-    )
+      }
+      const send = (args: Uint8Array) => write(args, withContents)
+      return this.claims.write({ target, keyed, needsClaim, send, repeat: ({ done }) => done })
+    })
   }
 }

@@ -13,7 +13,14 @@ import { type Deadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import { type Replicas } from '../transport/replicas.ts'
 import { groupsSynced } from '../verify/following.ts'
-import { activeVersion, checkGrant, findNamespace, type ActiveVersion, type MachineName } from '../verify/namespaces.ts'
+import {
+  activeVersion,
+  checkGrant,
+  findNamespace,
+  versionForErasure,
+  type ActiveVersion,
+  type MachineName,
+} from '../verify/namespaces.ts'
 import { type ProvenView, type RegistryView } from '../verify/registry-view.ts'
 import { HeadTemplate } from './head-template.ts'
 import { type Command } from './seal-bundle.ts'
@@ -34,6 +41,8 @@ export interface WriteTarget {
   readonly contents?: readonly Uint8Array[]
   /** The blinded subject of a sealed content. */
   readonly subject?: Uint8Array | undefined
+  /** Instead of `subject`: looks up the subject of the value that a deletion removes. */
+  readonly findSubject?: ((limits: Deadline | undefined) => Promise<Uint8Array | undefined>) | undefined
   /** The deadline of the call. */
   readonly limits?: Deadline | undefined
 }
@@ -121,7 +130,10 @@ export class SealContexts {
       identity,
       proven,
       namespace,
-      active: activeVersion(proven, namespace.keyset),
+      active:
+        machine === 'kv' && op === 'erase'
+          ? versionForErasure(proven, namespace.keyset)
+          : activeVersion(proven, namespace.keyset),
       templates: [],
     }
     this.#ofView.set(proven, ofView.set(cacheKeyOf(target), sealContext))
@@ -153,6 +165,13 @@ export class SealContexts {
     }
     this.#syncedNameKeys.add(name)
   }
+}
+
+/** The write with the subject that it looks up, if it does. */
+export async function withSubject(write: Write): Promise<Write> {
+  const { target } = write
+  if (target.findSubject === undefined) return write
+  return { ...write, target: { ...target, findSubject: undefined, subject: await target.findSubject(target.limits) } }
 }
 
 /** A command whose content is sealed now. @throws RangeError if the content fits no bundle. */

@@ -8,10 +8,10 @@
  * key version no longer accepts writes or its envelope is not on the log. The command is then sealed once more under
  * the current registry, or a few more times if erasures remove its envelopes. Every other rejection goes to the caller.
  */
-import { emptyBytes, encode, type Random, type TimedClock } from '@cipherlog/core'
+import { CipherlogError, emptyBytes, encode, type Random, type TimedClock } from '@cipherlog/core'
 import { commandArguments, verdicts, type CommandArguments, type TrustPolicy } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
-import { checkOperation, hasRule, routingKeyOf } from '@cipherlog/registry'
+import { checkOperation, claimOperation, hasRule, routingKeyOf } from '@cipherlog/registry'
 import { ContentSecrets } from '../keys/content-secrets.ts'
 import { type ContentKey, type Envelopes } from '../keys/envelopes.ts'
 import { requireIdentity, type Identity } from '../keys/identity.ts'
@@ -37,6 +37,7 @@ import {
   openCommand,
   SealContexts,
   sealedCommand,
+  withSubject,
   type ProvePut,
   type WriteTarget,
   type SealContext,
@@ -235,6 +236,7 @@ export class Writer {
   }
 
   #writeContent(target: WriteTarget, content: Uint8Array, args?: Uint8Array): Promise<Done> {
+    if (target.findSubject !== undefined) return this.#writeWithFoundSubject({ target, content, args })
     return new Promise((resolve, reject) => {
       const preparedWith = (context: SealContext, contentKey: ContentKey): Prepared => {
         return { command: openCommand(target, content, context, contentKey, args), contentKey }
@@ -248,6 +250,23 @@ export class Writer {
       lookup.then((context) => (found = context), reject)
       const send = () =>
         this.#sendIfReady(write, found, preparedWith) ? undefined : this.#prepareAndSend(write, lookup)
+      this.#unprepared.add(send, reject)
+    })
+  }
+
+  /** Later writes wait behind it, so that none to the same name overtakes it. */
+  #writeWithFoundSubject(given: Write): Promise<Done> {
+    return new Promise((resolve, reject) => {
+      const found = withSubject(given)
+      found.catch(reject)
+      const send = async (): Promise<void> => {
+        const { target, content, args } = await found
+        const prepare = async (context: SealContext): Promise<Prepared> => {
+          const contentKey = await this.#contentKeyFor(context, target)
+          return { command: openCommand(target, content, context, contentKey, args), contentKey }
+        }
+        await this.#prepareAndSend({ target, prepare, resolve, reject, attempt: 1 })
+      }
       this.#unprepared.add(send, reject)
     })
   }
@@ -306,6 +325,24 @@ export class Writer {
   async writeTo(log: OpenLog, command: SealedCommand, limits: Deadline | undefined): Promise<Done> {
     const [outcome] = await this.#options.router!.addTo(log, command, limits)
     return settled(this.done, this.client, command.head, outcome!)
+  }
+
+  /** Sends a claim for a write to the log that serves `key`. Resolves to its outcome, whatever the verdict. */
+  async sendClaim(target: WriteTarget, key: Uint8Array, args: Uint8Array): Promise<CommandOutcome> {
+    const { namespace, active } = await this.contexts.of(target)
+    const head = startHead({ namespace, op: claimOperation, keyEpoch: active.keyEpoch, random: this.random, key, args })
+    const { limits } = target
+    try {
+      return await new Promise((resolve, reject) =>
+        this.#options.router!.enqueue([withBodies(head, {})], ([outcome]) => resolve(outcome!), reject, { limits }),
+      )
+    } catch (cause) {
+      if (!(cause instanceof BundleOutcomeUnknownError)) throw cause
+      // Whatever became of the claim, the write has no effect.
+      limits?.signal.throwIfAborted()
+      const message = 'The group that decides the idempotency key does not answer, so nothing was written; try again.'
+      throw new CipherlogError('ERR_UNAVAILABLE', message, { cause })
+    }
   }
 
   /** The content key for a write. */
@@ -406,16 +443,17 @@ export class Writer {
    * Seals contents of one namespace and proposes them as one atomic bundle: all are applied, or none.
    * @returns one outcome each, whatever the verdict.
    */
-  async writeTogether(writes: readonly Write[]): Promise<CommandOutcome[]> {
+  async writeTogether(given: readonly Write[]): Promise<CommandOutcome[]> {
+    const found = Promise.all(given.map(withSubject))
     for (let attempt = 1; ; attempt++) {
       const { active, contentKeys, outcomes } = await new Promise<AtomicAnswer>((resolve, reject) => {
-        const lookup = this.contexts.ofAll(writes)
+        const lookup = found.then((writes) => this.contexts.ofAll(writes))
         lookup.catch(reject)
-        const send = () => this.#sendTogether(writes, lookup, resolve, reject)
+        const send = async () => this.#sendTogether(await found, lookup, resolve, reject)
         if (attempt === 1) this.#unprepared.add(send, reject)
         else send().catch(reject)
       })
-      if (writes.every(({ target }) => attempt >= attemptsMaxOf(target))) return outcomes
+      if ((await found).every(({ target }) => attempt >= attemptsMaxOf(target))) return outcomes
       const retried: readonly number[] = [verdicts.envelope, verdicts.epoch]
       let wasOvertaken = false
       for (const [i, outcome] of outcomes.entries()) {
@@ -492,7 +530,8 @@ export class Writer {
     }
   }
 
-  async #sealFor(log: OpenLog, write: Write, isPrepare: boolean): Promise<SealedWrite> {
+  async #sealFor(log: OpenLog, given: Write, isPrepare: boolean): Promise<SealedWrite> {
+    const write = given.target.findSubject === undefined ? given : await withSubject(given)
     const { target, content, args } = write
     const { op, key, subject } = target
     const context = this.contexts.cached(target) ?? (await this.contexts.of(target))

@@ -44,6 +44,7 @@ export const labels = Object.freeze({
   partition: 'cipherlog/v1/partition',
   cellName: 'cipherlog/v1/cell-name',
   idempotencyKey: 'cipherlog/v1/idempotency-key',
+  idempotencyTurn: 'cipherlog/v1/idempotency-turn',
   idempotentContent: 'cipherlog/v1/idempotent-content',
   contentSecret: 'cipherlog/v1/content-secret',
   privateContent: 'cipherlog/v1/private-content',

@@ -8,7 +8,7 @@ import { emptyBytes, encode, readU64, utf8 } from '@cipherlog/core'
 import { storedCell, storedEnvelope, storedErasure, type StoredCell, type StoredErasure } from '@cipherlog/format'
 import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
 import { dropStrayRewraps } from '../state/envelopes.ts'
-import { isAfter } from '../state/erasures.ts'
+import { isAfter, mergeSubjectErasures } from '../state/erasures.ts'
 import { keyUsesMissing } from '../state/idempotency-keys.ts'
 import { pairsInRange, routedRanges } from './served-pairs.ts'
 import { groupPrefixes, stateKeys, statePrefixes } from '../state/state-keys.ts'
@@ -67,6 +67,7 @@ export async function mergeStates(
   if (others !== undefined && (own === undefined || isAfter(erasureIn(others), erasureIn(own)))) {
     state.put(stateKeys.newestErasure, others)
   }
+  await mergeSubjectErasures(state, right.state)
   await mergeVersionUses(state, right.state)
   await dropStrayRewraps(state)
   return cells.length

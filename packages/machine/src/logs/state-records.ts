@@ -27,7 +27,7 @@ import {
   storedValue,
 } from '@cipherlog/format'
 import { pollTally, storedVoter } from '@cipherlog/format/poll'
-import { storedVersionUse } from '@cipherlog/format/state'
+import { storedSubjectErasure, storedVersionUse } from '@cipherlog/format/state'
 import {
   storedDecideAnswer,
   storedDecision,
@@ -96,6 +96,7 @@ const kinds: Readonly<Record<string, RecordKind>> = {
   v: kind(25, storedVersionUse),
   z: kind(undefined, storedErasure),
   Z: kind(1, storedErasure),
+  Y: kind(undefined, storedSubjectErasure),
   y: {
     keyBytes: undefined,
     problem: (key, value) => (isSubjectRecord(key, value) ? undefined : 'is malformed'),

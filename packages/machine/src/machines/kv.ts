@@ -22,7 +22,7 @@ import { mayBeDeleted } from '../state/retention.ts'
 import { stateKeys } from '../state/state-keys.ts'
 import { type CommandContext, type StateMachine } from './state-machine.ts'
 import { readStored } from '../state/state.ts'
-import { isAfter } from '../state/erasures.ts'
+import { isAfter, isErasedAfterNameKey } from '../state/erasures.ts'
 
 const plainParts = ['key', 'envelope', 'ciphertext'] as const
 /** The ledger has checked that exactly the puts of a namespace with a rule name a circuit. */
@@ -33,8 +33,9 @@ export const kvMachine: StateMachine = {
   version: 1,
   operations: ['put', 'delete', checkOperation],
   operationsSince: { [checkOperation]: transactionsSince },
-  accepts: (head, { ordered }) =>
+  accepts: (head, { ordered, noDelete }) =>
     head.suite === suites.hpkeXwing &&
+    (noDelete !== true || head.op !== 'delete') &&
     (head.op === checkOperation ? hasExactly(head, ['key']) : hasValue(head)) &&
     // A writer that does not know yet that names are clear here would add a blinded name among them.
     (ordered !== true || isText(head.key!)),
@@ -88,7 +89,12 @@ function follows({ previous }: Transition, key: Uint8Array, context: CommandCont
 }
 
 /** Whether the newest value is the one that the condition names. */
-function holds({ position, otherKey, unwrittenUntil }: Condition, key: Uint8Array, context: CommandContext): boolean {
+function holds(condition: Condition, key: Uint8Array, context: CommandContext): boolean {
+  const { position, otherKey, unwrittenUntil, unerased } = condition
+  if (unerased !== undefined) {
+    const { subject, nameKeyVersion } = unerased
+    if (isErasedAfterNameKey(context.state, { keyset: context.namespace.keyset, subject }, nameKeyVersion)) return false
+  }
   if (unwrittenUntil !== undefined) {
     const keys = otherKey === undefined ? [key] : [key, otherKey]
     return context.logTime < unwrittenUntil && keys.every((each) => storedAt(context, each) === undefined)

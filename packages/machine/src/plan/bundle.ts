@@ -4,7 +4,7 @@
  * applied.
  *
  * Order of a command's checks: notAfter, revoked, grant, command (form), epoch, nameKey, limit (quota), gate, proof,
- * repeated (idempotency key), locked, envelope, machine. The checks up to the gate do not depend on earlier commands of the
+ * repeated (idempotency key), unclaimed, locked, envelope, machine. The checks up to the gate do not depend on earlier commands of the
  * bundle, so all needed proofs are known before any is checked.
  */
 import {
@@ -31,7 +31,15 @@ import {
   type Verdict,
 } from '@cipherlog/format'
 import { storedSlicesMax } from '@cipherlog/format/cell'
-import { erasureEndsBatchSince, erasuresSince, hasRule, isCheck, type Registry } from '@cipherlog/registry'
+import {
+  erasureEndsBatchSince,
+  erasuresSince,
+  hasRule,
+  isCheck,
+  isClaim,
+  unerasedConditionsSince,
+  type Registry,
+} from '@cipherlog/registry'
 import { argumentsOf, headForMachine, isOnlyCondition } from '../state/command-arguments.ts'
 import { keepCellName } from '../cells/cell-names.ts'
 import {
@@ -53,6 +61,7 @@ import {
 import { type EntryStamp, type LeafContent, type NeededProof, type Proposal } from '../state/entry.ts'
 import { type KeysOfBundle } from '../state/idempotency-keys.ts'
 import { partsOf } from './atomic-runs.ts'
+import { acceptsClaim, claimQuotaBytes, isUnclaimed } from './claims.ts'
 import { bodiesOf, isSignedBy, openBundle, type OpenedBundle } from './open-bundle.ts'
 import { type LogRole } from '../logs/log-role.ts'
 import { checkServes, entryCostMs, type PlanContext, type Planned, type PlanMode } from './context.ts'
@@ -292,7 +301,9 @@ function planCommand(
   if (erasesSubject && !route.coversKeyset) return decided(verdicts.grant)
   if (!route.acceptsEpoch) return decided(verdicts.epoch)
   if (hasOtherNameKey(context.registry, head, route)) return decided(verdicts.nameKey)
-  if (!quota.take(route.grant, head, isPart ? lockQuotaBytes : 0)) return decided(verdicts.limit)
+  const claims = isClaim(head.op, route.namespace, context.registry.rulesVersion)
+  if (!quota.take(route.grant, head, isPart ? lockQuotaBytes : claims ? claimQuotaBytes : 0))
+    return decided(verdicts.limit)
 
   const gateError = gate(context.registry, head, bodies)
   if (gateError !== undefined) return decided(verdicts.gate, gateError)
@@ -320,6 +331,7 @@ function acceptsForm(
   }
   if (isErasure(head, namespace, rulesVersion)) return acceptsErasure(head, namespace, rulesVersion)
   if (isRekey(registry, head)) return acceptsRekey(head)
+  if (isClaim(head.op, namespace, rulesVersion)) return acceptsClaim(head, argumentsOf(head, namespace, rulesVersion))
   invariant(machine !== undefined, 'A namespace names a state machine that this software lacks.', {
     machine: namespace.machine,
   })
@@ -383,7 +395,14 @@ function applyBundle(
     }
     const args = allArgs[command]
     const key = args?.idempotencyKey?.key
-    if (key !== undefined && keys.has(head.namespace, key)) return verdicts.repeated
+    if (key !== undefined) {
+      if (keys.has(head.namespace, key)) return verdicts.repeated
+      if (isUnclaimed(context, head, args!, keys)) return verdicts.unclaimed
+      if (isClaim(head.op, route.namespace, rulesVersion)) {
+        keys.add({ namespace: head.namespace, key, command })
+        return verdicts.applied
+      }
+    }
     const changes = transaction.writes + context.cells.uncommitted
     const of = { leaf, command, logTime, args }
     if (!passesLocks(context, bundle, head, of)) return verdicts.locked
@@ -490,6 +509,7 @@ function applyCommand(
       args: of.args,
       subjects,
       leavesRecord,
+      nameKeyVersion: rulesVersion >= unerasedConditionsSince ? context.registry.nameKeys.at(-1)?.version : undefined,
     })
   }
   if (isRekey(context.registry, head)) {

@@ -8,8 +8,16 @@
 import { equalBytes } from '@cipherlog/core'
 import { type CommandHead, type Grant, type NamespaceDefinition } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
-import { grantsOfCheck, isCheck, transactOperation, type Registry } from '@cipherlog/registry'
-import { eraseOperation } from '../state/erasures.ts'
+import {
+  erasureWithoutKeySince,
+  grantsOfCheck,
+  grantsOfClaim,
+  isCheck,
+  isClaim,
+  transactOperation,
+  type Registry,
+} from '@cipherlog/registry'
+import { eraseOperation, isErasure } from '../state/erasures.ts'
 import { type Machines } from '../machines/built-in.ts'
 import { type StateMachine } from '../machines/state-machine.ts'
 import { type VersionUses } from '../state/version-uses.ts'
@@ -54,11 +62,14 @@ export class Routes {
     const { registry, machines, versionUses, client, logTime, isPart } = this.#options
     const namespace = registry.namespace(head.namespace)
     const grantFor = (op: string) => registry.grantFor(client, head.namespace, op, logTime)
+    const { rulesVersion } = registry
+    const claims = isClaim(head.op, namespace, rulesVersion)
+    const operations = claims ? grantsOfClaim : isCheck(head.op, namespace, rulesVersion) ? grantsOfCheck : [head.op]
+    // These seal nothing, so a revoked or ended key version must not stop them.
+    const needsNoKey = claims || (rulesVersion >= erasureWithoutKeySince && isErasure(head, namespace, rulesVersion))
     const route = {
       namespace,
-      grant: isCheck(head.op, namespace, registry.rulesVersion)
-        ? grantsOfCheck.map(grantFor).find((grant) => grant !== undefined)
-        : grantFor(head.op),
+      grant: operations.map(grantFor).find((grant) => grant !== undefined),
       coversKeyset:
         head.op === eraseOperation &&
         registry
@@ -67,8 +78,10 @@ export class Routes {
           .every(({ name }) => registry.grantFor(client, name, head.op, logTime) !== undefined),
       mayLock: isPart && grantFor(transactOperation) !== undefined,
       machine: namespace && machines.find(namespace),
-      acceptsEpoch:
-        registry.acceptsEpoch(head.keyset, head.keyEpoch, logTime) && !versionUses.hasEnded(head.keyset, head.keyEpoch),
+      acceptsEpoch: needsNoKey
+        ? registry.keyset(head.keyset)?.versions.has(head.keyEpoch) === true
+        : registry.acceptsEpoch(head.keyset, head.keyEpoch, logTime) &&
+          !versionUses.hasEnded(head.keyset, head.keyEpoch),
     }
     this.#last = { head, route }
     return route

@@ -15,7 +15,14 @@ import {
   type CommandHead,
   type NamespaceDefinition,
 } from '@cipherlog/format'
-import { hasRule, idempotencyKeysSince, transactionsSince } from '@cipherlog/registry'
+import {
+  claimOperation,
+  claimsSince,
+  hasRule,
+  idempotencyKeysSince,
+  transactionsSince,
+  unerasedConditionsSince,
+} from '@cipherlog/registry'
 import { envelopeOperation } from './envelopes.ts'
 
 /** The command's arguments; undefined if it has none or the rules do not know them. */
@@ -29,6 +36,14 @@ export function argumentsOf(
   try {
     const found = decode(commandArguments, args)
     if (found.atomic !== undefined && rulesVersion < transactionsSince) return undefined
+    if (found.condition?.unerased !== undefined) {
+      if (rulesVersion < unerasedConditionsSince || found.condition.unwrittenUntil === undefined) return undefined
+    }
+    if (found.claimed !== undefined || found.unlessUsed !== undefined) {
+      if (rulesVersion < claimsSince || found.idempotencyKey === undefined) return undefined
+      if (found.claimed !== undefined && op !== claimOperation) return undefined
+    }
+    if (found.expiry !== undefined && namespace.noDelete === true) return undefined
     const isForValues = found.condition !== undefined || found.expiry !== undefined || found.atomic !== undefined
     if (isForValues && namespace.machine !== 'kv') return undefined
     // The other suites are those of cells.

@@ -26,6 +26,7 @@ import {
   type StoredErasure,
   type Verdict,
 } from '@cipherlog/format'
+import { storedSubjectErasure } from '@cipherlog/format/state'
 import {
   erasureEndsBatchSince,
   erasuresSince,
@@ -36,7 +37,7 @@ import {
 } from '@cipherlog/registry'
 import { argumentsOf, hasExactly } from './command-arguments.ts'
 import { storedEnvelopeOf, type EnvelopeOwners } from './envelopes.ts'
-import { stateKeys } from './state-keys.ts'
+import { stateKeys, statePrefixes } from './state-keys.ts'
 import { decodeStored, mapKey, readStored, type State, type Transaction } from './state.ts'
 
 export const eraseOperation = 'erase'
@@ -85,11 +86,18 @@ export function applyErasure(
     readonly subjects: Subject[]
     /** An older value of the name may be stored under an earlier name key. */
     readonly leavesRecord?: boolean
+    /** The active name key, if conditions on values under earlier ones must learn of an erased subject. */
+    readonly nameKeyVersion?: number | undefined
   },
 ): Verdict {
   const record = encode(storedErasure, of.position)
-  if (key === undefined) of.subjects.push({ keyset, subject: of.args!.subject! })
-  else {
+  if (key === undefined) {
+    const [subject, { nameKeyVersion }] = [of.args!.subject!, of]
+    of.subjects.push({ keyset, subject })
+    if (nameKeyVersion !== undefined) {
+      state.put(stateKeys.subjectErasure(keyset, subject), encode(storedSubjectErasure, { nameKeyVersion }))
+    }
+  } else {
     const value = stateKeys.value(namespace, key)
     // Without its commitment the name would begin anew, which takes the right to delete.
     const commitment = readStored(state, value, storedValue)?.commitment
@@ -99,6 +107,27 @@ export function applyErasure(
   }
   state.put(stateKeys.newestErasure, record)
   return verdicts.applied
+}
+
+/**
+ * Whether a subject was erased after a name key was replaced. Values under that key never change, so the erasure covers
+ * all of them, in whichever group they are.
+ */
+export function isErasedAfterNameKey(
+  state: Pick<State, 'get'>,
+  { keyset, subject }: Subject,
+  version: number,
+): boolean {
+  const erasure = readStored(state, stateKeys.subjectErasure(keyset, subject), storedSubjectErasure)
+  return erasure !== undefined && erasure.nameKeyVersion > version
+}
+
+/** Keeps the later erasure of each subject. @param state - the left group's, which becomes the merged state. */
+export async function mergeSubjectErasures(state: State, right: Pick<State, 'iterate'>): Promise<void> {
+  for await (const [key, value] of right.iterate(statePrefixes.subjectErasures)) {
+    const own = readStored(state, key, storedSubjectErasure)?.nameKeyVersion ?? -1
+    if (own < decodeStored(storedSubjectErasure, value).nameKeyVersion) state.put(key, value)
+  }
 }
 
 /** Whether an envelope belongs to one of these subjects. */

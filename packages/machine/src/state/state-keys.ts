@@ -45,6 +45,7 @@ export const statePrefixes = {
   envelopes: utf8('e'),
   quotas: utf8('q'),
   versionUses: utf8('v'),
+  subjectErasures: utf8('Y'),
 } as const
 
 export const stateKeys = {
@@ -68,6 +69,9 @@ export const stateKeys = {
   /** The envelopes of a subject: their ids follow. */
   subject: (keyset: Uint8Array, subject: Uint8Array) =>
     concatBytes(subjectPrefix, keyset, Uint8Array.of(subject.length), subject),
+  /** The newest erasure of a subject. */
+  subjectErasure: (keyset: Uint8Array, subject: Uint8Array) =>
+    concatBytes(statePrefixes.subjectErasures, keyset, subject),
   cell: (number: number) => concatBytes(statePrefixes.cells, u64(number)),
   /** The names that clients have given a cell. */
   cellNames: (namespace: string, key: Uint8Array) => concatBytes(cellNamesPrefix, utf8(namespace), separator, key),

@@ -17,6 +17,7 @@ import { refuse } from '../model/refusal.ts'
 import { type RegistryState, type Operation } from '../registry-state.ts'
 import {
   applicationMachinesSince,
+  noDeleteSince,
   orderedNamespacesSince,
   rangeCircuits,
   rangeProofsSince,
@@ -65,6 +66,7 @@ export function checkCreateNamespace(state: RegistryState, definition: Namespace
   if (isPoll || keysetEntry.current.version.trustees !== undefined) return checkPoll(state, definition, keysetEntry)
   checkMachine(state.rulesVersion, definition)
   checkOrdered(state, definition)
+  checkNoDelete(state, definition)
   checkRetention(state, definition)
   checkRuleOfNamespace(state, definition)
   if (!hasRule(definition)) checkCircuit(state, suite, circuit)
@@ -116,6 +118,17 @@ function checkRetention(state: RegistryState, { retention, machine, application 
     refuse(
       'ERR_REGISTRY_NAMESPACE',
       'Records of a log have no names, so none is the newest value of one; keep them for a time.',
+    )
+  }
+}
+
+function checkNoDelete(state: RegistryState, { noDelete, machine, application }: NamespaceDefinition): void {
+  if (noDelete === undefined) return
+  requireRules(state, noDeleteSince, 'know no namespaces without deletion', 'ERR_REGISTRY_NAMESPACE')
+  if (machine !== 'kv' || application !== undefined || !noDelete) {
+    refuse(
+      'ERR_REGISTRY_NAMESPACE',
+      'Only a namespace of the machine kv takes `noDelete: true`; otherwise leave it out.',
     )
   }
 }

@@ -9,7 +9,7 @@
  * | 2 | also namespaces of an application's own state machine, named by version and code hash |
  * | 3 | also idempotency keys on commands of built-in state machines; conditions, partitions and expiry of `kv` values; negative amounts on counters; names of cells; snapshots by bytes as well as by leaves; keysets whose readers change; operators who change; clients that change their keys; key versions that end; name keys that are replaced; ordered namespaces; namespaces with retention; many logs |
  * | 4 | the erasure of a subject takes effect at its own position; range proofs without a set-up; polls and keys of trustees; an application's own circuits |
- * | 5 | one log decides each idempotency key; namespaces without deletion |
+ * | 5 | one log decides each idempotency key; namespaces without deletion; erasures need no active key version; conditions on values under earlier name keys see erasures |
  *
  * Circuits come with the rules: a log accepts those of the genesis and of every `setRules` since.
  */
@@ -82,6 +82,18 @@ export const announcedBackupsSince = 4
 
 /** First rules under which amounts can be proven without a set-up. */
 export const rangeProofsSince = 4
+
+/** First rules with claims, by which one log decides each idempotency key. */
+export const claimsSince = 5
+
+/** First rules under which an erasure needs no active key version. */
+export const erasureWithoutKeySince = 5
+
+/** First rules under which a condition on a value under an earlier name key sees the erasure of its subject. */
+export const unerasedConditionsSince = 5
+
+/** First rules under which a namespace can forbid deletion. */
+export const noDeleteSince = 5
 
 /** First rules that only software knows which counts retention from the end of a value, and not from its write. */
 export const retentionFromEndSince = 5

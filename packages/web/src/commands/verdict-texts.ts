@@ -34,6 +34,10 @@ const texts: Readonly<Record<Exclude<keyof typeof verdicts, 'applied'>, Texts>> 
   ],
   overtaken: ['A key event came before its transaction could commit', 'Run the transaction again.'],
   aborted: ['Its client has aborted the transaction', ''],
+  unclaimed: [
+    'It did not have the claim on its idempotency key',
+    'No action is needed: the SDK claims the key and writes again.',
+  ],
   voted: ['Its client has already voted in the poll', 'No action is needed: the first ballot counts.'],
   pollClosed: ['The poll had not opened yet, or had closed', ''],
   pollRunning: ['A trustee tried to open a poll before its close', 'Open it after the close.'],

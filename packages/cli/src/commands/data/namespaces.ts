@@ -29,6 +29,7 @@ interface CreateOptions {
   readonly maxCount?: number
   readonly read: string
   readonly ordered?: true
+  readonly delete?: boolean
   readonly parameter?: number
   readonly keep?: string
 }
@@ -121,6 +122,7 @@ export function addNamespaces(program: CliCommand): void {
       integer(0, 10 ** 15 - 1),
     )
     .option('--ordered', 'kv: store names in plaintext and in order; servers see them')
+    .option('--no-delete', 'kv: values cannot be deleted or expire, so a name never begins anew under its rule')
     .option('--keep <time>', 'kv, log: how long old content is kept: a duration such as 30d, newest, or all', 'all')
     .addHelpText('after', aboutGranted + aboutOrdered + aboutKeep + aboutOwnMachine)
     .handle(async (context, name: string, options: CreateOptions) => {
@@ -132,15 +134,18 @@ export function addNamespaces(program: CliCommand): void {
         readPolicy: readPolicies[oneOf(options.read, ['public', 'granted'], 'read policy')],
         ...ruleOf(machine, options),
         ...(options.ordered === undefined ? {} : { ordered: true }),
+        ...(options.delete === false ? { noDelete: true } : {}),
         ...(keepMs === undefined ? {} : { retention: { keepMs } }),
       }
       if (options.ordered === true && machine !== 'kv') throw new UsageError('--ordered is for --machine kv.')
+      if (options.delete === false && machine !== 'kv') throw new UsageError('--no-delete is for --machine kv.')
       const keyset = options.keyset === 'new' ? undefined : id(options.keyset, 'keyset')
       if (keepMs !== undefined) requireValidRetention(machine, keepMs)
       const created = await withOperator(context, async (operator, log) => {
         const circuit = machine === 'counter' ? await circuitOfCounter(log, options.circuit) : undefined
         requireCreatable(log, name)
         if (machine === 'kv') await requireRule(log, parts)
+        if (options.delete === false) await requireNoDeleteRules(log)
         const chosen = await chooseKeyset(log, operator, { name, machine, keyset, vector: parts.vector })
         const runs =
           own === undefined ? { machine } : { machine: own.name, application: { version: own.version, code: own.code } }
@@ -156,6 +161,11 @@ export function addNamespaces(program: CliCommand): void {
         { ...created, suite: suiteNames[created.suite] },
         `Created ${name}, a ${created.machine} of suite ${suiteNames[created.suite]}, keyset ${toHex(created.keyset)}.`,
       )
+      if (machine === 'kv' && created.circuit !== undefined && options.delete !== false) {
+        context.output.note(
+          `A client that may delete in ${name} can let a name begin anew under its rule. Grant only put and read, or use a namespace with --no-delete.`,
+        )
+      }
       if (options.ordered === true) {
         context.output.note(
           'Servers see every name in this namespace, and keep the names permanently. Values are encrypted.',
@@ -298,6 +308,17 @@ function requireCreatable({ view }: Cipherlog, name: string): void {
   if (view.current.registry.namespace(name) !== undefined) {
     throw new CipherlogError('ERR_REGISTRY_ID_USED', `The namespace ${name} exists; choose another name.`)
   }
+}
+
+/** It is checked here for the same reason. */
+async function requireNoDeleteRules({ view }: Cipherlog): Promise<void> {
+  const { noDeleteSince } = await import('@cipherlog/registry')
+  const { rulesVersion } = view.current.registry
+  if (rulesVersion >= noDeleteSince) return
+  throw new CipherlogError(
+    'ERR_REGISTRY_NAMESPACE',
+    `Rules ${rulesVersion} know no namespaces without deletion; raise them with \`cipherlog cluster rules ${noDeleteSince}\`.`,
+  )
 }
 
 /** The given circuit or the default. It is checked here for the same reason. */
