@@ -14,6 +14,7 @@ import { hardState } from '@cipherlog/format/hard-state'
 import { confState, memberAddress, membershipChange } from '@cipherlog/format/membership'
 import { entryName, entryRef, logPart, peerHeader, snapshotMeta } from '@cipherlog/format/peer-frame'
 import { leafHash, nodeHash } from '@cipherlog/merkle/verify'
+import { claimSamples } from './claim-samples.ts'
 import { groupSamples } from './group-samples.ts'
 import { operatorSamples, plainPolicy } from './operator-samples.ts'
 import { pollSamples } from './poll-samples.ts'
@@ -532,22 +533,7 @@ export const samples: readonly Sample[] = [
   ),
   sample(format.commandArguments, { cellName: sealedName }, 'cell name'),
   sample(format.commandArguments, { subject: utf8('customer-7') }, 'subject'),
-  sample(
-    format.commandArguments,
-    { condition: { unwrittenUntil: createdAt, unerased: { subject: utf8('customer-7'), nameKeyVersion: 1 } } },
-    'earlier value',
-  ),
-  sample(
-    format.commandArguments,
-    { idempotencyKey: { key: sha256(utf8('turn')), content: sha256(utf8('turn')) }, claimed: utf8('order-7') },
-    'claim',
-  ),
-  sample(
-    format.commandArguments,
-    { idempotencyKey: { key: sha256(utf8('job')), content: sha256(utf8('put')) }, unlessUsed: sha256(utf8('closed')) },
-    'claimed write',
-  ),
-  sample(format.idempotencyTurnInput, [sha256(utf8('job')), 0, false]),
+  ...claimSamples,
   sample(format.sealedCellName, sealedName),
   sample(format.cellNameKeyInput, [sealedName.ephemeral, world.putHead.key!]),
   sample(format.idempotencyKeyInput, [cluster, 'usage', 'evt-1']),

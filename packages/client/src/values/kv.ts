@@ -322,11 +322,11 @@ export class Kv<T = Value> {
     return this.#deleteOf(name, this.#keepingSubject(name, options))
   }
 
-  #keepingSubject<O extends SubjectOptions>(name: string, options: O): WithSubject<O> {
+  #keepingSubject<O extends SubjectOptions>(name: string, given: O): WithSubject<O> {
     const hasSubjects = this.#writer.view.current.registry.rulesVersion >= erasuresSince
-    if (!hasSubjects || options.subject !== undefined || options.subjectId !== undefined) return options
+    if (!hasSubjects || given.subject !== undefined || given.subjectId !== undefined) return given
     const parts = { reader: this.#reader, writer: this.#writer }
-    return { ...options, findSubject: (limits) => subjectOfValue(parts, this, name, limits) }
+    return { ...given, findSubject: (limits) => subjectOfValue(parts, this, name, limits) }
   }
 
   #deleteOf(name: string, options: WithSubject<ValueOptions>): KvWrite {

@@ -301,9 +301,8 @@ function planCommand(
   if (erasesSubject && !route.coversKeyset) return decided(verdicts.grant)
   if (!route.acceptsEpoch) return decided(verdicts.epoch)
   if (hasOtherNameKey(context.registry, head, route)) return decided(verdicts.nameKey)
-  const claims = isClaim(head.op, route.namespace, context.registry.rulesVersion)
-  if (!quota.take(route.grant, head, isPart ? lockQuotaBytes : claims ? claimQuotaBytes : 0))
-    return decided(verdicts.limit)
+  const claimBytes = isClaim(head.op, route.namespace, context.registry.rulesVersion) ? claimQuotaBytes : 0
+  if (!quota.take(route.grant, head, claimBytes + (isPart ? lockQuotaBytes : 0))) return decided(verdicts.limit)
 
   const gateError = gate(context.registry, head, bodies)
   if (gateError !== undefined) return decided(verdicts.gate, gateError)

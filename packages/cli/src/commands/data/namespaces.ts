@@ -1,7 +1,7 @@
 /** `cipherlog namespaces`: creates and lists namespaces, and sets their retention. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
-import { CipherlogError, encode, equalBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, RefusedError, encode, equalBytes, toHex } from '@cipherlog/core'
 import {
   namespaceName,
   readPolicies,
@@ -315,7 +315,7 @@ async function requireNoDeleteRules({ view }: Cipherlog): Promise<void> {
   const { noDeleteSince } = await import('@cipherlog/registry')
   const { rulesVersion } = view.current.registry
   if (rulesVersion >= noDeleteSince) return
-  throw new CipherlogError(
+  throw new RefusedError(
     'ERR_REGISTRY_NAMESPACE',
     `Rules ${rulesVersion} know no namespaces without deletion; raise them with \`cipherlog cluster rules ${noDeleteSince}\`.`,
   )

@@ -1,10 +1,11 @@
+import { auditTrail, trailFiles } from '@cipherlog/audit'
 import { encode } from '@cipherlog/core'
-import { commandArguments } from '@cipherlog/format'
+import { commandArguments, group0 } from '@cipherlog/format'
 import { type Proposal } from '@cipherlog/machine'
 import { type Command } from '@cipherlog/testkit/paper-cluster'
 import { afterEach, expect, test } from 'vitest'
 import { appliedOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
-import { leaderOf, MemoryNode } from '../fixtures/many-logs.fixture.ts'
+import { leaderOf, ManyLogs, MemoryNode } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
 import { ValueSweep } from './value-sweep.ts'
 
@@ -108,4 +109,78 @@ test('a running node drops a replaced value only when its retention has passed s
   await put('filler')
   await expect.poll(() => isThere(late)).toBe(false)
   expect(node.faults).toEqual([])
+})
+
+test('a value in the trail of a predecessor stays for its retention after a group has replaced it', async () => {
+  const many = await ManyLogs.start(['r1'])
+  node = many.nodes[0]!
+  const { trail } = node.groups.root
+  const hasValue = async (): Promise<boolean> => {
+    const bodies = await Promise.all(Array.from({ length: trail.size }, (_, leaf) => trail.readBody(leaf)))
+    return bodies.some((body) => body.some((byte) => byte !== 0))
+  }
+  const writer = await many.writer()
+  const group = await many.group()
+  const writeOn = async (day: number, name: string): Promise<void> => {
+    node.laterMs = day * dayMs
+    // A group takes writes only under a recent attestation.
+    await many.synced({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 7 * dayMs } })
+    const { leaf } = await many.write(writer, name)
+    await until(() => group.replica.status().publishedSize > leaf, 'the write is published')
+  }
+  await writeOn(30, 'before')
+  await writeOn(36, 'clock')
+  const onFatal = (error: unknown) => void node.faults.push(error)
+  await new ValueSweep(group, { olderTrails: () => [trail], onFatal }).tick()
+  expect(await hasValue()).toBe(true)
+  await writeOn(38, 'clock')
+  await expect.poll(hasValue).toBe(false)
+  expect(node.faults).toEqual([])
+})
+
+test.each([4, 5])('an audit under rules %i reports bodies that went before their time', async (rules) => {
+  const cluster = await TestCluster.build(['r1'], 'all', rules)
+  node = new MemoryNode(cluster, 'r1', new Map())
+  await node.start()
+  const { replica, trail } = await leaderOf([node], ({ groups }) => groups.root)
+  const alice = new Writer(cluster)
+  const keep = (namespace: string) => cluster.event({ type: 'setRetention', namespace, retention: { keepMs: dayMs } })
+  for (const proposal of [
+    ...cluster.setup,
+    alice.open(),
+    alice.bundle(alice.envelope()),
+    keep('orders'),
+    keep('events'),
+  ]) {
+    await replica.propose({ ...proposal, receipt: false })
+  }
+  const writeOn = async (day: number, command: Command): Promise<number> => {
+    node.laterMs = day * dayMs
+    const { leaf } = appliedOf(await replica.propose({ ...alice.bundle(command), receipt: true }))
+    await until(() => replica.status().publishedSize > leaf, 'the write is published')
+    return leaf
+  }
+  const reported = async (): Promise<string[]> => {
+    const disk = node.rootTrailDisk
+    const files = await Promise.all(disk.paths().map(async (path) => [path, (await disk.readFile(path))!] as const))
+    const trustPolicy = {
+      version: 1,
+      cluster: cluster.id,
+      group: group0,
+      generation: 0,
+      witnesses: [],
+      witnessesRequired: 0,
+    } as const
+    const { problems } = await auditTrail(trailFiles(new Map(files)), { trustPolicy, replay: false })
+    return problems.map(({ code, where }) => `${code} ${where}`)
+  }
+  const value = await writeOn(0, alice.put('price'))
+  const record = await writeOn(5, alice.append())
+  await writeOn(5, alice.put('price', 'by mistake'))
+  await trail.erase([value, record].map((leaf) => ({ leaf, commands: [0] })))
+  // Software that follows rules 4 may have counted from the write of the value.
+  const early = rules === 4 ? [record] : [value, record]
+  expect(await reported()).toEqual(early.map((leaf) => `ERR_AUDIT_BODY leaf ${leaf}`))
+  await writeOn(6.1, alice.put('clock'))
+  expect(await reported()).toEqual([])
 })
