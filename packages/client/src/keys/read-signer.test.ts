@@ -1,5 +1,5 @@
 import { type WatchedLeaf } from '@cipherlog/api'
-import { PolicyError, systemRandom } from '@cipherlog/core'
+import { CipherlogError, PolicyError, systemRandom } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Cipherlog } from '../cipherlog.ts'
@@ -34,6 +34,15 @@ test('a request is signed once a replica wants that, whatever this client knows 
   world.testLog.intercept = wantSignatures
   expect(await log.kv('orders').get('order-9')).toMatchObject({ value: 'nine' })
   expect(valuesAsked().map(isSigned)).toEqual([false, true])
+})
+
+test('a read waits for replicas that do not know a namespace yet, if the client has proof of it', async () => {
+  const unknown = new CipherlogError('ERR_NOT_FOUND', 'There is no such namespace.', {
+    details: { namespace: 'orders' },
+  })
+  world.testLog.intercept = (call, next) =>
+    call.method === 'value' && valuesAsked().length <= 4 ? Promise.reject(unknown) : next()
+  expect(await log.kv('orders').get('order-9')).toMatchObject({ value: 'nine' })
 })
 
 /** Replicas by whose registry the leaf is of a namespace that is not public. */

@@ -4,11 +4,12 @@
  *
  * Public data is requested without a signature, so that it can be read without a quorum and with a wrong clock.
  */
-import { encode, PolicyError, sleep, type TimedClock } from '@cipherlog/core'
+import { CipherlogError, encode, PolicyError, sleep, type TimedClock } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import { readPolicies, readRequest, type ReadRequest } from '@cipherlog/format'
 import { type SignRead } from '../transport/connection.ts'
+import { BehindError } from '../transport/replicas.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
 import { canSignAs, findPresentKey, findsKeyOf, type Identity } from './identity.ts'
 
@@ -75,13 +76,18 @@ export class ReadSigner {
     namespace: string | undefined,
     ask: (sign: SignRead | undefined) => Promise<T>,
   ): Promise<T> {
-    const signed = () => this.#askSigned(asked, ask)
-    if (this.policyOf(namespace) === readPolicies.granted && this.#isKnown()) return signed()
-    try {
-      return await ask(undefined)
-    } catch (error) {
-      if (!isRefused(error, 'unsigned') || !(await this.isRegistered())) throw error
-      return signed()
+    let isSigned = this.policyOf(namespace) === readPolicies.granted && this.#isKnown()
+    for (;;) {
+      try {
+        return await (isSigned ? this.#askSigned(asked, ask) : ask(undefined))
+      } catch (error) {
+        // A group learns of a new namespace a moment after the root log has published it.
+        if (lacksNamespace(error) && this.policyOf(namespace) !== undefined) {
+          throw new BehindError(`The replica does not know the namespace ${namespace} yet.`, { namespace })
+        }
+        if (isSigned || !isRefused(error, 'unsigned') || !(await this.isRegistered())) throw error
+        isSigned = true
+      }
     }
   }
 
@@ -117,4 +123,8 @@ export class ReadSigner {
 
 function isRefused(error: unknown, reason: string): boolean {
   return error instanceof PolicyError && error.details['reason'] === reason
+}
+
+function lacksNamespace(error: unknown): boolean {
+  return error instanceof CipherlogError && error.code === 'ERR_NOT_FOUND' && 'namespace' in error.details
 }

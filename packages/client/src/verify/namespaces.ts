@@ -57,7 +57,8 @@ export async function findNamespace(view: LogView, name: string, machine: Machin
  * The key version for new content.
  * @throws PolicyError `ERR_POLICY_KEYSET` if none is active, or if the active one is known to be compromised.
  */
-export function activeVersion({ registry, laterEvents }: ProvenView, keyset: Uint8Array): ActiveVersion {
+export function activeVersion(view: ProvenView, keyset: Uint8Array): ActiveVersion {
+  const { registry } = view
   const keyEpoch = registry.activeEpoch(keyset)
   if (keyEpoch === undefined) {
     throw new PolicyError(
@@ -65,10 +66,7 @@ export function activeVersion({ registry, laterEvents }: ProvenView, keyset: Uin
       `The keyset ${toHex(keyset)} has no active version; nothing can be sealed until its readers activate one.`,
     )
   }
-  const compromised = laterEvents.compromisedVersions.some(
-    (version) => version.keyEpoch === keyEpoch && equalBytes(version.keyset, keyset),
-  )
-  if (compromised) {
+  if (usableEpoch(view, keyset) === undefined) {
     throw new PolicyError(
       'ERR_POLICY_KEYSET',
       `Version ${keyEpoch} of keyset ${toHex(keyset)} is compromised; nothing is sealed to it. Wait for the next one.`,
@@ -95,6 +93,15 @@ export function versionForErasure(proven: ProvenView, keyset: Uint8Array): Activ
     `The keyset ${toHex(keyset)} has no active version, which an erasure needs under rules ${registry.rulesVersion}. Run \`cipherlog keys rotate\` for it, or \`cipherlog cluster rules ${erasureWithoutKeySince}\`, and erase again.`,
     { details: { keyset } },
   )
+}
+
+/** The number of the active version, unless that version is known to be compromised. */
+export function usableEpoch({ registry, laterEvents }: ProvenView, keyset: Uint8Array): number | undefined {
+  const keyEpoch = registry.activeEpoch(keyset)
+  const isCompromised = laterEvents.compromisedVersions.some(
+    (version) => version.keyEpoch === keyEpoch && equalBytes(version.keyset, keyset),
+  )
+  return isCompromised ? undefined : keyEpoch
 }
 
 /**

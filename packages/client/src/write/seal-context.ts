@@ -17,6 +17,7 @@ import {
   activeVersion,
   checkGrant,
   findNamespace,
+  usableEpoch,
   versionForErasure,
   type ActiveVersion,
   type MachineName,
@@ -123,6 +124,8 @@ export class SealContexts {
     await checkMayWrite(identity, view)
     await checkGrant(view, identity.client, name, op)
     await this.#untilNameKeyIsSynced(name)
+    // The successor of a revoked version may be newer than this view.
+    await view.find((each) => usableEpoch(each, namespace.keyset))
     const proven = view.current
     const ofView = this.#ofView.get(proven) ?? new Map<string, SealContext>()
     // Concurrent writes share one context, so that all can use the content key that the first one finds.
