@@ -4,15 +4,17 @@ import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { listNodes } from '@cipherlog/cli/cluster'
 import { toHex } from '@cipherlog/core'
-import { isSameName, type Target } from './model.ts'
-import { backUp, restore, stopAll } from './operations/cluster.ts'
+import { type Target } from './model.ts'
+import { backUp, restore, stopAll } from './operations/backups.ts'
+import { checkDestroyed, useKeptKeyring } from './operations/custody.ts'
 import { checkErased, searchErased } from './operations/erasing.ts'
 import { checkRead, endWatches, resume } from './operations/following.ts'
 import { checkTickets } from './operations/machines.ts'
-import { cells, counters, kvNamespaces, logNamespaces } from './operations/operation.ts'
+import { cells, counters, kvNamespaces } from './operations/operation.ts'
 import { checkPoll } from './operations/polls.ts'
-import { checkAllPartitions, checkContributions, checkGet, checkHistory, checkSums } from './operations/reads.ts'
-import { writes } from './operations/writes.ts'
+import { checkAllPartitions, checkContributions, checkHistory, checkSums, checkValues } from './operations/reads.ts'
+import { checkRights } from './operations/rights.ts'
+import { writeEverywhere } from './operations/writes.ts'
 import { type Scene } from './scene.ts'
 
 export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void>>> = {
@@ -23,9 +25,13 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
 
   erased: checkErased,
 
+  destroyed: checkDestroyed,
+
+  rights: checkRights,
+
   async backedUp(scene) {
     await backUp(scene)
-    searchErased(scene, join(scene.kept.backup!.folder, 'latest/'))
+    searchErased(scene, scene.kept.backups.at(-1)!.path)
     // A reader sees writes that the restore will lose.
     await writeEverywhere(scene)
     await resume(scene, await scene.handle('veteran'), undefined)
@@ -35,7 +41,8 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
     const { cluster } = scene
     const backup = join(scene.folder, 'backups/latest')
     // A node need not have every group, so the trails of all logs are audited together as the backup has them.
-    const data = cluster.shape.nodes === 1 ? join(cluster.directory, 'nodes/1/data') : backup
+    const hasOneNode = cluster.shape.nodes === 1 && !scene.taken.includes('addNode')
+    const data = hasOneNode ? join(cluster.directory, 'nodes/1/data') : backup
     await stopAll(scene)
     const older = readdirSync(data)
       .filter((name) => /^trail-\d+$/.test(name))
@@ -60,6 +67,13 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
     await restore(scene)
     await writeEverywhere(scene)
     await checkReads(scene)
+  },
+
+  async keptKeyring(scene) {
+    await scene.cluster.start()
+    await useKeptKeyring(scene)
+    if (scene.taken.includes('olderKeyring'))
+      await scene.cluster.command('backup', 'test', scene.kept.backups.at(-1)!.path)
   },
 
   /** The namespace with the most values is exported, and imported into a new one. */
@@ -88,22 +102,31 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
       assert.equal(isThere, command.subject !== 'ada', 'whether an imported value outlives the erasure of a subject')
     }
   },
-}
 
-/** After most splits these namespaces are in different groups. */
-async function writeEverywhere(scene: Scene): Promise<void> {
-  for (const namespace of logNamespaces) await writes.append.run(scene, { by: 'veteran', namespace })
+  /** Every machine is lost. The kit and the newest backup give every value that the backup has. */
+  async kit(scene) {
+    const { cluster, kept, model, safe } = scene
+    if (safe.kit === undefined) return
+    await stopAll(scene)
+    const [directory, backup] = [join(scene.folder, 'recovered'), kept.backups.at(-1)!]
+    await cluster.command('--dir', directory, 'kit', 'recover', safe.kit)
+    await cluster.command('--dir', directory, 'restore', backup.path, '--nodes', '1')
+    await cluster.start(directory)
+    model.restore(backup.model)
+    const log = await cluster.open(directory)
+    await checkValues(scene, log)
+    await checkSums(scene, log)
+    await checkTickets(scene, log)
+    await cluster.command('--dir', directory, 'keys', 'rotate', 'people')
+  },
 }
 
 async function checkReads(scene: Scene): Promise<void> {
   const log = await scene.handle('veteran')
-  const { commands, sharedSet } = scene.model.stored
+  const { sharedSet } = scene.model.stored
   await checkRead(scene, log, {})
   for (const namespace of scene.kept.readers.keys()) await resume(scene, log, namespace)
-  const targets = commands.filter(
-    (command, i) => command.op !== 'append' && commands.findIndex((each) => isSameName(each, command)) === i,
-  )
-  await Promise.all(targets.map((target) => checkGet(scene, log, target)))
+  const targets = await checkValues(scene, log)
   for (const target of targets) {
     if (scene.model.versions(target).length > 1) await checkHistory(scene, log, target)
   }

@@ -1,9 +1,12 @@
 /** The model test in `npm test`: a tour of all operations. test/slow/model.test.ts plays known faults and seeds. */
 import { expect, test } from 'vitest'
+import { allCommands, commandOf, excusedCommands } from './commands.ts'
 import { operations } from './operations/index.ts'
+import { Pairs } from './pairs.ts'
 import { excused, publicMethods } from './public-methods.ts'
 import { report, runJob } from './runner.ts'
 import { scenarioOf, shrink, type Scenario, type Step } from './scenario.ts'
+import type { Result } from './worker.ts'
 
 const runMsMax = 900_000
 const by = 'veteran'
@@ -71,18 +74,64 @@ const tour: readonly Step[] = [
   ...[{ op: 'erase', ...ada }, { op: 'untilErased' }, { op: 'idle' }],
 ]
 
+const killedAfter = 14
+const operatorsTour: readonly Step[] = [
+  { op: 'put', ...ada, subject: 'ada' },
+  { op: 'destroyKey', namespace: 'people' },
+  { op: 'request', namespace: 'people', times: 2, submits: 1 },
+  { op: 'submit', request: 0 },
+  { op: 'rotateDue', namespace: 'sorted', inCopy: true },
+  { op: 'kit', killedAfter },
+  { op: 'rewrap', namespace: 'people' },
+  { op: 'writer' },
+  { op: 'backup', killedAfter },
+  { op: 'writer' },
+  { op: 'revokeKey', namespace: 'sorted', meanwhile: 'read' },
+  { op: 'restore', survives: 'list' },
+  { op: 'olderKeyring' },
+  { op: 'split', at: 'prices' },
+  { op: 'raceUpdates', ...ada },
+  { op: 'raceJob', namespace: 'people', name: 0 },
+  { op: 'timeOut', ...ada, late: 'request', settles: 'resume' },
+  { op: 'timeOut', ...ada, late: 'answer', settles: 'lookUp' },
+  { op: 'raceErasure', value: 0, erases: 'name' },
+  { op: 'addNode', fails: 0 },
+  { op: 'replaceNode', node: 1, times: 1, losesDisk: true, isPlacing: true, killedAfter, fails: 0 },
+  { op: 'removeNode', node: 0, fails: 0 },
+  { op: 'restoreGroup', group: 0, from: 'backup', erases: 'ada' },
+]
+
 test(
-  'each public method of the SDK and the operator has an operation in the model, or a stated reason',
+  'each public method of the SDK and the operator, and each command, has a step in the model or a stated reason',
   async () => {
-    expect(new Set(tour.map(({ op }) => op))).toEqual(new Set(Object.keys(operations)))
-    for await (const result of runJob({ runs: [{ nodes: 3, rules: 3, steps: tour }] })) {
-      expect(result.failures, report(result)).toEqual([])
-      const uncalled = publicMethods.filter((method) => !result.called.includes(method))
-      expect(uncalled.toSorted()).toEqual(excused.toSorted())
-    }
+    expect(new Set([...tour, ...operatorsTour].map(({ op }) => op))).toEqual(new Set(Object.keys(operations)))
+    const runs = [
+      { nodes: 3, rules: 3, steps: tour },
+      { nodes: 3, steps: operatorsTour },
+    ]
+    const results: Result[] = []
+    for await (const result of runJob({ runs })) results.push(result)
+    for (const result of results) expect(result.failures, report(result)).toEqual([])
+    const { called, commands } = results.at(-1)!
+    expect(publicMethods.filter((method) => !called.includes(method)).toSorted()).toEqual(excused.toSorted())
+    const all = allCommands()
+    const run = commands.map((line) => commandOf(line, all))
+    expect(all.filter((command) => !run.includes(command)).toSorted()).toEqual(excusedCommands.toSorted())
   },
   runMsMax,
 )
+
+test('the report of pairs names each operation that never came after another', () => {
+  const pairs = new Pairs(['put', 'split', 'erase'])
+  pairs.add(['put', 'split', 'put'])
+  expect(pairs.report().split('\n')).toEqual([
+    'Never reached:',
+    '  after put: erase',
+    '  after split: split erase',
+    '  after erase: anything',
+    '3 of 9 ordered pairs of steps were reached.',
+  ])
+})
 
 test('a seed always gives the same steps, and seeds differ', () => {
   expect(scenarioOf(7)).toEqual(scenarioOf(7))

@@ -85,6 +85,8 @@ interface Stored {
   sharedSet: MergingSet | undefined
   /** The client that was invited and is not revoked. */
   guest: string | undefined
+  /** The client that may only write, as long as it has that grant. */
+  writer?: string | undefined
   /** The newest poll, and the id of the key of all polls. */
   poll?: StoredPoll
   trusteesKeyset?: Uint8Array
@@ -92,9 +94,15 @@ interface Stored {
   tickets?: Map<string, { readonly state: number; readonly value: number; readonly position: string }>
 }
 
+/** A right that was taken away: all rights of a client, its grant to write, or the use of a key version with this fingerprint. */
+export type Revocation =
+  | { readonly of: 'client' | 'grant'; readonly client: string }
+  | { readonly of: 'key'; readonly namespace: string; readonly fingerprint: string }
+
 export interface Backup {
   readonly stored: Stored
   readonly erasureCount: number
+  readonly revocationCount: number
 }
 
 /** The subject under which the merging set is stored. */
@@ -110,8 +118,9 @@ export class Model {
   readonly polls = new PollModel()
   /** The offline copies of the merging set, by device. */
   readonly #copies = new Map<string, MergingSet>()
-  /** A restore does not undo these. */
-  readonly #erasures: (Target | string)[] = []
+  /** A restore undoes none of these. */
+  readonly erasures: (Target | string)[] = []
+  readonly revocations: Revocation[] = []
   #tags = 0
 
   constructor(retention: Readonly<Record<string, number>>) {
@@ -153,7 +162,9 @@ export class Model {
   }
 
   apply(write: Write, position: string): void {
-    this.stored.commands.push({ ...write, position, hour: this.hour, isErased: false, mayBeDropped: false })
+    // A deletion shows the name, so it belongs to the subject of the value.
+    const subject = write.subject ?? (write.op === 'delete' ? this.get(write)?.subject : undefined)
+    this.stored.commands.push({ ...write, subject, position, hour: this.hour, isErased: false, mayBeDropped: false })
     this.#applyRetention()
   }
 
@@ -173,7 +184,7 @@ export class Model {
 
   /** Erases all versions of a name, or everything under a subject. Later writes stay. */
   erase(what: Target | string): void {
-    this.#erasures.push(what)
+    this.erasures.push(what)
     this.#erase(what)
   }
 
@@ -182,6 +193,17 @@ export class Model {
       if (typeof what === 'string' ? command.subject === what : isSameName(command, what)) command.isErased = true
     }
     if (what === subjectOfSet) this.stored.sharedSet = undefined
+  }
+
+  revoke(revocation: Revocation): void {
+    this.revocations.push(revocation)
+    this.#revoke(revocation)
+  }
+
+  #revoke(revocation: Revocation): void {
+    if (revocation.of === 'key') return
+    if (this.stored.guest === revocation.client) this.stored.guest = undefined
+    if (this.stored.writer === revocation.client) this.stored.writer = undefined
   }
 
   // Reads
@@ -275,13 +297,15 @@ export class Model {
   }
 
   backup(): Backup {
-    return { stored: structuredClone(this.stored), erasureCount: this.#erasures.length }
+    const { stored, erasures, revocations } = this
+    return { stored: structuredClone(stored), erasureCount: erasures.length, revocationCount: revocations.length }
   }
 
-  /** Loses everything after the backup, except the erasures. */
+  /** Loses everything after the backup, except the erasures and revocations. */
   restore({ stored, erasureCount }: Backup): void {
     this.stored = structuredClone(stored)
-    for (const what of this.#erasures.slice(erasureCount)) this.#erase(what)
+    for (const what of this.erasures.slice(erasureCount)) this.#erase(what)
+    for (const revocation of this.revocations) this.#revoke(revocation)
     this.#applyRetention()
   }
 }

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { inspect } from 'node:util'
 import { finalChecks } from './final-checks.ts'
 import { operations } from './operations/index.ts'
-import { codeOf } from './operations/operation.ts'
+import { codeOf, skipped } from './operations/operation.ts'
 import { type Scenario, type Step } from './scenario.ts'
 import { Scene } from './scene.ts'
 import { Cluster, copyTemplate } from './world/cluster.ts'
@@ -22,6 +22,13 @@ export interface Failure {
   readonly message: string
 }
 
+export interface Played {
+  /** Empty if everything held. */
+  readonly failures: readonly Failure[]
+  /** The operations of the steps that were not skipped, in their order. */
+  readonly taken: readonly string[]
+}
+
 export interface PlayOptions {
   /** Names of final checks to leave out, in order to look past a known fault. */
   readonly without: readonly string[]
@@ -34,15 +41,13 @@ const stepMsMax = 12 * 60_000
 /** Operations during which the clock jumps by more than that. */
 const clockJumps = new Set(['wait', 'openPoll'])
 
-/**
- * @returns nothing if everything held. A read or a final check that fails changes nothing, so the run continues after
- * it.
- */
-export async function play(host: Host, scratch: string, scenario: Scenario, options: PlayOptions): Promise<Failure[]> {
+/** A read or a final check that fails changes nothing, so the run continues after it. */
+export async function play(host: Host, scratch: string, scenario: Scenario, options: PlayOptions): Promise<Played> {
   const folder = mkdtempSync(join(scratch, 'run-'))
   const { promise: failed, reject: fail } = Promise.withResolvers<never>()
   // The next step reports a failure that comes between two steps.
   failed.catch(() => undefined)
+  await copyTemplate(host, scratch, scenario, join(folder, 'cluster'))
   const cluster = new Cluster(host, join(folder, 'cluster'), scenario, fail)
   const scene = new Scene(cluster, folder, fail)
   let [at, steps] = ['start', 0]
@@ -57,7 +62,6 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
   }
   process.on('unhandledRejection', fail).on('uncaughtException', fail)
   try {
-    await copyTemplate(host, scratch, scenario, cluster.directory)
     await guarded('start', async () => {
       await cluster.start()
       await scene.handle('veteran')
@@ -97,7 +101,7 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
     if (options.verbose) console.log(`The files of the run are in ${folder}.`)
     else rmSync(folder, { recursive: true, force: true })
   }
-  return failures
+  return { failures, taken: scene.taken }
 }
 
 async function take(scene: Scene, step: Step, mayStall = false): Promise<void> {
@@ -106,7 +110,7 @@ async function take(scene: Scene, step: Step, mayStall = false): Promise<void> {
   const { stalls } = wire
   wire.mayStall = mayStall
   try {
-    await run(scene, step as never)
+    if ((await run(scene, step as never)) !== skipped) scene.taken.push(step.op)
   } catch (error) {
     // A call that stalls may take a read past its deadline. The read may then fail, but it must not give a wrong answer.
     if (!mayStall || wire.stalls === stalls || error instanceof AssertionError) throw error

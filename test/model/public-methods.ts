@@ -19,26 +19,16 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
   'It is needed only if a restore has more erasures than a group start can list (faults/restored-erasures.test.ts).': [
     ...['LowLevel.eraseBlinded', 'LowLevel.eraseHidden'],
   ],
-  'It settles a write whose outcome is unknown, and the model allows no write to end so (once.test.ts).': [
-    ...['Cipherlog.resume', 'Cipherlog.lookUp'],
-  ],
   'A rekey of vectors needs megabytes of keys and seconds of work in each run (rekey.test.ts).': [
     'Cipherlog.makeKeySwitches',
   ],
   'It changes who may sign events, which no read of an application shows (operators.test.ts).': [
     ...['Operator.setOperators', 'Operator.recoverOperators', 'Operator.refuseOperators'],
-    ...['Operator.draft', 'Operator.submitSigned'],
   ],
   'It changes the nodes of the root log, which the simulator does under faults (simulation.test.ts, group-nodes.test.ts).':
     [...['Operator.cosignerSet', 'Operator.addNode', 'Operator.setZone', 'Operator.retireNode']],
   'It needs an entry at which replicas stop, which only the simulator can make (simulation.test.ts).': [
     'Operator.quarantine',
-  ],
-  'It makes values or older backups unreadable on purpose (faults/keys-page.test.ts).': [
-    ...['Operator.compromiseKeyVersion', 'Operator.destroyKeyVersion'],
-  ],
-  'It decides when a key is rotated; the model rotates keys directly (faults/keys-page.test.ts).': [
-    ...['Operator.setKeyRules', 'Operator.rotateDueKeys'],
   ],
   'It uploads a real circuit; the model registers one with a trapdoor by the same event (slow/stock.test.ts).': [
     'Operator.registerCircuit',

@@ -1,6 +1,8 @@
 /** `npm run test:model`: plays many seeds of the model test. docs/internals/testing.md describes the options. */
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { operations } from './operations/index.ts'
+import { Pairs } from './pairs.ts'
 import { report, runJob } from './runner.ts'
 import type { Scenario } from './scenario.ts'
 
@@ -14,6 +16,7 @@ const { values } = parseArgs({
     scenario: { type: 'string' },
     jobs: { type: 'string', default: '2' },
     only: { type: 'string' },
+    except: { type: 'string' },
     without: { type: 'string', default: '' },
     real: { type: 'boolean', default: false },
     shrink: { type: 'string' },
@@ -28,6 +31,8 @@ const runs =
 /** Runs per process. A new process is slow to start, and an old one uses more memory. */
 const batchSize = Math.min(100, Math.ceil(runs.length / Number(values.jobs)))
 const waiting: (number | Scenario)[] = [...runs]
+const [only, except] = [values.only?.split(','), values.except?.split(',')]
+const pairs = new Pairs((only ?? Object.keys(operations)).filter((name) => except?.includes(name) !== true))
 let [passed, failed] = [0, 0]
 
 async function work(): Promise<void> {
@@ -38,9 +43,11 @@ async function work(): Promise<void> {
       shrink,
       verbose,
       without: values.without.split(','),
-      only: values.only?.split(','),
+      only,
+      except,
     }
     for await (const result of runJob(job)) {
+      pairs.add(result.taken)
       if (result.failures.length === 0) passed++
       else {
         failed++
@@ -52,5 +59,6 @@ async function work(): Promise<void> {
 }
 
 await Promise.all(Array.from({ length: Number(values.jobs) }, work))
+if (values.scenario === undefined && values.seed === undefined) console.log(pairs.report())
 console.log(`${real ? 'With real processes' : 'On virtual time'}: ${passed} passed, ${failed} failed`)
 process.exitCode = failed === 0 && passed > 0 ? 0 : 1

@@ -15,35 +15,48 @@ export interface Scenario extends Shape {
   readonly steps: readonly Step[]
 }
 
-/** The newest rules that a released version knows. */
-const releasedRules = 3
+/** The rules of the releases that have groups. */
+const releasedRules = [3, 4]
 /** These cost far more than the others, so fewer runs have them. */
-const costly = ['measure', 'idle', 'invite']
+const costly = ['measure', 'idle', 'invite', 'addNode', 'replaceNode', 'removeNode', 'restoreGroup']
+
+/** Half of the runs use only the operations of one subject and a few others, because some faults need five steps in one order. */
+const subjects: Readonly<Record<string, readonly string[]>> = {
+  custody: ['request', 'submit', 'rotate', 'rotateDue', 'revokeKey', 'destroyKey', 'olderKeyring', 'backup', 'restore'],
+  rights: ['invite', 'revoke', 'writer', 'revokeKey', 'eraseSubject', 'rotateNames', 'backup', 'restore'],
+  nodes: ['split', 'move', 'addNode', 'replaceNode', 'removeNode', 'restoreGroup', 'restart'],
+  time: ['wait', 'keep', 'delete', 'history', 'page', 'split', 'rotateNames', 'raceErasure'],
+}
+
+export interface Choice {
+  /** The operations to use instead, in order to search where certain features meet. */
+  readonly only?: readonly string[] | undefined
+  /** Operations whose steps are removed from the run, in order to look past a known fault. */
+  readonly except?: readonly string[] | undefined
+}
 
 /**
  * Each run leaves out a random part of the operations. The others then meet more often than they would among all (Groce et al.,
  * "Swarm Testing", ISSTA 2012).
- * @param only - the operations to use instead, in order to search where certain features meet.
  */
-export function scenarioOf(seed: number, only?: readonly string[]): Scenario {
-  const chance = (name: string) =>
-    name === 'put'
-      ? oneOf(true)
-      : name === 'split'
-        ? oneOf(true, true, false)
-        : costly.includes(name)
-          ? oneOf(true, false, false, false)
-          : oneOf(true, false)
+export function scenarioOf(seed: number, { only, except = [] }: Choice = {}): Scenario {
+  const percentOf = (name: string, subject: string | undefined): number => {
+    if (name === 'put' || subjects[subject ?? '']?.includes(name) === true) return 100
+    if (subject !== undefined) return name === 'kit' ? 50 : costly.includes(name) ? 4 : 8
+    return name === 'split' ? 67 : costly.includes(name) ? 25 : 50
+  }
   const scenario = fc
     .record({
+      subject: oneOf(...Object.keys(subjects).flatMap((name) => [name, undefined])),
       nodes: oneOf(1, 1, 1, 1, 1, 3),
-      rules: oneOf(undefined, undefined, undefined, releasedRules),
-      length: oneOf(8, 16, 24),
-      isUsed: fc.record(Object.fromEntries(Object.keys(operations).map((name) => [name, chance(name)]))),
+      rules: oneOf(undefined, undefined, undefined, undefined, ...releasedRules),
+      length: oneOf(8, 16, 16, 24, 24, 48),
+      lots: fc.record(Object.fromEntries(Object.keys(operations).map((name) => [name, fc.noBias(fc.nat(99))]))),
     })
-    .chain(({ nodes, rules, length, isUsed }) => {
+    .chain(({ subject, rules, lots, ...drawn }) => {
+      const [nodes, length] = subject === 'nodes' ? [3, Math.min(drawn.length, 16)] : [drawn.nodes, drawn.length]
       const steps = Object.entries(operations)
-        .filter(([name]) => only?.includes(name) ?? isUsed[name])
+        .filter(([name]) => only?.includes(name) ?? lots[name]! < percentOf(name, subject))
         .map(([op, { kind, weight, args }]) => ({
           weight,
           arbitrary: fc
@@ -52,7 +65,7 @@ export function scenarioOf(seed: number, only?: readonly string[]): Scenario {
         }))
       return fc
         .array(fc.oneof(...steps), { minLength: length, maxLength: length })
-        .map((steps) => ({ nodes, rules, steps }))
+        .map((steps) => ({ nodes, rules, steps: steps.filter(({ op }) => !except.includes(op)) }))
     })
   // As JSON, so that a scenario that was printed runs the same.
   return JSON.parse(JSON.stringify(fc.sample(fc.noBias(scenario), { seed, numRuns: 1 })[0])) as Scenario
@@ -71,6 +84,9 @@ export async function shrink(scenario: Scenario, fails: (scenario: Scenario) => 
       const start = Math.max(0, end - size)
       await takes({ ...best, steps: best.steps.toSpliced(start, end - start) })
     }
+  }
+  for (const [i, { killedAfter, ...step }] of best.steps.entries()) {
+    if (killedAfter !== undefined) await takes({ ...best, steps: best.steps.with(i, step) })
   }
   for (const [i, step] of best.steps.entries()) {
     const { overlaps: _o, partition: _p, hours, condition: _c, key: _k, ...rest } = step

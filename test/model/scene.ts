@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { type Cipherlog, type Done, type Keyring, type WatchEntry } from '@cipherlog/client'
 import { type MergingSet } from '@cipherlog/client/merging'
 import { Model, type Backup, type Command } from './model.ts'
+import { Safe } from './safe.ts'
 import { retention, type Cluster } from './world/cluster.ts'
 
 /**
@@ -18,9 +19,18 @@ export interface RunningWatch {
   readonly stop: () => Promise<void>
 }
 
+export interface KeptBackup {
+  readonly path: string
+  readonly model: Backup
+  readonly history: { readonly restores: number }
+}
+
 export class Scene {
   readonly model = new Model(retention)
   readonly cluster: Cluster
+  readonly safe: Safe
+  /** The operations that were not skipped, in their order. */
+  readonly taken: string[] = []
   /** For files of this run. */
   readonly folder: string
   /** Ends the run. For failures of work in the background. */
@@ -47,7 +57,14 @@ export class Scene {
     copies: new Map<string, MergingSet>(),
     /** The keyrings of the people who only take part in polls. */
     keyrings: new Map<string, Keyring>(),
-    backup: undefined as { readonly folder: string; readonly model: Backup; readonly history: object } | undefined,
+    /** The backups that a restore can use, the oldest first. */
+    backups: [] as KeptBackup[],
+    /** A copy of the backup from which the present generation began. */
+    restoredFrom: undefined as string | undefined,
+    /** Signing requests that were written and not submitted. */
+    requests: [] as { readonly file: string; readonly isOfNames: boolean }[],
+    /** The secrets that `keys destroy` has removed. */
+    destroyed: [] as Uint8Array[],
   }
   readonly #open = new Map<string, Cipherlog>()
   #count = 0
@@ -56,6 +73,7 @@ export class Scene {
     this.cluster = cluster
     this.folder = folder
     this.fail = fail
+    this.safe = new Safe(cluster, join(folder, 'safe'))
   }
 
   /** A number that this run has not used. */

@@ -2,32 +2,37 @@
 import { mkdtempSync, rmSync, existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Failure, PlayOptions } from './play.ts'
+import type { Played, PlayOptions } from './play.ts'
 import type { Scenario } from './scenario.ts'
+import { allowKilling } from './world/killing.ts'
 import { useStandIns } from './world/stand-ins.ts'
 import { useVirtualTime } from './world/virtual-time.ts'
 
 export interface Job extends PlayOptions {
   readonly real: boolean
   readonly only?: readonly string[] | undefined
+  readonly except?: readonly string[] | undefined
   /** Shrinks each run towards its first failure that contains this text. */
   readonly shrink?: string | undefined
   /** Seeds, or scenarios written out. */
   readonly runs: readonly (number | Scenario)[]
 }
 
-export interface Result {
+export interface Result extends Played {
   readonly seed: number | undefined
   /** Public methods that this process has called so far. */
   readonly called: readonly string[]
+  /** Likewise, the first words of command lines. */
+  readonly commands: readonly string[]
   readonly scenario: Scenario
-  readonly failures: readonly Failure[]
 }
 
 const job = JSON.parse(process.argv[2]!) as Job
 useStandIns(!job.real)
 const time = job.real ? undefined : useVirtualTime()
+allowKilling()
 const { realHost, virtualHost } = await import('./world/hosts.ts')
+const { commandLines } = await import('./world/cluster.ts')
 const { play } = await import('./play.ts')
 const { scenarioOf, shrink } = await import('./scenario.ts')
 
@@ -38,19 +43,21 @@ const scratch = mkdtempSync(join(!job.real && existsSync('/dev/shm') ? '/dev/shm
 process.on('exit', () => job.verbose || rmSync(scratch, { recursive: true, force: true, maxRetries: 5 }))
 
 for (const run of job.runs) {
-  let scenario = typeof run === 'number' ? scenarioOf(run, job.only) : run
-  let failures = await play(host, scratch, scenario, job)
+  let scenario = typeof run === 'number' ? scenarioOf(run, job) : run
+  let { failures, taken } = await play(host, scratch, scenario, job)
   const aim = failures.find(
     ({ kind, message }) => job.shrink !== undefined && `${kind} ${message}`.includes(job.shrink),
   )
   if (aim !== undefined) {
     scenario = await shrink({ ...scenario, steps: scenario.steps.slice(0, aim.steps) }, async (candidate) => {
-      const found = (await play(host, scratch, candidate, job)).filter(({ kind }) => kind === aim.kind)
-      if (found.length > 0) failures = found
+      const played = await play(host, scratch, candidate, job)
+      const found = played.failures.filter(({ kind }) => kind === aim.kind)
+      if (found.length > 0) [failures, taken] = [found, played.taken]
       return found.length > 0
     })
   }
-  const result: Result = { seed: typeof run === 'number' ? run : undefined, scenario, failures, called: [...called] }
+  const seed = typeof run === 'number' ? run : undefined
+  const result: Result = { seed, scenario, failures, taken, called: [...called], commands: [...commandLines] }
   console.log(`result ${JSON.stringify(result)}`)
 }
 process.exit(0)

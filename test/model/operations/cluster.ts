@@ -1,14 +1,11 @@
-/** Operations on the cluster: groups, backups, restarts, time and calls that fail. */
-import assert from 'node:assert/strict'
-import { join } from 'node:path'
-import { listNodes, peerIdOf } from '@cipherlog/cli/cluster'
+/** Operations on the cluster: groups, restarts, time and calls that fail. */
+import { peerIdOf } from '@cipherlog/cli/cluster'
 import { listGroups, type GroupInfo } from '@cipherlog/client/operator'
 import { rulesVersionMax } from '@cipherlog/registry'
 import { type Scene } from '../scene.ts'
 import { eventually, sleep } from '../world/sleep.ts'
 import { failingCalls, failures } from '../world/wire.ts'
-import { endWatches } from './following.ts'
-import { hourMs, oneOf, operation, pick, picked } from './operation.ts'
+import { hourMs, killedAfter, oneOf, operation, pick, picked, skipped, type Taken } from './operation.ts'
 
 export const cluster = {
   groupsOn: operation('change', 3, {}, groupsOn),
@@ -24,7 +21,7 @@ export const cluster = {
       const place = Buffer.from(`${at}\0`)
       const chosen =
         at === undefined ? picked(groups, group)! : groups.findLast(({ from }) => place.compare(from) >= 0)!
-      if (at !== undefined && Buffer.from(chosen.from).toString().replace(/\0+$/, '') === at) return
+      if (at !== undefined && Buffer.from(chosen.from).toString().replace(/\0+$/, '') === at) return skipped
       const { hasSplit } = scene.history
       scene.history.hasSplit = true
       try {
@@ -41,6 +38,7 @@ export const cluster = {
         const hasMiddle = at !== undefined || (groups.length === 1 && names.length >= 4)
         if (hasMiddle || !/no place|split point/.test(String(error))) throw error
         scene.history.hasSplit = hasSplit
+        return skipped
       }
     },
   ),
@@ -52,17 +50,20 @@ export const cluster = {
       groups.filter((each, i) => members(each) === members(groups[i + 1])),
       group,
     )
-    if (left !== undefined) await scene.cluster.command('cluster', 'groups', 'merge', left.group)
+    if (left === undefined) return skipped
+    await scene.cluster.command('cluster', 'groups', 'merge', left.group)
   }),
 
   /** A node joins a group that lacks it, and leaves one that has it. */
-  move: operation('change', 3, { group: pick, node: pick }, async (scene, step) => {
-    if (scene.cluster.shape.nodes === 1) return
+  move: operation('change', 3, { group: pick, node: pick, killedAfter }, async (scene, step) => {
+    const nodes = await scene.cluster.nodes()
+    if (nodes.length === 1) return skipped
     await groupsOn(scene)
     const { group, members } = picked(await serving(scene), step.group)!
-    const peerId = await peerIdOf(picked(await listNodes(scene.cluster.directory), step.node)!)
-    if (members.join() === peerId) return
-    await scene.cluster.command(
+    const peerId = await peerIdOf(picked(nodes, step.node)!)
+    if (members.join() === peerId) return skipped
+    await scene.cluster.run(
+      step,
       'cluster',
       'groups',
       'move',
@@ -75,21 +76,13 @@ export const cluster = {
   raiseRules: operation('change', 1, {}, async (scene) => {
     const { view } = await scene.handle('admin')
     await view.refresh()
-    if (view.current.registry.rulesVersion === rulesVersionMax) return
+    if (view.current.registry.rulesVersion === rulesVersionMax) return skipped
     await eventually(() => scene.cluster.command('cluster', 'rules', String(rulesVersionMax), '--yes'))
-  }),
-
-  backup: operation('alone', 2, {}, backUp),
-
-  restore: operation('alone', 2, {}, async (scene) => {
-    if (scene.kept.backup === undefined) return backUp(scene)
-    await stopAll(scene)
-    await restore(scene)
   }),
 
   /** One node or all of them crash and start again. */
   restart: operation('alone', 3, { node: oneOf(undefined, 0, 1, 2) }, async ({ cluster }, { node }) => {
-    await cluster.stop('crash', node === undefined ? undefined : [1 + (node % cluster.shape.nodes)])
+    await cluster.stop('crash', node === undefined ? undefined : [picked(await cluster.nodes(), node)!])
     await cluster.start()
   }),
 
@@ -114,43 +107,15 @@ export const cluster = {
   ),
 }
 
-async function groupsOn({ cluster, history }: Scene): Promise<void> {
-  if (history.hasGroups) return
+export async function groupsOn({ cluster, history }: Scene): Taken {
+  if (history.hasGroups) return skipped
   history.hasGroups = true
   await eventually(() => cluster.command('cluster', 'groups', 'on', '--members-min', '1', '--yes'))
   await cluster.command('cluster', 'groups', 'pause')
 }
 
 /** The groups that have data, in the order of their ranges. */
-async function serving(scene: Scene): Promise<GroupInfo[]> {
+export async function serving(scene: Scene): Promise<GroupInfo[]> {
   const groups = await listGroups(await scene.handle('admin'))
   return groups.filter(({ successors }) => successors.length === 0).sort((a, b) => Buffer.compare(a.from, b.from))
-}
-
-export async function backUp(scene: Scene): Promise<void> {
-  const folder = join(scene.folder, 'backups')
-  await scene.cluster.command('backup', folder, '--keep', '2')
-  scene.kept.backup = { folder, model: scene.model.backup(), history: { ...scene.history } }
-}
-
-/** Ends the programs, and then the nodes. */
-export async function stopAll(scene: Scene): Promise<void> {
-  await endWatches(scene)
-  await scene.close()
-  await scene.cluster.stop()
-}
-
-/** Continues from the newest backup. The nodes must be stopped. */
-export async function restore(scene: Scene): Promise<void> {
-  const { cluster, history, kept } = scene
-  assert.ok(kept.backup !== undefined)
-  await cluster.command('restore', kept.backup.folder, '--nodes', String(cluster.shape.nodes))
-  scene.model.restore(kept.backup.model)
-  Object.assign(history, kept.backup.history, { restores: history.restores + 1 })
-  // These belong to the handles and nodes of the generation that has ended.
-  kept.writes.clear()
-  kept.erasures.length = 0
-  kept.erasedBytes.clear()
-  await cluster.start()
-  await scene.handle('veteran')
 }

@@ -38,7 +38,7 @@ export const erasing = {
   }),
 }
 
-function erased({ model, kept }: Scene, what: Target | string, done: readonly Done[]): void {
+export function erased({ model, kept }: Scene, what: Target | string, done: readonly Done[]): void {
   model.erase(what)
   kept.erasures.push(...done)
   for (const { position, subject, isErased, op } of model.stored.commands) {

@@ -1,18 +1,24 @@
 /** All operations, by the names that steps have. */
+import { backups } from './backups.ts'
 import { cluster } from './cluster.ts'
+import { custody } from './custody.ts'
 import { erasing } from './erasing.ts'
 import { following } from './following.ts'
 import { keys } from './keys.ts'
 import { machines } from './machines.ts'
+import { nodes } from './nodes.ts'
 import { type Operation } from './operation.ts'
 import { polls } from './polls.ts'
+import { racing } from './racing.ts'
 import { reads } from './reads.ts'
+import { rights } from './rights.ts'
 import { rules } from './rules.ts'
 import { transactions } from './transactions.ts'
 import { writes } from './writes.ts'
 
-export const operations: Readonly<Record<string, Operation>> = {
-  ...{ ...writes, ...reads, ...following },
-  ...{ ...erasing, ...keys, ...cluster, ...polls },
-  ...{ ...rules, ...transactions, ...machines },
-}
+const ofApplications = [writes, reads, following, racing, erasing, polls, rules, transactions, machines]
+const ofOperators = [keys, custody, rights, cluster, nodes, backups]
+
+export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(
+  [...ofApplications, ...ofOperators].flatMap((each) => Object.entries(each as Record<string, Operation>)),
+)

@@ -7,7 +7,7 @@ import { loadMachine } from '@cipherlog/server'
 import type Tickets from '../machines/tickets.ts'
 import { type Scene } from '../scene.ts'
 import { machinesFolder } from '../world/hosts.ts'
-import { name, names, oneOf, operation } from './operation.ts'
+import { name, names, oneOf, operation, skipped } from './operation.ts'
 
 const namespace = 'pipeline'
 const pointsMax = 5
@@ -26,7 +26,7 @@ export const machines = {
   }),
 
   ticket: operation('write', 14, { by, call, name }, async (scene, step) => {
-    if (scene.model.stored.tickets === undefined) return
+    if (scene.model.stored.tickets === undefined) return skipped
     await callMachine(scene, await scene.handle(step.by), step.call, step.name)
   }),
 

@@ -13,13 +13,17 @@ import { type Handle, type Scene } from '../scene.ts'
  */
 export type Kind = 'read' | 'write' | 'change' | 'alone'
 
+/** The result of a step that makes no sense yet, such as a vote without a poll. */
+export const skipped: unique symbol = Symbol('skipped')
+export type Taken = Promise<void | typeof skipped>
+
 export interface Operation<Args = never> {
   readonly kind: Kind
   /** How often it is drawn, relative to the others. */
   readonly weight: number
   readonly args: fc.Arbitrary<object>
-  /** Makes the call, compares its result with the model, and updates the model. It does nothing if the call makes no sense yet. */
-  readonly run: (scene: Scene, args: Args) => Promise<void>
+  /** Makes the call, compares its result with the model, and updates the model. */
+  readonly run: (scene: Scene, args: Args) => Taken
 }
 
 /** Arguments that may be undefined can be left out. */
@@ -29,7 +33,7 @@ export function operation<Args extends object>(
   kind: Kind,
   weight: number,
   args: { readonly [Name in keyof Args]: fc.Arbitrary<Args[Name]> },
-  run: (scene: Scene, args: Args) => Promise<void>,
+  run: (scene: Scene, args: Args) => Taken,
 ): Operation<Given<Args>> {
   return {
     kind,
@@ -64,6 +68,13 @@ export const target = { namespace: kvNamespace, partition, name }
 export const subject = oneOf(undefined, 'ada', 'ada', 'bob')
 /** Picks from what is there when the step runs, counted from the newest. */
 export const pick = oneOf(0, 0, 1, 2, 3, 5, 8)
+
+/** Few commands have more effects than the largest of these numbers. */
+export const killedAfter = fc.oneof(
+  { weight: 3, arbitrary: fc.constant(undefined) },
+  { weight: 2, arbitrary: fc.noBias(fc.integer({ min: 1, max: 40 })) },
+  { weight: 1, arbitrary: fc.noBias(fc.integer({ min: 41, max: 200 })) },
+)
 
 export function picked<T>(items: readonly T[], index: number): T | undefined {
   return items.at(-1 - (index % Math.max(1, items.length)))

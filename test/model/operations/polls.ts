@@ -6,7 +6,7 @@ import { pollsSince } from '@cipherlog/registry'
 import { ballotsMin, pollOptions, threshold } from '../poll-model.ts'
 import { type Handle, type Scene } from '../scene.ts'
 import { cluster } from './cluster.ts'
-import { codeOf, hourMs, oneOf, operation } from './operation.ts'
+import { codeOf, hourMs, oneOf, operation, skipped, type Taken } from './operation.ts'
 
 const people = ['me', 'ana', 'ben'] as const
 type Person = (typeof people)[number]
@@ -31,12 +31,14 @@ export const polls = {
     async (scene, { by, trustees, waits }) => {
       const { model } = scene
       const { poll } = model.stored
-      if (poll === undefined) return
+      if (poll === undefined) return skipped
       if (waits && model.hour < poll.closesAt) await cluster.wait.run(scene, { hours: 2 })
       for (const trustee of trustees) {
         const expected = model.polls.open(poll, trustee, model.hour)
         assert.deepEqual(await actingAs(scene, trustee, by, opening(poll.name)), expected, 'the opening of a poll')
       }
+      // A trustee's keyring remembers which polls it has opened.
+      scene.safe.renew()
       await checkPoll(scene, await scene.handle(by))
     },
   ),
@@ -61,10 +63,10 @@ export async function checkPoll({ model }: Scene, log: Cipherlog): Promise<void>
   assert.deepEqual(found, model.polls.result(poll), 'the result of a poll')
 }
 
-async function vote(scene: Scene, step: { by: Handle; voter: Person; choice: string }): Promise<void> {
+async function vote(scene: Scene, step: { by: Handle; voter: Person; choice: string }): Taken {
   const { model } = scene
   const { poll } = model.stored
-  if (poll === undefined) return
+  if (poll === undefined) return skipped
   const found = await actingAs(scene, step.voter, step.by, (log) =>
     log
       .poll(poll.name)
@@ -112,6 +114,8 @@ async function createKey(scene: Scene, admin: Cipherlog): Promise<Uint8Array> {
   for (const name of [...people, ...people.slice(0, -1)]) {
     ;({ text } = await actingAs(scene, name, 'admin', (log) => contributeToTrusteesKey(log, text)))
   }
+  // The manual tells trustees to back up their keyrings, because no kit has their shares.
+  scene.safe.renew()
   return (await operator.createTrusteesKeyset(text)).keyset
 }
 

@@ -1,11 +1,12 @@
 /** Reads of values and sums. */
 import assert from 'node:assert/strict'
+import { readProfile } from '@cipherlog/cli/cluster'
 import { verifyReceipt, type Cipherlog, type Read } from '@cipherlog/client'
 import { equalBytes } from '@cipherlog/core'
-import { type Bounds, type Command, type Contribution, type Target } from '../model.ts'
+import { isSameName, type Bounds, type Command, type Contribution, type Target } from '../model.ts'
 import { type Handle, type Scene } from '../scene.ts'
 import { eventually } from '../world/sleep.ts'
-import { by, cells, codeOf, counters, kvNamespace, kvOf, names, oneOf, operation } from './operation.ts'
+import { by, cells, codeOf, counters, kvNamespace, kvOf, names, oneOf, operation, skipped } from './operation.ts'
 import { partition, pick, picked, target } from './operation.ts'
 
 const bound = oneOf(undefined, undefined, 'a', ...names, 'ada\0', 'ada/1\0', 'bob\u{10ffff}', 't')
@@ -31,7 +32,8 @@ export const reads = {
       commands.filter(({ op }) => op !== 'append'),
       version,
     )
-    if (target !== undefined) await checkAt(scene, await scene.handle(by), target, picked(commands, moment)!)
+    if (target === undefined) return skipped
+    await checkAt(scene, await scene.handle(by), target, picked(commands, moment)!)
   }),
 
   history: operation('read', 3, { by, ...target }, async (scene, step) =>
@@ -81,12 +83,13 @@ export const reads = {
       contributions.filter(({ namespace }) => namespace !== 'latency'),
       cell,
     )
-    if (of !== undefined) await checkContributions(scene, by, of, picked(contributions, moment))
+    if (of === undefined) return skipped
+    await checkContributions(scene, by, of, picked(contributions, moment))
   }),
 
   receipt: operation('read', 2, { write: pick }, async (scene, { write }) => {
     const done = scene.kept.writes.get(picked(scene.model.stored.commands, write)?.position ?? '')
-    if (done === undefined) return
+    if (done === undefined) return skipped
     const { bytes, bundle, position } = await done.receipt()
     const { trustPolicy } = await scene.handle('admin')
     verifyReceipt({ receipt: bytes, bundle, command: done.command, trustPolicy })
@@ -96,7 +99,10 @@ export const reads = {
   ready: operation('read', 1, { by }, async (scene, { by }) => {
     const log = await scene.handle(by)
     await eventually(() => log.ready())
-    assert.equal((await log.status()).replicas.length, scene.cluster.shape.nodes, 'the replicas in the status')
+    const { endpoints } = await readProfile(scene.cluster.directory)
+    const { replicas } = await log.status()
+    assert.ok(replicas.length > 0, 'the status has no replica')
+    if (by === 'fresh') assert.equal(replicas.length, endpoints.length, 'the replicas in the status')
   }),
 }
 
@@ -115,6 +121,16 @@ function checkNewest(reads: readonly Read[], confirmed: boolean | undefined): vo
 export async function checkGet({ model }: Scene, log: Cipherlog, target: Target): Promise<void> {
   const read = await kvOf(log, target).get(target.name)
   assert.deepEqual(factsOf(read), factsOf(model.get(target)), `the newest value of ${target.namespace} ${target.name}`)
+}
+
+/** Every name has the model's value. @returns the names. */
+export async function checkValues(scene: Scene, log: Cipherlog): Promise<Target[]> {
+  const { commands } = scene.model.stored
+  const targets = commands.filter(
+    (command, i) => command.op !== 'append' && commands.findIndex((each) => isSameName(each, command)) === i,
+  )
+  await Promise.all(targets.map((target) => checkGet(scene, log, target)))
+  return targets
 }
 
 async function checkAt(

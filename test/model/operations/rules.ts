@@ -8,7 +8,7 @@ import { riseMax, ruledNamespace as namespace, targetOf, type Write } from '../m
 import { type Scene } from '../scene.ts'
 import { createRuledNamespace } from '../world/cluster.ts'
 import { erasing } from './erasing.ts'
-import { by, kvOf, name, oneOf, operation, partition, subject } from './operation.ts'
+import { by, kvOf, name, oneOf, operation, partition, subject, skipped } from './operation.ts'
 import { checkGet } from './reads.ts'
 import { transact } from './transactions.ts'
 import { condition, key, send, writes } from './writes.ts'
@@ -23,12 +23,12 @@ export const rules = {
   addRule: operation('alone', 3, {}, async (scene) => {
     const admin = await scene.handle('admin')
     const { registry } = await admin.view.refresh()
-    if (registry.rulesVersion < ownCircuitsSince || (await exists(scene))) return
+    if (registry.rulesVersion < ownCircuitsSince || (await exists(scene))) return skipped
     await createRuledNamespace(scene.cluster, admin)
   }),
 
   underRule: operation('write', 40, { by, call, partition, name, subject, condition, key }, async (scene, given) => {
-    if (!(await exists(scene))) return
+    if (!(await exists(scene))) return skipped
     const step = { ...given, namespace: namespace as never }
     const log = await scene.handle(step.by)
     switch (step.call) {
@@ -64,7 +64,7 @@ export const rules = {
   }),
 
   importUnderRule: operation('alone', 2, { name }, async (scene, { name }) => {
-    if (!(await exists(scene))) return
+    if (!(await exists(scene))) return skipped
     const write: Write = { namespace, name, op: 'put', value: { n: scene.next() } }
     const file = join(scene.folder, `import-${scene.next()}.jsonl`)
     writeFileSync(file, `${JSON.stringify({ id: name, ...(write.value as object) })}\n`)

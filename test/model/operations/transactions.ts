@@ -5,7 +5,7 @@ import { transactionsSince } from '@cipherlog/registry'
 import fc from 'fast-check'
 import { isSameName, targetOf, type Target, type Write } from '../model.ts'
 import { type Handle, type Scene } from '../scene.ts'
-import { by, hourMs, kvOf, oneOf, operation, subject, target } from './operation.ts'
+import { by, hourMs, kvOf, oneOf, operation, subject, target, skipped, type Taken } from './operation.ts'
 import { record, send, writes } from './writes.ts'
 
 export interface Action extends Target {
@@ -33,7 +33,7 @@ export const transactions = {
 
   /** Three callers in two programs change the same two names, in both orders. Each must read the values of the one before. */
   race: operation('write', 6, { by, first: anyTarget, second: anyTarget }, async (scene, { by, first, second }) => {
-    if (isSameName(first, second) || !(await hasTransactions(scene, by))) return
+    if (isSameName(first, second) || !(await hasTransactions(scene, by))) return skipped
     const [own, admin] = [await scene.handle(by), await scene.handle('admin')]
     const change = async (log: Cipherlog, names: readonly Target[]) => {
       const value = { n: scene.next() }
@@ -60,7 +60,7 @@ export const transactions = {
   /** Writes that follow a commit at once may meet its locks. They are applied after it, and in their order. */
   afterCommit: operation('write', 4, { by, first: anyTarget, second: anyTarget, subject }, async (scene, step) => {
     const { first, second } = step
-    if (isSameName(first, second) || !(await hasTransactions(scene, step.by))) return
+    if (isSameName(first, second) || !(await hasTransactions(scene, step.by))) return skipped
     const inside = [first, second].map((each) => scene.model.updateOf(each, { n: scene.next() }))
     const after = [1, 2].map((): Write => ({ ...first, op: 'put', value: { n: scene.next() }, subject: step.subject }))
     await sendTogether(scene, step.by, [...inside, ...after], async (log) => {
@@ -79,8 +79,8 @@ interface TransactionStep {
   readonly trouble?: 'write' | 'throw' | undefined
 }
 
-export async function transact(scene: Scene, { by, actions, trouble }: TransactionStep): Promise<void> {
-  if (!(await hasTransactions(scene, by))) return
+export async function transact(scene: Scene, { by, actions, trouble }: TransactionStep): Taken {
+  if (!(await hasTransactions(scene, by))) return skipped
   const { model } = scene
   const [first] = actions as [Action]
   /** The writes of the newest run. */

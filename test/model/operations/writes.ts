@@ -4,7 +4,19 @@ import { CommandOutcomeUnknownError, type Cipherlog, type Done, type Value } fro
 import { set, sync, type MergingSet } from '@cipherlog/client/merging'
 import { subjectOfSet, targetOf, type Keyed, type Target, type Write } from '../model.ts'
 import { type Handle, type Scene } from '../scene.ts'
-import { by, cells, codeOf, counters, hourMs, kvNamespace, kvOf, logNamespaces, name, names } from './operation.ts'
+import {
+  by,
+  cells,
+  codeOf,
+  counters,
+  hourMs,
+  kvNamespace,
+  kvOf,
+  logNamespaces,
+  name,
+  names,
+  skipped,
+} from './operation.ts'
 import { oneOf, operation, partition, subject, target } from './operation.ts'
 
 export const condition = oneOf(undefined, undefined, undefined, undefined, 'absent', 'current', 'current', 'older')
@@ -73,7 +85,7 @@ export const writes = {
   }),
 
   /** A job that runs again. */
-  repeat: operation('write', 4, {}, async (scene) => scene.kept.repeat?.()),
+  repeat: operation('write', 4, {}, async (scene) => scene.kept.repeat?.() ?? skipped),
 
   count: operation(
     'write',
@@ -88,7 +100,7 @@ export const writes = {
   measure: operation('alone', 1, { by, cell: oneOf(...cells), sample: oneOf(2, -5), key }, async (scene, step) => {
     if (!scene.history.hasVectors) {
       // Only readers of this moment get its key.
-      if (scene.model.stored.guest !== undefined) return
+      if (scene.model.stored.guest !== undefined) return skipped
       const limits = ['--length', '2', '--max-abs', '100', '--max-count', '100']
       await scene.cluster.command('namespaces', 'create', 'latency', '--machine', 'vector', ...limits)
       scene.history.hasVectors = true
@@ -123,7 +135,7 @@ export const writes = {
   ),
 }
 
-function putOf(scene: Scene, step: Target & { subject?: string; hours?: number; condition?: Condition }): Write {
+export function putOf(scene: Scene, step: Target & { subject?: string; hours?: number; condition?: Condition }): Write {
   return {
     ...targetOf(step),
     ...{ op: 'put', value: { n: scene.next() }, subject: step.subject },
@@ -175,6 +187,11 @@ export function record(scene: Scene, step: Sender, all: readonly Write[], done: 
     const ownKeys = write.subject !== undefined && all.every((each) => each.subject === write.subject) ? wraps : []
     scene.kept.bytes.set(done[i]!.position, { ciphertext: isKnown ? ciphertexts[0] : undefined, wraps: ownKeys })
   }
+}
+
+/** After most splits these namespaces are in different groups. */
+export async function writeEverywhere(scene: Scene, by: Handle = 'veteran'): Promise<void> {
+  for (const namespace of logNamespaces) await writes.append.run(scene, { by, namespace })
 }
 
 function contribute(

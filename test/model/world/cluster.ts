@@ -3,7 +3,7 @@ import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable, Writable } from 'node:stream'
 import { run } from '@cipherlog/cli'
-import { createCluster, listNodes, registerOwnClient } from '@cipherlog/cli/cluster'
+import { createCluster, listNodes, registerOwnClient, type NodeFiles } from '@cipherlog/cli/cluster'
 import { Cipherlog, inMemory } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { toHex } from '@cipherlog/core'
@@ -11,7 +11,9 @@ import { risingCircuit } from '@cipherlog/testkit/rising-rule'
 import { randomOf } from '../../../packages/testkit/src/simulation/world/blueprint.ts'
 import { Prng } from '../../../packages/testkit/src/prng.ts'
 import { riseMax, ruledNamespace } from '../model.ts'
-import { type Host, type Node } from './hosts.ts'
+import { type Ending, type Host } from './hosts.ts'
+import { killAfter } from './killing.ts'
+import { isRunning, runningNodes, runNodesOn, startNode, stopNode } from './running-nodes.ts'
 import { prover } from './stand-in-circuits.ts'
 import { Wire } from './wire.ts'
 
@@ -21,18 +23,33 @@ export interface Shape {
   readonly rules?: number
 }
 
+export interface Interruption {
+  /** The command is killed after this many changes of files and requests, and is then run again. */
+  readonly killedAfter?: number | undefined
+}
+
+interface Ran<T> {
+  /** The last line of the output. */
+  readonly result: T
+  /** Everything that the command has printed. */
+  readonly text: string
+}
+
 /** Hours for which namespaces keep old content at first. */
-export const retention = { prices: 0, recent: 1 }
+export const retention = { prices: 0, recent: 1, sorted: 72 }
 
 const passphrase = 'correct-horse'
+
+/** The first words of the command lines that have ended with 0 in this process. */
+export const commandLines = new Set<string>()
 
 export class Cluster {
   readonly wire = new Wire()
   readonly directory: string
   readonly shape: Shape
   readonly host: Host
-  readonly #onFailure: (error: unknown) => void
-  readonly #running = new Map<number, Node>()
+  /** Called with everything that a command has printed, and with its cluster directory, if it has ended with 0. */
+  onOutput: (text: string, directory: string) => void = () => undefined
   readonly #handles = new Set<Cipherlog>()
 
   /** @param onFailure - called if a node ends by itself. */
@@ -40,25 +57,21 @@ export class Cluster {
     this.host = host
     this.directory = directory
     this.shape = shape
-    this.#onFailure = onFailure
+    runNodesOn(host, onFailure)
+  }
+
+  nodes(): Promise<NodeFiles[]> {
+    return listNodes(this.directory)
   }
 
   /** Starts the nodes that do not run. */
-  async start(): Promise<void> {
-    const stopped = (await listNodes(this.directory)).filter(({ number }) => !this.#running.has(number))
-    await Promise.all(
-      stopped.map(async (files) => this.#running.set(files.number, await this.host.start(files, this.#onFailure))),
-    )
+  async start(directory = this.directory): Promise<void> {
+    await Promise.all((await listNodes(directory)).filter((files) => !isRunning(files)).map(startNode))
   }
 
-  /** @param numbers - default: all nodes. */
-  async stop(how: keyof Node = 'stop', numbers: readonly number[] = [...this.#running.keys()]): Promise<void> {
-    await Promise.all(
-      numbers.map(async (number) => {
-        await this.#running.get(number)?.[how]()
-        this.#running.delete(number)
-      }),
-    )
+  /** @param nodes - default: all nodes. */
+  async stop(how: Ending = 'stop', nodes: readonly NodeFiles[] = runningNodes()): Promise<void> {
+    await Promise.all(nodes.map((files) => stopNode(files, how)))
   }
 
   /** A program that has just started. */
@@ -75,19 +88,33 @@ export class Cluster {
 
   /** Runs a command with `--json`. @returns its last line. @throws if it does not end with 0. */
   async command<T = unknown>(...words: string[]): Promise<T> {
-    const said = { stdout: '', stderr: '' }
-    const into = (name: keyof typeof said) =>
-      new Writable({ write: (chunk, _, done) => ((said[name] += chunk), done()) })
+    return (await this.run<T>({}, ...words)).result
+  }
+
+  /** As {@link Cluster.command}. A command that is killed before its end is run again, and must then end with 0. */
+  async run<T = unknown>({ killedAfter }: Interruption, ...words: string[]): Promise<Ran<T>> {
+    const once = () => this.#run<T>(words)
+    const ran = (killedAfter === undefined ? undefined : await killAfter(killedAfter, once)) ?? (await once())
+    const isElsewhere = words[0] === '--dir'
+    commandLines.add(words.slice(isElsewhere ? 2 : 0, isElsewhere ? 5 : 3).join(' '))
+    this.onOutput(ran.text, isElsewhere ? words[1]! : this.directory)
+    return ran
+  }
+
+  async #run<T>(words: readonly string[]): Promise<Ran<T>> {
+    const printed = { stdout: '', stderr: '' }
+    const into = (name: keyof typeof printed) =>
+      new Writable({ write: (chunk, _, done) => ((printed[name] += chunk), done()) })
     const code = await run([...(words.includes('--dir') ? [] : ['--dir', this.directory]), '--json', ...words], {
-      ...{ stdin: Readable.from([]), stdout: into('stdout'), stderr: into('stderr') },
-      env: { CIPHERLOG_PASSPHRASE: passphrase, CIPHERLOG_NEW_PASSPHRASE: passphrase },
+      stdin: Readable.from([]),
+      stdout: into('stdout'),
+      stderr: into('stderr'),
+      env: Object.fromEntries(['', 'NEW_', 'KIT_'].map((kind) => [`CIPHERLOG_${kind}PASSPHRASE`, passphrase])),
       stopSignal: () => new AbortController().signal,
     })
-    if (code !== 0) {
-      const message = `cipherlog ${words.join(' ')} ended with ${code}: ${said.stderr.trim() || said.stdout.trim()}`
-      throw new Error(message.slice(0, 1500))
-    }
-    return JSON.parse(said.stdout.trim().split('\n').at(-1) || 'null') as T
+    const text = `${printed.stderr}${printed.stdout}`.trim()
+    if (code !== 0) throw new Error(`cipherlog ${words.join(' ')} ended with ${code}: ${text}`.slice(0, 1500))
+    return { result: JSON.parse(printed.stdout.trim().split('\n').at(-1) || 'null') as T, text }
   }
 }
 
@@ -127,7 +154,8 @@ async function makeTemplate(host: Host, directory: string, shape: Shape) {
   const create = (name: string, machine: string, ...more: string[]) =>
     cluster.command<{ keyset: string }>('namespaces', 'create', name, '--machine', machine, ...more)
   const first = ['--keyset', (await create('people', 'kv')).keyset]
-  const second = ['--keyset', (await create('sorted', 'kv', '--ordered', '--read', 'granted')).keyset]
+  const kept = ['--keep', `${retention.sorted}h`]
+  const second = ['--keyset', (await create('sorted', 'kv', '--ordered', '--read', 'granted', ...kept)).keyset]
   await create('events', 'log', ...first)
   await create('notes', 'kv', ...first)
   await create('offsets', 'kv', ...second)

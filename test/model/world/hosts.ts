@@ -5,10 +5,13 @@ import { createLogger, loadConfig, startNode } from '@cipherlog/server'
 import { type VirtualTime } from './virtual-time.ts'
 
 export interface Node {
+  readonly apiUrl: string
   stop(): Promise<void>
   /** Kills a process. A node on virtual time stops gracefully: the simulator covers what a crash does to its disk. */
   crash(): Promise<void>
 }
+
+export type Ending = 'stop' | 'crash'
 
 export interface Host {
   readonly isVirtual: boolean
@@ -43,7 +46,7 @@ export function virtualHost(time: VirtualTime, isVerbose: boolean): Host {
       }
       const logger = createLogger({ level: isVerbose ? 'info' : 'error', pretty: false, destination: { write } })
       const node = await startNode(config, { logger, onFatal: onFailure })
-      return { stop: node.stop, crash: node.stop }
+      return { apiUrl: node.apiUrl, stop: node.stop, crash: node.stop }
     },
     jump: time.jump,
     begin: time.reset,
@@ -68,6 +71,7 @@ export async function realHost(): Promise<Host> {
           onFailure(new Error(`Node ${files.number} ended with ${how}: ${(await lastWords(files, 1)).join()}`))
       })
       return {
+        apiUrl: node.apiUrl,
         stop: () => ((isExpected = true), node.stop()),
         crash: () => ((isExpected = true), node.kill()),
       }

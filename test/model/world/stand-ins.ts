@@ -1,13 +1,15 @@
 /**
  * The only modules of the product that the model test replaces. A verification key with a known trapdoor makes proofs cheap, and
  * nodes verify them as they verify any other. On virtual time, work of worker threads is done in the main thread, because the
- * clock cannot wait for a thread.
+ * clock cannot wait for a thread. Commands start their nodes on the model's host.
  */
 import { registerHooks } from 'node:module'
 
 const ofEveryRun = {
   'cli/src/cluster/circuits.ts': './stand-in-circuits.ts',
   'prover/src/index.ts': './stand-in-circuits.ts',
+  'cli/src/cluster/processes/pid-file.ts': './stand-in-processes.ts',
+  'cli/src/cluster/processes/run-nodes.ts': './stand-in-processes.ts',
 }
 const ofVirtualTime = {
   'proof/src/worker/index.ts': './stand-in-threads.ts',

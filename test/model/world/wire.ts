@@ -32,6 +32,14 @@ export class Wire {
   readonly #armed = new Map<string, Failure>()
   readonly #seen = new Set<string>()
 
+  /** What happens around the next bundle of commands. It gets the function that sends the bundle. */
+  #aroundBundle: ((send: () => unknown) => Promise<unknown>) | undefined
+
+  /** Pass undefined if the expected bundle was not sent. */
+  aroundNextBundle(around: ((send: () => unknown) => Promise<unknown>) | undefined): void {
+    this.#aroundBundle = around
+  }
+
   failOnce(call: string, failure: Failure): void {
     this.#armed.set(call, failure)
   }
@@ -51,8 +59,12 @@ export class Wire {
         if (typeof member !== 'function') return member
         if (name === 'inGroup') return (group: Uint8Array) => this.#watched(target.inGroup!(group))
         return (...args: unknown[]) => {
-          if (name === 'propose') this.#record(args[0] as Parameters<Connection['propose']>[0])
           const call = (): unknown => Reflect.apply(member, target, args)
+          if (name === 'propose' && this.#record(args[0] as Parameters<Connection['propose']>[0])) {
+            const around = this.#aroundBundle
+            this.#aroundBundle = undefined
+            if (around !== undefined) return around(call)
+          }
           const failure = this.#armed.get(name)
           if (failure === undefined || (failure === 'stalled' && !this.mayStall)) return call()
           this.#armed.delete(name)
@@ -75,8 +87,9 @@ export class Wire {
     )
   }
 
-  #record({ kind, signed, body }: Parameters<Connection['propose']>[0]): void {
-    if (kind !== entryKinds.commandBundle) return
+  /** @returns whether the entry has other commands than envelopes. */
+  #record({ kind, signed, body }: Parameters<Connection['propose']>[0]): boolean {
+    if (kind !== entryKinds.commandBundle) return false
     const { heads } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
     for (const { envelope } of heads) if (envelope !== undefined) this.#envelopes.add(toHex(envelope))
     for (const [i, { ciphertext, wraps }] of splitBodies(heads, body).entries()) {
@@ -88,5 +101,6 @@ export class Wire {
       this.#seen.add(toHex(piece))
       ;(part === wraps ? this.#wraps : this.#ciphertexts).push(piece)
     }
+    return heads.some(({ op }) => op !== 'envelope')
   }
 }

@@ -1,0 +1,104 @@
+/** Backups and restores. A restore loses later writes, but brings back no erased value and no revoked right unannounced. */
+import assert from 'node:assert/strict'
+import { cpSync, existsSync, readdirSync, realpathSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { type KeptBackup, type Scene } from '../scene.ts'
+import { type Interruption } from '../world/cluster.ts'
+import { erasing } from './erasing.ts'
+import { endWatches } from './following.ts'
+import { killedAfter, oneOf, operation, picked, skipped } from './operation.ts'
+import { checkRights, takeAwayAgain } from './rights.ts'
+
+/** What is left of the time after the backups: the old nodes, an exported list of erasures, or nothing. */
+type Survivor = 'nodes' | 'list' | 'nothing'
+
+export const backups = {
+  backup: operation('alone', 5, { killedAfter }, backUp),
+
+  restore: operation(
+    'alone',
+    4,
+    { older: oneOf(0, 0, 1, 2), survives: oneOf<Survivor>('nodes', 'nodes', 'list', 'nothing'), killedAfter },
+    async (scene, step) => {
+      if (scene.kept.backups.length === 0) return backUp(scene).then(() => skipped)
+      await stopAll(scene)
+      await restore(scene, step)
+    },
+  ),
+}
+
+export async function backUp(scene: Scene, step: Interruption = {}): Promise<void> {
+  const { kept } = scene
+  const folder = join(scene.folder, 'backups')
+  await scene.cluster.run(step, 'backup', folder, '--keep', '3')
+  kept.backups = kept.backups.filter(({ path }) => existsSync(path))
+  const path = realpathSync(join(folder, 'latest'))
+  kept.backups.push({ path, model: scene.model.backup(), history: { ...scene.history } })
+}
+
+/** Ends the programs, and then the nodes. */
+export async function stopAll(scene: Scene): Promise<void> {
+  await endWatches(scene)
+  await scene.close()
+  await scene.cluster.stop()
+}
+
+/** Continues from the newest backup, or an older one. The nodes must be stopped. */
+export async function restore(
+  scene: Scene,
+  step: Interruption & { readonly older?: number; readonly survives?: Survivor } = {},
+): Promise<void> {
+  const { cluster, history, kept, model } = scene
+  const { older = 0, survives = 'nodes' } = step
+  const backup = picked(kept.backups, older)!
+  const list = join(scene.folder, `erasures-${scene.next()}`)
+  if (survives === 'list') await cluster.command('erase', '--export', list)
+  if (survives !== 'nodes') loseAllNodes(scene)
+  const options = ['--nodes', String(cluster.shape.nodes), ...(survives === 'list' ? ['--erasures', list] : [])]
+  const { text } = await cluster.run(step, 'restore', backup.path, ...options)
+  // The manual says to keep this backup for new replicas.
+  kept.restoredFrom = join(scene.folder, `restored-${scene.next()}`)
+  cpSync(backup.path, kept.restoredFrom, { recursive: true })
+  model.restore(backup.model)
+  // The next generation may use the positions of a generation that was given up.
+  if (backup.history.restores < history.restores) kept.readers.clear()
+  Object.assign(history, backup.history, { restores: history.restores + 1 })
+  forgetGeneration(scene)
+  await cluster.start()
+  await scene.handle('veteran')
+  if (survives === 'nothing') await repeatAnnounced(scene, kept.backups.at(-1)!, text)
+  await checkRights(scene)
+}
+
+/** These belong to the handles and nodes of logs that have ended. */
+export function forgetGeneration({ kept }: Scene): void {
+  kept.writes.clear()
+  kept.erasures.length = 0
+  kept.erasedBytes.clear()
+}
+
+/** No file knows what was erased or revoked after the newest backup. The command must say so, and the operator repeats it. */
+export async function repeatAnnounced(scene: Scene, newest: KeptBackup, output: string): Promise<void> {
+  const erasures = scene.model.erasures.slice(newest.model.erasureCount)
+  const revocations = scene.model.revocations.slice(newest.model.revocationCount)
+  if (erasures.length + revocations.length === 0) return
+  assert.match(output, /may have returned/, 'a restore does not announce what it could not repeat')
+  for (const revocation of revocations) await takeAwayAgain(scene, revocation)
+  await eraseAgain(scene, erasures)
+}
+
+export async function eraseAgain(scene: Scene, erasures: Scene['model']['erasures']): Promise<void> {
+  const { view } = await scene.handle('admin')
+  for (const what of erasures) {
+    if (typeof what === 'string') await erasing.eraseSubject.run(scene, { by: 'admin', subject: what as never })
+    else if (view.current.registry.namespace(what.namespace) !== undefined) {
+      await erasing.erase.run(scene, { ...what, by: 'admin' } as never)
+    }
+  }
+}
+
+function loseAllNodes({ cluster: { directory } }: Scene): void {
+  for (const name of readdirSync(directory)) {
+    if (/^nodes(\.\d+)?$/.test(name)) rmSync(join(directory, name), { recursive: true })
+  }
+}

@@ -1,0 +1,115 @@
+/** Writers that race or time out. Some serial order must explain each outcome. */
+import assert from 'node:assert/strict'
+import { CommandOutcomeUnknownError, type Done, type Value } from '@cipherlog/client'
+import { targetOf, type Write } from '../model.ts'
+import { sleep } from '../world/sleep.ts'
+import { erased } from './erasing.ts'
+import { codeOf, kvNamespace, kvOf, names, oneOf, operation, pick, picked, skipped, target } from './operation.ts'
+import { checkGet } from './reads.ts'
+import { putOf, record } from './writes.ts'
+
+const timeoutMs = 2000
+
+export const racing = {
+  /** A record is erased after `update` has read it, and before its write arrives. In either order it is gone. */
+  raceErasure: operation(
+    'alone',
+    5,
+    { value: pick, erases: oneOf('name', 'subject', 'subject') },
+    async (scene, step) => {
+      const { model } = scene
+      const found = picked(
+        ['people', 'sorted', 'prices'].flatMap((namespace) => model.values(namespace)),
+        step.value,
+      )
+      if (found === undefined) return skipped
+      const [log, admin] = [await scene.handle('veteran'), await scene.handle('admin')]
+      const subject = step.erases === 'subject' ? found.subject : undefined
+      scene.cluster.wire.aroundNextBundle(async (send) => {
+        const done =
+          subject === undefined ? [await kvOf(admin, found).erase(found.name)] : await admin.eraseSubject(subject)
+        erased(scene, subject ?? targetOf(found), done)
+        return send()
+      })
+      const done = await kvOf(log, found).update(found.name, (value) => value && { n: scene.next() })
+      assert.equal(done?.position, undefined, 'an update writes an erased record back')
+      await checkGet(scene, admin, found)
+    },
+  ),
+
+  /** Three callers in two programs update one name. Each must be given the value of the one before. */
+  raceUpdates: operation('write', 4, target, async (scene, step) => {
+    const [log, admin] = [await scene.handle('veteran'), await scene.handle('admin')]
+    const update = async (own: typeof log) => {
+      const value = { n: scene.next() }
+      let given: unknown
+      const done = await kvOf(own, step).update(step.name, (before) => ((given = before), value))
+      return { value, given: JSON.stringify(given), done: done! }
+    }
+    let left = await Promise.all([log, admin, log].map(update))
+    while (left.length > 0) {
+      const next = left.find(({ given }) => given === JSON.stringify(scene.model.get(step)?.value))
+      assert.ok(next !== undefined, 'no serial order explains the values that concurrent updates were given')
+      scene.model.apply(scene.model.updateOf(step, next.value), next.done.position)
+      left = left.filter((each) => each !== next)
+    }
+  }),
+
+  /** Two workers get the same job, and each makes up another name for its result. Only one may write. */
+  raceJob: operation('alone', 3, { namespace: kvNamespace, name: pick }, async (scene, { namespace, name }) => {
+    const workers = [await scene.handle('veteran'), await scene.handle('admin')]
+    // Under older rules, each group decides a key by itself.
+    if (scene.history.hasSplit && (await workers[1]!.view.refresh()).registry.rulesVersion < 5) return skipped
+    const idempotencyKey = `race-${scene.next()}`
+    const all = workers.map((_, i) => putOf(scene, { namespace, name: picked(names, name + i)! }))
+    const outcomes = await Promise.allSettled(
+      all.map((write, i) => kvOf(workers[i]!, write).put(write.name, write.value as Value, { idempotencyKey })),
+    )
+    const codes = outcomes.map((each) => (each.status === 'fulfilled' ? 'applied' : codeOf(each.reason)))
+    assert.deepEqual(codes.toSorted(), ['ERR_REJECTED_REPEATED', 'applied'], 'the outcomes of one job that runs twice')
+    const winner = codes.indexOf('applied')
+    scene.model.apply(all[winner]!, (outcomes[winner] as PromiseFulfilledResult<Done>).value.position)
+    for (const write of all) await checkGet(scene, workers[0]!, write)
+  }),
+
+  /** The request or the answer of a put is delayed past its deadline. The caller settles the outcome as the manual says. */
+  timeOut: operation(
+    'alone',
+    4,
+    { ...target, late: oneOf('request', 'answer'), settles: oneOf('resend', 'resume', 'lookUp') },
+    async (scene, step) => {
+      const { wire } = scene.cluster
+      const write: Write = putOf(scene, targetOf(step))
+      const kv = kvOf(await scene.handle('veteran'), step)
+      const { promise: hasTimedOut, resolve: onTimedOut } = Promise.withResolvers<void>()
+      let arrived: Promise<unknown> = Promise.resolve()
+      wire.take()
+      wire.aroundNextBundle(async (send) => {
+        const answer = step.late === 'request' ? hasTimedOut.then(() => sleep(100)).then(send) : Promise.resolve(send())
+        arrived = Promise.allSettled([answer])
+        await Promise.all([hasTimedOut, arrived])
+        return answer
+      })
+      const outcome = await kv.put(step.name, write.value as Value, { timeoutMs }).catch((error: unknown) => error)
+      wire.aroundNextBundle(undefined)
+      onTimedOut()
+      await arrived
+      // The put was not sent, and never will be.
+      if (codeOf(outcome) === 'ERR_TIMEOUT') return checkGet(scene, await scene.handle('fresh'), step)
+      if (outcome instanceof Error && !(outcome instanceof CommandOutcomeUnknownError)) throw outcome
+      const settle = async (unknown: CommandOutcomeUnknownError): Promise<Done> => {
+        const other = await scene.handle('fresh')
+        const found = step.settles === 'lookUp' ? await other.lookUp(unknown.bytes) : undefined
+        return found ?? (step.settles === 'resend' ? unknown.resend() : other.resume(unknown.bytes))
+      }
+      // The bundle may have been sealed under an old key, or for a log that has ended. It is then never applied.
+      const done = await (
+        outcome instanceof CommandOutcomeUnknownError ? settle(outcome) : Promise.resolve(outcome as Done)
+      ).catch((error: unknown) =>
+        assert.match(codeOf(error) ?? String(error), /^ERR_(REJECTED_|GROUP_ENDED)/, 'the end of a late put'),
+      )
+      if (done !== undefined) record(scene, { by: 'fresh' }, [write], [done])
+      await checkGet(scene, await scene.handle('fresh'), step)
+    },
+  ),
+}

@@ -1,0 +1,118 @@
+/** Clients who come and go. A right that was taken away never returns unannounced. */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { type Cipherlog } from '@cipherlog/client'
+import { toHex } from '@cipherlog/core'
+import { type KeyVersionEntry } from '@cipherlog/registry'
+import { type Revocation } from '../model.ts'
+import { type Scene } from '../scene.ts'
+import { type Interruption } from '../world/cluster.ts'
+import { codeOf, killedAfter, operation, skipped } from './operation.ts'
+import { writes } from './writes.ts'
+
+export const rights = {
+  invite: operation('alone', 3, {}, async (scene) => {
+    const { cluster, model } = scene
+    if (model.stored.guest !== undefined) return skipped
+    const name = `guest-${scene.next()}`
+    const asGuest = ['--dir', join(scene.folder, name), 'join']
+    const address = (await scene.handle('admin')).replicas.preferred
+    const { request } = await cluster.command<{ request: string }>(...asGuest, address)
+    const add = ['clients', 'add', name, '--read', '--grant', '*:read,envelope,put,delete,append,add,adjust,transact']
+    const { invitation } = await cluster.command<{ invitation: string }>(...add, request)
+    await cluster.command(...asGuest, invitation)
+    model.stored.guest = name
+  }),
+
+  /** The guest writes nothing more, and opens nothing that is written from now on. */
+  revoke: operation('alone', 3, { killedAfter }, async (scene, step) => {
+    const { guest: client } = scene.model.stored
+    if (client === undefined) return skipped
+    const guest = await scene.handle('guest')
+    await takeAway(scene, { of: 'client', client }, step)
+    await checkShutOut(scene, guest, /^ERR_.*(REVOKED|CLIENT)$/)
+    await scene.close([client])
+  }),
+
+  /** A client that only writes joins, or else loses its grant. */
+  writer: operation('alone', 3, {}, async (scene) => {
+    const { cluster, model } = scene
+    if (model.stored.writer !== undefined) return takeAway(scene, { of: 'grant', client: model.stored.writer })
+    const name = `writer-${scene.next()}`
+    await cluster.command('clients', 'add', name, '--grant', 'people:envelope,put', '--out', join(scene.folder, name))
+    model.stored.writer = name
+  }),
+}
+
+/** Runs the commands that the manual gives for a revocation. A key version must be the active one. */
+export async function takeAway(scene: Scene, revocation: Revocation, step: Interruption = {}): Promise<void> {
+  const { cluster, model } = scene
+  if (revocation.of === 'key') {
+    const { keyEpoch } = await activeVersion(scene, revocation.namespace)
+    await cluster.run(step, 'keys', 'revoke', revocation.namespace, String(keyEpoch), '--reason', 'has leaked')
+  } else if (revocation.of === 'client') {
+    await cluster.run(step, 'clients', 'revoke', revocation.client, '--reason', 'has left', '--yes')
+  } else await cluster.run(step, 'clients', 'grant', revocation.client, '--grant', 'events:append')
+  model.revoke(revocation)
+}
+
+/** Takes a right away again that a restore has announced as possibly back. */
+export async function takeAwayAgain(scene: Scene, revocation: Revocation): Promise<void> {
+  const { registry } = await (await scene.handle('admin')).view.refresh()
+  const isBack =
+    revocation.of === 'key'
+      ? fingerprintOf(await activeVersion(scene, revocation.namespace)) === revocation.fingerprint
+      : registry.clients().some(({ label, revoked }) => label === revocation.client && revoked === undefined)
+  if (!isBack) return
+  await takeAway(scene, revocation)
+  if (revocation.of === 'key') await scene.cluster.command('keys', 'rotate', revocation.namespace)
+}
+
+/** Nobody has a right that was taken away in this run. */
+export async function checkRights(scene: Scene): Promise<void> {
+  const { cluster, model } = scene
+  for (const revocation of model.revocations) {
+    if (revocation.of === 'key') {
+      const active = fingerprintOf(await activeVersion(scene, revocation.namespace))
+      assert.notEqual(active, revocation.fingerprint, 'a revoked key version is active again')
+      continue
+    }
+    // A client that the log does not know may be refused when it connects.
+    const former = await cluster.open(join(scene.folder, revocation.client)).catch(requireRefusal)
+    if (former === undefined) continue
+    await checkShutOut(scene, former, /^ERR_.*(REVOKED|CLIENT|GRANT)$/)
+    await cluster.close([former])
+  }
+}
+
+async function checkShutOut(scene: Scene, former: Cipherlog, refusal: RegExp): Promise<void> {
+  const people = former.kv('people')
+  const outcome = await people.put('bob', 'from a former client').then(() => 'applied', codeOf)
+  assert.match(outcome ?? '', refusal, 'a former client writes')
+  const secret = { by: 'admin', namespace: 'people', name: 'bob' } as const
+  await writes.put.run(scene, secret)
+  // A client that has kept the old name key may find another value, so the newest entry is read by its position too.
+  const { value, position } = scene.model.get(secret)!
+  const reads = [
+    people.get('bob'),
+    former.read({ until: position, backwards: true, limit: 1 }).then(({ entries }) => entries[0]),
+  ]
+  for (const read of await Promise.all(reads.map((each) => each.catch(requireRefusal)))) {
+    assert.notDeepEqual(read?.value, value, 'a former client opens a new value')
+  }
+}
+
+function requireRefusal(error: unknown): undefined {
+  if (/^ERR_(KEY|POLICY|REGISTRY|REFUSED)_/.test(codeOf(error) ?? '')) return undefined
+  throw error
+}
+
+export async function activeVersion(scene: Scene, namespace: string): Promise<KeyVersionEntry> {
+  const { registry } = await (await scene.handle('admin')).view.refresh()
+  return registry.keyset(registry.namespace(namespace)!.keyset)!.current
+}
+
+/** A restore can give the number of a version to another key. */
+export function fingerprintOf({ version }: KeyVersionEntry): string {
+  return toHex((version.publicKey ?? version.memberKeys![0]!.key).subarray(0, 16))
+}

@@ -1,0 +1,42 @@
+/**
+ * What the operator keeps away from the machines: a copy of the keyring, and perhaps a recovery kit. The operator does as told and
+ * no more, so the copy is renewed only when a command or the manual asks for it.
+ */
+import { copyFileSync, mkdirSync } from 'node:fs'
+import { basename, join } from 'node:path'
+import { clusterFiles } from '@cipherlog/cli/cluster'
+import { type Cluster } from './world/cluster.ts'
+
+export class Safe {
+  /** The file of the kit, once the operator has made one. */
+  kit: string | undefined
+  readonly folder: string
+  readonly #cluster: Cluster
+
+  constructor(cluster: Cluster, folder: string) {
+    this.#cluster = cluster
+    this.folder = folder
+    mkdirSync(folder)
+    this.renew()
+    cluster.onOutput = (text, directory) => {
+      if (!text.includes('only copy')) return
+      // A scheduled job has run in a copy of the operator's folder.
+      if (basename(directory).startsWith('job-')) this.#copy(directory, cluster.directory)
+      else if (directory !== cluster.directory) return
+      this.renew()
+    }
+  }
+
+  renew(): void {
+    this.#copy(this.#cluster.directory, this.folder)
+  }
+
+  /** Replaces the keyring with the copy. No program may be running. */
+  putBack(): void {
+    this.#copy(this.folder, this.#cluster.directory)
+  }
+
+  #copy(from: string, to: string): void {
+    copyFileSync(join(from, clusterFiles.keyring), join(to, clusterFiles.keyring))
+  }
+}
