@@ -1,6 +1,8 @@
 /** An application's own state machine on real nodes: examples/jobs.ts, then a split, an audit, a backup and a restore. */
 import { execFile } from 'node:child_process'
-import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { hash } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -26,7 +28,7 @@ const edited = join(folder, 'edited')
 await mkdir(edited)
 await writeFile(join(edited, 'queue.mts'), `${await readFile(join(machines, 'queue.ts'), 'utf8')}\n`)
 
-async function node(machinesDir: string, ...args: string[]): Promise<string> {
+async function node(machinesDir: string | undefined, ...args: string[]): Promise<string> {
   const env = {
     ...process.env,
     CIPHERLOG_DIR: directory,
@@ -37,7 +39,8 @@ async function node(machinesDir: string, ...args: string[]): Promise<string> {
   expect(stderr).not.toContain('ExperimentalWarning')
   return stdout
 }
-const withMachines = (dir: string, ...args: string[]) => node(dir, 'packages/cli/bin/cipherlog.js', '--json', ...args)
+const withMachines = (dir: string | undefined, ...args: string[]) =>
+  node(dir, 'packages/cli/bin/cipherlog.js', '--json', ...args)
 const cipherlog = async <T>(...args: string[]) => JSON.parse(await withMachines(machines, ...args)) as T
 
 async function withJobs(use: (jobs: ReturnType<typeof jobsOf>, log: Cipherlog) => Promise<void>): Promise<void> {
@@ -74,20 +77,30 @@ test('the example runs, and its machine keeps its state through a split, a backu
 
   const backup = join(folder, 'backup')
   await cipherlog('backup', backup)
-  expect(JSON.parse(await withMachines(edited, 'backup', join(folder, 'unchecked')))).toMatchObject({
-    checked: 'files',
-  })
+  // The module comes from the node, and not from this host's folder.
+  expect(JSON.parse(await withMachines(edited, 'backup', join(folder, 'second')))).toMatchObject({ checked: 'restore' })
   await cipherlog('down')
   const audit = ['audit', 'verify', join(directory, 'nodes/1/data/trail')]
   expect(JSON.parse(await withMachines(edited, ...audit, '--machines-dir', machines))).toMatchObject({ valid: true })
   await expect(withMachines(edited, ...audit)).rejects.toMatchObject({
     stdout: expect.stringMatching(/ERR_MACHINE_UNKNOWN.*cannot be checked.*if the file was changed/) as string,
   })
-  await expect(withMachines(edited, 'restore', backup)).rejects.toThrow('runs the state machine queue version 1')
+  // A module that the log does not name is never run, whatever its file is called.
+  const [name] = await readdir(join(backup, 'machines'))
+  const ran = join(folder, 'ran')
+  const planted = `process.getBuiltinModule('fs').writeFileSync(${JSON.stringify(ran)}, '')`
+  for (const each of [name!, `${hash('sha256', planted)}.mjs`])
+    await writeFile(join(folder, 'second', 'machines', each), planted)
+  await expect(withMachines(edited, 'restore', join(folder, 'second'))).rejects.toThrow(
+    'runs the state machine queue version 1',
+  )
+  expect(existsSync(ran)).toBe(false)
   await expect(withMachines(edited, 'up', '--detach')).rejects.toThrow('runs the state machine queue version 1')
 
-  await cipherlog('restore', backup)
-  await cipherlog('up', '--detach')
+  // The backup is all that the restore and its nodes need.
+  await withMachines(undefined, 'restore', backup, '--nodes', '1')
+  await withMachines(undefined, 'up', '--detach')
+  await withMachines(undefined, 'cluster', 'add', '--backup', backup)
   await withJobs(async (jobs) => {
     await expectJobs(jobs)
     expect((await jobs.call('finish', names[0]!)).refused).toBeUndefined()

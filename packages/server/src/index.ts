@@ -34,6 +34,7 @@ export {
 export { type CopiedGroups } from './host/backup/group-backups.ts'
 export { isDataLost } from './host/data/keys-used-marker.ts'
 export { addRestoredGroups, writeRestoredData, type RestoredGroup } from './host/backup/restored-data.ts'
+export { namedFileBytesMax, readNamedFile } from './host/backup/named-files.ts'
 export { loadMachine, loadMachines } from './host/config/machine-files.ts'
 export { type LoadedMachine } from '@cipherlog/machine'
 export { type CallFacts, type MachineDefinition, type MachineOperation, type MachineOutcome } from '@cipherlog/registry'

@@ -23,6 +23,8 @@ export interface Manifest {
   /** Recipients of age; none: the files are not encrypted. */
   readonly encryptedTo: readonly string[]
   readonly logs: readonly { readonly folder: string; readonly origin: string; readonly size: number }[]
+  /** How far it was checked: `restore` means fully. Earlier versions did not record it. */
+  readonly checked?: string
 }
 
 /** Returns undefined if the folder has no manifest, like the backups of earlier versions. */

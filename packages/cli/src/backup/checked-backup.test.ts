@@ -11,7 +11,17 @@ test('an encrypted backup removes the plain copy of a killed run for its own tar
   const begin = (target: string) =>
     new Promise<string>((resolve) => {
       const fetch = (to: string) => (resolve(dirname(to)), end.promise)
-      runs.push(checkedBackup({ target, to: target, earlier: [], recipients: ['age1'], fetch, onProgress: () => {} }))
+      runs.push(
+        checkedBackup({
+          target,
+          to: target,
+          earlier: [],
+          cluster: new Uint8Array(32),
+          recipients: ['age1'],
+          fetch,
+          onProgress: () => {},
+        }),
+      )
     })
   const [killed, other] = [await begin(`/a/${process.pid}`), await begin(`/b/${process.pid}`)]
   const next = await begin(`/a/${process.pid}`)
@@ -24,7 +34,15 @@ test('an encrypted backup removes the plain copy of a killed run for its own tar
 test('a transfer that breaks off is made again, and a cluster without a quorum is not asked again', async () => {
   const attempts = async (error: Error): Promise<number> => {
     const fetch = vi.fn(() => Promise.reject(error))
-    const options = { target: '/c', to: '/c', earlier: [], recipients: ['age1'], fetch, onProgress: () => {} }
+    const options = {
+      target: '/c',
+      to: '/c',
+      earlier: [],
+      cluster: new Uint8Array(32),
+      recipients: ['age1'],
+      fetch,
+      onProgress: () => {},
+    }
     await expect(checkedBackup(options)).rejects.toBe(error)
     return fetch.mock.calls.length
   }

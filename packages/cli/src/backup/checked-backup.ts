@@ -10,10 +10,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
 import { CipherlogError, errorCode } from '@cipherlog/core'
-import { openBackup, type BackupContents } from '@cipherlog/server'
+import { openBackup, readNamedFile, type BackupContents } from '@cipherlog/server'
+import { BackupFolder, manifestName, readManifest } from './backup-folder.ts'
+import { addNamedFiles, folderSource, type FileSource } from './named-files.ts'
 import { encryptBackup } from './encrypted-backup.ts'
 import type { FetchedBackup } from './fetch-backup.ts'
-import { rebuildBackup, UnusableBackupError } from './rebuild-backup.ts'
+import { policyOf, rebuildBackup, UnusableBackupError } from './rebuild-backup.ts'
 
 /**
  * The state that every retry reuses. The files of the last attempt make it fast, so that little can change meanwhile.
@@ -22,10 +24,16 @@ import { rebuildBackup, UnusableBackupError } from './rebuild-backup.ts'
 const retries = ['last attempt', 'nothing', 'last attempt'] as const
 
 /**
- * `restore`: a restore can use the backup. `files`: its files are intact, and the log has a state machine of an application,
+ * `restore`: a restore can use the backup. `files`: its files are intact, and it lacks the module of an application's state machine,
  * without which the verdicts cannot be computed. `nothing`: it lacks groups.
  */
 export type Checked = 'restore' | 'files' | 'nothing'
+
+export interface Completed {
+  readonly checked: Checked
+  /** The circuits and state machines whose files no source has. */
+  readonly filesLacking: readonly string[]
+}
 
 export interface CheckedOptions {
   /** The folder that the user has named. The caller holds its lock. */
@@ -36,6 +44,10 @@ export interface CheckedOptions {
   readonly earlier: readonly string[]
   /** Recipients of age; none: nothing is encrypted. */
   readonly recipients: readonly string[]
+  /** The id of the cluster, from a file that the user trusts. */
+  readonly cluster: Uint8Array
+  /** Where the files are that the log names. */
+  readonly files?: readonly FileSource[]
   /** Writes a backup that is not encrypted. */
   readonly fetch: (to: string, earlier: readonly string[]) => Promise<FetchedBackup>
   readonly onProgress: (progress: AuditProgress) => void
@@ -45,14 +57,14 @@ export interface CheckedOptions {
  * A backup that lacks groups is returned too: see {@link requireAllGroups}.
  * @throws as `fetch` and {@link checkBackup}.
  */
-export async function checkedBackup(options: CheckedOptions): Promise<FetchedBackup & { readonly checked: Checked }> {
-  const { to, earlier, recipients, fetch, onProgress } = options
+export async function checkedBackup(options: CheckedOptions): Promise<FetchedBackup & Completed> {
+  const { to, earlier, recipients, fetch, cluster, files, onProgress } = options
   if (recipients.length === 0) return fetchUntilUsable(options)
   // This command has no key that opens the backup, and its folder may be on storage that must not see plain files.
   const scratch = await scratchFor(options.target)
   try {
     const plain = join(scratch, 'plain')
-    const made = await fetchUntilUsable({ to: plain, earlier: [], fetch, onProgress })
+    const made = await fetchUntilUsable({ to: plain, earlier: [], fetch, cluster, files, onProgress })
     return { ...made, newFiles: await encryptBackup(plain, { to, earlier, recipients }) }
   } finally {
     await rm(scratch, { recursive: true, force: true })
@@ -70,13 +82,15 @@ async function scratchFor(target: string): Promise<string> {
   return mkdtemp(join(tmpdir(), prefix))
 }
 
-async function fetchUntilUsable({ to, earlier, fetch, onProgress }: Omit<CheckedOptions, 'target' | 'recipients'>) {
+async function fetchUntilUsable(options: Omit<CheckedOptions, 'target' | 'recipients'>) {
+  const { to, earlier, fetch, cluster, files = [], onProgress } = options
   const last = `${to}.last`
   try {
     for (let attempt = 0, reused = earlier; ; attempt++) {
       try {
         const made = await fetch(to, reused)
-        return { ...made, checked: await checkBackup(to, made, onProgress) }
+        const sources = [...reused.map(folderSource), ...files]
+        return { ...made, ...(await completeBackup(to, made, { cluster, files: sources, onProgress })) }
       } catch (error) {
         const next = retries[attempt]
         if (next === undefined || !isTransient(error)) throw error
@@ -97,6 +111,24 @@ function isTransient(error: unknown): boolean {
   return errorCode(error) === 'ERR_AUDIT_INVALID' || errorCode(error) === 'ERR_BACKUP_WRAPS'
 }
 
+/** Adds the files that the log names to a copy, checks it, and records the result in its manifest. @throws as {@link checkBackup}. */
+export async function completeBackup(
+  folder: string,
+  contents: Pick<BackupContents, 'groups'>,
+  { cluster, files = [], onProgress }: Pick<CheckedOptions, 'cluster' | 'files' | 'onProgress'>,
+): Promise<Completed> {
+  const ofHost: FileSource = (path) => readNamedFile({ machinesDir: process.env['CIPHERLOG_MACHINES_DIR'] }, path)
+  const filesLacking = await addNamedFiles(await openBackup(folder), cluster, [...files, ofHost])
+  const checked = await checkBackup(folder, contents, onProgress, cluster)
+  const manifest = await readManifest(folder)
+  if (manifest !== undefined) {
+    const writer = new BackupFolder(folder, [])
+    await writer.writePlain(manifestName, `${JSON.stringify({ ...manifest, checked }, undefined, 2)}\n`)
+    await writer.end()
+  }
+  return { checked, filesLacking }
+}
+
 /**
  * Runs the first step of a restore: audits all trails from their first leaves, and computes the state with its wrapped
  * keys.
@@ -106,10 +138,15 @@ export async function checkBackup(
   folder: string,
   { groups }: Pick<BackupContents, 'groups'>,
   onProgress: (progress: AuditProgress) => void,
+  cluster?: Uint8Array,
 ): Promise<Checked> {
   if (groups !== undefined && groups.missing.length > 0) return 'nothing'
   try {
-    await rebuildBackup(await openBackup(folder), { name: folder, onProgress })
+    await rebuildBackup(await openBackup(folder), {
+      name: folder,
+      onProgress,
+      trustPolicy: cluster && policyOf(cluster),
+    })
     return 'restore'
   } catch (error) {
     if (error instanceof UnusableBackupError && error.needsMachine) return 'files'

@@ -30,10 +30,17 @@ import {
   type BackedUpEnvelope,
 } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import type { BackupAnswer, BackupPlan, ClusterClient, PlannedLog } from '@cipherlog/server'
+import {
+  namedFileBytesMax,
+  type BackupAnswer,
+  type BackupPlan,
+  type ClusterClient,
+  type PlannedLog,
+} from '@cipherlog/server'
 import { PackTable, packTableBytes } from '@cipherlog/storage'
 import { BackupFolder, manifestName, readManifest, type Manifest } from './backup-folder.ts'
 import { filesOf, type LogFile } from './log-files.ts'
+import type { FileSource } from './named-files.ts'
 
 /** The number of files that are fetched concurrently. */
 const atOnce = 8
@@ -140,6 +147,28 @@ export async function fetchBackup(first: Source, options: FetchOptions): Promise
     ...(event === undefined ? {} : { groups: { event, copied: logs.flatMap(groupOf), missing } }),
   }
 }
+
+/** A file that the log names, from the first replica that has it. Older replicas offer none. */
+export const replicaSource =
+  (replicas: () => Promise<readonly Source[]>): FileSource =>
+  async (path) => {
+    for (const replica of await replicas()) {
+      const pieces: Uint8Array[] = []
+      let bytes = 0
+      try {
+        const { status, body } = await replica.backup(`/${path}`)
+        for await (const piece of body) {
+          if ((bytes += piece.length) > namedFileBytesMax) break
+          pieces.push(piece)
+        }
+        if (status === 200 && bytes <= namedFileBytesMax) return Buffer.concat(pieces)
+      } catch (error) {
+        // The backup reports a file that no replica has given.
+        if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
+      }
+    }
+    return undefined
+  }
 
 type SourcedLog = PlannedLog & { readonly source: Source }
 

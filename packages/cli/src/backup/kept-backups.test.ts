@@ -65,3 +65,34 @@ test('two commands that make one backup do not mix their files', async () => {
   expect(await Promise.all(['a', 'b'].map((name) => readFile(join(to, name), 'utf8')))).toEqual(['first', 'first'])
   expect(await readdir(folder)).toEqual(['one'])
 })
+
+/** Adds a backup with this manifest, and keeps one. */
+const addWith = (manifest: object) =>
+  addBackupTo(folder, 1, (to) =>
+    writeFile(join(to, 'backup.json'), JSON.stringify({ version: 1, encryptedTo: [], logs: [], ...manifest })),
+  )
+
+test('the last backup that was fully checked stays until another one is', async () => {
+  const good = await addWith({ checked: 'restore' })
+  const partly = await addWith({ checked: 'files' })
+  const last = await addWith({ checked: 'files' })
+  expect(last).toMatchObject({ removed: [partly.path], spared: [{ path: good.path, reason: 'checked' }] })
+  expect(await addWith({ checked: 'restore' })).toMatchObject({ removed: [last.path, good.path], spared: [] })
+})
+
+test('a backup of an earlier version counts as fully checked', async () => {
+  const { path } = await addWith({})
+  expect(await addWith({ checked: 'files' })).toMatchObject({ removed: [], spared: [{ path }] })
+})
+
+test('the backup from which the present generation was restored stays', async () => {
+  const log = (name: string, generation: number, size: number) => ({ folder: name, origin: `log/${generation}`, size })
+  const restored = await addWith({ checked: 'restore', logs: [log('trail', 0, 40)] })
+  const later = await addWith({ checked: 'restore', logs: [log('trail-0', 0, 40), log('trail', 1, 8)] })
+  expect(later).toMatchObject({ removed: [], spared: [{ path: restored.path, reason: 'restored' }] })
+  const logs = [log('trail-1', 1, 8), log('trail-0', 0, 40), log('trail', 2, 4)]
+  expect(await addWith({ checked: 'restore', logs })).toMatchObject({
+    removed: [restored.path],
+    spared: [{ path: later.path }],
+  })
+})

@@ -10,7 +10,7 @@ import { basename, dirname, join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
 import { UsageError } from '../exit-codes.ts'
 import { requireAbsent } from '../files.ts'
-import { manifestName, syncDirectory } from './backup-folder.ts'
+import { manifestName, readManifest, syncDirectory } from './backup-folder.ts'
 
 const namePattern = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ$/
 const unfinished = '.unfinished-'
@@ -57,13 +57,18 @@ export async function makeBackup<T>(
  * Adds a backup, and then removes the oldest ones. Nothing is removed unless the new one is complete. One command at a time does this.
  * @param keep - number of backups that stay.
  * @param make - writes a backup into a new folder. It gets earlier ones, and what is left of attempts that have failed.
- * @returns the path of the new one, and those that were removed.
+ * @returns the path of the new one, those that were removed, and those that stay beyond `keep`.
  */
 export async function addBackupTo<T>(
   folder: string,
   keep: number,
   make: (to: string, earlier: readonly string[]) => Promise<T>,
-): Promise<{ readonly made: T; readonly path: string; readonly removed: readonly string[] }> {
+): Promise<{
+  readonly made: T
+  readonly path: string
+  readonly removed: readonly string[]
+  readonly spared: readonly Spared[]
+}> {
   if (isBackup(folder)) throw new UsageError(`${folder} is a single backup; with --keep, name another folder.`)
   await mkdir(folder, { recursive: true, mode: 0o700 })
   return withLock(join(folder, '.lock'), async () => {
@@ -80,15 +85,45 @@ export async function addBackupTo<T>(
     })
     await rename(attempt, path)
     await replaceLink(folder, basename(path))
-    const old = (await backupsIn(folder)).slice(keep)
+    const all = await backupsIn(folder)
+    const spared = (await stillNeeded(all)).filter((each) => all.indexOf(each.path) >= keep)
+    const old = all.slice(keep).filter((each) => !spared.some((other) => other.path === each))
     // From here on they do not count as backups, wherever this stops.
     for (const each of old) await rename(each, join(folder, `${removed}${basename(each)}`))
     await syncDirectory(folder)
     for (const name of await readdir(folder)) {
       if (name.startsWith(removed) || leftovers.includes(name)) await rm(join(folder, name), { recursive: true })
     }
-    return { made, path, removed: old }
+    return { made, path, removed: old, spared }
   })
+}
+
+/** A backup that is never removed. `checked`: no newer one was fully checked. `restored`: new replicas begin with it. */
+export interface Spared {
+  readonly path: string
+  readonly reason: 'checked' | 'restored'
+}
+
+/** @param backups - the newest first. */
+async function stillNeeded(backups: readonly string[]): Promise<Spared[]> {
+  const all = await Promise.all(backups.map(async (path) => ({ path, manifest: await readManifest(path) })))
+  const newest = all[0]!.manifest
+  const checked = all.find(({ manifest }) => manifest?.checked === 'restore')
+  // Any backup of an earlier version may be the last good one.
+  const unknown = newest?.checked === undefined ? [] : all.filter(({ manifest }) => manifest?.checked === undefined)
+  // The generation before the present one ends where the restored backup does.
+  const generationOf = ({ folder }: { readonly folder: string }): number => Number(folder.slice('trail-'.length))
+  const older = newest?.logs.filter(({ folder }) => folder.startsWith('trail-')) ?? []
+  const [ended] = older.toSorted((a, b) => generationOf(b) - generationOf(a))
+  const restored = all.find(({ manifest }) =>
+    manifest?.logs.some(
+      ({ folder, origin, size }) => folder === 'trail' && origin === ended?.origin && size === ended.size,
+    ),
+  )
+  return [
+    ...(checked === undefined ? unknown : [checked]).map(({ path }) => ({ path, reason: 'checked' as const })),
+    ...(restored === undefined ? [] : [{ path: restored.path, reason: 'restored' as const }]),
+  ]
 }
 
 const nameOf = (time: number): string => new Date(time).toISOString().replace(/\.\d+/, '').replaceAll(':', '-')

@@ -3,9 +3,10 @@ import { rebuildState, type AuditProgress, type AuditReport, type RebuiltGroup }
 import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
 import { CipherlogError, equalBytes, fromHex } from '@cipherlog/core'
 import { group0, type TrustPolicy } from '@cipherlog/format'
-import type { State } from '@cipherlog/machine'
+import type { State, StateMachine } from '@cipherlog/machine'
 import { clusterOfSigned } from '@cipherlog/registry'
 import type { Backup } from '@cipherlog/server'
+import { machinesOf } from './named-files.ts'
 import { ownMachines } from './own-machines.ts'
 
 export interface RebuiltBackup {
@@ -13,12 +14,14 @@ export interface RebuiltBackup {
   readonly state: State
   readonly policyChain: Uint8Array
   readonly groups: readonly RebuiltGroup[]
+  /** Those with which it was replayed. */
+  readonly machines: readonly StateMachine[]
 }
 
 export interface RebuildOptions {
   /** Folder of the backup, for messages. */
   readonly name: string
-  /** Default: the cluster that the backup itself names. */
+  /** Default: the cluster that the backup itself names. Its modules are then not run, because anybody may have made it. */
   readonly trustPolicy?: TrustPolicy
   readonly onProgress?: ((progress: AuditProgress) => void) | undefined
 }
@@ -50,20 +53,25 @@ export class UnusableBackupError extends CipherlogError {
 /** @throws UnusableBackupError; CipherlogError `ERR_BACKUP_WRAPS`, `ERR_AUDIT_INVALID` if it belongs to another cluster. */
 export async function rebuildBackup(backup: Backup, options: RebuildOptions): Promise<RebuiltBackup> {
   const { name, onProgress, trustPolicy = policyOf(clusterOfSigned(backup.signedGenesis)) } = options
-  const { report, state, policyChain, groups } = await replayBackup(backup, { trustPolicy, onProgress })
+  const machines = await (options.trustPolicy ? machinesOf(backup, trustPolicy.cluster) : ownMachines())
+  const { report, state, policyChain, groups } = await replayBackup(backup, { trustPolicy, onProgress, machines })
   if (state === undefined || policyChain === undefined) throw new UnusableBackupError(name, report)
   if (report.cluster !== undefined && !equalBytes(fromHex(report.cluster), trustPolicy.cluster)) {
     throw new CipherlogError('ERR_AUDIT_INVALID', `The backup in ${name} belongs to another cluster.`)
   }
-  return { report, state, policyChain, groups }
+  return { report, state, policyChain, groups, machines }
 }
 
 /** Calls `rebuildState` with the trails and wrapped keys of a backup. */
 export async function replayBackup(
   backup: Backup,
-  { trustPolicy, onProgress, only }: Pick<Parameters<typeof rebuildState>[1], 'trustPolicy' | 'onProgress' | 'only'>,
+  {
+    trustPolicy,
+    onProgress,
+    only,
+    machines,
+  }: Pick<Parameters<typeof rebuildState>[1], 'trustPolicy' | 'onProgress' | 'only' | 'machines'>,
 ): ReturnType<typeof rebuildState> {
-  const machines = await ownMachines()
   const verifier = await createWorkerVerifier({ threads: 2 })
   try {
     return await rebuildState(trailDirectory(backup.trail), {

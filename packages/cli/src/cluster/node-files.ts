@@ -130,6 +130,13 @@ export async function takeNextFiles({ keysFile, configFile, dataDirectory, logFi
   await rename(nextOf(keysFile), keysFile)
 }
 
+/** Adds the settings that a node's configuration lacks. */
+export async function setUnlessSet(configFile: string, added: Readonly<Record<string, string>>): Promise<void> {
+  const settings = parse(decodeFileText(await readFile(configFile)).text)
+  await writeFile(nextOf(configFile), stringify({ ...added, ...settings }))
+  await rename(nextOf(configFile), configFile)
+}
+
 /** Replaces the endpoints in a profile. An interruption leaves the old profile or the new one. */
 export async function writeEndpoints(profile: Profile, endpoints: readonly string[]): Promise<void> {
   const file = join(profile.directory, clusterFiles.profile)

@@ -13,7 +13,7 @@ import type { AuditProgress, RebuiltGroup } from '@cipherlog/audit'
 import { openKeyringFile } from '@cipherlog/client'
 import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import { roles, type KeyQuorum, type NodeKeys } from '@cipherlog/format'
-import { Ledger, takeRootRegistry, type LedgerOptions, type State } from '@cipherlog/machine'
+import { Ledger, takeRootRegistry, type LedgerOptions, type State, type StateMachine } from '@cipherlog/machine'
 import {
   buildGroupStart,
   majorityOf,
@@ -35,7 +35,15 @@ import {
 } from '@cipherlog/server'
 import { rebuildCompleted } from '../backup/completed-backup.ts'
 import { openedBackupAt } from '../backup/decrypted-backup.ts'
-import { ownMachines } from '../backup/own-machines.ts'
+import {
+  findFiles,
+  folderSource,
+  filesOfCircuit,
+  giveModules,
+  modulesOf,
+  writeFiles,
+  type FoundFile,
+} from '../backup/named-files.ts'
 import { policyOf, rebuildBackup } from '../backup/rebuild-backup.ts'
 import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
 import { stopRunning } from '../cluster/processes/pid-file.ts'
@@ -79,6 +87,8 @@ export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' |
   readonly memorySetAside: string | undefined
   /** Number of names and subjects that were erased after the backup, and stay erased. */
   readonly erased: number
+  /** The circuits whose files were not found. */
+  readonly filesLacking: readonly string[]
   /** File with erasures that a group start has no room for, so that their contents are back. */
   readonly erasures: string | undefined
 }
@@ -117,17 +127,20 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
     passphrase: options.passphrase,
     token: profile.token,
   })
-  const { state, report, policyChain, backup, groups } = await rebuildCompleted(await openBackup(options.backup), {
-    ...{ name: options.backup, onProgress: options.onProgress, scratch },
-    // Witnesses sign later than replicas, and a restore takes everything that the backup has.
-    trustPolicy: { ...trustPolicy, witnessesRequired: 0 },
-    sources: [
-      ...(options.erasures ?? []),
-      ...(options.newerBackups ?? []),
-      ...(await listNodes(profile.directory)).map((node) => node.dataDirectory),
-    ],
-  })
-  const old = await Ledger.open(state, await ledgerOptions())
+  const sources = [
+    ...[...(options.erasures ?? []), ...(options.newerBackups ?? [])],
+    ...(await listNodes(profile.directory)).map((node) => node.dataDirectory),
+  ]
+  const { state, report, policyChain, backup, groups, machines } = await rebuildCompleted(
+    await openBackup(options.backup),
+    {
+      ...{ name: options.backup, onProgress: options.onProgress, scratch },
+      // Witnesses sign later than replicas, and a restore takes everything that the backup has.
+      trustPolicy: { ...trustPolicy, witnessesRequired: 0 },
+      sources,
+    },
+  )
+  const old = await Ledger.open(state, ledgerOptions(machines))
   if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
   const { registry } = old
   const signers = operatorsOfBackup(registry.operators, keyring.operators(registry.cluster))
@@ -157,19 +170,27 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
     state,
     signGroupStart(startBytes, signers),
     policyChain,
-    await ledgerOptions(),
+    ledgerOptions(machines),
   )
-  const begun = await beginGroups(ledger, state, groups)
+  const begun = await beginGroups(ledger, state, groups, machines)
   await deleteOutOfRange(ledger, state)
   const erasures = rest.length > 0 ? join(profile.directory, `erased-after-backup.${ended}`) : undefined
   if (erasures !== undefined) await writeFile(erasures, formatErasures(rest))
   const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
   const staged = await stageNodes(profile, keys, scratch)
+  const modules = await modulesOf(backup, registry.cluster)
+  // Backups of earlier versions lack these files, and old nodes may still have them.
+  const { found: ceremonies, lacking: filesLacking } = await findFiles(
+    registry.circuits.flatMap(filesOfCircuit),
+    [options.backup, ...sources.flatMap((source) => [source, join(source, 'data')])].map(folderSource),
+  )
   for (const [i, { peerId }] of keys.entries()) {
     await writeRestoredData({
       ...{ dataDir: staged[i]!.dataDirectory, cluster: registry.cluster, peerId },
       ...{ started: { state, leaf, closed }, olderTrails, groups: begun, groupTrails: backup.groupTrails },
     })
+    await writeFiles(staged[i]!.dataDirectory, ceremonies)
+    await giveModules(staged[i]!.directory, modules)
   }
   const isRepeating = hasWork(plan) && options.skipRevocations !== true
   if (isRepeating) options.onStep?.('Repeating the revocations …')
@@ -191,6 +212,7 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
     for (const name of await readdir(directory)) {
       if (name === 'data' || name.endsWith('.used')) await rename(join(directory, name), join(folder, name))
     }
+    await giveModules(folder, modules)
   }
   await writeEndpoints(profile, endpoints)
   // The restore accepts the loss of everything after the backup, so this client must not stop because it saw more.
@@ -204,6 +226,7 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
     memorySetAside,
     erased,
     erasures,
+    filesLacking,
     ...{ revocations, rotated, mayHaveReturned: lost.mayHaveReturned, searchedUntil: lost.searchedUntil },
   }
 }
@@ -212,25 +235,27 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
  * Writes the data directory of one more replica of a restored cluster. Its log continues from the backup's state, which
  * no entry holds.
  * @param start - the group start of the current generation. It must continue from this backup, which is checked.
+ * @returns the modules that the replica needs.
  * @throws CipherlogError `ERR_BACKUP_*`, `ERR_AUDIT_INVALID`, `ERR_DATA_DIR_USED`, `ERR_VERIFY_GROUP_START` if it is
  *   another backup.
  */
 export async function writeJoinerData(
   start: OpenedGroupStart,
   options: { readonly backup: string; readonly peerId: Uint8Array; readonly dataDir: string },
-): Promise<void> {
+): Promise<FoundFile[]> {
   const { cluster } = start.start
   // The backup may be valid and still be another one. The group start identifies the right one.
   const name = await openedBackupAt(options.backup)
   const backup = await openBackup(name)
-  const { state, policyChain } = await rebuildBackup(backup, { name, trustPolicy: policyOf(cluster) })
-  const old = await Ledger.open(state, await ledgerOptions())
+  const { state, policyChain, machines } = await rebuildBackup(backup, { name, trustPolicy: policyOf(cluster) })
+  const old = await Ledger.open(state, ledgerOptions(machines))
   if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
   const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
-  const started = await Ledger.startGeneration(state, start.signed, policyChain, await ledgerOptions())
+  const started = await Ledger.startGeneration(state, start.signed, policyChain, ledgerOptions(machines))
   await deleteOutOfRange(started.ledger, state)
   const { peerId, dataDir } = options
   await writeRestoredData({ dataDir, cluster, peerId, started: { state, ...started }, olderTrails })
+  return modulesOf(backup, cluster)
 }
 
 /** Logs that have ended before the backup have nothing newer. An earlier restore has listed what was lost at their ends. */
@@ -322,10 +347,10 @@ async function writeNodes(
 }
 
 /** A start adds nothing to a sum. */
-export const ledgerOptions = async (): Promise<LedgerOptions> => ({
+export const ledgerOptions = (machines: readonly StateMachine[]): LedgerOptions => ({
   evaluator: { add: () => Promise.reject(new Error('nothing is added while a cluster is restored')) },
   rootOfBatch,
-  machines: await ownMachines(),
+  machines,
 })
 
 /**
@@ -337,11 +362,12 @@ export async function beginGroups(
   root: Ledger,
   rootState: State,
   groups: readonly RebuiltGroup[],
+  machines: readonly StateMachine[] = [],
 ): Promise<RestoredGroup[]> {
   const begun: RestoredGroup[] = []
   for (const [i, { state }] of groups.entries()) {
     const successor = await takeRootRegistry(state, rootState, root.successors[i]!)
-    begun.push({ state, started: await Ledger.startSuccessor(state, successor, await ledgerOptions()) })
+    begun.push({ state, started: await Ledger.startSuccessor(state, successor, ledgerOptions(machines)) })
   }
   return begun
 }

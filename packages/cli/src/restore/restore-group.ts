@@ -12,6 +12,7 @@ import { checkpointOfTrail, type EndOf } from './changes-since.ts'
 import type { GroupCopy } from './group-erasures.ts'
 import { inLists, type Erasure } from './erasure-list.ts'
 import { ledgerOptions } from './restore-cluster.ts'
+import { machinesOf } from '../backup/named-files.ts'
 import { replayBackup } from '../backup/rebuild-backup.ts'
 
 /** The group follows the root log by one entry with all these lists, and perhaps with those of an attempt that has failed. */
@@ -51,9 +52,10 @@ export async function rebuildGroup(
   },
 ): Promise<RestorableGroup> {
   const { copy, trustPolicy, peerId, isBackup, erasedAfter } = options
-  const { report, state, groups } = await replayBackup(copy, { trustPolicy, only: lost.group })
+  const machines = await machinesOf(copy, trustPolicy.cluster)
+  const { report, state, groups } = await replayBackup(copy, { trustPolicy, machines, only: lost.group })
   const [found] = groups
-  const root = state && (await Ledger.open(state, await ledgerOptions()))
+  const root = state && (await Ledger.open(state, ledgerOptions(machines)))
   if (root === undefined || found === undefined) {
     const [first] = [...report.problems, ...report.findings]
     const why = first === undefined ? 'it has no such group' : `${first.where}: ${first.message}`
@@ -96,7 +98,7 @@ export async function rebuildGroup(
     ...(erasures === undefined ? {} : { erasures }),
   }
   const successor = await takeRootRegistry(found.state, state!, successorBy(begin, registry, earlier))
-  const started = await Ledger.startSuccessor(found.state, successor, await ledgerOptions())
+  const started = await Ledger.startSuccessor(found.state, successor, ledgerOptions(machines))
   return {
     operations: [...earlier.map((each) => ({ type: 'listErasures' as const, group, erasures: each })), begin],
     group: { state: found.state, started },

@@ -74,6 +74,7 @@ export async function connectPeers(
   const administrators = createClusterServer({
     backups: new BackupSource({
       dataDir: context.config.dataDir,
+      machinesDir: context.config.machinesDir,
       replica: selfId,
       groups,
       onDone: (time) => backups.record(time, clock.now()),

@@ -51,9 +51,14 @@ const eraseField = (() => {
 /**
  * @param directory - the folder of a trail; its old files may be in an archive.
  * @param from - first leaf to read.
+ * @param options.erasures - false: bundles are not searched, which takes most of the time.
  * @returns undefined if the trail lacks a leaf from there on. @throws DecodeError; errors of the file system.
  */
-export async function loggedChanges(directory: string, from: number): Promise<LoggedChanges | undefined> {
+export async function loggedChanges(
+  directory: string,
+  from: number,
+  { erasures = true } = {},
+): Promise<LoggedChanges | undefined> {
   const disk = await archivedDisk(directory)
   const files = await entryFiles(disk, 'tile/entries')
   const found: Found = { erasures: [], keyEvents: [] }
@@ -67,7 +72,7 @@ export async function loggedChanges(directory: string, from: number): Promise<Lo
     last = { size: tile * tileWidthMax + entries.length, logTime: timeOf(entries.at(-1)!) }
     const file = await disk.open(bundlePath(tile), { readOnly: true })
     try {
-      await searchTile(entries, file, { first: tile * tileWidthMax, from }, found)
+      await searchTile(entries, file, { first: tile * tileWidthMax, from, erasures }, found)
     } finally {
       await file.close()
     }
@@ -101,7 +106,7 @@ async function entryFiles(disk: Disk, directory: string): Promise<Map<number, { 
 async function searchTile(
   records: readonly Uint8Array[],
   pack: DiskFile,
-  { first, from }: { readonly first: number; readonly from: number },
+  { first, from, erasures }: { readonly first: number; readonly from: number; readonly erasures: boolean },
   found: Found,
 ): Promise<void> {
   const table = await pack.read(0, packTableBytes)
@@ -110,7 +115,9 @@ async function searchTile(
     return pack.read(offset, length)
   }
   const size = await pack.size()
-  const erasing = new Set(await searchPack({ size, read: (start, length) => pack.read(start, length) }, eraseField))
+  const erasing = new Set(
+    erasures ? await searchPack({ size, read: (start, length) => pack.read(start, length) }, eraseField) : [],
+  )
   for (const [slot, record] of records.entries()) {
     const leaf = first + slot
     // Both formats of records begin with a small map whose first value is the kind.

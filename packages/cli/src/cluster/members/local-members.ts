@@ -388,10 +388,11 @@ export async function beginFrom(
   const dataDir = join(directory, 'data')
   if (start === undefined || backup === undefined || existsSync(dataDir)) return
   const { writeJoinerData } = await import('../../restore/restore-cluster.ts')
+  const { giveModules } = await import('../../backup/named-files.ts')
   // Written under another name first, so that it appears complete or not at all.
   const unfinished = `${dataDir}.new`
   await rm(unfinished, { recursive: true, force: true })
-  await writeJoinerData(start, { backup, peerId, dataDir: unfinished })
+  await giveModules(directory, await writeJoinerData(start, { backup, peerId, dataDir: unfinished }))
   await rename(unfinished, dataDir)
 }
 

@@ -9,15 +9,16 @@ import { CipherlogError } from '@cipherlog/core'
 import type { Cipherlog } from '@cipherlog/client'
 import type { BackupContents, ClusterClient } from '@cipherlog/server'
 import { integer } from '../../arguments/arguments.ts'
-import type { Checked } from '../../backup/checked-backup.ts'
+import type { Completed } from '../../backup/checked-backup.ts'
 import type { FetchedBackup } from '../../backup/fetch-backup.ts'
+import type { Spared } from '../../backup/kept-backups.ts'
 import type { BackupPoint } from '../../backup/mark-backup.ts'
 import { listNodes, nodeNumbered, type NodeFiles } from '../../cluster/layout.ts'
 import { stopRunning } from '../../cluster/processes/pid-file.ts'
 import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { readBytes, requireWritable } from '../../files.ts'
+import { readBytes, readTrustPolicy, requireWritable } from '../../files.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { showAuditProgress } from '../audit/audit.ts'
@@ -101,7 +102,7 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
     await copyStopped(context, folder, node!)
     return
   }
-  const { fetchBackup } = await import('../../backup/fetch-backup.ts')
+  const { fetchBackup, replicaSource } = await import('../../backup/fetch-backup.ts')
   const { addBackupTo, makeBackup } = await import('../../backup/kept-backups.ts')
   const { checkedBackup, requireAllGroups } = await import('../../backup/checked-backup.ts')
   const fetch = (to: string, earlier: readonly string[]): Promise<FetchedBackup> => {
@@ -112,8 +113,19 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
       onProgress: (done, total) => context.output.progress(progressBar(done, total, performance.now() - start)),
     })
   }
-  const make = (to: string, earlier: readonly string[]) =>
-    checkedBackup({ target: folder, to, earlier, recipients, fetch, onProgress: showAuditProgress(context.output) })
+  const files = [replicaSource(() => Promise.resolve([replicas.first])), replicaSource(() => replicas.others())]
+  const onProgress = showAuditProgress(context.output)
+  const make = async (to: string, earlier: readonly string[]) =>
+    checkedBackup({
+      target: folder,
+      to,
+      earlier,
+      recipients,
+      fetch,
+      cluster: await clusterOf(context, node),
+      files,
+      onProgress,
+    })
   try {
     if (keep === undefined) {
       const made = await makeBackup(folder, make)
@@ -121,13 +133,13 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
       showBackup(context, folder, made)
       return
     }
-    const { made, path, removed } = await addBackupTo(folder, keep, async (to, earlier) => {
+    const { made, path, removed, spared } = await addBackupTo(folder, keep, async (to, earlier) => {
       const contents = await make(to, earlier)
       requireAllGroups(contents, 'No older backup was removed. Start a node that has the group, and try again.')
       return contents
     })
     await replicas.tell(made.time)
-    showBackup(context, path, { ...made, removed })
+    showBackup(context, path, { ...made, removed, spared })
   } finally {
     await replicas.close()
   }
@@ -228,10 +240,15 @@ function showBackup(
   { output }: Context,
   folder: string,
   contents: BackupContents &
-    Partial<FetchedBackup> & { readonly checked: Checked; readonly removed?: readonly string[] },
+    Partial<FetchedBackup> &
+    Completed & { readonly removed?: readonly string[]; readonly spared?: readonly Spared[] },
 ): void {
   output.progress(undefined)
-  const { treeSize, envelopes, groups, newFiles, checked, removed = [] } = contents
+  const { treeSize, envelopes, groups, newFiles, checked, filesLacking, removed = [], spared = [] } = contents
+  for (const user of filesLacking) {
+    output.warn(`The backup lacks the file of ${user}, because no node has offered it. Keep that file with the backup.`)
+  }
+  for (const { path, reason } of spared) output.warn(`${shown(path)} was not removed, because ${sparedFor[reason]}.`)
   const fetched = newFiles === undefined ? '' : ` ${newFiles} files are new.`
   output.result(
     { folder, ...contents },
@@ -250,6 +267,17 @@ function showBackup(
   )
 }
 
+const sparedFor = {
+  checked: 'no newer backup was fully checked',
+  restored: 'the cluster was restored from it, and every new replica begins with it',
+}
+
+/** The id of the cluster, from the user's own files. A replica could name any. */
+async function clusterOf({ directory }: Context, node: ChosenNode | undefined): Promise<Uint8Array> {
+  if (node !== undefined) return (await dataOf(node.configFile)).cluster
+  return (await readTrustPolicy((await readProfile(directory)).trustPolicyFile)).cluster
+}
+
 const howToComplete = (folder: string): string =>
   `The rest is in ${shown(folder)}. Start a node that has the group, and make another backup. Or run this command on its host before the next backup, and put the folders below \`groups\` and \`envelopes\` together.`
 
@@ -257,9 +285,9 @@ const howToComplete = (folder: string): string =>
  * Copies the disk of a stopped node. A node has only some of the groups, so other nodes may have to be stopped briefly.
  */
 async function copyStopped(context: Context, folder: string, node: ChosenNode): Promise<void> {
-  const { addToBackup, backUp } = await import('@cipherlog/server')
+  const { addToBackup, backUp, readNamedFile } = await import('@cipherlog/server')
   const { makeBackup } = await import('../../backup/kept-backups.ts')
-  const { checkBackup, requireAllGroups } = await import('../../backup/checked-backup.ts')
+  const { completeBackup, requireAllGroups } = await import('../../backup/checked-backup.ts')
   const data = await dataOf(node.configFile)
   context.output.progress('Copying …')
   const made = await makeBackup(folder, async (to) => {
@@ -269,7 +297,9 @@ async function copyStopped(context: Context, folder: string, node: ChosenNode): 
       const options = { ...(await dataOf(other.configFile)), to }
       contents = await whileStopped(other, () => addToBackup(options, contents))
     }
-    return { ...contents, checked: await checkBackup(to, contents, showAuditProgress(context.output)) }
+    const files = [(path: string) => readNamedFile(data, path)]
+    const onProgress = showAuditProgress(context.output)
+    return { ...contents, ...(await completeBackup(to, contents, { cluster: data.cluster, files, onProgress })) }
   })
   requireAllGroups(made, howToComplete(folder))
   showBackup(context, folder, made)
@@ -334,5 +364,6 @@ export async function dataOf(configFile: string) {
   const { clusterOfSigned } = await import('@cipherlog/registry')
   const { config } = await loadConfig({ file: configFile, env: {}, flags: {} })
   const { peerId } = await readNodeKeys(config.keysFile)
-  return { dataDir: config.dataDir, cluster: clusterOfSigned(await readBytes(config.genesisFile)), peerId }
+  const { dataDir, machinesDir } = config
+  return { dataDir, machinesDir, cluster: clusterOfSigned(await readBytes(config.genesisFile)), peerId }
 }

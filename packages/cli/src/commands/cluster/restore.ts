@@ -98,7 +98,7 @@ export function addRestore(program: CliCommand): void {
 }
 
 /** What the operator must know before the cluster starts. */
-function warningsOf({ revocations, rotated, mayHaveReturned, searchedUntil }: Restored): string[] {
+function warningsOf({ revocations, rotated, mayHaveReturned, searchedUntil, filesLacking }: Restored): string[] {
   const what = mayHaveReturned.map((kind) =>
     kind === 'erasures' ? 'erased data' : 'revoked clients, grants, readers, operators and keys',
   )
@@ -109,6 +109,10 @@ function warningsOf({ revocations, rotated, mayHaveReturned, searchedUntil }: Re
       (keyset) => `The ${keyset} has a new version. This keyring may have the only copy of its secret, so back it up.`,
     ),
     ...(what.length === 0 ? [] : [unknown]),
+    ...filesLacking.map(
+      (user) =>
+        `The file of ${user} was not found, so its writers get ERR_CEREMONY_MISSING. Register it again with \`cipherlog ceremony register\` or \`cipherlog circuits register\`.`,
+    ),
   ]
 }
 

@@ -8,6 +8,7 @@
  * | `GET /backup/barrier` | a JSON number: the index in the root log that covers every acknowledged entry |
  * | `GET /backup/held` | {@link HeldGroups} as JSON |
  * | `GET /backup/FOLDER/PATH` | a file of a trail. The `etag` of bodies changes when some of them are erased |
+ * | `GET /backup/ceremonies/HASH`, `/backup/machines/HASH.mts`, `.mjs` | a file that the log names by its hash |
  * | `GET /backup/envelopes/GROUP/LEAF` | the wrapped keys of a log, of envelopes from that leaf on: lengths and `backed-up-envelopes` |
  * | `POST /backup/MILLISECONDS` | records that a backup of that time is complete |
  */
@@ -21,6 +22,7 @@ import { type GroupMember } from '../../pipeline/group-member.ts'
 import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { isTrailPath } from '../../pipeline/repair/trail-path.ts'
 import { publicationAt, publishedOf, type Publication } from './group-backups.ts'
+import { readNamedFile } from './named-files.ts'
 import { olderTrailName } from '../data/older-trails.ts'
 import { bodyOf, chunks, type TrailResponse } from '../api/trail-http.ts'
 
@@ -62,6 +64,7 @@ interface HeldGroups {
 
 export interface BackupSourceOptions {
   readonly dataDir: string
+  readonly machinesDir?: string | undefined
   readonly replica: string
   readonly groups: Pick<NodeGroups, 'root' | 'members' | 'find' | 'trailOf'>
   /** @param time - when a complete backup was made, in milliseconds. */
@@ -91,6 +94,8 @@ export class BackupSource {
     if (path === undefined) return asJson(this.#plan())
     if (path === 'held') return asJson(Promise.resolve(this.#held()))
     if (path === 'barrier') return asJson(this.#options.groups.root.replicator.readBarrier())
+    const named = await readNamedFile(this.#options, path)
+    if (named !== undefined) return { status: 200, body: bodyOf(named) }
     const [, group, from] = /^envelopes\/([0-9a-f]{32})\/(0|[1-9]\d{0,14})$/.exec(path) ?? []
     if (group !== undefined) return this.#envelopes(group, Number(from))
     const [, folder, name] = /^(trail(?:-\d{1,15})?|groups\/[0-9a-f]{32}\/trail)\/(.*)$/s.exec(path) ?? []

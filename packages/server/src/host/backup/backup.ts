@@ -7,6 +7,8 @@
  * genesis.cbor   trail/   trail-<older generation>/   groups/<group>/trail/   envelopes/<number>
  * ```
  *
+ * The command `backup` adds `ceremonies/` and `machines/`.
+ *
  * Invariant: a backup holds neither the replica's keys nor its signed head. A restore makes new ones.
  */
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'

@@ -3,7 +3,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import { stripTypeScriptTypes } from 'node:module'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { builtInMachines, machineOf, type LoadedMachine } from '@cipherlog/machine'
 import { firstRefusal, type MachineDefinition } from '@cipherlog/registry'
@@ -19,10 +19,12 @@ const importsCode =
 
 /**
  * Runs a module, and returns its default export as a machine. The module has all rights of this process.
+ * @param options.code - the SHA-256 that the file must have, or else it is not run.
  * @throws CipherlogError `ERR_MACHINE_INVALID` if the file cannot be run, imports code or defines no machine.
  */
 export async function loadMachine<Definition extends MachineDefinition = MachineDefinition>(
   file: string | URL,
+  options: { readonly code?: Uint8Array } = {},
 ): Promise<LoadedMachine<Definition>> {
   const path = typeof file === 'string' ? file : fileURLToPath(file)
   const fail = (cause: unknown): never => {
@@ -33,6 +35,7 @@ export async function loadMachine<Definition extends MachineDefinition = Machine
     throw unusable(path, 'it imports code that its hash would not cover; use only `import type`, or bundle it')
   }
   const code = sha256(source)
+  if (options.code !== undefined && !equalBytes(code, options.code)) throw unusable(path, 'it has another hash')
   const module = (await run(source.toString(), path).catch(fail)) as { default?: Definition }
   if (!module.default) throw unusable(path, 'it needs a name and operations in `export default { ... }`')
   const problem = problemOf(module.default)
