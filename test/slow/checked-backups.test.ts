@@ -67,7 +67,15 @@ describe('a new backup', () => {
     const fetch = (to: string, earlier: readonly string[]) =>
       fetchBackup(source, { ...ofOneLog, to, earlier, reopenMsMax: 1_000 })
     return addBackupTo(join(folder, name), 1, async (to, earlier) => {
-      const made = await checkedBackup({ target: to, to, earlier, recipients, fetch, onProgress() {} })
+      const made = await checkedBackup({
+        target: to,
+        to,
+        earlier,
+        recipients,
+        fetch,
+        cluster: world.log.cluster,
+        onProgress() {},
+      })
       requireAllGroups(made, 'Try again.')
       return made
     })

@@ -1,6 +1,6 @@
 /** An application's own circuit on real nodes: examples/stock.ts, and a writer who skips the SDK's checks. */
 import { execFile } from 'node:child_process'
-import { readFile } from 'node:fs/promises'
+import { readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { Cipherlog, inMemory } from '@cipherlog/client'
@@ -86,4 +86,15 @@ testUnless(hasBrowser ? undefined : 'needs Chromium')('so does the auditor in a 
   const page = await openAuditor(browser, join(cluster.directory, 'trust-policy.cbor'))
   const { report } = await auditInBrowser(page, join(cluster.directory, 'nodes/2/data/trail'))
   expect(report).toMatchObject({ problems: [], proofsChecked: 4 })
+})
+
+test('a cluster that is restored without its old nodes has the circuit for a new writer', async () => {
+  const backup = join(dirname(cluster.directory), 'backup')
+  expect(JSON.parse(await cipherlog('--json', 'backup', backup, '--node', '2'))).toMatchObject({ filesLacking: [] })
+  await rm(join(cluster.directory, 'nodes'), { recursive: true })
+  expect(JSON.parse(await cipherlog('--json', 'restore', backup, '--nodes', '1'))).toMatchObject({ filesLacking: [] })
+  await cipherlog('up', '--detach')
+  onTestFinished(async () => void (await cipherlog('down')))
+  await rm(join(dirname(cluster.directory), 'cache'), { recursive: true, force: true })
+  await cipherlog('put', 'stock', 'sku-3', '{"inStock":4,"sold":0}')
 })

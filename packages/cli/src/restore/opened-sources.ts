@@ -17,7 +17,7 @@ export async function withSources<T>(
   options: Pick<DecryptOptions, 'identity' | 'scratch'>,
   use: (sources: Sources) => Promise<T>,
 ): Promise<T> {
-  const open = { ...options, wanted: isSearched }
+  const open = { identity: options.identity, scratch: options.scratch, wanted: isSearched }
   const paths = named.map((path) => resolve(path))
   const newer = (backup === undefined ? [] : await newerThan(backup)).filter((path) => !paths.includes(path))
   return allDecrypted(paths, open, (erasures) =>

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
-import { CipherlogError, errorCode, fromHex } from '@cipherlog/core'
+import { CipherlogError, errorCode, fromHex, RefusedError } from '@cipherlog/core'
 import type { ClusterAdmin } from './admin.ts'
 import { isEarlier, type Progress } from './change-members.ts'
 import {
@@ -105,7 +105,7 @@ export async function requireMovable(session: GroupSession, move: Move): Promise
   const { obstacle } = await waitFor(session, (survey) => obstaclesToMove(survey, move))
   if (obstacle === undefined) return
   const message = `The group cannot move: ${obstacle.says}. Nothing was changed. Start the node, or add --force.`
-  throw new CipherlogError('ERR_GROUP_ORDER', message)
+  throw new RefusedError('ERR_GROUP_ORDER', message)
 }
 
 export interface Settling {
