@@ -214,6 +214,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Operator.addClient': (options) => operator.addClient({ grants: [], ...options }),
   'Operator.invite': (options) => operator.invite(request, { grants: [], ...options }),
   'Operator.removeReader': (options) => operator.removeReader(new Uint8Array(16), options),
+  'Operator.addRecoveryKit': (options) => operator.addRecoveryKit(new Keyring(), options),
   'Operator.setGrants': (options) => operator.setGrants(world.identity.client, [], options),
   'Operator.revokeClient': (options) => operator.revokeClient(world.identity.client, 'left', options),
   'Operator.createKeyset': (options) =>

@@ -46,6 +46,9 @@ test('trustees deal, check and sign, and only then does an operator create their
   await operator.createTrusteesKeyset(text)
   expect([proposals, guest.view.current.registry.activeEpoch(keyset)]).toEqual([2, 1])
   await expect(operator.createTrusteesKeyset(text)).rejects.toThrow('registered already')
+  expect((await operator.addRecoveryKit(new Keyring())).gaps).toContainEqual(
+    expect.objectContaining({ kind: 'trustees', keyset }),
+  )
   await expect(operator.rotateKey({ keyset, readers: [ana.keyring], graceMs: 0 })).rejects.toThrow('never rotated')
   expect(await operator.removeReader(trustees[0]!)).toEqual({ rotated: [], lacking: [] })
 })

@@ -1,4 +1,5 @@
 /** Recovery kits open what the other readers open, and the log shows when they do not. */
+import { publicKeyOf, sign, useExternalKey } from '@cipherlog/crypto/signature'
 import { suites } from '@cipherlog/format'
 import { expect, test } from 'vitest'
 import { testWorld, type TestWorld } from '../../fixtures/test-world.fixture.ts'
@@ -132,4 +133,14 @@ test('the removal of one reader gives no new key to a kit that was revoked earli
   for (const { client } of [first, second]) await operator.revokeClient(client, 'stolen')
   await operator.removeReader(second.client)
   expect((await registryOf(world)).keyset(keyset)!.readers.size).toBe(1)
+})
+
+test('an operator key in a token is named as something that the kit does not hold', async () => {
+  const { connect, testLog } = await testWorld()
+  const { index, secretKey: seed } = testLog.genesis.operator
+  const secretKey = useExternalKey({ publicKey: publicKeyOf(seed), sign: (message) => sign(seed, message) })
+  const { gaps } = await new Operator(await connect(), { signers: [{ index, secretKey }] }).addRecoveryKit(
+    new Keyring(),
+  )
+  expect(gaps).toMatchObject([{ kind: 'token', isOutOfDate: false }])
 })
