@@ -98,6 +98,7 @@ async function create(context: Context, file: string, { identity, kitPassphraseF
   context.output.note(
     `Keep ${file} offline, and its passphrase in another place: together they open all data. New key versions are shared on the log from now on, so older copies of keyrings keep working, and \`cipherlog keys destroy\` cannot destroy those versions.`,
   )
+  context.output.note('Make a new backup now. After a restore from an older one, the kit reads but cannot rotate keys.')
   if (threshold > 1) context.output.note(`${threshold} operators must sign a restore, so as many need a kit.`)
   report(context, { file, client, gaps }, `Wrote the recovery kit ${file}.`)
 }

@@ -144,3 +144,13 @@ test('an operator key in a token is named as something that the kit does not hol
   )
   expect(gaps).toMatchObject([{ kind: 'token', isOutOfDate: false }])
 })
+
+test('a kit whose grants a restore has lost becomes a kit again, and rotates a key that it has only joined', async () => {
+  const world = await testWorld()
+  const { operator, keyset, connect } = world
+  const kit = new Keyring()
+  await operator.setGrants((await operator.addRecoveryKit(kit)).client, [])
+  expect((await operator.addRecoveryKit(kit)).gaps).toEqual([])
+  const rotated = await new Operator(await connect({ keyring: kit })).rotateKey({ keyset, readers: [kit], graceMs: 0 })
+  expect(rotated.keyEpoch).toBe(2)
+})

@@ -52,18 +52,21 @@ export async function addRecoveryKit(operator: Operator, events: EventSender, ki
   }
   const { client, publicKey, possession, reader } = openRequest(await requestToJoin(kit, cluster, random))
   const known = registry.client(client)
-  if (known !== undefined && !isKit(known)) {
+  // A restore from a backup that is older than the kit may list its reader again, without grants.
+  const isBare = known?.reader !== undefined && known.revoked === undefined && known.grants.length === 0
+  if (known !== undefined && !isKit(known) && !isBare) {
     throw new RangeError(
       'these keys belong to a client that is revoked or is no recovery kit; make a kit with new keys',
     )
   }
   copyOperatorKeys(kit, cluster, events.signers)
   await copySecrets(kit, log, registry)
+  const first = [rights, kitGrant(), ...operatorGrants(kit, cluster)]
+  if (isBare) await operator.setGrants(client, first)
   if (known === undefined) {
     const label = `kit-${toHex(client).slice(0, 8)}`
-    const grants = [rights, kitGrant(), ...operatorGrants(kit, cluster)]
     await operator.submit(
-      { type: 'addClient', client, publicKey, possession, grants, label, reader },
+      { type: 'addClient', client, publicKey, possession, grants: first, label, reader },
       { inGroups: false },
     )
   }
