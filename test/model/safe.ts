@@ -3,7 +3,7 @@
  * no more, so the copy is renewed only when a command or the manual asks for it.
  */
 import { copyFileSync, mkdirSync } from 'node:fs'
-import { basename, join } from 'node:path'
+import { join } from 'node:path'
 import { clusterFiles } from '@cipherlog/cli/cluster'
 import { type Cluster } from './world/cluster.ts'
 
@@ -19,11 +19,7 @@ export class Safe {
     mkdirSync(folder)
     this.renew()
     cluster.onOutput = (text, directory) => {
-      if (!text.includes('only copy')) return
-      // A scheduled job has run in a copy of the operator's folder.
-      if (basename(directory).startsWith('job-')) this.#copy(directory, cluster.directory)
-      else if (directory !== cluster.directory) return
-      this.renew()
+      if (directory === cluster.directory && text.includes('only copy')) this.renew()
     }
   }
 

@@ -36,7 +36,14 @@ export class Scene {
   /** Ends the run. For failures of work in the background. */
   readonly fail: (error: unknown) => void
   /** Facts that decide which answers the docs allow. */
-  readonly history = { hasGroups: false, hasSplit: false, hasNewNameKey: false, restores: 0, hasVectors: false }
+  readonly history = {
+    hasGroups: false,
+    hasSplit: false,
+    hasNewNameKey: false,
+    restores: 0,
+    hasVectors: false,
+    hasKit: false,
+  }
   readonly kept = {
     /** Pieces of what was sent for each position. */
     bytes: new Map<string, { readonly ciphertext: Buffer | undefined; readonly wraps: readonly Buffer[] }>(),
@@ -93,6 +100,11 @@ export class Scene {
       this.#open.set(name, await this.cluster.open(client === 'me' ? undefined : join(this.folder, client)))
     }
     return this.#open.get(name)!
+  }
+
+  /** The handles that are open. */
+  get handles(): Cipherlog[] {
+    return [...this.#open.values()]
   }
 
   /** @param names - default: all handles. */

@@ -68,6 +68,9 @@ export async function restore(
   await scene.handle('veteran')
   if (survives === 'nothing') await repeatAnnounced(scene, kept.backups.at(-1)!, text)
   await checkRights(scene)
+  // A backup from before the kit does not know it, so the manual says to make the kit again.
+  if (scene.safe.kit !== undefined && !history.hasKit) await cluster.command('kit', 'create', scene.safe.kit)
+  history.hasKit = scene.safe.kit !== undefined
 }
 
 /** These belong to the handles and nodes of logs that have ended. */

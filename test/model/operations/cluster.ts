@@ -74,9 +74,7 @@ export const cluster = {
   }),
 
   raiseRules: operation('change', 1, {}, async (scene) => {
-    const { view } = await scene.handle('admin')
-    await view.refresh()
-    if (view.current.registry.rulesVersion === rulesVersionMax) return skipped
+    if ((await rulesOf(scene)) === rulesVersionMax) return skipped
     await eventually(() => scene.cluster.command('cluster', 'rules', String(rulesVersionMax), '--yes'))
   }),
 
@@ -112,6 +110,10 @@ export async function groupsOn({ cluster, history }: Scene): Taken {
   history.hasGroups = true
   await eventually(() => cluster.command('cluster', 'groups', 'on', '--members-min', '1', '--yes'))
   await cluster.command('cluster', 'groups', 'pause')
+}
+
+export async function rulesOf(scene: Scene): Promise<number> {
+  return (await (await scene.handle('admin')).view.refresh()).registry.rulesVersion
 }
 
 /** The groups that have data, in the order of their ranges. */

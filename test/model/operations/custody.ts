@@ -3,16 +3,18 @@
  * recovery kit. Every value must stay readable with what the operator was told to keep.
  */
 import assert from 'node:assert/strict'
-import { cpSync, rmSync } from 'node:fs'
+import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { equalBytes } from '@cipherlog/core'
+import { rulesVersionMax } from '@cipherlog/registry'
 import { type Scene } from '../scene.ts'
-import { sleep } from '../world/sleep.ts'
+import { eventually, sleep } from '../world/sleep.ts'
 import { backUp } from './backups.ts'
+import { rulesOf } from './cluster.ts'
 import { erasing } from './erasing.ts'
 import { endWatches } from './following.ts'
 import { ofValues, rewrap } from './keys.ts'
-import { killedAfter, oneOf, operation, pick, picked, skipped, type Taken } from './operation.ts'
+import { codeOf, killedAfter, oneOf, operation, pick, picked, skipped, type Taken } from './operation.ts'
 import { checkSums, checkValues } from './reads.ts'
 import { activeVersion, fingerprintOf, takeAway } from './rights.ts'
 import { writes } from './writes.ts'
@@ -49,17 +51,21 @@ export const custody = {
     { namespace: ofValues, inCopy: oneOf(false, true), killedAfter },
     async (scene, step) => {
       const { cluster } = scene
-      await cluster.command('keys', 'rotation-policy', step.namespace, '--rotate-after-entries', '1')
+      const policy = await cluster.run({}, 'keys', 'rotation-policy', step.namespace, '--rotate-after-entries', '1')
+      // The warning tells the operator not to use a temporary copy, and to back up the keyring after each rotation.
+      const isWarned = policy.text.includes('only copy')
       await writes.put.run(scene, { by: 'fresh', namespace: step.namespace, name: 'bob' })
       // A key is due once a quorum of replicas has counted the write.
       await sleep(2000)
       const { keyEpoch } = await activeVersion(scene, step.namespace)
-      const copy = join(scene.folder, `job-${scene.next()}`)
-      if (step.inCopy)
-        cpSync(cluster.directory, copy, { recursive: true, filter: (path) => !/\/nodes[.\d]*$/.test(path) })
-      await cluster.run(step, ...(step.inCopy ? ['--dir', copy] : []), 'keys', 'rotate-due', '--grace', '0s')
-      rmSync(copy, { recursive: true, force: true })
-      assert.ok((await activeVersion(scene, step.namespace)).keyEpoch > keyEpoch, 'a key that is due was not rotated')
+      const copy = step.inCopy && !isWarned ? join(scene.folder, `job-${scene.next()}`) : undefined
+      const filter = (path: string): boolean => !/\/nodes[.\d]*$/.test(path)
+      if (copy !== undefined) cpSync(cluster.directory, copy, { recursive: true, filter })
+      await cluster.run(step, ...(copy === undefined ? [] : ['--dir', copy]), 'keys', 'rotate-due', '--grace', '0s')
+      if (isWarned) scene.safe.renew()
+      await eventually(async () => {
+        assert.ok((await activeVersion(scene, step.namespace)).keyEpoch > keyEpoch, 'a key that is due was not rotated')
+      })
     },
   ),
 
@@ -71,7 +77,13 @@ export const custody = {
     async (scene, { namespace, meanwhile, killedAfter }) => {
       const fingerprint = fingerprintOf(await activeVersion(scene, namespace))
       await takeAway(scene, { of: 'key', namespace, fingerprint }, { killedAfter })
-      if (meanwhile === 'eraseSubject') await erasing.eraseSubject.run(scene, { by: 'fresh', subject: 'ada' })
+      if (meanwhile === 'eraseSubject') {
+        await erasing.eraseSubject.run(scene, { by: 'fresh', subject: 'ada' }).catch(async (error: unknown) => {
+          // Older rules refuse, and must then have erased nothing.
+          if (codeOf(error) !== 'ERR_POLICY_KEYSET' || (await rulesOf(scene)) === rulesVersionMax) throw error
+          await checkValues(scene, await scene.handle('fresh'))
+        })
+      }
       if (meanwhile === 'read') await checkValues(scene, await scene.handle('veteran'))
       await scene.cluster.command('keys', 'rotate', namespace)
     },
@@ -107,6 +119,7 @@ export const custody = {
     const file = join(scene.safe.folder, 'kit')
     await scene.cluster.run(step, 'kit', 'create', file)
     scene.safe.kit = file
+    scene.history.hasKit = true
   }),
 
   /** The keyring is lost, and the copy from the safe takes its place. */

@@ -46,7 +46,7 @@ export const nodes = {
       const membersMin = await smallestGroup(scene)
       const isSafe = Math.min(all.length, membersMin) >= 3
       const isPlacing = step.isPlacing && scene.history.hasGroups
-      if (isPlacing) await cluster.command('cluster', 'groups', 'resume')
+      if (isPlacing) await place(scene, 'resume', Math.min(membersMin, all.length))
       for (let i = 0; i < step.times; i++) {
         const node = picked(all, step.node + i)!
         if (step.losesDisk && isSafe) await loseDisk(scene, node)
@@ -54,7 +54,7 @@ export const nodes = {
           if (isSafe || !String(error).includes('ERR_MEMBERSHIP_')) throw error
         })
       }
-      if (isPlacing) await cluster.command('cluster', 'groups', 'pause')
+      if (isPlacing) await place(scene, 'pause', 1)
       await checkTolerance(scene, membersMin, step.fails)
     },
   ),
@@ -125,6 +125,9 @@ export const nodes = {
       scene.history.restores++
       forgetGeneration(scene)
       await replace(scene, lost!, {})
+      wipeOldDisks(scene)
+      // A write that a program still sends to the lost group may rightly end with an unknown outcome.
+      for (const log of scene.handles) await log.view.logs.renew()
       if (step.erases !== undefined && !hasWitness) {
         assert.match(output, /may have returned/, 'the restore of a group does not announce what it could not repeat')
         await eraseAgain(scene, [step.erases])
@@ -143,6 +146,13 @@ function replace(scene: Scene, { number }: NodeFiles, step: Interruption): Promi
 
 function move({ cluster }: Scene, group: string, ...options: string[]): Promise<unknown> {
   return cluster.command('cluster', 'groups', 'move', group, ...options)
+}
+
+/** Automatic placement keeps as many members as the minimum demands, and no more. */
+async function place({ cluster }: Scene, command: 'pause' | 'resume', membersMin: number): Promise<void> {
+  const steps = [['on', '--members-min', String(membersMin), '--yes'], [command]]
+  for (const words of command === 'resume' ? steps : steps.toReversed())
+    await cluster.command('cluster', 'groups', ...words)
 }
 
 /** No erasure reaches the files of a replica that was removed or replaced, so the manual says to delete them. */

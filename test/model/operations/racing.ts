@@ -1,8 +1,10 @@
 /** Writers that race or time out. Some serial order must explain each outcome. */
 import assert from 'node:assert/strict'
 import { CommandOutcomeUnknownError, type Done, type Value } from '@cipherlog/client'
+import { rulesVersionMax } from '@cipherlog/registry'
 import { targetOf, type Write } from '../model.ts'
 import { sleep } from '../world/sleep.ts'
+import { rulesOf } from './cluster.ts'
 import { erased } from './erasing.ts'
 import { codeOf, kvNamespace, kvOf, names, oneOf, operation, pick, picked, skipped, target } from './operation.ts'
 import { checkGet } from './reads.ts'
@@ -25,6 +27,9 @@ export const racing = {
       if (found === undefined) return skipped
       const [log, admin] = [await scene.handle('veteran'), await scene.handle('admin')]
       const subject = step.erases === 'subject' ? found.subject : undefined
+      // Under older rules, a condition cannot see the erasure of a value from before a new name key.
+      if (subject !== undefined && scene.history.hasNewNameKey && (await rulesOf(scene)) < rulesVersionMax)
+        return skipped
       scene.cluster.wire.aroundNextBundle(async (send) => {
         const done =
           subject === undefined ? [await kvOf(admin, found).erase(found.name)] : await admin.eraseSubject(subject)
@@ -59,7 +64,7 @@ export const racing = {
   raceJob: operation('alone', 3, { namespace: kvNamespace, name: pick }, async (scene, { namespace, name }) => {
     const workers = [await scene.handle('veteran'), await scene.handle('admin')]
     // Under older rules, each group decides a key by itself.
-    if (scene.history.hasSplit && (await workers[1]!.view.refresh()).registry.rulesVersion < 5) return skipped
+    if (scene.history.hasSplit && (await rulesOf(scene)) < rulesVersionMax) return skipped
     const idempotencyKey = `race-${scene.next()}`
     const all = workers.map((_, i) => putOf(scene, { namespace, name: picked(names, name + i)! }))
     const outcomes = await Promise.allSettled(

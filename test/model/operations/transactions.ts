@@ -133,7 +133,7 @@ export async function transact(scene: Scene, { by, actions, trouble }: Transacti
 
 /** @param before - the value that the transaction sees, or its own earlier write. */
 function writeOf(scene: Scene, action: Action, before: Write | undefined): Write {
-  if (action.does === 'delete') return { ...targetOf(action), op: 'delete' }
+  if (action.does === 'delete') return { ...targetOf(action), op: 'delete', subject: before?.subject }
   return {
     ...{ ...targetOf(action), op: 'put', value: { n: scene.next() } },
     subject: action.subject ?? before?.subject,
