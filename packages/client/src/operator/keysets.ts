@@ -149,7 +149,8 @@ export async function activateKeyVersion(
 }
 
 /**
- * The list of a new version, with the recovery kits.
+ * The list of a new version, with the recovery kits that read the keyset. Any operator can list a kit, so a rotation never
+ * adds one that no reader has admitted.
  * @param named - undefined if the version would keep the previous list.
  */
 function withKits(
@@ -160,7 +161,8 @@ function withKits(
 ): readonly KeysetMember[] | undefined {
   // Without a list, a version of suite 1 would reach only the readers who make it.
   const unnamed = entry.suite === suites.hpkeXwing ? here.map(({ member }) => entry.members[member]!) : entry.members
-  const kits = kitsBeside(registry, entry.suite, named ?? unnamed)
+  const readers = [...entry.readers.values()]
+  const kits = kitsBeside(registry, entry.suite, named ?? unnamed, readers)
   return kits.length === 0 ? named : [...(named ?? unnamed), ...kits]
 }
 

@@ -245,7 +245,7 @@ export class Operator {
    *
    * In an hpke-xwing keyset whose readers were all named when it was created, only `readers` can read the new version. A
    * reader that is left out cannot read anything that is written from now on. All other readers of a keyset stay, except
-   * for revoked clients. Recovery kits are always included. If the version has one reader, that keyring holds the only
+   * for revoked clients. Recovery kits that read the keyset always stay. If the version has one reader, that keyring holds the only
    * copy of the secret, so back it up.
    * @param options.members - the new list of readers, which replaces the current one. Their keyrings can be elsewhere.
    *   Requires rules 3.

@@ -87,10 +87,26 @@ test('versions that only another reader holds are reported until that reader upd
   const expected = [{ kind: 'keyset', isOutOfDate: true, keyset, keyEpochs: [1] }, tooLarge]
   expect((await operator.addRecoveryKit(kit)).gaps).toMatchObject(expected)
   await operator.rotateKey({ keyset, readers: [other], graceMs: 0 })
-  expect(await gapsOnLog(world)).toMatchObject(expected)
+  expect(await gapsOnLog(world)).toMatchObject([{ ...expected[0], keyEpochs: [1, 2] }, tooLarge])
   const theirs = new Operator(await world.connect({ keyring: other }), { signers: [testLog.genesis.operator] })
   expect((await theirs.addRecoveryKit(kit)).gaps).toMatchObject([tooLarge])
   expect(await gapsOnLog(world)).toMatchObject([tooLarge])
+})
+
+test('a rotation does not give a key to the kit of an operator who is no reader of the keyset', async () => {
+  const world = await testWorld()
+  const { keyring, keyset, operator, connect } = world
+  const outsider = new Operator(await connect({ keyring: new Keyring() }), {
+    signers: [world.testLog.genesis.operator],
+  })
+  const kit = new Keyring()
+  const { gaps } = await outsider.addRecoveryKit(kit)
+  expect(gaps.map(({ kind }) => kind)).toContain('keyset')
+  const { keyEpoch } = await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+  const missing = (await checkRecoveryKit(kit, await registryOf(world))).find(
+    (gap) => gap.keyset?.join() === keyset.join(),
+  )
+  expect(missing?.keyEpochs).toContain(keyEpoch)
 })
 
 test('a kit leaves the readers only by its revocation, also within one request', async () => {

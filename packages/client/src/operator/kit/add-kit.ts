@@ -70,7 +70,7 @@ export async function addRecoveryKit(operator: Operator, events: EventSender, ki
       { inGroups: false },
     )
   }
-  // From here on every new version includes the kit. Another program may have made one just before.
+  // From here on every new keyset includes the kit. Another program may have made one just before.
   const latest = view.current.registry.copy()
   await copySecrets(kit, log, latest)
   const own = () => events.registry.client(client) as KitEntry
@@ -79,7 +79,7 @@ export async function addRecoveryKit(operator: Operator, events: EventSender, ki
     if (uncoveredVersions(keyset, own()).length === 0) continue
     if ((await unopenedVersions(kit, cluster, keyset)).length > 0) continue
     const isReader = keysetsOf(view.current.registry, reader).some(({ id }) => equalBytes(id, keyset.id))
-    // A keyring that got its secrets from `keys share` cannot add a reader. The next rotation adds the kit.
+    // A keyring that got its secrets from `keys share` cannot add a reader, so the kit holds only the present versions.
     const hasJoined = !isReader && (await addReader(operator, log, keyset.id, reader)) === undefined
     if (!hasJoined) records.push(kitGrant('keyset', toHex(keyset.id), String(keyset.current.keyEpoch)))
   }

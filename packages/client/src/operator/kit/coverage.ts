@@ -59,10 +59,19 @@ export function isKit(client: ClientEntry): client is KitEntry {
 
 export const kitsOf = (registry: Registry): KitEntry[] => registry.clients().filter(isKit)
 
-/** The kits that a list of readers lacks, as many as a version of the suite has room for. */
-export function kitsBeside(registry: Registry, suite: Suite, members: readonly KeysetMember[]): KeysetMember[] {
+/**
+ * The kits that a list of readers lacks, as many as a version of the suite has room for.
+ * @param among - counts only these readers. Default: all kits.
+ */
+export function kitsBeside(
+  registry: Registry,
+  suite: Suite,
+  members: readonly KeysetMember[],
+  among?: readonly KeysetMember[],
+): KeysetMember[] {
   return kitsOf(registry)
     .map(({ reader }) => reader)
+    .filter((reader) => among?.some((each) => isSame(each, reader)) ?? true)
     .filter((reader) => !members.some((member) => isSame(member, reader)))
     .slice(0, Math.max(0, readersMax[suite] - members.length))
 }
