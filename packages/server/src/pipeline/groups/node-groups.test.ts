@@ -2,7 +2,7 @@ import { compareBytes, decode, emptyBytes, encode, errorCode, toHex } from '@cip
 import { group0, groupEntry, verdicts, type GroupEntry, type TrustPolicy } from '@cipherlog/format'
 import { machineOf } from '@cipherlog/machine'
 import { machineCall, routingKeyOf, toJson, verifyReceipt } from '@cipherlog/registry'
-import { afterEach, describe, expect, it, onTestFinished } from 'vitest'
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { appliedOf, idOf, opaque } from '../fixtures/cluster.fixture.ts'
 import { type GroupMember } from '../group-member.ts'
 import { endOf } from '../read/log-end.ts'
@@ -351,6 +351,14 @@ it('a node that leaves a group warns of nothing, and later names the group when 
   expect(['removed', 'stopped'].filter((code) => codes.has(code))).toEqual([])
   expect(await fourth.groups.splitPointOf(group)).toBeUndefined()
   expect(await first.groups.splitPointOf(group)).toBeDefined()
+
+  const missing = () => first.groups.problems().flatMap(({ code }) => (code.endsWith('-missing') ? [code] : []))
+  expect(missing()).toEqual([])
+  const { olderTrails } = first.groups.find(toHex(group))!
+  vi.spyOn(olderTrails as Required<typeof olderTrails>, 'areWhole').mockReturnValueOnce(false)
+  expect(missing()).toEqual(['history-missing'])
+  vi.spyOn(first.groups, 'find').mockReturnValueOnce(undefined)
+  expect(missing()).toEqual(['state-missing'])
 
   const ofGroup = () => fourth.groups.problems().filter(({ subject }) => subject === `group ${toHex(group)}`)
   await first.stop()

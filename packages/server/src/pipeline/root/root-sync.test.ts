@@ -12,10 +12,14 @@ function leaderWith({
   ageMs,
   clockErrorMs = 0,
   hasEnded = false,
+  treeSize = 10,
+  registryNumber = 1,
 }: {
   ageMs: number
   clockErrorMs?: number
   hasEnded?: boolean
+  treeSize?: number
+  registryNumber?: number
 }) {
   const logTime = 1_700_000_000_000
   const asked: string[] = []
@@ -32,11 +36,12 @@ function leaderWith({
     role: { attestedAt: logTime - ageMs },
     registry,
     hasEnded,
+    treeSize,
     signers,
     group: new Uint8Array(16),
   }
   const root = {
-    registryNumber: 1,
+    registryNumber,
     orderOf: () => undefined,
     backupAttestation: () => Promise.resolve(undefined),
     attestation: () => {
@@ -93,6 +98,13 @@ it('a command for a group that has ended long ago waits for no attestation', asy
   const { asked, command } = leaderWith({ ageMs: 11 * minute, hasEnded: true })
   await command()
   expect(asked).toEqual(['admit'])
+})
+
+it('a group that has just been restored admits no command before it has the newest key events', async () => {
+  const { asked, command } = leaderWith({ ageMs: 0, treeSize: 2, registryNumber: 4 })
+  await command()
+  await expect.poll(() => asked).toContain('attestation')
+  expect(asked).not.toContain('admit')
 })
 
 it('a quarantine waits for no attestation, because a paused group cannot apply one', async () => {
