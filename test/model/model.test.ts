@@ -90,6 +90,7 @@ const operatorsTour: readonly Step[] = [
   { op: 'restore', survives: 'list' },
   { op: 'olderKeyring' },
   { op: 'split', at: 'prices' },
+  { op: 'noDelete', name: 'ada', call: 'transaction' },
   { op: 'raceUpdates', ...ada },
   { op: 'raceJob', namespace: 'people', name: 0 },
   { op: 'timeOut', ...ada, late: 'request', settles: 'resume' },

@@ -29,6 +29,8 @@ export interface Command extends Write {
   readonly hour: number
   /** No reader may get the content, and no disk may keep it. */
   isErased: boolean
+  /** Its subject was erased, so even a deletion must not show its name. */
+  isNameErased?: true
   /** The namespace's retention has passed, so replicas may drop the content at any time. */
   mayBeDropped: boolean
 }
@@ -191,6 +193,7 @@ export class Model {
   #erase(what: Target | string): void {
     for (const command of this.stored.commands) {
       if (typeof what === 'string' ? command.subject === what : isSameName(command, what)) command.isErased = true
+      if (command.subject === what) command.isNameErased = true
     }
     if (what === subjectOfSet) this.stored.sharedSet = undefined
   }

@@ -164,7 +164,8 @@ function checkEntries(
     if (problem !== undefined) {
       assert.ok(!isOwed(command), `an entry comes without its value, with the problem ${problem}`)
     } else {
-      assert.ok(!command.isErased || wasEarlier || op === 'delete', 'an erased entry comes with its value')
+      const mayShow = op === 'delete' ? command.isNameErased !== true : !command.isErased
+      assert.ok(mayShow || wasEarlier, 'an erased entry comes with its value')
       assert.deepEqual(
         { namespace, partition, name, op, value: value ?? undefined },
         {

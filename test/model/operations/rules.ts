@@ -3,10 +3,12 @@ import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Operator } from '@cipherlog/client/operator'
+import { toHex } from '@cipherlog/core'
 import { ownCircuitsSince } from '@cipherlog/registry'
 import { riseMax, ruledNamespace as namespace, targetOf, type Write } from '../model.ts'
 import { type Scene } from '../scene.ts'
 import { createRuledNamespace } from '../world/cluster.ts'
+import { rulesOf } from './cluster.ts'
 import { erasing } from './erasing.ts'
 import { by, kvOf, name, oneOf, operation, partition, subject, skipped } from './operation.ts'
 import { checkGet } from './reads.ts'
@@ -62,6 +64,41 @@ export const rules = {
         return scene.model.setRetention(namespace, 0)
     }
   }),
+
+  /** In a namespace without deletion, no way to write removes a name. */
+  noDelete: operation(
+    'alone',
+    2,
+    { name, call: oneOf('delete', 'atomic', 'transaction', 'expire') },
+    async (scene, step) => {
+      if ((await rulesOf(scene)) < 5) return skipped
+      const log = await scene.handle('veteran')
+      const { registry } = await log.view.refresh()
+      if (registry.namespace('deeds') === undefined) {
+        const keyset = toHex(registry.namespace('people')!.keyset)
+        await scene.cluster.command(
+          'namespaces',
+          'create',
+          'deeds',
+          '--machine',
+          'kv',
+          '--keyset',
+          keyset,
+          '--no-delete',
+        )
+      }
+      const deeds = log.kv('deeds')
+      const { position } = await deeds.put(step.name, scene.next())
+      const calls = {
+        delete: () => deeds.delete(step.name),
+        atomic: () => log.atomic([deeds.toDelete(step.name)]),
+        transaction: () => log.transaction((tx) => tx.delete(deeds, step.name)),
+        expire: () => deeds.put(step.name, 0, { expiresIn: '1h' }),
+      }
+      await assert.rejects(async () => calls[step.call](), { code: 'ERR_POLICY_NO_DELETE' })
+      assert.equal((await deeds.get(step.name))?.position, position, 'the value after a refused deletion')
+    },
+  ),
 
   importUnderRule: operation('alone', 2, { name }, async (scene, { name }) => {
     if (!(await exists(scene))) return skipped
