@@ -247,7 +247,10 @@ function checkDealing(
 
 async function clientsOf({ view }: Cipherlog, { trustees }: TrusteesPlan): Promise<OpenedFile['clients']> {
   await requireRules(view, pollsSince, 'keys of trustees')
-  const { registry } = await view.refresh()
+  await view.refresh()
+  // One replica may not have published a trustee that was added a moment ago.
+  await view.find((each) => trustees.every((id) => each.registry.client(id) !== undefined) || undefined)
+  const { registry } = view.current
   const clients = trustees.map((id) => {
     const client = registry.client(id)
     if (client === undefined || client.revoked !== undefined) {
