@@ -168,7 +168,7 @@ test.each([4, 5])('an audit under rules %i reports bodies that went before their
       cluster: cluster.id,
       group: group0,
       generation: 0,
-      witnesses: [],
+      witnesses: [] as string[],
       witnessesRequired: 0,
     } as const
     const { problems } = await auditTrail(trailFiles(new Map(files)), { trustPolicy, replay: false })
