@@ -91,6 +91,7 @@ const operatorsTour: readonly Step[] = [
   { op: 'olderKeyring' },
   { op: 'split', at: 'prices' },
   { op: 'noDelete', name: 'ada', call: 'transaction' },
+  { op: 'mistake', namespace: 'sorted' },
   { op: 'raceUpdates', ...ada },
   { op: 'raceJob', namespace: 'people', name: 0 },
   { op: 'timeOut', ...ada, late: 'request', settles: 'resume' },

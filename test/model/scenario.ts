@@ -25,7 +25,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
   custody: ['request', 'submit', 'rotate', 'rotateDue', 'revokeKey', 'destroyKey', 'olderKeyring', 'backup', 'restore'],
   rights: ['invite', 'revoke', 'writer', 'revokeKey', 'eraseSubject', 'rotateNames', 'backup', 'restore'],
   nodes: ['split', 'move', 'addNode', 'replaceNode', 'removeNode', 'restoreGroup', 'restart'],
-  time: ['wait', 'keep', 'delete', 'history', 'page', 'split', 'rotateNames', 'raceErasure'],
+  time: ['wait', 'mistake', 'keep', 'delete', 'history', 'page', 'split', 'rotateNames', 'raceErasure'],
 }
 
 export interface Choice {

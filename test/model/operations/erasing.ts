@@ -7,7 +7,10 @@ import { type Done } from '@cipherlog/client'
 import { targetOf, type Target } from '../model.ts'
 import { type Scene } from '../scene.ts'
 import { sleep } from '../world/sleep.ts'
-import { hourMs, kvOf, oneOf, operation, target } from './operation.ts'
+import { cluster } from './cluster.ts'
+import { hourMs, kvOf, oneOf, operation, skipped, target } from './operation.ts'
+import { checkHistory } from './reads.ts'
+import { writes } from './writes.ts'
 
 const by = oneOf('admin', 'admin', 'veteran', 'fresh')
 /** The docs allow a minute for the replicas of ended groups to leave. */
@@ -30,6 +33,15 @@ export const erasing = {
         await (await scene.handle('admin')).kv('notes').put('busy', 1)
     }
     await Promise.all([erased, traffic()])
+  }),
+
+  /** The oldest value of a namespace is overwritten by mistake. Hours later, its history is needed. */
+  mistake: operation('alone', 4, { namespace: oneOf('sorted', 'sorted', 'people') }, async (scene, { namespace }) => {
+    const [oldest] = scene.model.values(namespace).toSorted((a, b) => a.hour - b.hour)
+    if (oldest === undefined) return skipped
+    await writes.put.run(scene, { ...targetOf(oldest), by: 'veteran' } as never)
+    await cluster.wait.run(scene, { hours: 2 })
+    await checkHistory(scene, await scene.handle('veteran'), oldest)
   }),
 
   keep: operation('alone', 1, { namespace: oneOf('people', 'events'), hours: oneOf(1, 72) }, async (scene, step) => {
