@@ -6,6 +6,8 @@ import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { openFileTrail, type TrailStore } from '@cipherlog/storage'
 import { afterEach, beforeEach, expect, it } from 'vitest'
+import { fetchedTrail } from '../../pipeline/read/fetched-trail.ts'
+import { trailBefore } from '../../pipeline/read/trails-before.ts'
 import { unlessArchived } from '../../pipeline/read/trail-leaves.ts'
 import { TrailArchiver } from './trail-archiver.ts'
 
@@ -66,12 +68,16 @@ it('moves old files to a folder of its own, once the disk with the archive is mo
   expect(await readdir(join(mount, 'archive', 'aa', toHex(group), 'tile', 'body'))).toEqual(['000', '001', '002'])
   expect((await readdir(join(folder, 'trail', 'tile', 'body')))[0]).toBe('003')
 
-  const withZeros = (leaf: number) => () =>
-    unlessArchived(trail, leaf, () => {
-      throw new DecodeError('ERR_DECODE_BODY', 'zeros')
-    })
-  expect(withZeros(767), 'in the archive').toThrow(expect.objectContaining({ code: 'ERR_UNAVAILABLE' }))
-  expect(withZeros(768), 'on this disk').toThrow(DecodeError)
+  const ofGroup = fetchedTrail(() => trail, { peers: () => [], trailFromOf: () => undefined, source: () => trail })
+  const ledger = { hasEnded: true, successors: [], origin: '', treeSize: count }
+  for (const served of [trail, ofGroup, trailBefore({ ledger, wholeTrail: ofGroup })]) {
+    const withZeros = (leaf: number) => () =>
+      unlessArchived(served, leaf, () => {
+        throw new DecodeError('ERR_DECODE_BODY', 'zeros')
+      })
+    expect(withZeros(767), 'in the archive').toThrow(expect.objectContaining({ code: 'ERR_UNAVAILABLE' }))
+    expect(withZeros(768), 'on this disk').toThrow(DecodeError)
+  }
 
   await rename(mount, join(folder, 'elsewhere'))
   expect(await trail.readBody(800)).toEqual(utf8('body 800'))

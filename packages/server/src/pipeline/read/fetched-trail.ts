@@ -17,8 +17,11 @@ export interface TrailHolders {
   source(peer: string, generation?: number): TrailSource
 }
 
-/** @param trail - returns the current trail, which every read uses. */
-export function fetchedTrail(trail: () => TrailStore, holders: TrailHolders): TrailStore {
+/**
+ * @param trail - returns the current trail, which every read uses.
+ * @returns a trail that has the optional methods too, so that the type check finds one that is not forwarded.
+ */
+export function fetchedTrail(trail: () => TrailStore, holders: TrailHolders): Required<TrailStore> {
   /** Fetches a missing leaf and reads again. If no peer has the leaf, the caller gets the error of the first read. */
   async function here<T>(leaf: number, read: () => Promise<T>): Promise<T> {
     try {
@@ -56,6 +59,8 @@ export function fetchedTrail(trail: () => TrailStore, holders: TrailHolders): Tr
     backfill: (source) => trail().backfill(source),
     erase: (bodies) => trail().erase(bodies),
     moveOldest: (location, keepLeaves) => trail().moveOldest(location, keepLeaves),
+    isArchived: (leaf) => trail().isArchived?.(leaf) ?? false,
+    takeArchiveFailures: () => trail().takeArchiveFailures?.(),
     bring: (leaf, source) => trail().bring(leaf, source),
     close: () => trail().close(),
   }

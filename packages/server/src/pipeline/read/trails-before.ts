@@ -16,7 +16,7 @@ export function trailBefore(
     readonly wholeTrail: TrailStore
   },
   end = (): number => endOf(log.ledger) ?? 0,
-): TrailStore {
+): Required<TrailStore> {
   const refuse = (): never => {
     throw new TypeError('the trail of an earlier log is read-only')
   }
@@ -36,6 +36,8 @@ export function trailBefore(
     searchSigned: (pack, wanted) => log.wholeTrail.searchSigned(pack, wanted),
     file: (path) => log.wholeTrail.file(path),
     erase: (bodies) => log.wholeTrail.erase(bodies),
+    isArchived: (leaf) => log.wholeTrail.isArchived?.(leaf) ?? false,
+    takeArchiveFailures: () => log.wholeTrail.takeArchiveFailures?.(),
     moveOldest: refuse,
     append: refuse,
     flush: refuse,
