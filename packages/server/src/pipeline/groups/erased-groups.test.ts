@@ -164,3 +164,49 @@ longTest('values from before a split are dropped from a namespace that keeps the
   expect((await placesOf('rare')).length).toBeGreaterThan(2)
   expect(many.faults).toEqual([])
 })
+
+/** The leaf of the root log with the value `before`, as a reader gets it. */
+async function leafBefore({ ledger, replica }: GroupMember, leaf: number) {
+  const query = {
+    fromLeaf: leaf,
+    lastLeaf: leaf,
+    namespace: undefined,
+    singleBodies: true,
+    ...(ledger.generation > 0 && { generation: 0 }),
+  }
+  for await (const watched of replica.watch(query, new AbortController().signal)) return watched
+  throw new Error('there is no such leaf')
+}
+
+async function indexOfBefore({ groups: { root } }: MemoryNode): Promise<number> {
+  let leaf = 0
+  while (!Buffer.from(await root.trail.readBody(leaf)).includes(Buffer.from(valueOf('before')))) leaf++
+  return leaf
+}
+
+it('a node without a group serves no value of the ended log, because it cannot know what is erased', async () => {
+  many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
+  const [first, , , fourth] = many.nodes as [MemoryNode, MemoryNode, MemoryNode, MemoryNode]
+  const { group } = (await many.group()).ledger
+  await (await leading()).groups.move(group, { goes: idOf('r4') })
+  await until(() => fourth.groups.members.length === 1, 'the fourth has left the group')
+  const leaf = await indexOfBefore(fourth)
+  await expect(leafBefore(fourth.groups.root, leaf)).rejects.toMatchObject({ code: 'ERR_GROUP_ENDED' })
+  expect(Buffer.from((await leafBefore(first.groups.root, leaf)).body).includes(Buffer.from(valueOf('before')))).toBe(
+    true,
+  )
+})
+
+it('zeros in an ended log count as erased only if a group has erased the value', async () => {
+  many = await ManyLogs.start(['r1'])
+  const [node] = many.nodes as [MemoryNode]
+  const readers = [await many.group(), node.groups.root]
+  const leaf = await indexOfBefore(node)
+  const withheld = () => Promise.all(readers.map(async (member) => (await leafBefore(member, leaf)).withheld))
+  await node.groups.root.trail.erase([{ leaf, commands: [1] }])
+  expect(await withheld()).toEqual([[], []])
+  await letErase('dpo')
+  await erase(({ group }) => group, 'before')
+  expect(await withheld()).toEqual([[1], [1]])
+  expect(many.faults).toEqual([])
+})

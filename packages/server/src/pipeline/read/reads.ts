@@ -61,7 +61,16 @@ import { HistoryReads } from './history-reads.ts'
 import { notGranted, ReadPermission, type Asker } from './read-permission.ts'
 import { type RootLog } from '../root/root-log.ts'
 import { endOf, groupEnded } from './log-end.ts'
-import { droppedIn, erasedIn, proveLeaf, readLeaf, unlessArchived, unlessErased } from './trail-leaves.ts'
+import {
+  damagedIn,
+  droppedIn,
+  erasedIn,
+  mayBeErasedElsewhere,
+  proveLeaf,
+  readLeaf,
+  unlessArchived,
+  unlessErased,
+} from './trail-leaves.ts'
 import { ValueLeaves } from './value-leaves.ts'
 import { ValueReads } from './value-reads.ts'
 import { steadyNow } from '../steady-clock.ts'
@@ -259,7 +268,9 @@ export class Reads {
       const { record, signed, bundle } = await readLeaf(trail, index)
       if (bundle === undefined) return { record, signed, body: emptyBytes, wraps: emptyBytes }
       const erased = erasedIn(this.#options, index, bundle)
-      const refused = joined(this.#permission.withheld(asker, bundle.heads), erased)
+      const refused = mayBeErasedElsewhere(this.#options, bundle)
+        ? [...bundle.heads.keys()]
+        : joined(this.#permission.withheld(asker, bundle.heads), erased)
       const { body, withheld } = await this.#bodies(trail, index, bundle, refused, erased)
       return { record, signed, body, wraps: this.#wraps(bundle, withheld), withheld }
     })
@@ -479,6 +490,8 @@ export class Reads {
     const { record, signed, bundle } = await readLeaf(trail, leaf)
     if (namespace !== undefined && !bundle?.heads.some((head) => head.namespace === namespace)) return undefined
     if (bundle === undefined) return { leaf, record, signed, body: emptyBytes }
+    // The reader continues at a successor, which has these leaves too.
+    if (mayBeErasedElsewhere(this.#options, bundle)) throw groupEnded()
     const erased = erasedIn(this.#options, leaf, bundle)
     const withheld = joined(this.#permission.withheld(asker, bundle.heads, namespace), erased)
     const isWanted = (command: number): boolean =>
@@ -505,9 +518,15 @@ export class Reads {
   ): Promise<{ readonly body: Uint8Array; readonly withheld: readonly number[] }> {
     if (refused.length === bundle.heads.length) return { body: emptyBytes, withheld: refused }
     const stored = await trail.readBody(leaf)
-    const gone = joined(erased, droppedIn(this.#options.ledger, leaf, bundle, stored))
+    const dropped = droppedIn(this.#options.ledger, leaf, bundle, stored)
+    const gone = joined(erased, dropped)
     unlessArchived(trail, leaf, () => bodiesOfLeaf(bundle, stored, undefined, gone))
-    const withheld = joined(refused, gone)
+    // Readers take a withheld body for an erased one. Zeros that are sent make them ask another replica instead.
+    const damaged = damagedIn(this.#options, leaf, bundle, dropped)
+    const withheld = joined(
+      refused,
+      gone.filter((command) => !damaged.includes(command)),
+    )
     if (withheld.length === 0) return { body: stored, withheld }
     if (withheld.length === bundle.heads.length) return { body: emptyBytes, withheld }
     const body = stored.slice()

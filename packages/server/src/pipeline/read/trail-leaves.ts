@@ -4,8 +4,8 @@
  *
  * All functions throw a {@link TrailDamagedError} or a `DecodeError` for damage.
  */
-import { CipherlogError, DecodeError, VerificationError } from '@cipherlog/core'
-import { type CommandBundle } from '@cipherlog/format'
+import { CipherlogError, DecodeError, equalBytes, VerificationError } from '@cipherlog/core'
+import { type CommandBundle, type GroupEntry } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { InclusionProofs } from '@cipherlog/merkle/tree'
 import { leafHash, verifyInclusion, type Checkpoint } from '@cipherlog/merkle/verify'
@@ -25,6 +25,12 @@ export async function readLeaf(trail: TrailStore, index: number): Promise<TrailL
   return { record, signed, bundle: bundleOfLeaf({ entry: record, signed }) }
 }
 
+interface LedgersOfNode {
+  /** The ledger of the log that answers. */
+  readonly ledger: Ledger
+  readonly ledgersOfNode?: (() => readonly Ledger[]) | undefined
+}
+
 type LedgerOfBodies = Pick<Ledger, 'retention' | 'generation' | 'hasEnded'>
 
 /**
@@ -39,20 +45,41 @@ function isShared(ledger: LedgerOfBodies, { generation }: CommandBundle): boolea
  * Commands of a bundle that are erased. The ledger of an ended log does not learn what later groups erase, and their bodies
  * stay in its trail for a moment. So the later ledgers on this node are asked too.
  */
-export function erasedIn(
-  {
-    ledger,
-    ledgersOfNode,
-  }: { readonly ledger: Ledger; readonly ledgersOfNode?: (() => readonly Ledger[]) | undefined },
-  leaf: number,
-  bundle: CommandBundle,
-): number[] {
+export function erasedIn({ ledger, ledgersOfNode }: LedgersOfNode, leaf: number, bundle: CommandBundle): number[] {
   const own = ledger.erasures.of(leaf, bundle)
   if (ledgersOfNode === undefined || !isShared(ledger, bundle)) return own
   const later = ledgersOfNode().filter(
     (each) => each !== ledger && each.generation > bundle.generation && each.erasures.newest !== undefined,
   )
   return [...new Set([...own, ...later.flatMap(({ erasures }) => erasures.of(leaf, bundle))])].sort((a, b) => a - b)
+}
+
+/**
+ * Whether a bundle has values that a later group may have erased, and no later group runs on this node. Such a node learns
+ * of an erasure only when it is told to overwrite the bodies, so it must not serve them.
+ */
+export function mayBeErasedElsewhere({ ledger, ledgersOfNode }: LedgersOfNode, bundle: CommandBundle): boolean {
+  if (!ledger.hasEnded || ledgersOfNode === undefined) return false
+  if (ledgersOfNode().some((each) => !each.hasEnded && each.generation > bundle.generation)) return false
+  return bundle.heads.some((head) => ledger.erasures.canErase(head))
+}
+
+/**
+ * Those of the `zeroed` commands that no log has erased or dropped, so that the zeros are damage. Only a node that runs
+ * every serving group can tell.
+ */
+export function damagedIn(logs: LedgersOfNode, leaf: number, bundle: CommandBundle, zeroed: number[]): number[] {
+  if (zeroed.length === 0 || !isShared(logs.ledger, bundle)) return []
+  const ledgers = [logs.ledger, ...(logs.ledgersOfNode?.() ?? [])]
+  const serving = ledgers.filter(({ hasEnded }) => !hasEnded)
+  const isElsewhere = ({ group, successors }: GroupEntry): boolean =>
+    successors === undefined && !serving.some((each) => equalBytes(each.group, group))
+  if (serving.length === 0 || ledgers.some(({ directory }) => directory?.entries.some(isElsewhere))) return []
+  const erased = serving.flatMap(({ erasures }) => erasures.of(leaf, bundle))
+  return zeroed.filter(
+    (command) =>
+      !erased.includes(command) && !serving.some(({ retention }) => retention.mayLack(leaf, bundle, command)),
+  )
 }
 
 /** Commands whose bodies are gone from this disk, because they have expired or another log has erased them. */
