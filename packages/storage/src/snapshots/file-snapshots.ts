@@ -130,7 +130,8 @@ class FileSnapshots implements SnapshotStore {
   }
 
   list(): readonly StoredSnapshot[] {
-    return [...this.#whole.values()].sort((a, b) => b.manifest.index - a.manifest.index)
+    // Of two snapshots at one index, the later one is kept longer, because peers are told its digest.
+    return [...this.#whole.values()].reverse().sort((a, b) => b.manifest.index - a.manifest.index)
   }
 
   find(digest: Uint8Array): StoredSnapshot | undefined {

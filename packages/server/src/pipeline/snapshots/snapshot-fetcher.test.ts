@@ -164,6 +164,24 @@ describe('SnapshotFetcher', () => {
       expect(asked.filter(([to]) => to === 'me')).toEqual([])
     })
 
+    it.each([
+      { others: ['a'], up: ['a'] },
+      { others: ['a', 'b'], up: ['a', 'b'] },
+      { others: ['a', 'b'], up: ['a'] },
+    ])('fetches the snapshot that $up of $others have taken again since the offer', async ({ others, up }) => {
+      const first = (await peers({ a: 0 })).get('a')!
+      const again = await peers(Object.fromEntries(up.map((name) => [name, 1])))
+      expect(await outcome(fetcher.fetch(offer(first, ...others), 'a'))).toBe(true)
+      expect(store.list().map(({ digest }) => digest)).toEqual([again.get('a')!.digest])
+    })
+
+    it('keeps the latest of the snapshots at one entry', async () => {
+      await snapshotIn(store, 0)
+      const { digest } = await snapshotIn(store, 1)
+      await store.prune(1)
+      expect(store.list()).toMatchObject([{ digest }])
+    })
+
     it('takes after a while what too few can confirm and nobody contradicts', async () => {
       const made = await peers({ a: 0 })
       expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a', 'b', 'c', 'd'), 'a'))).toBeGreaterThanOrEqual(

@@ -8,6 +8,9 @@
  * If too many voters are down or behind, there is no majority. After a while a voter then accepts the digest that all
  * answers agree on: without this voter the group might have no quorum.
  *
+ * A snapshot that is taken again at one entry has another digest if a record has expired meanwhile. The offer keeps the
+ * first digest, so all voters are asked again until the download begins.
+ *
  * A crash, a lost peer or a wrong chunk costs only the chunks on their way.
  *
  * Invariant: a snapshot that is passed to `check` has a digest that a majority of the other voters named, or all that
@@ -170,7 +173,12 @@ export class SnapshotFetcher {
     const fetch = this.#fetch
     if (fetch === undefined) return
     if (header.type === 'snapshotAnswer') {
-      if (header.index !== fetch.offer.index) return
+      const earlier = fetch.answers.get(from)
+      if (header.index !== fetch.offer.index || (earlier && equalBytes(earlier, header.digest))) return
+      if (earlier !== undefined && fetch.download === undefined && fetch.working === 0) {
+        fetch.chosen = fetch.manifest = undefined
+        fetch.useless.clear()
+      }
       fetch.answers.set(from, header.digest)
       fetch.idleTicks = 0
       this.#choose(fetch)
@@ -208,22 +216,24 @@ export class SnapshotFetcher {
       this.#options.selfId,
     )
     if (chosen !== undefined || !isVoter) return
-    if ([...answers.values()].some((digest) => !equalBytes(digest, offer.digest))) return
+    const offered = answers.get(fetch.from)!
+    if ([...answers.values()].some((digest) => !equalBytes(digest, offered))) return
     this.#options.logger.warn(
       { index: offer.index, confirmedBy: answers.size },
       'too few voters can confirm a snapshot: it is fetched because all voters that answered agree',
     )
-    fetch.chosen = offer.digest
+    fetch.chosen = offered
   }
 
   /** Takes the next step of the fetch. */
   #advance(): void {
     const fetch = this.#fetch
     if (fetch === undefined) return
-    if (fetch.chosen === undefined) this.#ask(fetch)
-    else if (fetch.download !== undefined) this.#requestChunks(fetch)
-    else if (fetch.working > 0) return
-    else if (this.#options.snapshots.find(fetch.chosen) !== undefined) this.#work(fetch, () => this.#finish(fetch))
+    if (fetch.download !== undefined) return this.#requestChunks(fetch)
+    if (fetch.working > 0) return
+    this.#ask(fetch)
+    if (fetch.chosen === undefined) return
+    if (this.#options.snapshots.find(fetch.chosen) !== undefined) this.#work(fetch, () => this.#finish(fetch))
     else this.#requestManifest(fetch)
   }
 
@@ -232,7 +242,7 @@ export class SnapshotFetcher {
     fetch.queryTicks = 0
     const { group, send } = this.#options
     for (const peer of new Set(this.#electorates(fetch).flat())) {
-      if (!fetch.answers.has(peer)) send(peer, { type: 'snapshotQuery', group, index: fetch.offer.index })
+      send(peer, { type: 'snapshotQuery', group, index: fetch.offer.index })
     }
   }
 
