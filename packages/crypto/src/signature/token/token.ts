@@ -35,6 +35,7 @@ import {
   type Handle,
   type Pkcs11,
 } from './pkcs11.ts'
+import { timedDriver } from './timed-driver.ts'
 import { callToken, tokenOutage } from './token-errors.ts'
 import { TokenSession } from './token-session.ts'
 import { parseTokenUri, type TokenUri } from './token-uri.ts'
@@ -59,6 +60,8 @@ export interface TokenOptions {
   readonly env?: Readonly<Record<string, string | undefined>>
   /** Default: the package `pkcs11js`. */
   readonly createDriver?: () => Pkcs11
+  /** With `pkcs11js`, a call that takes longer counts as an outage. Default: no limit, because a token may wait for a touch. */
+  readonly callMsMax?: number
   readonly clock?: Pick<Clock, 'monotonic'>
 }
 
@@ -87,8 +90,8 @@ export class Token {
   /** Handles of the private signing keys by their public keys in hex, and the session in which they were found. */
   #signing = { session: 0, keys: new Map<string, Handle>() }
 
-  constructor(uri: TokenUri, { env = process.env, createDriver = loadDriver, clock = systemClock }: TokenOptions) {
-    this.#driver = createDriver()
+  constructor(uri: TokenUri, { env = process.env, createDriver, callMsMax, clock = systemClock }: TokenOptions) {
+    this.#driver = createDriver?.() ?? loadDriver(callMsMax)
     this.#session = new TokenSession(this.#driver, uri, env, clock)
     const known = this.#session.mechanisms
     this.hasEd25519 = [mechanisms.edwardsKeys, mechanisms.eddsa].every((mechanism) => known.includes(mechanism))
@@ -281,9 +284,11 @@ export function isSealedToToken(file: Uint8Array): boolean {
   return equalBytes(file.subarray(0, sealedMark.length), sealedMark)
 }
 
-function loadDriver(): Pkcs11 {
+function loadDriver(callMsMax: number | undefined): Pkcs11 {
   try {
-    const { PKCS11 } = createRequire(import.meta.url)('pkcs11js') as { readonly PKCS11: new () => Pkcs11 }
+    const require = createRequire(import.meta.url)
+    if (callMsMax !== undefined) return timedDriver(require.resolve('pkcs11js'), callMsMax)
+    const { PKCS11 } = require('pkcs11js') as { readonly PKCS11: new () => Pkcs11 }
     return new PKCS11()
   } catch (cause) {
     const message = 'Tokens need the package pkcs11js: run `npm install pkcs11js` where Cipherlog is installed.'

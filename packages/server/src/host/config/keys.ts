@@ -102,5 +102,6 @@ export async function readNodeKeys(file: string, tokenUri = process.env['CIPHERL
     const message = `${file} is sealed to a token; name the token with \`token\` in node.toml, or CIPHERLOG_TOKEN.`
     throw new CipherlogError('ERR_TOKEN', message)
   }
-  return decode(nodeKeys, openToken(tokenUri).open(bytes), 1024)
+  // The node stands still while it waits for its token.
+  return decode(nodeKeys, openToken(tokenUri, { callMsMax: 10_000 }).open(bytes), 1024)
 }
