@@ -23,7 +23,14 @@ import {
 } from '@cipherlog/format'
 import { type StoredCut } from '@cipherlog/format/group-state'
 import { leafHash } from '@cipherlog/merkle/verify'
-import { batchLeavesMax, Registry, rulesVersionMax, unknownRules, type KeyRange } from '@cipherlog/registry'
+import {
+  lastingQuarantinesSince,
+  batchLeavesMax,
+  Registry,
+  rulesVersionMax,
+  unknownRules,
+  type KeyRange,
+} from '@cipherlog/registry'
 import { Cells, type CellEvaluator } from './cells/cells.ts'
 import { becomeSuccessor } from './logs/successors.ts'
 import { recordTransition } from './plan/key-event.ts'
@@ -429,6 +436,11 @@ export class Ledger {
   /** Records an entry without effect (no-op, refused, duplicate). */
   skip(stamp: EntryStamp): void {
     this.#beginEntry(stamp)
+    const { quarantines } = this.#context
+    // Otherwise a replica that restarts before the quarantine would believe that it had applied the entry as usual.
+    if (quarantines.namesIndex(stamp.logIndex) && this.registry.rulesVersion >= lastingQuarantinesSince) {
+      quarantines.keep(stamp.logIndex, this.#tree.size)
+    }
   }
 
   /** Every entry has its own log index. Only a batch record shares the index of the entry that closed the batch. */

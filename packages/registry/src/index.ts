@@ -126,6 +126,7 @@ export {
   erasureWithoutKeySince,
   noDeleteSince,
   retentionFromEndSince,
+  lastingQuarantinesSince,
   unerasedConditionsSince,
   rulesVersionMax,
   retentionSince,

@@ -1,8 +1,8 @@
 /** Plans a quarantine, with which operators make replicas skip an earlier entry of the log. */
-import { DecodeError, RefusedError } from '@cipherlog/core'
+import { decode, DecodeError, RefusedError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { leafKinds } from '@cipherlog/format'
-import { openQuarantine } from '@cipherlog/registry'
+import { leafKinds, quarantine, signedQuarantine } from '@cipherlog/format'
+import { decodeKeyEvent, lastingQuarantinesSince, openQuarantine } from '@cipherlog/registry'
 import { type EntryStamp, type Proposal } from '../state/entry.ts'
 import { checkNoBody, leafWithoutBody, operatorsWork, type PlanContext, type Planned } from './context.ts'
 import { type LaterQuarantine, type NamedEntry } from '../state/quarantines.ts'
@@ -16,7 +16,7 @@ export function planQuarantine(
   const { quarantines, group } = context
   checkNoBody(proposal)
   const { signed } = proposal
-  const entry = entryNamedBy(signed, context)
+  const entry = quarantinedByEarlierOperators(signed, context) ?? entryNamedBy(signed, context)
   if (stamp !== undefined && entry.index >= stamp.logIndex) {
     throw new RefusedError('ERR_QUARANTINE_ENTRY', `Entry ${entry.index} does not come before its quarantine.`)
   }
@@ -33,6 +33,27 @@ export function planQuarantine(
       return leafWithoutBody(signed, { kind: leafKinds.quarantine, group, ...at, digest })
     },
   }
+}
+
+/**
+ * A change of operators can lie between an entry and its quarantine. The quarantine has taken effect under the earlier
+ * operators, so it needs its leaf: an audit could not explain the rejection otherwise.
+ * @throws as {@link entryNamedBy}
+ */
+function quarantinedByEarlierOperators(signed: Uint8Array, context: PlanContext): NamedEntry | undefined {
+  const { registry, group, generation, quarantines } = context
+  if (registry.rulesVersion < lastingQuarantinesSince) return undefined
+  const { index, digest, operatorSetVersion } = decode(quarantine, decode(signedQuarantine, signed)[0])
+  if (operatorSetVersion >= registry.operatorSetVersion || !quarantines.wasQuarantined({ index, digest }))
+    return undefined
+  let { operators } = registry.genesis
+  if (operatorSetVersion > 0) {
+    const { operation } = decodeKeyEvent(registry.event(operatorSetVersion)!.signed).event
+    if (operation.type !== 'setOperators') return undefined
+    operators = operation.operators
+  }
+  openQuarantine(signed, { cluster: registry.cluster, operatorSetVersion, operators, group, generation })
+  return { index, digest }
 }
 
 /** The entry that a signed quarantine names. @throws RefusedError, DecodeError as the quarantine would be refused. */

@@ -5,7 +5,7 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { createdAt, hourMs, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { contentsOf, copyOf, firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
 import { type Proposal } from './entry.ts'
-import { firstGroup, wordOf } from '../fixtures/groups.fixture.ts'
+import { firstGroup, noteOf, wordOf } from '../fixtures/groups.fixture.ts'
 import { handOverProposal } from '../plan/order-answer.ts'
 import { orderProposal } from '../plan/order.ts'
 import { registryProposal } from '../plan/root-sync.ts'
@@ -123,6 +123,65 @@ describe('an entry that operators have quarantined', () => {
     expect(await codeAt(bundle)).toBe('ERR_SEQUENCE_GAP')
     expect(await codeAt(quarantine)).toBe('ERR_QUARANTINE_ENTRY')
   })
+
+  const raiseRules = (rulesVersion: number) => driver.apply(keyEvent(cluster.event({ type: 'setRules', rulesVersion })))
+  async function expectSameForAuditor(): Promise<void> {
+    await driver.mark()
+    const records = driver.leaves.map(({ record }) => record)
+    expect(firstDifference(await replayLeaves(driver.leaves), records)).toBeUndefined()
+  }
+
+  test('without a leaf does not stop a replica that restarts before its quarantine, under rules 5', async () => {
+    await raiseRules(5)
+    const bundle = alice.bundle([alice.put('a', envelope)], { firstSequence: 7 })
+    const quarantine = setAside(bundle)
+    expect(await codeAt(bundle)).toBe('ERR_SEQUENCE_GAP')
+    await driver.apply(new Writer(cluster, 'bob').open())
+    await driver.mark()
+    await driver.reopen()
+    expect(driver.ledger.lookAhead(quarantine.signed, driver.nextIndex)).toBeUndefined()
+    expect(await codeAt(quarantine)).toBe('ERR_QUARANTINE_ENTRY')
+    await expectSameForAuditor()
+  })
+
+  test.each([0, 1])(
+    'keeps its quarantine if the operators change in between, after %i earlier changes',
+    async (changes) => {
+      const changeOperators = () => {
+        const { operators } = driver.ledger.registry
+        return driver.apply(
+          keyEvent(
+            cluster.event({
+              type: 'setOperators',
+              operators: { ...operators, threshold: changes + 1 },
+              possessions: [],
+            }),
+          ),
+        )
+      }
+      await raiseRules(5)
+      if (changes > 0) await changeOperators()
+      await driver.mark()
+      const bundle = alice.bundle([alice.put('a', envelope)])
+      const entry = nameOf(bundle)
+      const forged = cluster.quarantine(entry, { signers: [0] })
+      const ofAnother = cluster.quarantine({ ...entry, index: entry.index - 1 })
+      const quarantine = setAside(bundle)
+      expect(await driver.apply(bundle)).toEqual([verdicts.quarantined])
+      await changeOperators()
+      await driver.mark()
+      await driver.reopen()
+      expect([await codeAt(forged), await codeAt(ofAnother)]).toEqual([
+        'ERR_REGISTRY_SIGNATURES',
+        'ERR_REGISTRY_OPERATOR_SET',
+      ])
+      expect(await driver.commit(quarantine)).toMatchObject({
+        outcome: 'applied',
+        leaf: { kind: leafKinds.quarantine },
+      })
+      await expectSameForAuditor()
+    },
+  )
 
   test('stops a ledger that had applied it as usual, whenever that learns of it', async () => {
     const bundle = alice.bundle([alice.put('a', envelope)])
@@ -249,4 +308,21 @@ describe.each(['order', 'registry', 'handOver'] as const)('a quarantine of an en
     const records = driver.leaves.map(({ record }) => record)
     expect(firstDifference(await replayLeaves(driver.leaves), records)).toBeUndefined()
   })
+})
+
+test('a group finds a quarantine of operators whom it learns of later, by an attestation', async () => {
+  const { root, group, cluster } = await firstGroup()
+  const { group: id, generation } = group.ledger
+  const operators = { ...root.ledger.registry.operators, threshold: 1 }
+  const event = cluster.event({ type: 'setOperators', operators, possessions: [] })
+  await root.apply(keyEvent(event))
+  await root.mark()
+  const policyChain = root.ledger.registry.policyChain(() => noteOf(root))
+  const opening = new Writer(cluster, 'bob', group.ledger).open()
+  const entry = { index: group.nextIndex + 10, digest: sha256(opening.signed) }
+  expect(
+    group.ledger.lookAhead(cluster.quarantine(entry, { group: id, generation }).signed, entry.index + 1),
+  ).toBeUndefined()
+  await group.apply(registryProposal({ ...wordOf(root, id), policyChain }, [event]))
+  expect(group.ledger.isQuarantined(entry)).toBe(true)
 })

@@ -58,7 +58,12 @@ export class Quarantines {
     this.#state.put(stateKeys.quarantine(index, digest), encode(storedQuarantine, { leaf }))
   }
 
-  /** Records that an entry was applied which cannot be quarantined, because later entries build on it. */
+  /** Whether the entry was skipped as quarantined. */
+  wasQuarantined({ index, digest }: NamedEntry): boolean {
+    return this.#state.get(stateKeys.quarantine(index, digest)) !== undefined
+  }
+
+  /** Records an entry that cannot be quarantined, because later entries build on it or because it has no leaf. */
   keep(index: number, leaf: number): void {
     this.#state.put(stateKeys.keptEntry(index), encode(storedQuarantine, { leaf, kept: index }))
   }
@@ -79,7 +84,7 @@ export class Quarantines {
     if (this.#isKept(entry.index)) {
       throw new RefusedError(
         'ERR_QUARANTINE_ENTRY',
-        `Log entry ${entry.index} is about groups and cannot be quarantined; install a version that can apply it.`,
+        `Log entry ${entry.index} cannot be quarantined, because it is about groups or has no effect. If replicas pause at it, install a version that can apply it.`,
       )
     }
     const bytes = this.#state.get(stateKeys.quarantine(entry.index, entry.digest))

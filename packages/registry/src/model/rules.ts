@@ -98,6 +98,9 @@ export const noDeleteSince = 5
 /** First rules that only software knows which counts retention from the end of a value, and not from its write. */
 export const retentionFromEndSince = 5
 
+/** A quarantine outlasts a change of operators, and the state records one that names an entry without a leaf. */
+export const lastingQuarantinesSince = 5
+
 /** The circuits that rules with range proofs accept in every cluster. They have no keys, so no log lists them. */
 export const rangeCircuits: readonly string[] = ['range-32', 'range-16']
 
