@@ -111,6 +111,8 @@ type Wanted = Pick<HistoryQuery, 'max' | 'withErased'>
 export interface KeySearch extends HistoryQuery {
   /** A command with another operation is a wrong answer. */
   readonly ops: readonly string[]
+  /** Checks the page with which a replica ends the search. If it throws, another replica is asked for that page. */
+  readonly checkLastPage?: ((found: readonly FoundCommand[]) => void) | undefined
 }
 
 export interface FoundCommand {
@@ -267,7 +269,11 @@ interface Page {
 }
 
 /** @param until - where a search begins that has no `before` yet. */
-async function readPage(reader: Reader, { ops, ...query }: KeySearch, until: string | undefined): Promise<Page> {
+async function readPage(
+  reader: Reader,
+  { ops, checkLastPage, ...query }: KeySearch,
+  until: string | undefined,
+): Promise<Page> {
   const { view, replicas } = reader.context
   const { namespace, key } = query
   const end = until === undefined ? undefined : await locate(view.lineage, until)
@@ -294,6 +300,7 @@ async function readPage(reader: Reader, { ops, ...query }: KeySearch, until: str
     const last = found.at(-1)?.at
     if (answer.next !== undefined && before !== undefined) checkOrder([before, answer.next])
     if (answer.next !== undefined && last !== undefined && isBefore(last, answer.next)) throw outOfOrder()
+    if (answer.next === undefined) checkLastPage?.(found)
     return { found, next: answer.next }
   })
 }

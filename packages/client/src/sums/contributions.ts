@@ -11,7 +11,7 @@ import { addElgamal, elgamalIdentity } from '@cipherlog/crypto/evaluate/elgamal'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { type CallOptions } from '../model/deadline.ts'
 import { readableForms } from '../model/unicode-forms.ts'
-import { checkLimit, search, upTo, type FoundCommand } from '../read/key-history.ts'
+import { checkLimit, search, upTo, type FoundCommand, type KeySearch } from '../read/key-history.ts'
 import { factsOf, type ProvenPut } from '../read/reader.ts'
 import { olderState } from '../transport/replicas.ts'
 import { findNamespace } from '../verify/namespaces.ts'
@@ -135,7 +135,7 @@ async function newestCell(context: CellsContext, wanted: WantedCell): Promise<Ce
   return state
 }
 
-/** @throws VerificationError `ERR_VERIFY_CONTRIBUTIONS` after the last command, unless the cell has as many. */
+/** @throws VerificationError `ERR_VERIFY_CONTRIBUTIONS` if no replica returns as many commands as the cell has. */
 async function* allCommands(
   context: CellsContext,
   { cell, log, batchLeaf }: CellState,
@@ -143,34 +143,37 @@ async function* allCommands(
 ): AsyncGenerator<FoundCommand> {
   const proven = cell.slices.reduce((sum, { count }) => sum + count, 0)
   let returned = 0
-  for await (const found of commandsOf(
-    context,
-    cell,
-    Math.min(proven, valuesMax),
-    `${log.trusted.origin}#${batchLeaf}`,
-  )) {
+  const checkLastPage = (last: readonly FoundCommand[]): void => {
+    const total = returned + last.filter(isContribution).length
+    if (total >= proven) return
+    throw new VerificationError(
+      'ERR_VERIFY_CONTRIBUTIONS',
+      `The cell has ${proven} contributions, and the replicas returned ${total}. They lack older parts of the log, or omit commands; try again later.`,
+      { details: { proven, returned: total } },
+    )
+  }
+  const until = `${log.trusted.origin}#${batchLeaf}`
+  for await (const found of commandsOf(context, cell, Math.min(proven, valuesMax), until, checkLastPage)) {
     signal?.throwIfAborted()
     yield found
     // The rest of the log need not be searched.
     if (++returned === proven) return
   }
-  throw new VerificationError(
-    'ERR_VERIFY_CONTRIBUTIONS',
-    `The cell has ${proven} contributions, and the replica returned ${returned}. It lacks older parts of the log, or omits commands; ask another replica.`,
-    { details: { proven, returned } },
-  )
 }
+
+/** A rekey has the key of the first cell that it moves. */
+const isContribution = ({ put }: FoundCommand): boolean => put.head.op !== 'rekey'
 
 async function* commandsOf(
   context: CellsContext,
   { namespace, key }: WantedCell,
   max: number,
   until: string | undefined,
+  checkLastPage?: KeySearch['checkLastPage'],
 ): AsyncGenerator<FoundCommand, undefined> {
-  const query = { namespace, key, max, linearizable: true, ops: ['add', 'adjust', 'rekey'] }
+  const query = { namespace, key, max, linearizable: true, ops: ['add', 'adjust', 'rekey'], checkLastPage }
   for await (const found of search(context, query, until)) {
-    // A rekey has the key of the first cell that it moves.
-    if (found.put.head.op !== 'rekey') yield found
+    if (isContribution(found)) yield found
   }
   return undefined
 }

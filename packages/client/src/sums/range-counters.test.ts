@@ -7,8 +7,8 @@ import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { type SealedCommand } from '../write/session.ts'
 
-async function worldOf(rulesVersion: number) {
-  const world = await testWorld(await testGenesis({ replicas: 1, rulesVersion }))
+async function worldOf(rulesVersion: number, replicas = 1) {
+  const world = await testWorld(await testGenesis({ replicas, rulesVersion }))
   const suite = suites.elgamalBjj
   const { keyset } = await world.operator.createKeyset({ suite, readers: [world.keyring] })
   const create = (name: string, circuit?: string) =>
@@ -64,6 +64,29 @@ test('a position that the log has not reached gives no sum and no list', async (
   const future = `${log.origin}#${testLog.size}.0`
   await expect(usage.read({ at: future })).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' })
   await expect(allOf(usage.contributions({ until: future }))).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' })
+})
+
+test('contributions that one replica lacks come from another, and fail only if all lack them', async () => {
+  const { create, connect, testLog } = await worldOf(4, 3)
+  await create('usage', 'range-16')
+  const log = await connect({ dial: dialManyValues(testLog), readMsMax: 60_000 })
+  const usage = log.counter('usage')
+  const [oldest, second] = [await usage.add(1n), await usage.add(2n), await usage.add(4n)]
+  const omitAt = (address: string): void => {
+    const connection = log.replicas.connection(address)
+    const history = connection.history!.bind(connection)
+    const omitting: typeof history = async (query) => {
+      const { values, ...answer } = await history(query)
+      return { ...answer, values: values.filter(({ leaf }) => leaf.leaf !== oldest.leaf), next: undefined }
+    }
+    Object.assign(connection, { history: omitting })
+  }
+  omitAt(log.replicas.preferred)
+  expect((await allOf(usage.contributions())).map(({ amount }) => amount)).toEqual([4n, 2n, 1n])
+  omitAt(log.replicas.preferred)
+  expect(await usage.read({ at: second.position })).toMatchObject({ value: 3n, count: 2 })
+  log.replicas.addresses.forEach(omitAt)
+  await expect(allOf(usage.contributions())).rejects.toMatchObject({ code: 'ERR_VERIFY_CONTRIBUTIONS' })
 })
 
 test.each(['sum', 'list'])('an aborted %s up to a position fetches no further contributions', async (call) => {
