@@ -86,8 +86,8 @@ function latencyBar(ends: readonly number[]): TemplateResult {
   </svg>`
 }
 
-/** Refused proposals never reach the log, so only their counts can be shown. */
-function refusedView(nodes: readonly WatchedNode[]): TemplateResult | typeof nothing {
+/** The refusals of all nodes, by code. */
+export function refusalsOf(nodes: readonly Pick<WatchedNode, 'metrics'>[]): Map<string, number> {
   const counts = new Map<string, number>()
   for (const { metrics } of nodes) {
     for (const [labels, count] of metrics.get('cipherlog_proposals_refused_total') ?? []) {
@@ -95,6 +95,14 @@ function refusedView(nodes: readonly WatchedNode[]): TemplateResult | typeof not
       if (code !== undefined && count > 0) counts.set(code, (counts.get(code) ?? 0) + count)
     }
   }
+  // A group refuses an attestation of its own leader that is not new. That is routine, and concerns no client.
+  counts.delete('ERR_GROUP_WORD')
+  return counts
+}
+
+/** Refused proposals never reach the log, so only their counts can be shown. */
+function refusedView(nodes: readonly WatchedNode[]): TemplateResult | typeof nothing {
+  const counts = refusalsOf(nodes)
   if (counts.size === 0) return nothing
   return html`<section aria-labelledby="refused-title">
     <h2 id="refused-title">Refused before reaching the log</h2>

@@ -6,11 +6,12 @@ import { rangeContains, routingKeyOf } from '@cipherlog/registry'
 import type { Shell } from '../shell/shell.ts'
 import { type ClusterWatch } from '../watch/cluster-watch.ts'
 import { hasGroups } from '../watch/groups.ts'
+import { type NodeClient } from '../watch/node-client.ts'
 import { type Proven, type RootProof } from '../watch/root-proof.ts'
 import { pollView, type Verification } from './poll-view.ts'
-import { verifyPoll, type PollQuestion } from './verify-poll.ts'
+import { verifyPollWithNewestKeys, type PollQuestion } from './verify-poll.ts'
 
-type Source = Pick<PollQuestion, 'node' | 'group'>
+type Source = Pick<PollQuestion, 'group'> & { readonly node: NodeClient }
 
 export function mountPolls(element: HTMLElement, shell: Shell): void {
   /** By poll. They hold for one trust policy, and for the log with one origin. */
@@ -40,7 +41,7 @@ export function mountPolls(element: HTMLElement, shell: Shell): void {
     const views = polls.map((namespace) => {
       const sources = sourcesOf(watch, proven, namespace.name)
       const verify = (): void =>
-        void verifyFrom(sources, proven, namespace, (verification) => {
+        void verifyFrom(sources, watch.proof!, namespace, (verification) => {
           verifications.set(namespace.name, verification)
           queueMicrotask(draw)
         })
@@ -80,7 +81,7 @@ function sourcesOf({ nodes, groups }: ClusterWatch, { batchRecord }: Proven, pol
 /** Asks one node after the other, until the poll of one verifies. */
 async function verifyFrom(
   sources: readonly Source[],
-  { registry, policy: { trustPolicy } }: Proven,
+  proof: RootProof,
   namespace: NamespaceDefinition,
   show: (verification: Verification) => void,
 ): Promise<void> {
@@ -88,8 +89,11 @@ async function verifyFrom(
   const errors: unknown[] = []
   for (const { node, group } of sources) {
     onProgress(0)
+    const { registry, policy } = proof.proven!
+    const question = { node, group, registry, trustPolicy: policy.trustPolicy, namespace, onProgress }
+    const newestRegistry = () => proof.check(node).then(() => proof.proven!.registry)
     try {
-      return show({ is: 'done', poll: await verifyPoll({ node, group, registry, trustPolicy, namespace, onProgress }) })
+      return show({ is: 'done', poll: await verifyPollWithNewestKeys(question, newestRegistry) })
     } catch (error) {
       errors.push(error)
     }

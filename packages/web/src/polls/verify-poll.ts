@@ -3,7 +3,7 @@
  * proofs of the trustees, and a receipt for the tally that they have opened. A node that leaves out a ballot cannot show
  * that receipt.
  */
-import { decode, VerificationError } from '@cipherlog/core'
+import { CipherlogError, decode, VerificationError } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import {
   commandBundle,
@@ -57,6 +57,27 @@ export async function verifyPoll(question: PollQuestion): Promise<VerifiedPoll> 
     }
   }
   return { ...replay.finish(), treeSize: undefined }
+}
+
+/**
+ * As {@link verifyPoll}, but a poll is invalid only under the newest key events: a voter may have been added since the page
+ * last fetched them.
+ * @param newestRegistry - fetches and verifies the key events of the node.
+ */
+export async function verifyPollWithNewestKeys(
+  question: PollQuestion,
+  newestRegistry: () => Promise<Registry>,
+): Promise<VerifiedPoll> {
+  for (let { registry } = question; ;) {
+    try {
+      return await verifyPoll({ ...question, registry })
+    } catch (error) {
+      if (!(error instanceof CipherlogError)) throw error
+      const { number } = registry.head
+      registry = await newestRegistry()
+      if (registry.head.number <= number) throw error
+    }
+  }
 }
 
 /** The signed commands of the poll that a leaf reports as applied, by their index in its bundle. */
